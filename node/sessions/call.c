@@ -215,7 +215,7 @@ static void place_audit(struct reply_place *place, const struct result *result, 
 
 static void place_free(struct reply_place *place) {
     if (place->audit != NULL) { /* The client left before the command reached its write. */
-        place_audit(place, NULL, "DISCONNECTED");
+        place_audit(place, &place->result, "DISCONNECTED");
     }
     step_free(place->step);
     buffer_free(&place->local);
