@@ -376,30 +376,25 @@ int run_credential_create(struct cli *cli, const struct arguments *arguments) {
     return EXIT_OK;
 }
 
-static struct slice text_field(const ikv_value *map, const char *name) {
-    const ikv_value *value = cli_field(map, name);
-    return value != NULL ? cli_slice(value) : slice_of("?");
-}
-
 static void print_listed_credential(struct cli *cli, const ikv_value *map) {
-    struct slice role = text_field(map, "role");
+    struct slice role = cli_field_text(map, "role");
     uint64_t created = cli_field_number(map, "created_ms");
     uint64_t expires = cli_field_number(map, "expires_ms");
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
-        json_put_bytes(&cli->out, "name", text_field(map, "name"));
-        json_put_bytes(&cli->out, "id", text_field(map, "id"));
+        json_put_bytes(&cli->out, "name", cli_field_text(map, "name"));
+        json_put_bytes(&cli->out, "id", cli_field_text(map, "id"));
         json_put_bytes(&cli->out, "role", role);
         json_put_unsigned(&cli->out, "created_ms", created);
         json_put_optional(&cli->out, "expires_ms", expires != 0, expires);
         json_close(&cli->out, '}');
         return;
     }
-    cli_put_readable(cli, text_field(map, "id"));
+    cli_put_readable(cli, cli_field_text(map, "id"));
     cli_print(cli, "  %-10.*s", (int)role.size, (const char *)role.data);
     print_time(cli, created);
     print_time(cli, expires);
-    cli_put_readable(cli, text_field(map, "name"));
+    cli_put_readable(cli, cli_field_text(map, "name"));
     cli_put(cli, "\n", 1);
 }
 

@@ -33,13 +33,16 @@ static bool may_be_secret(const struct credentials *credentials, struct slice us
     secret_digest(user, digest);
     bool is_token =
         user.size >= sizeof prefix - 1 && memcmp(user.data, prefix, sizeof prefix - 1) == 0;
-    return is_token || credentials_are(credentials, digest);
+    return is_token ||
+           memmem(user.data, user.size, CREDENTIAL_PREFIX, sizeof CREDENTIAL_PREFIX - 1) != NULL ||
+           credentials_are(credentials, digest);
 }
 
-static void tell_refusal(const struct session *session, struct slice user, uint64_t id,
-                         uint64_t wait_ms) {
+static void tell_refusal(const struct session *session, enum login_kind kind, struct slice user,
+                         uint64_t id, uint64_t wait_ms) {
     const struct session_host *host = session->host;
     struct session_login login = {.peer = session->peer,
+                                  .kind = kind,
                                   .is_http = session->is_http,
                                   .id = id,
                                   .user = user,
@@ -68,7 +71,7 @@ static bool begin_login(struct call *call, struct slice user, uint64_t token, bo
     call_error(call, "BUSY",
                "too many failed logins from your address (login_failures); try again in %llu ms",
                (unsigned long long)wait_ms);
-    tell_refusal(session, user, token, wait_ms);
+    tell_refusal(session, login->kind, user, token, wait_ms);
     return false;
 }
 
@@ -115,7 +118,7 @@ static bool done(struct call_step *base, struct session *session, const struct r
     step->login_ended = true;
     if (outcome != LOGIN_GOOD) {
         if (outcome == LOGIN_WRONG) {
-            tell_refusal(session, buffer_slice(&step->project), step->token, 0);
+            tell_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
         }
         return false;
     }
@@ -155,9 +158,7 @@ static struct auth_step *new_step(const struct session *session, struct slice us
 /* Asks the project's shard. A wrong credential goes this way too, with a token that nobody has, so
  * that all refusals look alike and take as long. */
 static void ask(struct call *call, struct auth_step *step) {
-    uint8_t number[8];
-    bytes_put_u64(number, step->token);
-    const struct slice args[] = {slice_make(number, sizeof number),
+    const struct slice args[] = {SLICE_U64(step->token),
                                  slice_make(step->digest, sizeof step->digest)};
     const struct command command = {.kind = COMMAND_AUTHENTICATE,
                                     .token = COMMAND_TOKEN_OPEN,
@@ -187,7 +188,7 @@ static void finish_named(struct auth_step *step, struct session *session,
         keyring_sign_in(session, found);
         answer(session, step->greets ? &step->hello : NULL, out);
     } else {
-        tell_refusal(session, buffer_slice(&step->project), step->token, 0);
+        tell_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
         resp_write_error(out, error_prefix(ERROR_WRONGPASS), error_describe(ERROR_WRONGPASS));
     }
 }
@@ -200,7 +201,7 @@ static bool on_leader_table(struct call_step *base, struct session *session,
     (void)keyring_update(step->host->keyring, result);
     const struct named_credential *found = find_named(step);
     if (found == NULL && result->kind == RESULT_ERROR) {
-        tell_refusal(session, buffer_slice(&step->project), step->token, 0);
+        tell_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
         return false;
     }
     finish_named(step, session, found, out);

@@ -53,9 +53,7 @@ void verb_credential_revoke(struct call *call) {
     if (!check_name(call) || !check_level(call)) {
         return;
     }
-    uint8_t number[8];
-    bytes_put_u64(number, id);
-    const struct slice args[] = {call->argv[2], slice_make(number, sizeof number)};
+    const struct slice args[] = {call->argv[2], SLICE_U64(id)};
     const struct command command = {.kind = COMMAND_CREDENTIAL_REVOKE};
     struct call_step *step = mem_zalloc(1, sizeof *step);
     call_step_prepare(step, call->session, &command, args, 2);

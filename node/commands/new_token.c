@@ -89,16 +89,14 @@ bool call_parse_token_expiry(struct call *call, unsigned at, struct command *com
     if (at == call->argc) {
         return true;
     }
-    int64_t expires_ms;
     if (at + 2 != call->argc || !slice_equal_nocase(call->argv[at], "EXPIRES")) {
         call_syntax_error(call);
         return false;
     }
-    if (!number_parse_integer(call->argv[at + 1], &expires_ms) || expires_ms <= 0) {
+    if (!number_parse_range(call->argv[at + 1], 1, INT64_MAX, &command->expiry_ms)) {
         call_error(call, "ERR", "EXPIRES must be a positive number of milliseconds");
         return false;
     }
     command->expiry_mode = COMMAND_EXPIRY_AFTER;
-    command->expiry_ms = (uint64_t)expires_ms;
     return true;
 }

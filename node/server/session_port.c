@@ -95,6 +95,8 @@ static void on_slow(void *data, const struct session_slow *slow) {
 }
 
 static void on_login_refused(void *data, const struct session_login *login) {
+    /* Operators' alerts match this older message, so it accompanies the audit record. */
+    client_log_login(((struct server *)data)->client_log, login);
     audit_refused_login(&((struct server *)data)->sessions, login);
 }
 

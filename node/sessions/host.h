@@ -11,6 +11,7 @@
 #include "base/list.h"
 #include "node/process/memory_ceiling.h"
 #include "node/sessions/bounds.h"
+#include "node/sessions/logins.h"
 #include "protocol/slot_map.h"
 
 struct audit_log;
@@ -19,7 +20,6 @@ struct credentials;
 struct feed;
 struct history_question;
 struct keyring;
-struct logins;
 struct op;
 struct project_limits;
 struct requests;
@@ -141,6 +141,7 @@ struct session_slow {
 /* A login that was refused. Never tells what was shown. */
 struct session_login {
     const char *peer; /* where it came from */
+    enum login_kind kind;
     bool is_http;
     uint64_t id;       /* of the token or named credential that was presented, or 0 */
     struct slice user; /* who was tried; empty when that may have been a secret */

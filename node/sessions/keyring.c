@@ -73,11 +73,8 @@ void keyring_sign_in(struct session *session, const struct named_credential *cre
 
 /* Commands in flight still get their replies, so that the client learns their outcome. */
 static void end_invalid_sessions(struct keyring *keyring) {
-    const struct list_node *sessions = &keyring->host->sessions;
-    for (struct list_node *at = sessions->next; at != sessions;) {
-        struct session *session = LIST_ENTRY(at, struct session, link);
+    LIST_EACH_SAFE(struct session, session, &keyring->host->sessions, link) {
         uint64_t id = session->access.credential_id;
-        at = at->next;
         if (id != 0 && keyring_find(keyring, id) == NULL) {
             session->closing = true;
             session_notify(session);

@@ -3,6 +3,8 @@
 #include <inttypes.h>
 
 #include "node/local/local_node.h"
+#include "node/machine/project_name.h"
+#include "node/sessions/logins.h"
 
 enum { EVERY_MS = 1000 };
 
@@ -10,6 +12,8 @@ struct client_log {
     const struct session_host *sessions;
     uint64_t slow_ms;
     uint64_t slow_skipped;
+    uint64_t login_ms;
+    uint64_t login_skipped;
     uint64_t foreign_ms;
 };
 
@@ -30,6 +34,28 @@ void client_log_slow(struct client_log *log, const struct session_slow *slow) {
              slow->command, (int)slow->project.size, (const char *)slow->project.data, slow->shard,
              (slow->duration_us / 1000), slow->failed ? "yes" : "no", log->slow_skipped);
     log->slow_skipped = 0;
+}
+
+void client_log_login(struct client_log *log, const struct session_login *login) {
+    if (!local_is_due(&log->login_ms, EVERY_MS)) {
+        log->login_skipped++;
+        return;
+    }
+    static const char *const roles[] = {[LOGIN_PROJECT] = "project",
+                                        [LOGIN_SERVICE] = "service",
+                                        [LOGIN_ADMIN] = "admin",
+                                        [LOGIN_NAMED] = "credential"};
+    enum login_kind kind = login->kind;
+    bool hidden = login->user.size == 0;
+    say_warn("login refused",
+             "peer=%s as=%s project=%s reason=%s wait_ms=%" PRIu64 " others_unsaid=%" PRIu64,
+             login->peer, roles[kind],
+             kind != LOGIN_PROJECT ? "-"
+             : hidden              ? "redacted: may be a secret"
+                                   : project_label(login->user).text,
+             login->wait_ms > 0 ? "too many failures" : "wrong", login->wait_ms,
+             log->login_skipped);
+    log->login_skipped = 0;
 }
 
 void client_log_foreign(struct client_log *log, const char *peer) {

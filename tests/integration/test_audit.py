@@ -84,7 +84,7 @@ class AuditTest(ClusterTest):
             client.pipeline([("AUTH", "shop", self.token), ("SET", "private", 1), ("FLUSHDB",)])
         self.expect(
             "get default denied",
-            f"login {self.login[1][:20]}[redacted] denied",
+            "login [redacted] denied",
             "set shop denied",
             "project.clear shop denied",
         )

@@ -142,10 +142,15 @@ class LoginTest(ClusterTest):
         wait_for(lambda: counted("wrong") == answers.count("WRONGPASS") + 2, "the figures")
         self.assertEqual(counted("throttled"), answers.count("BUSY"))
         self.assertGreaterEqual(logins(node, "admin", "good"), 1)
-        log = node.log()
-        lines = [line for line in log.splitlines() if "action=login" in line]
-        self.assertRegex(lines[0], r"peer=127\.0\.0\.2:\d+ .* outcome=denied error=WRONGPASS action=login target=shop")
-        self.assertEqual(len(lines), len(answers) + 2)
+        # One line in a second, which tells how many it stands for.
+        self.guess(node, "default", 1)
+        log = wait_for(lambda: _said(node, r"as=project project=default reason=wrong") or
+                       not self.guess(node, "default", 1), "a line")  # fmt: skip
+        lines = [line for line in log.splitlines() if 'event="login refused"' in line]
+        self.assertRegex(lines[0], r'peer=127\.0\.0\.2:\d+ as=project project=shop reason=wrong wait_ms=0')
+        self.assertLess(len(lines), 40)
+        unsaid = sum(int(re.search(r"others_unsaid=(\d+)", line)[1]) for line in lines)
+        self.assertGreater(unsaid + len(lines), 60)
         for secret in (shown, cluster.admin_secret, self.token.decode(), self.token.decode()[21:]):
             self.assertNotIn(secret, log)
 
@@ -170,3 +175,8 @@ class LoginTest(ClusterTest):
                 with Client(node.port, tls=context) as client:
                     client.call("PING")
             wait_for(lambda n=number: logins(node, "certificate", "wrong") == n + 1, "the figure")
+
+
+def _said(node, pattern):
+    log = node.log()
+    return log if re.search(pattern, log) else None

@@ -124,7 +124,7 @@ class SecretsTest(ClusterTest):
         # The haystack is there.
         self.assertIn(b"invokekv_logins_total", found["/metrics"])
         self.assertIn(b"cmd=client", found["CLIENT LIST"])
-        self.assertIn(b"action=login", found["log"])
+        self.assertIn(b"login refused", found["log"])
         self.assertIn(b"slow operation", found["log"])
         self.assertTrue(any(b"shop" in content for place, content in found.items() if place.endswith(".seg")))
         self.check(found)

@@ -136,7 +136,8 @@ static bool delete_all(struct exchange *exchange, const struct slice *keys, unsi
 }
 
 /* This route can empty a project, but the session sees only an ordinary DEL. */
-static bool delete_page(struct exchange *exchange, const struct slice *keys, unsigned n, int64_t *deleted) {
+static bool delete_page(struct exchange *exchange, const struct slice *keys, unsigned n,
+                        int64_t *deleted) {
     const struct identity *who = &exchange->pass.who;
     struct audit_record record = {.action = "project.delete-keys"};
     struct slice name = api_asked(exchange, "project")->text;
