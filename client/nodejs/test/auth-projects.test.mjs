@@ -153,7 +153,7 @@ test('first writes wait in order until the project is confirmed, once', async ()
 });
 
 test('reads need no confirmation, and the calls that wait for one are limited', async () => {
-  const store = await open(ADMIN);
+  const store = await open(PLATFORM);
   const name = projectName();
   await projects.create(name);
   store.projects.usage = () => Promise.reject(Object.assign(new Error('no leader'), { code: 'NO_LEADER' }));
