@@ -264,21 +264,12 @@ static bool has_members_of_root(const struct cluster_info *cluster, unsigned sha
     return same;
 }
 
-static bool is_listed(const struct cluster_info *cluster, uint64_t id) {
-    for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        if (cluster->nodes[i].id == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* The list of nodes is one node's configuration, which may lack a line. */
 static void judge_unlisted(struct judging *judging) {
     const struct node_info *root = cluster_leader(judging->cluster, 0);
     for (unsigned i = 0; root != NULL && i < node_info_shard(root, 0)->n_members; i++) {
         uint64_t id = node_info_shard(root, 0)->members[i].id;
-        if (!is_listed(judging->cluster, id)) {
+        if (cluster_find_node(judging->cluster, id) == NULL) {
             FOUND(judging, HEALTH_DEGRADED, REASON_NODE_NOT_CONFIGURED, .node = id);
         }
     }

@@ -12,6 +12,15 @@ void cluster_free(struct cluster_info *cluster) {
     cluster->nodes = NULL;
 }
 
+struct node_info *cluster_find_node(const struct cluster_info *cluster, uint64_t id) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        if (cluster->nodes[i].id == id) {
+            return &cluster->nodes[i];
+        }
+    }
+    return NULL;
+}
+
 const struct node_info *cluster_leader(const struct cluster_info *cluster, unsigned shard) {
     const struct node_info *leader = NULL;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {

@@ -175,6 +175,7 @@ static void parse_health(struct node_info *node, struct slice name, struct slice
     } else if (is(name, "order")) {
         copy_words(node->order, sizeof node->order, value);
         struct slice verb = slice_cut(&value, ' ');
+        node->order_node = read_number(value);
         node->order_empties_node = is(verb, "remove") || is(verb, "drain");
     } else if (is(name, "refuses") || is(name, "refused_by")) {
         parse_refusal(node, value, is(name, "refuses"));

@@ -95,6 +95,7 @@ struct node_info {
     unsigned n_unready;        /* reasons */
     char unready[INFO_REASON]; /* the first of them */
     enum reason_code unready_code;
+    uint64_t order_node;     /* the node that `order` concerns, or 0 */
     bool order_empties_node; /* `order` is a removal or a drain */
     char order[INFO_TEXT];   /* of an operator, that it carries out; empty: none */
     bool backup_is_missing;  /* one is wanted, and none was ever proved */
@@ -138,6 +139,8 @@ struct cluster_info {
 
 /* Releases its nodes. */
 void cluster_free(struct cluster_info *cluster);
+/* Returns NULL if the node is not listed. */
+struct node_info *cluster_find_node(const struct cluster_info *cluster, uint64_t id);
 /* Sets the three numbers of shards by what the nodes tell, which learn of a split one after the
  * other. Nodes that were founded with another number do not count. */
 void cluster_count_shards(struct cluster_info *cluster, unsigned n_founded);

@@ -85,6 +85,7 @@ struct goal {
     struct range root;  /* in shard 0 */
     struct range others;
     bool is_given_once;
+    bool may_rejoin;   /* the node may pass through these states between two polls */
     int64_t within_ms; /* unless --within says it */
     /* What else it takes once all shards are so; NULL: nothing. */
     bool (*is_settled)(struct cli *cli, const struct cluster_info *cluster, uint64_t id);
@@ -101,16 +102,35 @@ static const struct goal *choose_goal(const struct cluster_info *cluster, const 
     return goal->when_placed != NULL && cluster_replicas(cluster) > 0 ? goal->when_placed : goal;
 }
 
+static bool is_refused(const struct cluster_info *cluster, uint64_t id) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct link_info *link = node_info_link(&cluster->nodes[i], id);
+        if (link != NULL && link->refuses[0] != '\0' &&
+            cluster_takes_part(cluster, &cluster->nodes[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether the node is running, follows the leader of shard 0, and is accepted by its peers. */
+static bool has_joined(const struct cluster_info *cluster, uint64_t id) {
+    const struct node_info *node = cluster_find_node(cluster, id);
+    return node != NULL && node->is_up && node_info_shard(node, 0)->leader != 0 &&
+           !is_refused(cluster, id);
+}
+
 /* Shards where it is so, or where it does not matter. */
 static unsigned count_done(const struct cluster_info *cluster, const struct goal *goal,
                            uint64_t id) {
+    bool is_back = goal->may_rejoin && has_joined(cluster, id);
     unsigned n = 0;
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         struct range range = i == 0 ? goal->root : goal->others;
         enum membership state;
         bool is_any = range.least == MEMBERSHIP_NONE && range.most == MEMBERSHIP_VOTER;
         n += is_any || (cluster_membership(cluster, i, id, &state) && state >= range.least &&
-                        state <= range.most);
+                        (state <= range.most || is_back));
     }
     return n;
 }
@@ -130,9 +150,29 @@ static bool is_planned_as(struct cli *cli, const struct cluster_info *cluster, u
     return is_so;
 }
 
+/* The configuration alone proves nothing, because it may list a data directory that was lost. A
+ * node that is down can still have its drain or removal canceled. */
+static bool is_accepted(struct cli *cli, const struct cluster_info *cluster, uint64_t id) {
+    const struct node_info *node = cluster_find_node(cluster, id);
+    (void)cli;
+    return node != NULL && node->is_up ? has_joined(cluster, id) : !is_refused(cluster, id);
+}
+
+/* A lagging learner looks like its own replacement, so the members must also report completion. */
+static bool is_replaced(struct cli *cli, const struct cluster_info *cluster, uint64_t id) {
+    (void)cli;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->id != id && node->order_node == id && cluster_takes_part(cluster, node)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* A node that was drained is a member all along. */
 static bool is_welcome(struct cli *cli, const struct cluster_info *cluster, uint64_t id) {
-    return is_planned_as(cli, cluster, id, "up", "away");
+    return is_accepted(cli, cluster, id) && is_planned_as(cli, cluster, id, "up", "away");
 }
 
 /* It has dropped its files, unless it is down, and will be given no others. */
@@ -177,6 +217,7 @@ struct following {
 /* A command that got lost with whoever knew it is given again. */
 static int look(struct cli *cli, const struct cluster_info *cluster, struct following *change) {
     const struct goal *goal = choose_goal(cluster, change->wanted, change->id);
+    bool is_outdated = goal->is_given_once && change->given_ms == 0; /* `cluster` predates it */
     change->goal = goal;
     change->deadline_ms =
         change->began_ms + (change->within_ms > 0 ? change->within_ms : goal->within_ms);
@@ -192,7 +233,8 @@ static int look(struct cli *cli, const struct cluster_info *cluster, struct foll
         }
         change->given_ms = given ? (int64_t)clock_monotonic_ms() : change->given_ms;
     }
-    change->n_done = change->given_ms != 0 ? count_done(cluster, goal, change->id) : 0;
+    change->n_done =
+        change->given_ms != 0 && !is_outdated ? count_done(cluster, goal, change->id) : 0;
     change->is_reached = change->n_done == cluster->n_shards && cluster->n_unled == 0 &&
                          (goal->is_settled == NULL || goal->is_settled(cli, cluster, change->id));
     return EXIT_OK;
@@ -253,7 +295,8 @@ int run_cluster_add(struct cli *cli, const struct arguments *arguments) {
     static const struct goal reader = {.done = "has a replica of every shard",
                                        .root = {MEMBERSHIP_READER, MEMBERSHIP_VOTER},
                                        .others = {MEMBERSHIP_READER, MEMBERSHIP_VOTER},
-                                       .within_ms = ADD_MS};
+                                       .within_ms = ADD_MS,
+                                       .is_settled = is_accepted};
     static const struct goal placed = {
         .done = "is a member; invoke-kv cluster plan shows the shards that it will receive",
         .root = {MEMBERSHIP_COPY, MEMBERSHIP_VOTER},
@@ -265,6 +308,7 @@ int run_cluster_add(struct cli *cli, const struct arguments *arguments) {
                                      .root = {MEMBERSHIP_VOTER, MEMBERSHIP_VOTER},
                                      .others = {MEMBERSHIP_VOTER, MEMBERSHIP_VOTER},
                                      .within_ms = ADD_MS,
+                                     .is_settled = is_accepted,
                                      .of_reader = &reader,
                                      .when_placed = &placed};
     return run_change(cli, arguments, &goal);
@@ -294,6 +338,8 @@ int run_cluster_replace(struct cli *cli, const struct arguments *arguments) {
         .root = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
         .others = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
         .is_given_once = true,
+        .may_rejoin = true,
+        .is_settled = is_replaced,
         .within_ms = 60000};
     return run_change(cli, arguments, &goal);
 }

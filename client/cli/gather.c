@@ -30,22 +30,13 @@ struct question {
     bool is_asked;
 };
 
-static struct node_info *find(const struct cluster_info *cluster, uint64_t id) {
-    for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        if (cluster->nodes[i].id == id) {
-            return &cluster->nodes[i];
-        }
-    }
-    return NULL;
-}
-
 /* --- answers ---------------------------------------------------------------------------------- */
 
 /* The text says whose it is: another node than expected may have the address. */
 static void take_text(const struct cluster_info *cluster, struct slice text, bool is_reached) {
     struct node_info *fresh = mem_zalloc(1, sizeof *fresh);
     node_info_parse(fresh, text);
-    struct node_info *node = find(cluster, fresh->id);
+    struct node_info *node = cluster_find_node(cluster, fresh->id);
     if (node != NULL) {
         fresh->is_up = true;
         fresh->is_reached = is_reached;
@@ -68,7 +59,7 @@ static void take_health(const struct gathering *gathering, const ikv_value *valu
         const ikv_value *report = cli_field(&nodes->elements[i], "report");
         const ikv_value *age = cli_field(&nodes->elements[i], "age_ms");
         uint64_t id = cli_field_number(&nodes->elements[i], "id");
-        const struct node_info *node = find(cluster, id);
+        const struct node_info *node = cluster_find_node(cluster, id);
         int64_t age_ms = -1;
         bool is_fresh = report != NULL && age != NULL && cli_number(age, &age_ms) && age_ms >= 0 &&
                         age_ms <= REPORT_OLD_MS;

@@ -49,6 +49,7 @@ static void capture_node(struct observer *observer, uint64_t id) {
                                .is_unrecognized = known != peer->handshake.incarnation,
                                .handshake = peer->handshake,
                                .heard_ms = peer->heard_ms,
+                               .refused_directory = peer->refused_directory,
                                .report = buffer_slice(&peer->report),
                                .timer = peer->timer,
                                .settings = peer->settings};
@@ -69,6 +70,7 @@ static void capture_member(const struct observer *observer, unsigned shard,
     to->is_joining = group_peer_is_joining(group, to->id);
     to->reads_only = role == GROUP_PEER_READS || (role == GROUP_PEER_UNKNOWN && marks.is_reader);
     to->has_space = space_may_lead(observer->space, group, to->id, observer->view.now_ms);
+    to->is_caught_up = group_is_caught_up(group, to->id, observer->view.now_ms);
     to->membership = marks.membership;
     to->directory = marks.directory;
     to->match = group_match(group, to->id);

@@ -59,6 +59,7 @@ void verb_cluster_redirect(struct call *call) {
         return;
     }
     call->session->redirect = on;
+    call->session->declines_redirect = !on;
     call_ok(call);
 }
 
@@ -79,7 +80,11 @@ bool call_redirect(struct call *call, bool needs_leader) {
     const struct session_port *port = &session->host->port;
     const char *host;
     uint16_t number;
-    if (!session->redirect || !needs_leader) {
+    /* A cluster-mode client refreshes its topology only after -MOVED, and its connections look like
+     * any others. A departing node, which is about to stop serving, therefore redirects them all.
+     */
+    bool is_evicted = session->host->is_departing && !session->declines_redirect;
+    if (!(session->redirect || is_evicted) || !needs_leader) {
         return false;
     }
     unsigned shard = session_shard(session);

@@ -32,15 +32,30 @@ uint32_t topology_leader(const struct status *status, unsigned shard) {
     return leader != NULL && leader->connected ? leader->id : 0;
 }
 
-/* The node that stands for the slots. */
+static bool is_leaving(const struct status *status, uint32_t id) {
+    const struct status_node *node = find_node(status, id);
+    return node != NULL && node->is_leaving;
+}
+
+/* The node that is listed as the master. Without a leader that is this node, unless it is leaving.
+ */
 static uint32_t owner_of(const struct status *status, unsigned shard) {
     uint32_t leader = topology_leader(status, shard);
+    bool needs_other = leader == 0 && is_leaving(status, status->node_id);
+    for (unsigned i = 0; i < status->n_nodes && needs_other; i++) {
+        if (status->nodes[i].connected && !status->nodes[i].is_leaving) {
+            return status->nodes[i].id;
+        }
+    }
     return leader != 0 ? leader : status->node_id;
 }
 
 /* Not while it is being filled. Shard 0 is on every node. */
 static bool has_shard(const struct status *status, unsigned shard, uint32_t node) {
     const struct status_shard *replica = &status->shards[shard];
+    if (is_leaving(status, node)) {
+        return false;
+    }
     for (unsigned i = 0; i < replica->n_members && status->replicas > 0; i++) {
         const struct status_member *member = &replica->members[i];
         if (member->id == node) {

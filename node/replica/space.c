@@ -1,8 +1,5 @@
 #include "node/replica/space.h"
 
-/* How far a successor may be behind: while it catches up, nothing is taken. */
-enum { BEHIND_MAX = 64 };
-
 static void note_low(struct space *space, uint64_t node, uint64_t now_ms) {
     unsigned oldest = 0;
     for (unsigned i = 0; i < space->n_seen; i++) {
@@ -43,7 +40,7 @@ static uint64_t choose(const struct space *space, const struct group *group, uns
     for (unsigned i = 0; i < n; i++) {
         uint64_t match = group_match(group, voters[i]);
         bool is_new = voters[i] != space->shards[shard].tried;
-        if (match > 0 && match + BEHIND_MAX >= group_commit(group) &&
+        if (group_is_caught_up(group, voters[i], now_ms) &&
             space_may_lead(space, group, voters[i], now_ms) &&
             (best == 0 || (is_new && !best_is_new) ||
              (is_new == best_is_new && match > best_match))) {

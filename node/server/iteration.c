@@ -8,21 +8,35 @@
 
 enum {
     ROUNDS_HERE = 4, /* rounds in which the loop may run state machine jobs itself */
-    VOTERS_FIRST_MS = 5000
+    CLAIM_MS = 5000  /* how long a request for a snapshot blocks less urgent ones */
 };
 
-/* A shard sends one snapshot at a time, and one for a distant read replica may take hours. Present
- * and future voters therefore preempt read replicas. */
+/* A voter outranks a move only if the quorum needs it. Otherwise a voter that keeps declining its
+ * snapshot, for lack of space for example, would starve the move that replaces it. */
+static enum snapshot_urgency urgency_of(const struct server *server, unsigned shard, uint64_t to,
+                                        uint64_t now_ms) {
+    const struct group *group = shards_group(server->shards, shard);
+    if (registry_is_reader(server->registry, to)) {
+        return URGENCY_READ_REPLICA;
+    }
+    return member_presence(group, to) == VOTER && !group_quorum_is_caught_up(group, now_ms)
+               ? URGENCY_QUORUM
+               : URGENCY_REDUNDANCY;
+}
+
+/* A shard sends one snapshot at a time, and a throttled move or a distant read replica may take
+ * hours. A more urgent snapshot therefore preempts a less urgent one. */
 static bool claim_snapshot_slot(struct server *server, unsigned shard, uint64_t to,
                                 uint64_t now_ms) {
-    uint64_t *asked_ms = &server->voter_asked_ms[shard];
-    if (registry_is_reader(server->registry, to)) {
-        return *asked_ms == 0 || now_ms >= *asked_ms + VOTERS_FIRST_MS;
+    struct snapshot_claim *claim = &server->snapshot_claims[shard];
+    enum snapshot_urgency urgency = urgency_of(server, shard, to, now_ms);
+    if (urgency < claim->urgency && now_ms < claim->until_ms && to != claim->node) {
+        return false;
     }
-    *asked_ms = now_ms;
+    *claim = (struct snapshot_claim){.node = to, .urgency = urgency, .until_ms = now_ms + CLAIM_MS};
     for (unsigned i = 0; i < server->local.config->n_nodes; i++) {
         uint64_t id = server->local.config->nodes[i].id;
-        if (registry_is_reader(server->registry, id)) {
+        if (urgency_of(server, shard, id, now_ms) < urgency) {
             snapshot_streams_cancel(server->streams, id, (uint16_t)shard);
         }
     }
@@ -124,6 +138,7 @@ static void take_shard_events(struct server *server) {
         locator_on_shard_event(server->locator, i);
     }
     splitter_start_children(server->splitter);
+    membership_finish_moves(server->membership);
     locator_flush(server->locator);
 }
 

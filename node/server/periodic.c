@@ -106,6 +106,7 @@ void server_on_tick(struct server *server) {
     router_tick(server->router, now_ms);
     if (server->local.is_started) {
         relay_update(server->relay, now_ms);
+        server->sessions.is_departing = locator_is_departing(server->locator);
     }
     if (period_is_over) {
         run_period(server, now_ms);

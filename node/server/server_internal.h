@@ -19,6 +19,15 @@
 
 enum { SERVER_TICK_MS = 20 }; /* the resolution of deadlines, retries and expiry */
 
+enum snapshot_urgency { URGENCY_READ_REPLICA, URGENCY_REDUNDANCY, URGENCY_QUORUM };
+
+/* The most urgent recent request for a snapshot of a shard. */
+struct snapshot_claim {
+    uint64_t node;
+    enum snapshot_urgency urgency;
+    uint64_t until_ms;
+};
+
 struct server {
     struct local_node local;
     /* The modules, in the order of their creation. Each uses only modules that precede it. */
@@ -71,7 +80,7 @@ struct server {
     uint64_t heard_ms;      /* see group_heard_until() */
     uint64_t last_period_ms;
     uint64_t stop_deadline_ms;
-    uint64_t voter_asked_ms[LIMIT_SHARDS]; /* when a voter last needed a snapshot */
+    struct snapshot_claim snapshot_claims[LIMIT_SHARDS];
 };
 
 /* status.c */

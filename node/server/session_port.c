@@ -22,9 +22,24 @@ static void submit_op(void *data, struct op *op) {
     }
 }
 
+/* Returns a connected member of the cluster other than this node, or 0. */
+static uint64_t find_gateway(const struct server *server) {
+    uint64_t voters[LIMIT_NODES];
+    for (unsigned i = 0, n = group_voters(shards_group(server->shards, 0), voters); i < n; i++) {
+        if (voters[i] != server->local.id && peers_is_up(server->peers, voters[i])) {
+            return voters[i];
+        }
+    }
+    return 0;
+}
+
 static bool find_leader(void *data, unsigned shard, const char **host, uint16_t *port) {
     const struct server *server = data;
     uint64_t leader = locator_leader(server->locator, shard);
+    if (server->sessions.is_departing && leader != server->local.id &&
+        !peers_is_up(server->peers, leader)) {
+        leader = find_gateway(server); /* a removed node no longer hears from leaders */
+    }
     const struct config_node *node = config_find_node(server->local.config, (uint32_t)leader);
     if (leader == server->local.id || node == NULL || !peers_is_up(server->peers, leader)) {
         return false;

@@ -220,7 +220,7 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
     case PEER_MESSAGE_LEADERS:
         return !server->local.is_started || locator_receive(server->locator, from, message->header);
     case PEER_MESSAGE_SPLITS:
-        return splitter_receive(server->splitter, message->header);
+        return splitter_receive(server->splitter, from, message->header);
     case PEER_MESSAGE_RESTORE:
         return restore_receive(server->restore, from, message->header);
     case PEER_MESSAGE_FOLLOW:

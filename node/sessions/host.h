@@ -221,6 +221,7 @@ struct session_host {
     /* The cluster id if the cluster came from a restore or a forced recovery, else 0. Positions and
      * cursors carry it, so that those of an earlier cluster are refused. */
     uint64_t restored_id;
+    bool is_departing; /* this node is about to leave the cluster, or has left it */
     struct session_limits limits;
     struct slot_map unsplit; /* for limits without slots */
     struct session_port port;

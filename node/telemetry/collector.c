@@ -235,6 +235,12 @@ static void gather_placement(const struct collector *collector, struct status *t
     to->shards_short = map->is_enabled ? placement_count_short(map, PLACEMENT_UP) : 0;
 }
 
+static bool is_leaving(const struct collector *collector, uint64_t id) {
+    const struct group *root = shards_group(collector->shards, 0);
+    return member_marks(root, id).is_leaving ||
+           (group_leader(root) != 0 && member_presence(root, id) == ABSENT);
+}
+
 static void gather_nodes(struct collector *collector) {
     const struct config *config = collector->local->config;
     collector->status.n_nodes = config->n_nodes;
@@ -248,6 +254,7 @@ static void gather_nodes(struct collector *collector) {
         to->client = config->nodes[i].client;
         to->peer = config->nodes[i].peer;
         to->is_reader = registry_is_reader(collector->registry, id);
+        to->is_leaving = is_leaving(collector, id);
         to->connected = is_self || registry_is_connected(collector->registry, id);
         to->queued_bytes =
             is_self ? 0 : peers_queued_bytes(registry_peers(collector->registry), id);

@@ -241,6 +241,10 @@ uint64_t group_successor(const struct group *group, uint64_t now_ms);
 bool group_is_installing(const struct group *group);
 /* Index up to which `node` is known to hold this leader's log; 0 when unknown or not leader. */
 uint64_t group_match(const struct group *group, uint64_t node);
+/* Whether the follower responds to this leader and lags by less than an election timeout. */
+bool group_is_caught_up(const struct group *group, uint64_t node, uint64_t now_ms);
+/* Whether this leader and the voters that are caught up form a quorum. */
+bool group_quorum_is_caught_up(const struct group *group, uint64_t now_ms);
 /* Index up to which all followers hold this leader's log that have answered within some election
  * timeouts; UINT64_MAX: none is known to lack anything, or this node does not lead. */
 uint64_t group_held_by_followers(const struct group *group);

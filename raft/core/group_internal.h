@@ -64,6 +64,14 @@ struct group_peer {
     bool joining;        /* likewise */
     bool needs_snapshot; /* group_take() has yet to tell it */
     enum group_peer_role role;
+    /* Lag is measured in rounds (dissertation 4.2.1). A round ends when the follower has stored
+     * everything that was committed when the round began. */
+    struct {
+        uint64_t term;
+        uint64_t index;
+        uint64_t began_ms;
+        uint64_t previous_ms; /* the duration of the previous round */
+    } round;
     struct group_clock clock; /* as it told it ... */
     uint64_t clock_noted_ms;  /* ... at this time; 0: that was taken */
 };

@@ -85,13 +85,15 @@ static void note_freshness(struct group *group, uint64_t commit, uint64_t since_
     group->contact_noted_term = group->contact_term;
 }
 
-/* Whether the message holds only ticks, barriers and purges. The leader generates these entries,
- * and reads wait for them to commit. */
-static bool is_maintenance(const struct group_port *port, const struct peer_message *message) {
+/* Whether the message holds only ticks, barriers, purges and configurations. Reads wait for these
+ * entries to commit, and a replica cannot move off a full disk without a new configuration. */
+static bool is_maintenance(const struct group_port *port, const struct raft_wire *wire,
+                           const struct peer_message *message) {
     enum { TINY_BYTES = 32 };
     for (unsigned i = 0; i < message->n_attachments; i++) {
         struct slice entry = payload_slice(message->attachments[i]);
-        if (entry.size > TINY_BYTES && (port->is_purge == NULL || !port->is_purge(entry))) {
+        if (entry.size > TINY_BYTES && wire->append.entries[i].kind != LOG_ENTRY_CHANGE &&
+            (port->is_purge == NULL || !port->is_purge(entry))) {
             return false;
         }
     }
@@ -100,7 +102,8 @@ static bool is_maintenance(const struct group_port *port, const struct peer_mess
 
 /* For entries in the log, and for what they make of the state machine. What a new leader has to
  * commit before it answers anybody, if only by a refusal, makes nothing of it. */
-static bool claim_room(const struct group *group, const struct peer_message *message) {
+static bool claim_room(const struct group *group, const struct raft_wire *wire,
+                       const struct peer_message *message) {
     const struct group_port *port = &group->options.port;
     uint64_t bytes = 0;
     for (unsigned i = 0; i < message->n_attachments; i++) {
@@ -110,7 +113,7 @@ static bool claim_room(const struct group *group, const struct peer_message *mes
     if (log_has_space(log) && (port->claim_room == NULL || port->claim_room(port->data, bytes))) {
         return true;
     }
-    return is_maintenance(port, message) && log_has_space_for(log, bytes);
+    return is_maintenance(port, wire, message) && log_has_space_for(log, bytes);
 }
 
 static void note_clock(struct group *group, uint64_t from, const struct group_clock *clock) {
@@ -165,7 +168,7 @@ static bool receive_append(struct group *group, struct raft_message *message,
     /* Without room the entries are as good as lost on the way: the leader goes on with
      * the others and sends them again. And what was cut off cannot be compared any more. In both
      * cases answer as if a heartbeat had come that is anchored at something certain. */
-    bool full = n > 0 && !claim_room(group, from);
+    bool full = n > 0 && !claim_room(group, wire, from);
     if (full || is_cut_off(group, prev_index)) {
         anchor_at_committed(group, &prev_index, &prev_term);
         n = 0;
@@ -267,6 +270,19 @@ static void make_good(struct group *group, const struct group_peer *peer,
     }
 }
 
+static void measure_lag(const struct group *group, struct group_peer *peer, uint64_t term,
+                        uint64_t match) {
+    uint64_t commit = raft_commit_index(&group->raft);
+    bool is_first = peer->round.term != term;
+    if (is_first || match >= peer->round.index) {
+        uint64_t took_ms = is_first ? UINT64_MAX : group->now_ms - peer->round.began_ms;
+        peer->round.previous_ms = match >= commit ? 0 : took_ms;
+        peer->round.term = term;
+        peer->round.index = commit;
+        peer->round.began_ms = group->now_ms;
+    }
+}
+
 static void receive_append_result(struct group *group, struct raft_message *message,
                                   const struct raft_wire *wire) {
     struct group_peer *peer = group_peer_of(group, message->server_id);
@@ -311,6 +327,7 @@ static void receive_append_result(struct group *group, struct raft_message *mess
         return;
     }
     uint64_t match = group_match(group, message->server_id);
+    measure_lag(group, peer, wire->term, match);
     peer->heard_ms = group->now_ms;
     peer->heard_sent_ms = wire->append_result.sent_ms;
     if (wire->append_result.heard_ms > peer->followed_ms) {

@@ -69,6 +69,29 @@ uint64_t group_match(const struct group *group, uint64_t node) {
     return raft_match_index(&group->raft, node, &index) == 0 ? index : 0;
 }
 
+bool group_is_caught_up(const struct group *group, uint64_t node, uint64_t now_ms) {
+    uint64_t limit_ms = group->options.election_ms;
+    for (unsigned i = 0; i < group->n_peers; i++) {
+        const struct group_peer *peer = &group->peers[i];
+        if (peer->id == node) {
+            return group_match(group, node) > 0 && peer->round.term == group_term(group) &&
+                   peer->round.previous_ms < limit_ms && now_ms < peer->round.began_ms + limit_ms;
+        }
+    }
+    return false;
+}
+
+bool group_quorum_is_caught_up(const struct group *group, uint64_t now_ms) {
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(group, voters);
+    unsigned caught_up = 0;
+    for (unsigned i = 0; i < n; i++) {
+        caught_up +=
+            voters[i] == group->options.self || group_is_caught_up(group, voters[i], now_ms);
+    }
+    return quorum_is_reached(caught_up, n);
+}
+
 uint64_t group_held_by_followers(const struct group *group) {
     uint64_t held = UINT64_MAX;
     uint64_t patience_ms = (uint64_t)GROUP_PATIENCE * group->options.election_ms;

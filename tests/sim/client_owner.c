@@ -197,7 +197,8 @@ void owner_answered(struct client *client, struct pending *pending,
         return;
     }
     if (reply->kind == LINE_ERROR) {
-        if (!line_is_error(reply, "UNCERTAIN") && !reply_is_refusal(reply)) {
+        if (!line_is_error(reply, "UNCERTAIN") && !reply_is_refusal(reply) &&
+            !client_is_redirected(client, reply)) {
             client_fail(client, "unexpected error", reply);
         }
         if (pending->kind == PENDING_WRITE && !line_is_error(reply, "UNCERTAIN")) {

@@ -183,6 +183,7 @@ bool admission_check(struct admission *admission, uint64_t node,
     code = code != ERROR_NONE ? code : check_incarnation(admission, node, identity, error);
     code = code != ERROR_NONE ? code : check_cluster(admission, node, identity, error);
     struct peer_record *peer = registry_edit(admission->registry, node);
+    peer->refused_directory = code != ERROR_NONE ? identity->incarnation : 0;
     peer_refusal_set(&peer->refused, code != ERROR_NONE ? error->message : "");
     if (code == ERROR_NONE) {
         peer->has_handshake = true;

@@ -4,6 +4,7 @@
 
 #include "node/cluster/placement/moves.h"
 #include "protocol/reason.h"
+#include "raft/core/quorum.h"
 
 static bool records_directories(const struct cluster_view *view, unsigned shard) {
     return view->shards[shard].state->level >= MACHINE_LEVEL_2;
@@ -71,7 +72,8 @@ bool membership_mark(const struct cluster_view *view, unsigned shard, const stru
     if (shard == 0 && view->change.node == member->id) {
         bool is_added = change_is_adding(&view->change);
         marks.is_leaving = !is_added && (marks.is_leaving || is_removal_requested(view, member));
-        marks.is_drained = !is_added && (marks.is_drained || view->change.kind == CLUSTER_DRAIN);
+        marks.is_drained = (!is_added || view->change.keeps_drain) &&
+                           (marks.is_drained || view->change.kind == CLUSTER_DRAIN);
     }
     if (map != NULL) {
         mark_placement(map, member->id, &marks);
@@ -149,8 +151,8 @@ static unsigned list_wanted(const struct cluster_view *view, unsigned shard,
 static bool is_caught_up(const struct cluster_view *view, unsigned shard,
                          const struct view_member *member) {
     bool needs_directory = records_directories(view, shard) && records_directories(view, 0);
-    return member->match > 0 && member->match + CAUGHT_UP_ENTRIES >= view->shards[shard].commit &&
-           !member->is_joining && (member->directory != 0 || !needs_directory);
+    return member->is_caught_up && !member->is_joining &&
+           (member->directory != 0 || !needs_directory);
 }
 
 static struct member describe(const struct cluster_view *view, unsigned shard,
@@ -167,6 +169,7 @@ static struct member describe(const struct cluster_view *view, unsigned shard,
                            .is_current = view_is_reachable(view, shard, id) &&
                                          is_caught_up(view, shard, member),
                            .reads_only = member->reads_only,
+                           .has_space = member->has_space,
                            .is_spare = may_be_spare && !placement_assigns(view->map, shard, id),
                            .can_wait = is_placed && is_usable,
                            .is_leaving = view_member(view, 0, id)->is_leaving};
@@ -185,6 +188,16 @@ static bool is_splitting(const struct cluster_view *view, unsigned shard) {
 static bool is_outsider(const struct cluster_view *view, uint64_t id) {
     return id != 0 && view_root_is_fresh(view) && !view->is_joining &&
            view_member(view, 0, view->self)->is_voter && !view_has_member(view, 0, id);
+}
+
+/* Without a fresh map the old voter of a move cannot be removed, so the new one is not promoted. */
+static bool promotion_waits(const struct cluster_view *view, unsigned shard) {
+    unsigned voters = 0;
+    VIEW_EACH_MEMBER(member, view, shard) {
+        voters += member->is_voter;
+    }
+    return view->map->is_enabled && !view_root_is_fresh(view) &&
+           voters >= placement_wanted(view->map);
 }
 
 struct membership_action membership_decide(const struct cluster_view *view, unsigned shard) {
@@ -207,6 +220,11 @@ struct membership_action membership_decide(const struct cluster_view *view, unsi
     }
     struct membership_action action = {.updates_marks = records_directories(view, shard)};
     action.step = membership_next(&goal, &action.node);
+    if (action.step == MEMBERSHIP_PROMOTE && promotion_waits(view, shard)) {
+        action.step = MEMBERSHIP_NONE;
+    }
+    action.successor = membership_successor(&goal);
+    action.is_drained = shard == 0 && action.node == view->change.node && view->change.keeps_drain;
     /* The root's commit index has grown since any earlier membership of the node. */
     action.membership = shard == 0 ? group->commit : view_member(view, 0, action.node)->membership;
     return action;
@@ -229,9 +247,37 @@ static bool has_shards(const struct cluster_view *view, uint64_t id) {
                                                        !shard_set_is_empty(&node->votes)));
 }
 
-/* A removal is safe only while all other present and future voters are connected. */
+/* The voters of a shard that has no leader may be known only from the map. */
+static bool votes_in(const struct cluster_view *view, unsigned shard, uint64_t id) {
+    if (!view->map->is_enabled || shard == 0) {
+        return view_member(view, shard, id)->is_voter;
+    }
+    const struct announcement *latest = view->shards[shard].announced;
+    return latest->term > 0 ? announcement_has(latest, id, true)
+                            : placement_assigns(view->map, shard, id);
+}
+
+/* Returns an unreachable voter other than `node` if the shard lacks a quorum, or else 0. */
+static uint64_t missing_for_quorum(const struct cluster_view *view, unsigned shard, uint64_t node) {
+    unsigned voters = 0;
+    unsigned reachable = 0;
+    uint64_t missing = 0;
+    VIEW_EACH_MEMBER(member, view, 0) {
+        if (votes_in(view, shard, member->id)) {
+            bool is_reachable = view_is_reachable(view, 0, member->id);
+            voters++;
+            reachable += is_reachable;
+            missing = is_reachable || member->id == node ? missing : member->id;
+        }
+    }
+    return quorum_is_reached(reachable, voters) ? 0 : missing;
+}
+
+/* Removing a failed node costs no redundancy, so it needs only a quorum in every shard. A request
+ * to remove a working node while another one is down probably names the wrong node. */
 static enum error_code check_removal(const struct cluster_view *view, uint64_t node,
                                      struct error *error) {
+    bool is_working = view_is_reachable(view, 0, node);
     unsigned stay = 0;
     if (view_node(view, node)->is_reader) {
         return ERROR_NONE;
@@ -240,8 +286,15 @@ static enum error_code check_removal(const struct cluster_view *view, uint64_t n
         uint64_t id = member->id;
         bool matters = id != node && !view_node(view, id)->is_reader && has_shards(view, id);
         stay += id != node && member->is_voter;
-        if (matters && !view_node(view, id)->is_connected) {
+        if (is_working && matters && !view_is_reachable(view, 0, id)) {
             return REFUSE(error, REASON_REMOVAL_UNSAFE, .peer = id, .node = node);
+        }
+    }
+    for (unsigned i = 0; i < view->n_shards; i++) {
+        uint64_t missing = missing_for_quorum(view, i, node);
+        if (missing != 0) {
+            return REFUSE(error, REASON_REMOVAL_NEEDS_QUORUM, .peer = missing, .shard = i,
+                          .node = node);
         }
     }
     return stay > 0 ? ERROR_NONE : REFUSE(error, REASON_LAST_VOTER, .node = node);
@@ -255,11 +308,27 @@ static unsigned count_non_readers(const struct cluster_view *view) {
     return holders;
 }
 
+/* Adding a member cancels its drain or removal. That cannot help a node that has lost its disk. */
+static enum error_code check_add_member(const struct cluster_view *view, uint64_t id,
+                                        struct error *error) {
+    const struct view_member *member = view_member(view, 0, id);
+    const struct view_node *node = view_node(view, id);
+    bool is_refused = !node->is_connected && node->refused_directory != 0 &&
+                      member->directory != 0 && node->refused_directory != member->directory;
+    bool is_retiring = change_is_retiring(&view->change, id);
+    if (is_retiring ? view->change.keeps_drain : is_refused && member->is_leaving) {
+        return REFUSE(error, REASON_CHANGE_IN_PROGRESS, .node = id,
+                      .name = change_participle(is_retiring ? CLUSTER_REPLACE : CLUSTER_REMOVE));
+    }
+    return is_refused && !is_retiring ? REFUSE(error, REASON_DIRECTORY_MISMATCH, .node = id)
+                                      : ERROR_NONE;
+}
+
 static enum error_code check_add(const struct cluster_view *view, uint64_t node,
                                  struct error *error) {
     uint64_t cluster_id = view_node(view, node)->handshake.cluster_id;
     if (is_member(view, node)) {
-        return ERROR_NONE;
+        return check_add_member(view, node, error);
     }
     unsigned most = max_members(view);
     if (view->shards[0].n_members >= most) {

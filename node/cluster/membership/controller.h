@@ -15,6 +15,8 @@ struct membership_action {
     enum membership_step step;
     uint64_t node;
     uint64_t membership; /* for MEMBERSHIP_ADD; see marks.h */
+    bool is_drained;     /* likewise */
+    uint64_t successor;  /* for MEMBERSHIP_HAND_OVER; 0: the most up-to-date voter */
 };
 
 struct membership_action membership_decide(const struct cluster_view *view, unsigned shard);

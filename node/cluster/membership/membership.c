@@ -18,6 +18,7 @@ struct membership {
     struct changes *changes;
     struct observer *observer;
     uint64_t warned_ms;
+    struct shard_set promoting; /* the shards in which this node has just proposed a promotion */
 };
 
 struct membership *membership_new(const struct local_node *local, struct shards *shards,
@@ -118,7 +119,7 @@ static void change_member(struct membership *membership, unsigned shard,
     } else if (action.step != MEMBERSHIP_ADD) {
         servers[at].voter = action.step == MEMBERSHIP_PROMOTE;
     } else if (node != NULL) {
-        marks_begin(node, action.membership, address);
+        marks_begin(node, action.membership, action.is_drained, address);
         servers[n++] = (struct group_server){.id = action.node, .address = address};
     } else {
         if (local_is_due(&membership->warned_ms, WARN_EVERY_MS)) {
@@ -130,6 +131,9 @@ static void change_member(struct membership *membership, unsigned shard,
     }
     if (n <= LIMIT_NODES && propose(group, servers, n)) {
         say_info(events[action.step], "shard=%u node=%" PRIu64, shard, action.node);
+        if (action.step == MEMBERSHIP_PROMOTE) {
+            shard_set_add(&membership->promoting, shard);
+        }
     }
 }
 
@@ -153,7 +157,7 @@ static void update_shard(struct membership *membership, const struct cluster_vie
         }
         break;
     case MEMBERSHIP_HAND_OVER:
-        if (group_transfer(group, view->now_ms, 0)) {
+        if (group_transfer(group, view->now_ms, action.successor)) {
             say_info("transferring leadership before removal", "shard=%u", shard);
         }
         break;
@@ -176,5 +180,23 @@ void membership_update(struct membership *membership, uint64_t now_ms) {
     }
     for (unsigned i = 1; i < view->n_shards; i++) {
         update_shard(membership, view, i);
+    }
+}
+
+void membership_finish_moves(struct membership *membership) {
+    const struct cluster_view *view = NULL;
+    SHARD_SET_EACH (i, &membership->promoting) {
+        if (membership->local->is_closing ||
+            group_is_changing(shards_group(membership->shards, 0)) ||
+            group_is_changing(shards_group(membership->shards, i))) {
+            continue;
+        }
+        shard_set_remove(&membership->promoting, i);
+        view = view != NULL ? view : observer_capture(membership->observer);
+        const struct membership_action action = membership_decide(view, i);
+        if (action.step == MEMBERSHIP_REMOVE || action.step == MEMBERSHIP_DEMOTE) {
+            change_member(membership, i, action);
+            view = NULL; /* it points into the configuration that was just replaced */
+        }
     }
 }

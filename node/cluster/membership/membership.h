@@ -16,3 +16,6 @@ enum error_code membership_change(struct membership *membership, enum cluster_ch
 enum error_code membership_transfer(struct membership *membership, unsigned shard, uint64_t node,
                                     struct error *error);
 void membership_update(struct membership *membership, uint64_t now_ms);
+/* Removes the old voter of a move as soon as the new one's promotion has committed. Until then, a
+ * zone that contains both has half of the votes. Call this in every loop iteration. */
+void membership_finish_moves(struct membership *membership);

@@ -31,24 +31,25 @@ static bool is_available(const struct membership_goal *goal, const struct member
     return member->id == goal->self || member->is_current;
 }
 
-/* Whether all remaining voters are available, and a quorum is available without `leaving`. */
-static bool can_spare(const struct membership_goal *goal, uint64_t leaving) {
+/* A quorum must be available without `leaving`. While a remaining voter is unavailable, the removal
+ * must also not reduce the number of further failures that the group survives. */
+static bool can_spare(const struct membership_goal *goal, const struct member *leaving) {
+    bool is_degraded = false;
     unsigned voters = 0;
     unsigned available = 0;
     unsigned staying = 0;
     for (unsigned i = 0; i < goal->n_members; i++) {
         const struct member *member = &goal->members[i];
-        if (!member->voter || member->id == leaving) {
+        if (!member->voter || member == leaving) {
             continue;
         }
-        if (should_vote(goal, member) && !is_available(goal, member)) {
-            return false;
-        }
+        is_degraded |= should_vote(goal, member) && !is_available(goal, member);
         voters++;
         available += is_available(goal, member) ? 1 : 0;
         staying += should_vote(goal, member) ? 1 : 0;
     }
-    return staying > 0 && quorum_is_reached(available, voters);
+    bool weakens = is_available(goal, leaving) && quorum_size(voters) == quorum_size(voters + 1);
+    return staying > 0 && quorum_is_reached(available, voters) && !(is_degraded && weakens);
 }
 
 static bool all_have_votes(const struct membership_goal *goal) {
@@ -95,7 +96,7 @@ static const struct member *unwanted(const struct membership_goal *goal) {
 /* A standby never votes, so it can go at any time. */
 static enum membership_step step_out(const struct membership_goal *goal,
                                      const struct member *leaving) {
-    if (leaving->voter && !can_spare(goal, leaving->id)) {
+    if (leaving->voter && !can_spare(goal, leaving)) {
         return MEMBERSHIP_UNSAFE;
     }
     if (leaving->id != goal->self && is_wanted(goal, leaving->id)) {
@@ -124,6 +125,25 @@ static enum membership_step step_in(const struct membership_goal *goal, uint64_t
     return MEMBERSHIP_NONE;
 }
 
+uint64_t membership_successor(const struct membership_goal *goal) {
+    for (unsigned i = 0; i < goal->n_members; i++) {
+        const struct member *member = &goal->members[i];
+        if (member->id != goal->self && member->voter && should_vote(goal, member) &&
+            member->is_current && member->has_space) {
+            return member->id;
+        }
+    }
+    return 0;
+}
+
+/* A leader cannot remove itself. If its own replica is moving, it transfers the leadership before
+ * the promotion, so that the group does not have an extra voter for the length of an election. */
+static bool transfers_first(const struct membership_goal *goal) {
+    const struct member *self = find(goal, goal->self);
+    return self != NULL && self->can_wait && !should_vote(goal, self) &&
+           membership_successor(goal) != 0;
+}
+
 enum membership_step membership_next(const struct membership_goal *goal, uint64_t *id) {
     const struct member *leaving = unwanted(goal);
     enum membership_step out = leaving != NULL ? step_out(goal, leaving) : MEMBERSHIP_NONE;
@@ -133,6 +153,10 @@ enum membership_step membership_next(const struct membership_goal *goal, uint64_
     }
     /* A joining replica may be what makes the other one dispensable. */
     enum membership_step in = step_in(goal, id);
+    if (in == MEMBERSHIP_PROMOTE && transfers_first(goal)) {
+        *id = goal->self;
+        return MEMBERSHIP_HAND_OVER;
+    }
     if (in == MEMBERSHIP_NONE && leaving != NULL) {
         *id = leaving->id;
         return MEMBERSHIP_UNSAFE;

@@ -1,9 +1,9 @@
 /* The next single step from a Raft group's members towards the wanted ones. Pure.
  *
  * A missing node is added as a standby (a learner), and promoted once it has caught up. An unwanted
- * voter is removed only while every remaining voter is connected and caught up, and an unwanted
- * leader first transfers its leadership. When a replica moves, the new voter is promoted before the
- * old one is removed. Read replicas stay standbys, and nothing waits for them. */
+ * voter is removed only if the remaining voters have a quorum, and an unwanted leader first
+ * transfers its leadership. When a replica moves, the new voter is promoted before the old one is
+ * removed. Read replicas stay standbys, and nothing waits for them. */
 #pragma once
 
 #include <stdbool.h>
@@ -16,6 +16,7 @@ struct member {
     bool voter;
     bool is_current; /* connected and caught up */
     bool reads_only;
+    bool has_space;  /* enough to lead */
     bool is_spare;   /* should keep its replica, but without a vote */
     bool can_wait;   /* keeps its vote until all wanted members have theirs */
     bool is_leaving; /* leaves the cluster, even if fewer than `replicas` voters remain */
@@ -43,3 +44,5 @@ enum membership_step {
 
 /* Returns the next step, and in `id` the node that it concerns. */
 enum membership_step membership_next(const struct membership_goal *goal, uint64_t *id);
+/* Returns a remaining voter that can take over the leadership, or 0. */
+uint64_t membership_successor(const struct membership_goal *goal);

@@ -147,9 +147,12 @@ bool placement_may_move(const struct cluster_view *view) {
 
 bool placement_may_delete(const struct cluster_view *view, unsigned shard) {
     const struct announcement *latest = view_announcement(view, shard);
-    return view->map->is_enabled && view->shards[shard].is_remote && view_root_is_fresh(view) &&
-           latest != NULL && !latest->is_changing && !announcement_has(latest, view->self, false) &&
-           !placement_assigns(view->map, shard, view->self);
+    bool is_unassigned =
+        view_root_is_fresh(view) && !placement_assigns(view->map, shard, view->self);
+    /* A full node may be unable to store the new map until it has deleted a replica. */
+    return view->map->is_enabled && view->shards[shard].is_remote && latest != NULL &&
+           !latest->is_changing && !announcement_has(latest, view->self, false) &&
+           (is_unassigned || view->is_disk_tight);
 }
 
 /* --- leader balancing ------------------------------------------------------------------------- */
@@ -175,7 +178,7 @@ static bool may_transfer(const struct cluster_view *view, const struct placement
     uint64_t delay_ms = view->now_ms < view->change.balance_until_ms ? 0 : BALANCE_AFTER_MS;
     return shard->is_leader && view->now_ms >= shard->leading_since_ms + delay_ms &&
            to->id != view->self && to->is_voter && view_node(view, to->id)->is_connected &&
-           to->match != 0 && to->match + CAUGHT_UP_ENTRIES >= shard->commit && to->has_space;
+           to->is_caught_up && to->has_space;
 }
 
 /* All other nodes may be transferring to the same node, so this one transfers only its share. */

@@ -25,5 +25,5 @@ unsigned placement_transfers(const struct cluster_view *view,
                              struct placement_move moves[LIMIT_SHARDS]);
 /* Without a map, the voters take turns as preferred leaders, in the order of their ids. */
 uint64_t placement_preferred_leader(const struct cluster_view *view, unsigned shard);
-/* Whether both the map and the shard's leader say that this node's replica is not needed. */
+/* Whether this node's replica has moved away and is no longer needed. */
 bool placement_may_delete(const struct cluster_view *view, unsigned shard);

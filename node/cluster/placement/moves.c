@@ -36,7 +36,8 @@ const char *placement_reason_text(enum placement_reason reason) {
                                         [PLACEMENT_DRAIN] =
                                             "the source node is draining or being removed",
                                         [PLACEMENT_ROOM] = "the target node is low on disk space",
-                                        [PLACEMENT_ZONE] = "two replicas are in one zone",
+                                        [PLACEMENT_FULL] = "the source node is low on disk space",
+[PLACEMENT_ZONE] = "two replicas are in one zone",
                                         [PLACEMENT_BALANCE] = "rebalancing data or load"};
     return texts[reason];
 }
@@ -199,6 +200,11 @@ static bool lacks_room(const struct plan *plan, unsigned i, unsigned shard) {
            node->free_bytes < plan->is->shards[shard].bytes / 2;
 }
 
+/* Nodes announce their free space beyond twice min_free_disk, so this precedes refused writes. */
+static bool is_full(const struct plan *plan, unsigned i) {
+    return plan->is->nodes[i].health == PLACEMENT_UP && plan->is->nodes[i].free_bytes == 0;
+}
+
 static bool keeps(const struct plan *plan, unsigned i, unsigned shard) {
     return holds(plan, i, shard) && stays(&plan->is->nodes[i]) && !lacks_room(plan, i, shard);
 }
@@ -220,7 +226,8 @@ static bool may_take(const struct plan *plan, unsigned i, unsigned shard) {
            (has_it || node->free_bytes > 2 * plan->is->shards[shard].bytes);
 }
 
-/* Chooses the lightest node in the zone that has the fewest replicas apart from `from`. */
+/* Chooses the lightest node in the zone that has the fewest replicas apart from `from`. A full node
+ * that already has the data is the last resort. */
 static unsigned best_taker(const struct plan *plan, unsigned shard, unsigned from) {
     unsigned best = NOBODY;
     unsigned best_near = 0;
@@ -228,7 +235,7 @@ static unsigned best_taker(const struct plan *plan, unsigned shard, unsigned fro
         if (!may_take(plan, i, shard)) {
             continue;
         }
-        unsigned near = neighbours(plan, shard, i, from);
+        unsigned near = neighbours(plan, shard, i, from) + (is_full(plan, i) ? LIMIT_NODES : 0);
         if (best == NOBODY || near < best_near ||
             (near == best_near && plan->weights[i] < plan->weights[best])) {
             best = i;
@@ -383,6 +390,39 @@ static bool fix_count(const struct plan *plan, unsigned shard, struct placement_
            choose(plan, move, from, to, reason);
 }
 
+/* --- full nodes ------------------------------------------------------------------------------- */
+
+/* A full node sheds only a few replicas at a time, because each one may free enough space. */
+static bool is_shedding(const struct plan *plan, unsigned i) {
+    struct traffic traffic = {0};
+    SHARD_SET_EACH (k, &plan->is->nodes[i].votes) {
+        if (!holds(plan, i, k) && plan->is->shards[k].leader != 0) {
+            add_traffic(plan, &traffic, k);
+        }
+    }
+    return is_jammed(plan, traffic);
+}
+
+/* Moves the largest replica that fits elsewhere. The vote in shard 0 goes last: that frees no
+ * space, but keeps the shard writable. */
+static bool fix_space(const struct plan *plan, unsigned from, struct placement_move *move) {
+    const struct placement_shard *shards = plan->is->shards;
+    bool is_found = false;
+    SHARD_SET_EACH (k, &plan->is->nodes[from].shards) {
+        bool is_better =
+            !is_found || move->shard == 0 || shards[k].bytes > shards[move->shard].bytes;
+        if (!is_better || shards[k].leader == 0 || shard_set_has(&plan->moving, k)) {
+            continue;
+        }
+        unsigned to = best_taker(plan, k, from);
+        if (to != NOBODY && !is_full(plan, to) && !is_jammed(plan, plan->filling[to])) {
+            move->shard = k;
+            is_found = choose(plan, move, from, to, PLACEMENT_FULL);
+        }
+    }
+    return is_found;
+}
+
 /* --- balancing -------------------------------------------------------------------------------- */
 
 static bool is_calm(const struct plan *plan) {
@@ -407,7 +447,7 @@ static bool fix_zones(const struct plan *plan, unsigned shard, struct placement_
     unsigned from = most_needless(plan, shard, true);
     unsigned near = from != NOBODY ? neighbours(plan, shard, from, NOBODY) : 0;
     unsigned to = near > 0 ? best_taker(plan, shard, from) : NOBODY;
-    return to != NOBODY && neighbours(plan, shard, to, from) < near &&
+    return to != NOBODY && !is_full(plan, to) && neighbours(plan, shard, to, from) < near &&
            choose(plan, move, from, to, PLACEMENT_ZONE);
 }
 
@@ -449,6 +489,11 @@ bool placement_next(const struct placement *placement, struct placement_move *mo
     }
     for (move->shard = 0; move->shard < placement->n_shards; move->shard++) {
         if (placement->shards[move->shard].leader != 0 && fix_count(&plan, move->shard, move)) {
+            return true;
+        }
+    }
+    for (unsigned i = 0; i < placement->n_nodes; i++) {
+        if (is_full(&plan, i) && !is_shedding(&plan, i) && fix_space(&plan, i, move)) {
             return true;
         }
     }

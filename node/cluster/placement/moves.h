@@ -1,8 +1,8 @@
 /* The next move towards a better placement map. Pure.
  *
  * The goals, most urgent first: every shard has the wanted number of replicas on nodes that are up
- * and staying; its replicas are in as many zones as possible; all nodes carry about the same
- * weight. docs/placement.md describes the rules for operators. */
+ * and staying; no node is low on disk space; a shard's replicas are in as many zones as possible;
+ * all nodes carry about the same weight. docs/placement.md describes the rules for operators. */
 #pragma once
 
 #include "node/cluster/view/placement.h"
@@ -13,6 +13,7 @@ enum placement_reason {
     PLACEMENT_REPAIR,
     PLACEMENT_DRAIN,
     PLACEMENT_ROOM,
+    PLACEMENT_FULL,
     PLACEMENT_ZONE,
     PLACEMENT_BALANCE
 };

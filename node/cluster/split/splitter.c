@@ -39,6 +39,7 @@ struct splitter {
     struct split_history history;
     uint64_t led[LIMIT_SHARDS]; /* router_led() at `led_ms` */
     uint64_t led_ms;
+    unsigned n_asked; /* selects the peer in ask_next_peer() */
 };
 
 struct splitter *splitter_new(const struct local_node *local, struct shards *shards,
@@ -136,7 +137,7 @@ void splitter_send(struct splitter *splitter, uint64_t to) {
     registry_send(splitter->registry, to, PEER_MESSAGE_SPLITS, &list);
 }
 
-bool splitter_receive(struct splitter *splitter, struct slice list) {
+bool splitter_receive(struct splitter *splitter, uint64_t from, struct slice list) {
     struct slot_map learned;
     if (!slot_map_decode(list, &learned)) {
         return false;
@@ -144,8 +145,24 @@ bool splitter_receive(struct splitter *splitter, struct slice list) {
     if (splitter->local->is_started && slot_map_join(splitter->slots, &learned)) {
         open_children(splitter);
     }
+    if (learned.n_founded == splitter->slots->n_founded &&
+        slot_map_steps(&learned) < slot_map_steps(splitter->slots)) {
+        splitter_send(splitter, from);
+    }
     slot_map_free(&learned);
     return true;
+}
+
+/* A node normally learns of splits from shard 0. While it hears no leader there, it compares its
+ * list with one peer after another. */
+static void ask_next_peer(struct splitter *splitter, const struct cluster_view *view) {
+    for (unsigned i = 0; i < view->n_nodes; i++) {
+        uint64_t id = view->nodes[splitter->n_asked++ % view->n_nodes].id;
+        if (id != view->self && view_supported_level(view, id) >= MACHINE_LEVEL_4) {
+            splitter_send(splitter, id);
+            return;
+        }
+    }
 }
 
 /* Shard 0 is flushed after a split, because startup reads the splits from its database. */
@@ -412,9 +429,13 @@ static void measure_load(struct splitter *splitter, uint64_t now_ms) {
 
 void splitter_consider(struct splitter *splitter, uint64_t now_ms) {
     struct split_history *history = &splitter->history;
+    const struct cluster_view *view = observer_capture(splitter->observer);
+    if (!view->hears_root && !view->is_joining) {
+        ask_next_peer(splitter, view);
+    }
     measure_load(splitter, now_ms);
-    if (!splitter->plan.is_in_flight && split_choose(observer_capture(splitter->observer), history,
-                                                     &history->candidate, &splitter->weight)) {
+    if (!splitter->plan.is_in_flight &&
+        split_choose(view, history, &history->candidate, &splitter->weight)) {
         const uint64_t weight = splitter->weight;
         splitter->plan.done = on_split_point;
         submit(splitter, &splitter->plan, history->candidate, COMMAND_SPLIT_POINT, &weight, 1);

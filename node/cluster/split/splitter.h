@@ -23,11 +23,11 @@ bool splitter_learn(struct splitter *splitter, unsigned child, uint64_t index);
 /* Sends the list of splits to a follower that gets no snapshot because of a split. The child may
  * need its vote, and it cannot learn that from shard 0 if shard 0 is the parent. */
 void splitter_send(struct splitter *splitter, uint64_t to);
-/* Returns false if the list is malformed. */
-bool splitter_receive(struct splitter *splitter, struct slice list);
+/* Returns false if the list is malformed. A sender that knows less gets this node's list. */
+bool splitter_receive(struct splitter *splitter, uint64_t from, struct slice list);
 /* Advances the split that is in progress, on every tick. */
 void splitter_update(struct splitter *splitter, uint64_t now_ms);
-/* Looks for a shard to split, twice a second. */
+/* Looks for a shard to split and for splits that this node has missed, twice a second. */
 void splitter_consider(struct splitter *splitter, uint64_t now_ms);
 
 /* See shard_port. */

@@ -139,7 +139,8 @@ void changes_check_progress(struct changes *changes, uint64_t now_ms) {
         check_removal(changes, marks.is_leaving);
     } else if (request->kind == CLUSTER_DRAIN && is_member && marks.is_drained) {
         finish(changes, "a node is draining");
-    } else if (change_is_adding(request) && is_member && !marks.is_leaving && !marks.is_drained) {
+    } else if (change_is_adding(request) && is_member && !marks.is_leaving &&
+               (!marks.is_drained || request->kind == CLUSTER_REPLACE)) {
         finish(changes, "a node was added");
     }
     if (request->kind != CLUSTER_CHANGE_NONE && now_ms >= changes->deadline_ms) {
@@ -165,6 +166,21 @@ static bool is_about_leaders(uint8_t kind) {
     return kind == CLUSTER_TRANSFER || kind == CLUSTER_REBALANCE;
 }
 
+/* Releases before feature level 4 wait for a replacement to clear the mark. A repeated request may
+ * arrive while the node is not a member, and therefore has no marks. */
+static bool keeps_drain(const struct changes *changes, const struct change_message *message) {
+    const struct change_request *request = &changes->request;
+    bool is_repeated = request->kind == CLUSTER_REPLACE && request->node == message->node;
+    return message->kind == CLUSTER_REPLACE && locator_level(changes->locator) >= MACHINE_LEVEL_4 &&
+           (member_marks(shards_group(changes->shards, 0), message->node).is_drained ||
+            (is_repeated && request->keeps_drain));
+}
+
+/* A replacement ends by adding the node. Superseding it would keep the lost directory a member. */
+static bool is_implied(const struct changes *changes, const struct change_message *message) {
+    return message->kind == CLUSTER_ADD && change_is_retiring(&changes->request, message->node);
+}
+
 static void begin(struct changes *changes, const struct change_message *message) {
     struct change_request *request = &changes->request;
     uint64_t now_ms = clock_monotonic_ms();
@@ -173,6 +189,7 @@ static void begin(struct changes *changes, const struct change_message *message)
         request->balance_until_ms = message->kind == CLUSTER_TRANSFER ? 0 : now_ms + BALANCE_MS;
         return;
     }
+    request->keeps_drain = keeps_drain(changes, message);
     request->kind = (enum cluster_change)message->kind;
     request->node = message->node;
     request->membership = message->membership;
@@ -209,6 +226,9 @@ static void send_message(const struct changes *changes, const struct change_mess
 void changes_submit(struct changes *changes, enum cluster_change kind, uint64_t node) {
     const struct identity *identity = &changes->local->identity;
     struct change_message message = {.node = node, .kind = (uint8_t)kind};
+    if (is_implied(changes, &message)) {
+        return;
+    }
     message.number = identity->incarnation + (identity->boot << 32) + ++changes->n_submitted;
     for (unsigned i = 0; i < shards_count(changes->shards); i++) {
         uint64_t membership = member_marks(locator_members(changes->locator, i), node).membership;
@@ -252,7 +272,7 @@ static bool applies_to_self(const struct changes *changes, uint8_t kind) {
 static bool is_new(const struct changes *changes, uint64_t from,
                    const struct change_message *message) {
     return message->number != changes->numbers[0] && message->number != changes->numbers[1] &&
-           message->node != from && message->node != 0 &&
+           !is_implied(changes, message) && message->node != from && message->node != 0 &&
            (message->node != changes->local->id || applies_to_self(changes, message->kind));
 }
 
@@ -274,8 +294,7 @@ void changes_receive(struct changes *changes, uint64_t from, struct slice header
     } else if (message.is_removed) {
         if (remembers(changes, message.node, message.incarnation) &&
             forget(changes, message.node, message.incarnation) &&
-            request->kind == CLUSTER_REPLACE && request->node == message.node &&
-            !request->is_readding) {
+            change_is_retiring(request, message.node)) {
             begin_readding(changes);
         }
     } else if (is_about_leaders(message.kind) || is_new(changes, from, &message)) {

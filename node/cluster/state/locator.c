@@ -70,6 +70,19 @@ enum presence locator_presence(const struct locator *locator, uint64_t node) {
     return highest;
 }
 
+/* A removed node keeps the last configuration that it received, in which it is marked as leaving. A
+ * replacement may replay the same mark of its predecessor, whose data directory differs. */
+bool locator_is_departing(const struct locator *locator) {
+    const struct local_node *local = locator->local;
+    const struct marks marks = member_marks(shards_group(locator->shards, 0), local->id);
+    if (!marks.is_leaving || marks.directory != local->identity.incarnation) {
+        return false;
+    }
+    const struct placement_node *node = placement_find(&locator->map, local->id);
+    return !locator->map.is_enabled || node == NULL ||
+           (shard_set_is_empty(&node->shards) && locator_count_local(locator) == 1);
+}
+
 uint64_t locator_leader(const struct locator *locator, unsigned shard) {
     if (!locator_is_remote(locator, shard)) {
         return group_leader(shards_group(locator->shards, shard));
@@ -287,7 +300,8 @@ void locator_on_shard_event(struct locator *locator, unsigned shard) {
 }
 
 void locator_on_connected(struct locator *locator) {
-    locator->has_news = locator->local->is_started;
+    /* Before its disk is measured, the node would announce that it is full. */
+    locator->has_news = locator->local->is_started && disk_usage(locator->disk)->total_bytes > 0;
 }
 
 static void put_announcement(const struct locator *locator, unsigned shard, struct buffer *out) {

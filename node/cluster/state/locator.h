@@ -24,6 +24,8 @@ unsigned locator_count_local(const struct locator *locator);
 const struct group *locator_members(const struct locator *locator, unsigned shard);
 /* The highest presence that the node has in any shard. */
 enum presence locator_presence(const struct locator *locator, uint64_t node);
+/* Whether this node is being removed and has no replicas left to move, or has been removed. */
+bool locator_is_departing(const struct locator *locator);
 /* Returns 0 if no leader is known. */
 uint64_t locator_leader(const struct locator *locator, unsigned shard);
 uint64_t locator_leader_changes(const struct locator *locator, unsigned shard);

@@ -31,6 +31,7 @@ struct peer_record {
     struct buffer report; /* empty while it is disconnected */
     struct upgrade_timer timer; /* from the report */
     char console[STATUS_CONSOLE_SIZE];
+    uint64_t refused_directory;  /* see struct view_node */
     struct peer_refusal refused; /* why this node refused the peer */
     struct peer_refusal refuses; /* why the peer refused this node */
 };

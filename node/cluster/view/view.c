@@ -83,6 +83,10 @@ bool change_is_adding(const struct change_request *change) {
     return change->kind == CLUSTER_ADD || (change->kind == CLUSTER_REPLACE && change->is_readding);
 }
 
+bool change_is_retiring(const struct change_request *change, uint64_t id) {
+    return change->kind == CLUSTER_REPLACE && change->node == id && !change->is_readding;
+}
+
 const char *change_participle(enum cluster_change kind) {
     static const char *const words[] = {[CLUSTER_ADD] = "added",
                                         [CLUSTER_REMOVE] = "removed",

@@ -12,8 +12,6 @@
 #include "node/sessions/host.h"
 #include "raft/transport/peers.h"
 
-enum { CAUGHT_UP_ENTRIES = 64 }; /* the lag up to which a follower counts as caught up */
-
 /* The latest announcement from a shard's leader. Only clusters with a placement map send these. */
 struct announcement {
     uint64_t leader; /* 0: it has resigned */
@@ -47,6 +45,7 @@ struct change_request {
     uint64_t membership; /* the one to end (marks.h); a later membership of the node is not meant */
     uint64_t incarnation; /* the node's data directory when the change began, or 0 if unknown */
     bool is_readding;     /* the second phase of CLUSTER_REPLACE */
+    bool keeps_drain;     /* the node that is being replaced was drained */
     uint64_t balance_after_ms;   /* leader balancing is paused until then */
     uint64_t balance_until_ms;   /* leader balancing is forced until then */
     uint64_t dismissed_until_ms; /* a peer has said that this node is no longer a member */
@@ -60,6 +59,7 @@ struct view_node {
     bool has_unarchived;            /* see unarchived_delays_removal(); set at the root's leader */
     struct peer_identity handshake; /* the latest accepted one, or zero */
     uint64_t heard_ms; /* the time of its latest report, or else the start of this process */
+    uint64_t refused_directory; /* from its latest handshake if that was refused, or else 0 */
     struct slice report;
     struct upgrade_timer timer;
     struct node_settings settings;
@@ -74,8 +74,9 @@ struct view_member {
     bool is_drained;
     bool is_wiped; /* the node now has a different data directory than this member had */
     bool is_joining;
-    bool reads_only; /* by its own account, which the configuration may not reflect yet */
-    bool has_space;  /* enough to lead, and for some time */
+    bool is_caught_up; /* see group_is_caught_up() */
+    bool reads_only;   /* by its own account, which the configuration may not reflect yet */
+    bool has_space;    /* enough to lead, and for some time */
     uint64_t membership;
     uint64_t directory; /* 0: not recorded yet */
     uint64_t match;
@@ -146,5 +147,7 @@ bool announcement_is_recent(const struct config *config, uint64_t heard_ms, uint
 bool announcement_has(const struct announcement *announced, uint64_t id, bool as_voter);
 bool change_is_removing(const struct change_request *change);
 bool change_is_adding(const struct change_request *change);
+/* Whether a replacement is still removing the node's old data directory from the shards. */
+bool change_is_retiring(const struct change_request *change, uint64_t id);
 /* Returns "added", "removed", "replaced" or "drained". */
 const char *change_participle(enum cluster_change kind);

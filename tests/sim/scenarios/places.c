@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/threshold.h"
 #include "node/router/forward.h"
 #include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
@@ -9,6 +10,7 @@
 #include "tests/sim/held.h"
 #include "tests/sim/places.h"
 #include "tests/sim/scenario.h"
+#include "tests/sim/thresholds.h"
 
 /* The shard that these are about: 0 is on every node. */
 enum { SHARD = 1 };
@@ -299,6 +301,165 @@ SCENARIO(a_removal_that_waits_is_taken_back_while_its_node_leads_shard_0) {
     UNTIL(!member_marks(shards_group(teller->server->shards, 0), leaving->id).is_leaving);
     node_start(away);
     UNTIL(places_are_done());
+}
+
+/* --- moves under adverse conditions ----------------------------------------------------------- */
+
+SCENARIO(replicas_move_off_two_full_nodes) {
+    found_placed((struct cluster_options){.n_nodes = 5});
+    struct node *full[] = {leader_of(SHARD), follower()};
+    struct talk *talks[] = {talk_in(far_node(), 0), talk_in(far_node(), SHARD)};
+    EXPECT_OF("1", talks[SHARD], "INCR a");
+    for (unsigned i = 0; i < 2; i++) {
+        struct disk *disk = full[i]->host->disk;
+        disk->capacity = disk->used + full[i]->config.min_free_disk / 4;
+    }
+    for (unsigned i = 0; i < 2; i++) {
+        UNTIL(!shard_has_anything(shards_get(full[i]->server->shards, SHARD)));
+        UNTIL(member_presence(group_of(leader_of(0), 0), full[i]->id) == STANDBY);
+    }
+    EXPECT_OF("1", talks[0], "INCR a");
+    EXPECT_OF("2", talks[SHARD], "INCR a");
+}
+
+SCENARIO(a_busy_shard_moves_over_a_slow_link) {
+    found_placed((struct cluster_options){.n_nodes = 4, .trailing_entries = 4096});
+    struct node *leader = leader_of(SHARD);
+    struct node *taker = far_node();
+    struct talk *talk = talk_in(leader, SHARD);
+    net_path(leader->id, taker->id)->distance_ns = 300 * SIM_MS;
+    order("DRAIN", follower());
+    for (unsigned n = 0; !votes(taker); n++) {
+        EXPECT_OF("OK", talk, "SET a 1");
+        EXPECT(n < 10000);
+    }
+    const struct group *group = group_of(leader, SHARD);
+    EXPECT(group_match(group, taker->id) + 64 < group_commit(group));
+}
+
+/* The first seed moves the leader's replica, and the second one a follower's. */
+SCENARIO_SEEDS(a_move_has_four_voters_only_until_the_promotion_commits, 2) {
+    found_placed((struct cluster_options){.n_nodes = 4});
+    struct node *drained = scenario_seed() == 1 ? leader_of(SHARD) : follower();
+    struct node *taker = far_node();
+    order("DRAIN", drained);
+    UNTIL(votes(taker));
+    UNTIL(!group_is_changing(group_of(leader_of(SHARD), SHARD)));
+    EXPECT(count_voters() == 3 && !votes(drained));
+}
+
+static bool is_receiving(const struct node *node) {
+    return snapshot_streams_progress(node->server->streams, SHARD).receiving;
+}
+
+SCENARIO(a_snapshot_that_restores_the_quorum_preempts_a_move) {
+    thresholds_minimize();
+    found_placed((struct cluster_options){.n_nodes = 4, .trailing_entries = 1});
+    struct node *leader = leader_of(SHARD);
+    struct node *lagging = follower();
+    struct node *drained = find_node(true, leader->id, lagging->id);
+    struct node *taker = far_node();
+    struct talk *talk = talk_in(leader, SHARD);
+    leader->server->local.config->move_rate = THRESHOLD(SNAPSHOT_CHUNK) / 5;
+    starved = lagging->id;
+    lose_messages(is_for_the_taker);
+    run_for_ms(11 * cluster_options()->election_ms); /* The leader stops retaining its log. */
+    node_kill(lagging, false);
+    for (unsigned i = 0; i < 40; i++) {
+        static const uint8_t value[20000];
+        talk_send_value(talk, slice_make(value, sizeof value), "SET large");
+        EXPECT_NEXT("OK", talk);
+    }
+    order("DRAIN", drained);
+    UNTIL(is_receiving(taker));
+    node_start(lagging);
+    lose_messages(NULL);
+    run_for_ms(2000);
+    EXPECT(is_receiving(taker));
+    node_kill(drained, false);
+    UNTIL(shards_get(lagging->server->shards, SHARD)->stats.snapshots_installed > 0);
+    EXPECT_OF("OK", talk, "SET a 1");
+    EXPECT(shards_get(taker->server->shards, SHARD)->stats.snapshots_installed == 0);
+}
+
+/* --- replacements and removals ---------------------------------------------------------------- */
+
+static void lose_disk(struct node *node) {
+    node_kill(node, false);
+    disk_wipe(node->host->disk);
+    invariants_forget_node(node);
+    places_on_sent_away(node);
+    node->joins = true;
+}
+
+/* The second seed uses a placement map. */
+SCENARIO_SEEDS(two_of_five_voters_are_replaced_while_both_are_down, 2) {
+    found_cluster((struct cluster_options){
+        .n_nodes = 5, .n_shards = 2, .replicas = scenario_seed() == 2 ? 5 : 0});
+    settle_levels();
+    UNTIL(places_are_done());
+    run_for_ms(2000);
+    EXPECT_OF("OK", talk_in(cluster_node(1), SHARD), "SET a 1");
+    lose_disk(cluster_node(4));
+    lose_disk(cluster_node(5));
+    run_for_ms(1000);
+    order("REPLACE", cluster_node(4));
+    order("REPLACE", cluster_node(5));
+    UNTIL(count_voters() == 3);
+    node_start(cluster_node(4));
+    node_start(cluster_node(5));
+    UNTIL(count_voters() == 5 && cluster_has_all_voters());
+    EXPECT_OF("1", talk_in(cluster_node(5), SHARD), "GET a");
+}
+
+SCENARIO(adding_a_wiped_node_is_refused_unless_it_is_being_replaced) {
+    found_placed((struct cluster_options){.n_nodes = 4});
+    lose_disk(cluster_node(4));
+    node_start(cluster_node(4));
+    run_for_ms(2000);
+    EXPECT(strstr(ask(1, "CLUSTER ADD 4"), "[directory_mismatch") != NULL);
+    EXPECT_ANSWER("OK", 1, "CLUSTER REPLACE 4");
+    EXPECT_ANSWER("OK", 1, "CLUSTER ADD 4");
+    UNTIL(places_are_done());
+}
+
+SCENARIO(a_replaced_node_stays_drained) {
+    struct node *drained = found_four_with_one_drained();
+    lose_disk(drained);
+    order("REPLACE", drained);
+    node_start(drained);
+    UNTIL(places_are_done());
+    EXPECT(member_marks(group_of(leader_of(0), 0), drained->id).is_drained);
+    order("ADD", drained);
+    UNTIL(!member_marks(group_of(leader_of(0), 0), drained->id).is_drained);
+}
+
+/* The second seed uses a placement map. */
+SCENARIO_SEEDS(a_departing_node_redirects_its_clients, 2) {
+    found_cluster((struct cluster_options){
+        .n_nodes = 4, .n_shards = 2, .replicas = scenario_seed() == 2 ? 3 : 0});
+    settle_levels();
+    UNTIL(places_are_done());
+    struct node *removed = leader_of(SHARD);
+    struct node *other = follower();
+    struct talk *talk = talk_in(removed, SHARD);
+    char host[16];
+    snprintf(host, sizeof host, "10.0.0.%u", removed->id);
+    remove_by(other, removed);
+    const char *answer;
+    do {
+        EXPECT(member_presence(group_of(other, 0), removed->id) != ABSENT);
+        run_for_ms(20);
+        talk_send(talk, "SET a 1");
+        answer = talk_answer(talk);
+    } while (strcmp(answer, "OK") == 0);
+    EXPECT(begins(answer, "MOVED") && strstr(answer, host) == NULL);
+    UNTIL(member_presence(group_of(other, 0), removed->id) == ABSENT);
+    run_for_ms(3000);
+    talk_send(talk, "GET a");
+    EXPECT(begins(talk_answer(talk), "MOVED"));
+    EXPECT(strstr(ask(removed->id, "CLUSTER SLOTS"), host) == NULL);
+    EXPECT(strstr(ask(other->id, "CLUSTER SLOTS"), host) == NULL);
 }
 
 /* --- replicas that were given up -------------------------------------------------------------- */

@@ -642,3 +642,24 @@ SCENARIO(files_are_opened_for_the_child_beside_a_merge) {
     EXPECT(shard_is_compacting(shard));
     expect_done();
 }
+
+static bool is_root_consensus(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->group == 0 && message->type <= PEER_MESSAGE_RAFT_LAST;
+}
+
+SCENARIO(a_node_learns_of_a_missed_split_while_shard_0_has_no_quorum) {
+    found_parent((struct cluster_options){.n_nodes = 4, .n_shards = 2, .replicas = 3});
+    struct node *absent = cluster_node(1);
+    while (!locator_is_remote(absent->server->locator, parent)) {
+        absent = cluster_node(absent->id + 1);
+    }
+    node_kill(absent, false);
+    plan_split(leader_of(parent));
+    run_for_ms(5000);
+    lose_messages(is_root_consensus);
+    node_start(absent);
+    UNTIL(absent->server != NULL && shards_count(absent->server->shards) > child);
+    expect_keys(absent);
+}

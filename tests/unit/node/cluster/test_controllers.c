@@ -88,6 +88,7 @@ static void add_member(unsigned shard, uint64_t id, bool is_voter) {
                              .is_wiped = is(id, WIPED),
                              .has_space = !is(id, FULL | WIPED),
                              .directory = id,
+                             .is_caught_up = true,
                              .match = COMMIT};
 }
 
@@ -193,7 +194,7 @@ static bool take_step(unsigned shard) {
     struct view_member *member =
         &members[shard][view_member(&view, shard, action.node) - members[shard]];
     member->is_voter = action.step == MEMBERSHIP_PROMOTE;
-    CHECK(is(action.node, member->is_voter ? HEALTHY | FULL : LOST | DRAINING | LEAVING));
+    CHECK(is(action.node, member->is_voter ? HEALTHY | FULL : FULL | LOST | DRAINING | LEAVING));
     if (action.step == MEMBERSHIP_REMOVE) {
         CHECK(shard != 0 || (is(action.node, LEAVING) && !view_has_member(&view, 1, action.node)));
         *member = members[shard][--view.shards[shard].n_members];
@@ -215,6 +216,7 @@ TEST(replicas_converge_without_losing_a_quorum) {
         if (has_quorum(0) && count(2, 3, DEAD | WIPED) == 0 && count(4, 5, HEALTHY) >= going) {
             CHECK(count_voters(1, 0) == 3 && count_voters(1, LOST | DRAINING | LEAVING) == 3);
             CHECK(view.shards[0].n_members == NODES - count(2, 5, LEAVING));
+            CHECK(count_voters(1, FULL) == 3 || count(4, 5, HEALTHY) < going + count(2, 3, FULL));
             n_moved += going;
         }
     }
@@ -243,12 +245,26 @@ static bool accepts(enum cluster_change kind, uint64_t id) {
 
 TEST(requests_need_the_remaining_nodes) {
     EACH_COMBINATION {
-        CHECK(accepts(CLUSTER_REMOVE, 2) == !is(3, DEAD | LOST));
-        CHECK(accepts(CLUSTER_REPLACE, 2) == !is(3, DEAD | LOST));
+        CHECK(accepts(CLUSTER_REMOVE, 2) == !is(3, UNAVAILABLE));
+        CHECK(accepts(CLUSTER_REPLACE, 2) == !is(3, UNAVAILABLE));
         CHECK(accepts(CLUSTER_DRAIN, 2) == (count(3, 5, LOST | DRAINING | LEAVING) <= 1));
         CHECK(accepts(CLUSTER_ADD, 2) && !accepts(CLUSTER_ADD, 6) && !accepts(CLUSTER_REMOVE, 1));
         view.change = (struct change_request){.kind = CLUSTER_DRAIN, .node = 4};
         CHECK(!accepts(CLUSTER_ADD, 2));
+    }
+}
+
+TEST(a_failed_one_of_five_voters_needs_only_a_quorum_to_be_replaced) {
+    EACH_COMBINATION {
+        for (uint64_t id = 4; id <= NODES; id++) {
+            members[0][id - 1].is_voter = true;
+            add_member(1, id, true);
+        }
+        announce();
+        bool is_safe = is(5, UNAVAILABLE) ? has_quorum(0) : count(2, 4, UNAVAILABLE) == 0;
+        CHECK(accepts(CLUSTER_REPLACE, 5) == is_safe && accepts(CLUSTER_REMOVE, 5) == is_safe);
+        map.is_enabled = false;
+        CHECK(accepts(CLUSTER_REPLACE, 5) == is_safe);
     }
 }
 
@@ -293,6 +309,10 @@ TEST(only_an_unassigned_replica_is_deleted) {
         view.self = 5;
         view.hears_root = false;
         CHECK(!placement_may_delete(&view, 1));
+        view.is_disk_tight = true; /* the leader's announcement is then enough */
+        for (view.self = 1; view.self <= NODES; view.self++) {
+            CHECK(placement_may_delete(&view, 1) == (view.self == 3 || view.self == 5));
+        }
     }
 }
 

@@ -52,6 +52,15 @@ static const struct situation situations[] = {
     {"124", "", "+14", "24", "24", MEMBERSHIP_NONE, 0},
     {"124", "", "+14/2", "24", "24", MEMBERSHIP_NONE, 0},
     {"1245", "", "+145", "245", "245", MEMBERSHIP_REMOVE, 2},
+    /* A failed voter needs only a quorum to be removed. A working one stays while it is needed. */
+    {"12345", "", "1235", "23", "23", MEMBERSHIP_REMOVE, 4},
+    {"1235", "4", "1234", "23", "23", MEMBERSHIP_REMOVE, 5},
+    {"12345", "", "1235", "2", "2", MEMBERSHIP_UNSAFE, 4},
+    {"12345", "", "1235", "234", "234", MEMBERSHIP_UNSAFE, 4},
+    {"1234", "", "+134", "24", "24", MEMBERSHIP_REMOVE, 2},
+    /* A leader whose replica moves transfers its leadership before the promotion, if it can. */
+    {"123", "4", "+234", "234", "234", MEMBERSHIP_HAND_OVER, 1},
+    {"123", "4", "+345", "24", "24", MEMBERSHIP_PROMOTE, 4},
     /* A spare keeps its copy, and gets no vote. */
     {"1234", "", "+134/2", "234", "234", MEMBERSHIP_DEMOTE, 2},
     {"1234", "", "+234/1", "234", "234", MEMBERSHIP_HAND_OVER, 1},
@@ -76,6 +85,7 @@ TEST(next_steps) {
                                     .voter = has(now.voters, id),
                                     .is_current = has(now.connected, id) && has(now.caught_up, id),
                                     .reads_only = reads_only,
+                                    .has_space = true,
                                     .is_spare = spares != NULL && has(spares, id),
                                     .can_wait = now.wanted[0] == '+'};
             }

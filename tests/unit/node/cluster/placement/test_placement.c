@@ -289,6 +289,18 @@ TEST(a_node_without_room_gets_nothing_and_loses_what_was_on_its_way) {
     assert_spread(3, 1);
 }
 
+TEST(a_full_node_sheds_its_largest_replica_first_and_gets_nothing_back) {
+    begin(3, 4, 3);
+    map.shards[2].bytes = 2 * GIB;
+    map.nodes[2].free_bytes = 0;
+    assert_int_equal(settle(), 0);
+    add_node(3, false);
+    assert_int_equal(begin_moves(), 1);
+    assert_false(shard_set_has(&map.nodes[2].shards, 2));
+    (void)settle();
+    assert_true(shard_set_is_empty(&map.nodes[2].shards));
+}
+
 TEST(a_shard_without_a_leader_stays_as_it_is) {
     begin(4, 3, 0);
     map.shards[1].leader = 0;
