@@ -103,6 +103,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: a replica differs from its leader"
           description: "Keep the data directories and see docs/runbook.md, 'replicas differ'."
+      - alert: InvokeKvReplicaCorrupt
+        expr: invokekv_replicas_quarantined > 0
+        for: 15m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }}: a corrupt replica has not been rebuilt"
+          description: "Keep the data directories and see docs/corruption.md."
+      - alert: InvokeKvDiskSuspect
+        expr: invokekv_recent_corruptions >= 3
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }}: corruption was found {{ $value }} times in 24 hours"
+          description: "Check the disk and the memory of this node."
       - alert: InvokeKvReplicaStale
         expr: invokekv_replica_staleness_seconds > 30 unless on (job, instance, shard) invokekv:no_copy
         for: 1m

@@ -25,6 +25,7 @@
 #include "node/offline/owner.h"
 #include "node/process/crash.h"
 #include "node/process/logging.h"
+#include "node/process/mapped_faults.h"
 #include "node/process/release.h"
 #include "node/process/short_turns.h"
 #include "node/sandbox/sandbox.h"
@@ -45,8 +46,9 @@ static void private_files_begin(void) {
 }
 
 static bool is_ours(const char *name) {
-    static const char *const names[] = {"identity", "boot", "peers",   "lock",    "level",
-                                        "history",  "log",  "reserve", "archived"};
+    static const char *const names[] = {"identity", "boot",    "peers",     "lock",
+                                        "level",    "history", "log",       "reserve",
+                                        "archived", "scrub",   "quarantine"};
     for (unsigned i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (strcmp(name, names[i]) == 0) {
             return true;
@@ -464,6 +466,7 @@ static int run(struct config *config) {
         (void)prctl(PR_SET_DUMPABLE, 0);
     }
     crash_install();
+    mapped_faults_install();
     (void)signal(SIGHUP, SIG_IGN); /* until there is something to reload */
     private_files_narrow(config->data_dir);
     mem_keep_large();

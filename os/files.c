@@ -171,7 +171,7 @@ enum error_code files_visit(const char *path, const char *suffix, files_visit_fn
     char *prefix = files_join(path, suffix);
     const char *slash = strrchr(prefix, '/');
     struct matches matches = {.prefix = slash != NULL ? slash + 1 : prefix};
-    char *copy = mem_strdup(prefix);
+    char *copy = files_join(prefix, "x"); /* dirname() would ignore a trailing slash */
     enum error_code code =
         fs_list(dirname(copy), add_match, &matches) == 0
             ? ERROR_NONE

@@ -386,6 +386,51 @@ static void judge_replicas(struct judging *judging, const struct node_info *node
     }
 }
 
+/* --- corruption ------------------------------------------------------------------------------- */
+
+enum { SUSPECT_CORRUPTIONS = 3, REPLICA_HALTED = 2 };
+
+static void judge_corrupt_replicas(struct judging *judging, const struct node_info *node) {
+    struct numbers shards = {0};
+    for (unsigned i = 0; i < judging->cluster->n_shards && node->is_up; i++) {
+        if (node_info_shard(node, i)->corrupt != 0) {
+            shards.list[shards.n++] = i;
+        }
+    }
+    if (shards.n > 0) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_REPLICA_CORRUPT, .node = node->id,
+              .shards = ids_of(&shards));
+    }
+    /* This is only a warning, so that it does not block the replacement of the node. */
+    if (node->is_up && node->recent_corruptions >= SUSPECT_CORRUPTIONS &&
+        !judging->question->is_about_members) {
+        FOUND(judging, HEALTH_GOOD, REASON_DISK_SUSPECT, .node = node->id,
+              .count = node->recent_corruptions);
+    }
+}
+
+static void judge_corrupt_shards(struct judging *judging) {
+    const struct cluster_info *cluster = judging->cluster;
+    struct numbers shards = {0};
+    enum health health = HEALTH_DEGRADED;
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        uint64_t best = UINT64_MAX;
+        for (unsigned k = 0; k < cluster->n_nodes && best != 0; k++) {
+            const struct shard_info *replica = node_info_shard(&cluster->nodes[k], i);
+            if (cluster->nodes[k].is_up && (replica->corrupt != 0 || replica->applied > 0)) {
+                best = replica->corrupt < best ? replica->corrupt : best;
+            }
+        }
+        if (best != 0 && best != UINT64_MAX) {
+            shards.list[shards.n++] = i;
+            health = best >= REPLICA_HALTED ? HEALTH_DOWN : health;
+        }
+    }
+    if (shards.n > 0) {
+        FOUND(judging, health, REASON_SHARDS_CORRUPT, .shards = ids_of(&shards));
+    }
+}
+
 /* --- backups ---------------------------------------------------------------------------------- */
 
 enum {
@@ -512,6 +557,7 @@ static enum health judge(const struct cluster_info *cluster, const struct health
         votes[i] = counts[i] && !cluster_is_reader(cluster, cluster->nodes[i].id);
     }
     judge_leaders(&judging, votes);
+    judge_corrupt_shards(&judging);
     judge_leader_changes(&judging);
     judge_disks(&judging, votes);
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
@@ -520,6 +566,7 @@ static enum health judge(const struct cluster_info *cluster, const struct health
         if (counts[i]) {
             judge_node(&judging, node);
             judge_replicas(&judging, node);
+            judge_corrupt_replicas(&judging, node);
         } else if (!question->is_about_members) {
             FOUND(&judging, HEALTH_DEGRADED, REASON_NODE_NOT_MEMBER, .node = node->id);
         }

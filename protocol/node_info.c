@@ -36,11 +36,11 @@ static void parse_shard(struct shard_info *shard, struct slice fields) {
         struct {
             const char *name;
             uint64_t *to;
-        } numbers[] = {{"leader", &shard->leader},      {"term", &shard->term},
-                       {"commit", &shard->commit},      {"applied", &shard->applied},
-                       {"keys", &shard->keys},          {"bytes", &shard->bytes},
-                       {"voters", &shard->voters},      {"clock", &shard->clock_ms},
-                       {"successor", &shard->successor}};
+        } numbers[] = {{"leader", &shard->leader},       {"term", &shard->term},
+                       {"commit", &shard->commit},       {"applied", &shard->applied},
+                       {"keys", &shard->keys},           {"bytes", &shard->bytes},
+                       {"voters", &shard->voters},       {"clock", &shard->clock_ms},
+                       {"successor", &shard->successor}, {"corrupt", &shard->corrupt}};
         for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
             if (is(name, numbers[i].name)) {
                 *numbers[i].to = read_number(value);
@@ -211,6 +211,7 @@ static const struct {
     {"disk_total_bytes", "disk_total_bytes", AT(disk_total_bytes)},
     {"disk_reserve_bytes", "disk_reserve_bytes", AT(disk_reserve_bytes)},
     {"digest_mismatches", "digest_mismatches", AT(digest_mismatches)},
+    {"recent_corruptions", NULL, AT(recent_corruptions)},
     {"feature_level", NULL, AT(level)},
     {"feature_level_newest", NULL, AT(level_newest)},
     {"feature_level_rises_in_ms", NULL, AT(level_rises_ms)},

@@ -30,6 +30,7 @@ struct shard_info {
     char role[INFO_TEXT];
     uint64_t leader, term, commit, applied, keys, bytes, voters;
     uint64_t successor; /* the target of a leadership transfer in progress, or 0 */
+    uint64_t corrupt;   /* 1 if the replica is quarantined, 2 if it has also halted */
     uint64_t clock_ms;  /* the shard's clock; 0: not told */
     bool is_changing;   /* its members, at the leader */
     unsigned n_members; /* 0: not told */
@@ -90,6 +91,7 @@ struct node_info {
     /* Unix time, 0: not known: see struct backup_summary. */
     uint64_t backup_proved_s, backup_newest_s, backup_next_s;
 
+    uint64_t recent_corruptions;
     bool disk_is_full;
     bool is_ready;
     unsigned n_unready;        /* reasons */

@@ -8,9 +8,10 @@ of a broken promise by run.problem()."""
 
 import os
 import random
+import time
 from collections.abc import Callable
 
-from harness import bitrot, layout, splits
+from harness import bitrot, corruption, layout, splits
 from harness.disk import SURVIVE_DRAWN, SURVIVE_NONE
 from harness.hosts import Node
 from harness.resp import ReplyError
@@ -25,7 +26,7 @@ class Fault:
     exclusive = False
     lingers = 0  # else its turn among those that do
     seconds = (2.0, 8.0)  # shortest and longest
-    needs = ()  # of "network", "disk", "clock", "places", "splits"
+    needs = ()  # of "network", "disk", "clock", "places", "splits", "scrub"
 
     def __init__(self, run, spec):
         self.run = run
@@ -696,6 +697,37 @@ class BitRotDatabase(BitRot):
         return bitrot.flip_in_database(data, self.held, self.random)
 
 
+class Rot(Fault):
+    """One node's shard files are corrupted again and again, and the node must repair them itself."""
+
+    kind = "rot"
+    lingers = 3
+    needs = ("scrub",)
+
+    def begin(self) -> None:
+        self.nodes = [self.leader() if self.pick % 2 else self.voter()]
+        self._strike()
+
+    def steps(self) -> list[tuple[float, Callable[[], None]]]:
+        return [(half / 2, self._strike) for half in range(1, int(2 * self.spec["seconds"]))]
+
+    def _strike(self) -> None:
+        self.details["damage"] = corruption.strike(self.nodes[0].data, self.random)
+
+    def _await_scrub(self) -> None:
+        node, since = self.nodes[0], time.monotonic()
+        self.run.wait_until(
+            lambda: corruption.has_scrubbed(node, since),
+            f"{node.name} to rebuild its corrupt replicas",
+            REPLACE_TIMEOUT_S,
+        )
+
+    def end(self) -> None:
+        """The first pass may have begun before the last strike."""
+        self._await_scrub()
+        self._await_scrub()
+
+
 class Rolling(Fault):
     """All nodes are restarted one after the other, from the other binary when there is one."""
 
@@ -788,6 +820,6 @@ KINDS = {
         *(PowerLoss, PowerLossMajority, PowerLossAll),
         *(LoseNode, LoseZone, Drain),
         *(Split, SplitKill),
-        *(Replace, BitRotLog, BitRotDatabase, Rolling, Membership),
+        *(Replace, BitRotLog, BitRotDatabase, Rot, Rolling, Membership),
     )
 }

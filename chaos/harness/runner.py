@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 
-from harness import figures, hosts, leftovers, net, schedule, verdict
+from harness import corruption, figures, hosts, leftovers, net, schedule, verdict
 from harness.disk import ChaosDisk, DiskError, terminate_with_parent
 from harness.faults import KINDS
 from harness.watch import FaultLog, Prober, Watch
@@ -186,6 +186,8 @@ class Run:
         settings = {**SETTINGS, "shards": options.shards}
         if options.replicas:
             settings.update(replicas=options.replicas, repair_after=REPAIR_AFTER)
+        if any("scrub" in KINDS[kind].needs for kind in options.kinds):
+            settings.update(corruption.SETTINGS)
         own = [text for text in options.set if text.startswith("n") and text[1:2].isdigit()]
         settings.update(text.split("=", 1) for text in options.set if text not in own)
         self.cluster = hosts.Cluster(

@@ -9,6 +9,7 @@
 #include "node/lsm/file/file_cache.h"
 #include "node/process/memory_size.h"
 #include "node/process/release.h"
+#include "node/worker/quarantine_dir.h"
 #include "os/clock.h"
 #include "os/files.h"
 
@@ -203,6 +204,33 @@ static struct machine_options prepare_machine(struct shards *shards, unsigned sh
     };
 }
 
+/* A shard that cannot be opened waits for a rebuild, if there is a peer that could provide one. */
+static enum error_code check_opened(struct shards *shards, unsigned i, struct error *error) {
+    const struct local_node *local = shards->local;
+    struct shard *replica = &shards->replicas[i];
+    uint64_t first = log_state(shards->log, i).first;
+    if (workers_corruption(shards->workers, i) == NULL &&
+        first > replica->state.applied_index + 1) {
+        struct error gap;
+        (void)error_set(&gap, ERROR_CORRUPT,
+                        "shard %u: the database ends at entry %llu but the log starts at %llu", i,
+                        (unsigned long long)replica->state.applied_index,
+                        (unsigned long long)first);
+        workers_reject(shards->workers, i, gap.message);
+    }
+    const char *reason = workers_corruption(shards->workers, i);
+    if (reason == NULL) {
+        return ERROR_NONE;
+    }
+    if (local->config->n_nodes == 1 || local->identity.cluster_id == 0 ||
+        local_is_restoring(local)) {
+        return error_set(error, ERROR_CORRUPT, "%s", reason);
+    }
+    replica->room.file_bytes = quarantine_dir_measure(shards->db_paths[i]);
+    shard_quarantine(replica, GROUP_HALTED, "opening the shard", reason);
+    return ERROR_NONE;
+}
+
 static void open_shard(struct shards *shards, unsigned i) {
     const struct config *config = shards->local->config;
     struct group_options options = {.number = i,
@@ -229,6 +257,7 @@ static void open_shard(struct shards *shards, unsigned i) {
                                   .snapshot_log_bytes = config->snapshot_log_bytes,
                                   .trailing_entries = (unsigned)config->trailing_entries,
                                   .catch_up_log = config->catch_up_log,
+                                  .quarantine_size = config->quarantine_size,
                                   .tick_ms = (unsigned)config->heartbeat_ms};
     shard.feed_bytes = (size_t)config->feed_history;
     struct machine_state state = workers_initial_state(shards->workers, i);
@@ -250,6 +279,7 @@ enum error_code shards_open(struct shards *shards, struct error *error) {
         (struct shard_replay){.shards = shards->count, .most_us = SHARD_REPLAY_MOST_US};
     for (unsigned i = 0; i < shards->count && code == ERROR_NONE; i++) {
         open_shard(shards, i);
+        code = check_opened(shards, i, error);
     }
     return code;
 }
@@ -267,7 +297,7 @@ enum error_code shards_add(struct shards *shards, struct error *error) {
     shards->port.on_added(shards->port.shard.data, shard);
     shard_set_add(&shards->active, shard);
     shard_set_add(&shards->awake, shard);
-    return ERROR_NONE;
+    return check_opened(shards, shard, error);
 }
 
 void shards_free(struct shards *shards) {

@@ -223,6 +223,11 @@ bool lsm_snapshot_has_legacy_file(const struct lsm_snapshot *snapshot);
 /* Verifies the structure and the checksums of every file, including indexes and filters. The values
  * in a legacy file are covered only by the hashes of their rows, which a recount compares. */
 enum error_code lsm_snapshot_verify(struct lsm_snapshot *snapshot, struct error *error);
+/* The same, one file at a time. The list has no sizes. */
+void lsm_snapshot_list(const struct lsm_snapshot *snapshot, struct bundle_parts *parts);
+enum error_code lsm_verify_file(const char *path, struct bundle_part part, struct error *error);
+/* Whether keys are still read from a legacy file, which has no block checksums. Thread-safe. */
+bool lsm_has_legacy_rows(struct lsm *lsm);
 /* Hard-links the files next to the database at `path` and adds them to `parts`. Returns false
  * and leaves no links if there is a legacy file or the file system has no hard links. */
 bool lsm_snapshot_link(struct lsm_snapshot *snapshot, const char *path, struct bundle_parts *parts);

@@ -215,7 +215,21 @@ bool lsm_snapshot_has_legacy_file(const struct lsm_snapshot *snapshot) {
     return has_one;
 }
 
-static enum error_code verify_file(const char *path, struct bundle_part part, struct error *error) {
+void lsm_snapshot_list(const struct lsm_snapshot *snapshot, struct bundle_parts *parts) {
+    list_files(snapshot->version, parts);
+}
+
+bool lsm_has_legacy_rows(struct lsm *lsm) {
+    bool has_them = false;
+    pthread_mutex_lock(&lsm->lock);
+    for (unsigned i = 0; i < lsm->current->n_parts; i++) {
+        has_them = has_them || lsm->current->parts[i].file->number == LEGACY_FILE;
+    }
+    pthread_mutex_unlock(&lsm->lock);
+    return has_them;
+}
+
+enum error_code lsm_verify_file(const char *path, struct bundle_part part, struct error *error) {
     if (part.kind == FILE_BLOB) {
         return blob_file_check(path, part.salt, error);
     }
@@ -229,7 +243,7 @@ enum error_code lsm_snapshot_verify(struct lsm_snapshot *snapshot, struct error 
     list_files(snapshot->version, &parts);
     for (unsigned i = 0; i < parts.n && code == ERROR_NONE; i++) {
         char *path = lsm_file_path(snapshot->lsm, parts.items[i].kind, parts.items[i].number);
-        code = verify_file(path, parts.items[i], error);
+        code = lsm_verify_file(path, parts.items[i], error);
         mem_free(path);
     }
     bundle_parts_free(&parts);

@@ -99,6 +99,9 @@ void shard_set_short_of_room(struct shard *shard, bool is_short) {
 }
 
 void shard_take_state(struct shard *shard, const struct job *job) {
+    if (job->has_halted) {
+        return;
+    }
     shard_note_replay(shard, &job->state);
     shard->state = job->state;
     if (job->splits.size > 0) {
@@ -141,7 +144,8 @@ void shard_note_new_state(struct shard *shard) {
 }
 
 bool shard_uses_files(const struct shard *shard) {
-    return shard_is_flushing(shard) || shard_is_compacting(shard) || shard_is_opening_spares(shard);
+    return shard_is_flushing(shard) || shard_is_compacting(shard) ||
+           shard_is_opening_spares(shard) || shard->is_scrubbing;
 }
 
 void shard_go_on(struct shard *shard) {
@@ -154,6 +158,7 @@ void shard_go_on(struct shard *shard) {
 void shard_on_group(struct shard *shard, const struct group_event *event) {
     switch (event->kind) {
     case GROUP_ROLE_CHANGED:
+        shard_update_last_resort(shard);
         shard_follow_role(shard);
         return;
     case GROUP_INSTALLED:
@@ -203,6 +208,7 @@ bool shard_take(struct shard *shard, struct shard_event *event) {
 }
 
 void shard_tick(struct shard *shard, uint64_t now_ms) {
+    shard_update_last_resort(shard);
     shard_lead_tick(shard, now_ms);
     shard_expire(shard, now_ms);
     shard_flush_due(shard, now_ms);

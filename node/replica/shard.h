@@ -92,9 +92,10 @@ struct shard_options {
     struct shard_set *with_events; /* has it whenever shard_take() would find one */
     uint64_t snapshot_log_bytes;   /* of entries to cut after, and what others leave */
     unsigned trailing_entries;
-    uint64_t catch_up_log; /* the most of replay->missed_bytes */
-    unsigned tick_ms;      /* least time between two expiry ticks */
-    size_t feed_bytes;     /* of events that a job may hand over, 0: none are wanted */
+    uint64_t catch_up_log;    /* the most of replay->missed_bytes */
+    uint64_t quarantine_size; /* The files of a larger replica are not kept after a rebuild. */
+    unsigned tick_ms;         /* least time between two expiry ticks */
+    size_t feed_bytes;        /* of events that a job may hand over, 0: none are wanted */
 };
 
 /* Since the start of the process. */
@@ -104,6 +105,8 @@ struct shard_stats {
     uint64_t snapshots_sent;
     uint64_t snapshots_installed;
     uint64_t snapshots_failed; /* to be sent, or to be received */
+    uint64_t corruptions;      /* times that the replica was quarantined */
+    uint64_t rebuilds;
 };
 
 /* Other modules may read the first group of fields, and write only where a comment says so. */
@@ -121,9 +124,13 @@ struct shard {
     bool stopped;      /* see shard_stop() */
     bool is_replacing; /* A snapshot, a split or a removal is replacing the state. */
     bool is_placed;    /* Set by the owner if some nodes have no replica, so replicas can move. */
+    enum group_condition condition;
+    bool is_last_resort; /* The replica is corrupt but serves, because no healthy one can lead. */
 
     /* Shared by the parts of the replica. */
     bool is_short_of_room;
+    bool is_scrubbing;
+    uint64_t apply_limit;    /* the last entry that a quarantined follower may apply */
     uint64_t paced_until_ms; /* If not 0, entries wait until then for compaction to catch up. */
     uint64_t n_snapshots;    /* gives the files of each snapshot unique names */
     struct log_request vacating;
@@ -227,6 +234,42 @@ bool shard_has_anything(const struct shard *shard);
 bool shard_may_vacate(const struct shard *shard, struct log_position floor);
 /* Removes the log and the state: see group_vacate(). Some time later the group is started again. */
 void shard_vacate(struct shard *shard, struct log_position floor);
+
+/* Corruption: see shard_quarantine.c. */
+static inline bool shard_is_quarantined(const struct shard *shard) {
+    return shard->condition != GROUP_HEALTHY;
+}
+static inline bool shard_is_halted(const struct shard *shard) {
+    return shard->condition == GROUP_HALTED;
+}
+/* Whether requests must go to other replicas. */
+static inline bool shard_is_bypassed(const struct shard *shard) {
+    return shard_is_quarantined(shard) && !shard->is_last_resort;
+}
+/* `activity` and `reason` are for the log. */
+void shard_quarantine(struct shard *shard, enum group_condition condition, const char *activity,
+                      const char *reason);
+/* Quarantines the replica and returns true if the job has failed because of corruption. */
+bool shard_found_corruption(struct shard *shard, const struct job *job);
+/* Returns the oldest index of a snapshot from which this replica can be rebuilt. */
+uint64_t shard_rebuild_index(const struct shard *shard);
+/* Sends such a snapshot to a quarantined peer, if this replica has one and is not busy. */
+void shard_send_rebuild(struct shard *shard, uint64_t to, uint64_t min_index);
+/* Lets a quarantined replica apply what is committed now, so that its log can be truncated. */
+void shard_catch_up(struct shard *shard);
+/* Deletes the quarantined files unless they are in use. A peer must have offered a verified copy.
+ */
+void shard_discard_files(struct shard *shard);
+/* For a while, this replica caches the results of that voter's writes (node/router/outcomes.h). */
+void shard_keep_outcomes_of(struct shard *shard, uint64_t node);
+
+struct shard_scrub {
+    struct shard *shard;
+    struct scrub_cursor cursor;
+    void (*done)(struct shard_scrub *scrub, const struct job *job);
+};
+/* Starts one step of machine_scrub(). Returns false if that is not possible now. */
+bool shard_scrub(struct shard_scrub *scrub);
 
 /* Snapshot streams. */
 bool shard_accepts_snapshot(const struct shard *shard, const struct snapshot_info *info);

@@ -10,12 +10,18 @@ enum {
     APPLY_BYTES_OUT = 32 << 20 /* bytes of all jobs under way */
 };
 
+enum { GATEWAYS = 4, GATEWAY_MS = 10000 };
+
 struct shard_applier {
     uint64_t next; /* the index of the next entry to submit */
     unsigned jobs_in_flight;
     uint64_t bytes_in_flight;
     bool is_fetching;     /* Entries are being read from the log's files. */
     uint64_t fetch_epoch; /* The result of a read from an earlier epoch is discarded. */
+    struct gateway {
+        uint64_t node;
+        uint64_t until_ms;
+    } gateways[GATEWAYS]; /* see shard_keep_outcomes_of() */
 };
 
 void shard_applier_init(struct shard *shard) {
@@ -61,6 +67,10 @@ static void apply_done(struct job *job) {
     ASSERT(shard->applier->jobs_in_flight > 0);
     shard->applier->jobs_in_flight--;
     shard->applier->bytes_in_flight -= bytes;
+    if (shard_found_corruption(shard, job)) {
+        job_free(job);
+        return;
+    }
     if (job->code != ERROR_NONE) {
         assert_fatal("shard %u: cannot apply entry %llu: %s", shard->options.number,
                      (unsigned long long)job->entries[0].index, job->error.message);
@@ -90,11 +100,34 @@ static void tell_offset(const struct shard *shard, struct job *job) {
     job->wall_offset_ms = (int64_t)(shard_time_ms(shard) - wall_ms);
 }
 
+static struct gateway *find_gateway(const struct shard *shard, uint64_t node) {
+    struct gateway *gateways = shard->applier->gateways;
+    struct gateway *oldest = gateways;
+    for (unsigned i = 0; i < GATEWAYS; i++) {
+        if (gateways[i].node == node) {
+            return &gateways[i];
+        }
+        oldest = gateways[i].until_ms < oldest->until_ms ? &gateways[i] : oldest;
+    }
+    return oldest;
+}
+
+void shard_keep_outcomes_of(struct shard *shard, uint64_t node) {
+    if (node != 0) {
+        *find_gateway(shard, node) = (struct gateway){node, shard_now_of(shard) + GATEWAY_MS};
+    }
+}
+
+/* Lists the voters that do not need this replica to keep their results. */
 static void name_voters(const struct shard *shard, struct job *job) {
+    uint64_t now_ms = shard_now_of(shard);
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(shard->group, voters);
-    for (unsigned i = 0; i < n && i < LIMIT_VOTERS; i++) {
-        job->voters.ids[i] = (uint32_t)voters[i];
+    for (unsigned i = 0, named = 0; i < n && named < LIMIT_VOTERS; i++) {
+        const struct gateway *gateway = find_gateway(shard, voters[i]);
+        if (gateway->node != voters[i] || now_ms >= gateway->until_ms) {
+            job->voters.ids[named++] = (uint32_t)voters[i];
+        }
     }
 }
 
@@ -107,10 +140,8 @@ static struct job *new_apply(struct shard *shard, unsigned capacity) {
     job->events.after = shard->settled;
     job->settled = shard->settled;
     job->answer_term = group_role(shard->group) == GROUP_LEADER ? group_term(shard->group) : 0;
-    job->keeps_outcomes = shard->is_placed;
-    if (job->keeps_outcomes) {
-        name_voters(shard, job);
-    }
+    job->is_unplaced = !shard->is_placed;
+    name_voters(shard, job);
     tell_offset(shard, job);
     return job;
 }
@@ -196,8 +227,9 @@ static void fetch_entries(struct shard *shard, uint64_t last) {
 }
 
 static bool can_apply(const struct shard *shard, uint64_t commit) {
-    return !shard->stopped && shard->applier->next <= commit && !shard->applier->is_fetching &&
-           !shard->is_replacing && !shard_awaits_child(shard) && !shard->state.is_full &&
+    return !shard_is_halted(shard) && !shard->stopped && shard->applier->next <= commit &&
+           !shard->applier->is_fetching && !shard->is_replacing && !shard_awaits_child(shard) &&
+           !shard->state.is_full &&
            (shard->paced_until_ms == 0 || shard->applier->jobs_in_flight == 0) &&
            shard_now_of(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
            shard->applier->bytes_in_flight < THRESHOLD(APPLY_BYTES_OUT);
@@ -206,8 +238,9 @@ static bool can_apply(const struct shard *shard, uint64_t commit) {
 /* What is not applied here, or not held by a follower that keeps up, stays in memory. */
 static void keep_ahead(struct shard *shard) {
     uint64_t held = group_held_by_followers(shard->group);
-    log_expect(shard->options.log, shard->options.number,
-               held < shard->applier->next ? held + 1 : shard->applier->next);
+    uint64_t next =
+        shard_is_bypassed(shard) ? group_commit(shard->group) + 1 : shard->applier->next;
+    log_expect(shard->options.log, shard->options.number, held < next ? held + 1 : next);
 }
 
 /* Of `entry`, whose reference it takes, and of those behind it that are in memory. */
@@ -232,6 +265,9 @@ static void apply_cached(struct shard *shard, struct log_entry entry, uint64_t c
 
 void shard_pump(struct shard *shard) {
     uint64_t commit = group_commit(shard->group);
+    if (shard_is_quarantined(shard) && shard_lead_term(shard) == 0) {
+        commit = shard->apply_limit;
+    }
     keep_ahead(shard);
     shard_go_on_splitting(shard);
     while (can_apply(shard, commit)) {

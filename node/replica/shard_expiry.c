@@ -54,6 +54,11 @@ static void search_done(struct job *job) {
     struct shard *shard = job->data;
     struct shard_expiry *expiry = shard->expiry;
     uint64_t now_ms = shard_now_of(shard);
+    if (shard_found_corruption(shard, job)) {
+        expiry->search_term = 0;
+        job_free(job);
+        return;
+    }
     if (job->code != ERROR_NONE) {
         assert_fatal("shard %u: cannot search for expired keys: %s", shard->options.number,
                      job->error.message);

@@ -27,6 +27,7 @@ struct shard_flusher {
     bool is_compacting;
     bool has_compacted_all;    /* The last step found nothing to do. */
     bool has_compacted_idle;   /* That step also applied the stricter rules for an idle shard. */
+    uint64_t corrupt_until_ms; /* A compaction that hit corruption is not repeated before then. */
     uint64_t compact_again_ms; /* when has_compacted_all expires */
 
     uint64_t retry_after_ms; /* 0 unless the last job failed */
@@ -40,6 +41,7 @@ void shard_flusher_init(struct shard *shard) {
 void shard_flusher_reset(struct shard *shard) {
     shard->flusher->due_ms = 0;
     shard->flusher->retry_after_ms = 0;
+    shard->flusher->corrupt_until_ms = 0;
 }
 
 bool shard_is_flushing(const struct shard *shard) {
@@ -60,6 +62,9 @@ static void submit(struct shard *shard, enum job_kind kind, void (*done)(struct 
 
 /* Lack of room only means that nothing became durable: the next attempt has all of it. */
 static bool has_worked(struct shard *shard, const struct job *job, const char *what) {
+    if (shard_found_corruption(shard, job)) {
+        return false;
+    }
     if (job->code != ERROR_NONE && job->code != ERROR_NOSPACE && job->code != ERROR_BUSY &&
         job->code != ERROR_LOCKED) {
         assert_fatal("shard %u: cannot %s: %s", shard->options.number, what, job->error.message);
@@ -79,7 +84,7 @@ static bool has_worked(struct shard *shard, const struct job *job, const char *w
 static void flush_ended(struct job *job) {
     struct shard *shard = job->data;
     shard_take_state(shard, job);
-    shard->room = job->room;
+    shard->room = job->has_halted ? shard->room : job->room;
     shard->flusher->is_flushing = false;
     shard->flusher->has_compacted_all = false;
     if (job->is_written && has_worked(shard, job, "flush")) {
@@ -114,6 +119,7 @@ static void flush_begun(struct job *job) {
         workers_submit(shard->options.workers, write);
     } else {
         shard->flusher->is_flushing = false;
+        shard_resume_install(shard);
     }
 }
 
@@ -123,7 +129,7 @@ static bool is_flushed(const struct shard *shard) {
 
 static void begin_flush(struct shard *shard, uint64_t throttle_ms) {
     if (shard->flusher->is_flushing || shard->stopped || shard->is_replacing || is_flushed(shard) ||
-        shard_now_of(shard) < shard->flusher->retry_after_ms) {
+        shard_is_halted(shard) || shard_now_of(shard) < shard->flusher->retry_after_ms) {
         return;
     }
     shard->flusher->is_flushing = true;
@@ -214,7 +220,7 @@ void shard_flush_due(struct shard *shard, uint64_t now_ms) {
 static void manifest_saved(struct job *job) {
     struct shard *shard = job->data;
     shard_take_state(shard, job);
-    shard->room = job->room;
+    shard->room = job->has_halted ? shard->room : job->room;
     shard->flusher->is_compacting = false;
     (void)has_worked(shard, job, "save the manifest");
     job_free(job);
@@ -228,6 +234,9 @@ static void compacted(struct job *job) {
     bool did = has_worked(shard, job, "compact files") && job->did;
     shard->flusher->has_compacted_all = job->code == ERROR_NONE && !job->did;
     shard->flusher->has_compacted_idle = shard->flusher->has_compacted_all && job->is_idle;
+    if (job->code == ERROR_CORRUPT) {
+        shard->flusher->corrupt_until_ms = shard_now_of(shard) + RECHECK_MS;
+    }
     /* A compaction may be waiting for space that another shard or program frees without notice. */
     shard->flusher->compact_again_ms =
         shard_now_of(shard) + (shard->is_short_of_room ? RECHECK_SOON_MS : RECHECK_MS);
@@ -262,7 +271,8 @@ void shard_compaction_due(struct shard *shard, uint64_t now_ms) {
                    (shard->flusher->has_compacted_idle || !is_idle) &&
                    now_ms < shard->flusher->compact_again_ms;
     if (shard->flusher->is_compacting || is_done || shard->stopped || shard->is_replacing ||
-        now_ms < shard->flusher->retry_after_ms ||
+        now_ms < shard->flusher->retry_after_ms || shard_is_halted(shard) ||
+        now_ms < shard->flusher->corrupt_until_ms ||
         (!shard->room.is_behind && port->splits_soon(port->data))) {
         return;
     }

@@ -17,13 +17,25 @@ void shard_on_snapshot_lost(struct shard *shard) {
     shard->stats.snapshots_failed++;
 }
 
+/* Whether the snapshot can replace a corrupt state without Raft, because the log continues it. For
+ * a group that has not started, group_start() reconciles the two as it does after a crash. */
+static bool rebuilds_in_place(const struct shard *shard, const struct snapshot_info *info) {
+    return shard_is_quarantined(shard) && info->index >= shard_rebuild_index(shard) &&
+           (!group_is_started(shard->group) || info->index <= group_commit(shard->group));
+}
+
+static bool is_from_leader_and_newer(const struct shard *shard, const struct snapshot_info *info) {
+    return group_role(shard->group) != GROUP_LEADER && info->index > shard->state.applied_index &&
+           info->leader_term > 0 && info->leader_term >= group_term(shard->group);
+}
+
 /* A database that is being sent or backed up stays until that is over: another one would arrive in
  * vain. */
 bool shard_accepts_snapshot(const struct shard *shard, const struct snapshot_info *info) {
-    return !shard->stopped && shard_snapshot_pins(shard) == 0 &&
-           group_role(shard->group) != GROUP_LEADER && !shard->is_replacing &&
-           !group_is_installing(shard->group) && info->index > shard->state.applied_index &&
-           info->leader_term >= group_term(shard->group) && group_config_is_valid(info->config);
+    return !shard->stopped && shard_snapshot_pins(shard) == 0 && !shard->is_replacing &&
+           !group_is_installing(shard->group) &&
+           (rebuilds_in_place(shard, info) || is_from_leader_and_newer(shard, info)) &&
+           group_config_is_valid(info->config);
 }
 
 void shard_install_free(struct shard *shard) {
@@ -36,16 +48,40 @@ void shard_install_free(struct shard *shard) {
     shard->is_replacing = false;
 }
 
+static void end_rebuild(struct shard *shard) {
+    const struct machine_state *state = &shard->state;
+    struct error error = {0};
+    shard->stats.rebuilds++;
+    say_info("corrupt replica rebuilt", "shard=%u from=%llu index=%llu", shard->options.number,
+             (unsigned long long)shard->install->from, (unsigned long long)state->applied_index);
+    shard_end_quarantine(shard);
+    if (!group_is_started(shard->group) && !shard->stopped &&
+        group_start(shard->group, shard_now_of(shard), state->applied_index, state->applied_term,
+                    state->config_index, buffer_slice(&shard->durable_config),
+                    &error) != ERROR_NONE) {
+        assert_fatal("cannot start: %s", error.message);
+    }
+}
+
 static void install_done(struct job *job) {
     struct shard *shard = job->data;
-    if (job->code != ERROR_NONE) {
+    if (job->code != ERROR_NONE && !shard_found_corruption(shard, job)) {
         assert_fatal("shard %u: cannot install the received snapshot: %s", shard->options.number,
                      job->error.message);
     }
-    shard_take_place(shard, job, buffer_slice(&shard->install->config));
+    if (job->code == ERROR_NONE) {
+        shard_take_place(shard, job, buffer_slice(&shard->install->config));
+        if (shard_is_quarantined(shard)) {
+            end_rebuild(shard);
+        }
+    }
     job_free(job);
     shard_install_free(shard);
-    group_install(shard->group);
+    if (group_is_installing(shard->group)) {
+        group_install(shard->group);
+    } else {
+        shard_end_installing(shard);
+    }
 }
 
 /* `fault`: NULL when nothing is wrong with it. */
@@ -60,6 +96,13 @@ static void say_discarded(const struct shard *shard, const char *fault) {
     }
 }
 
+static bool keeps_old_files(const struct shard *shard) {
+    const struct shard_port *port = &shard->options.port;
+    uint64_t bytes = shard->room.file_bytes;
+    return shard_is_quarantined(shard) && !shard->is_short_of_room && bytes > 0 &&
+           bytes <= shard->options.quarantine_size && bytes <= port->room_bytes(port->data);
+}
+
 static void verify_done(struct job *job) {
     struct shard *shard = job->data;
     struct shard_port *port = &shard->options.port;
@@ -68,7 +111,8 @@ static void verify_done(struct job *job) {
                 job->state.applied_term == shard->install->info.term;
     /* A database that is being sent, by a leader that was deposed meanwhile, stays until that is
      * over; the leader offers its snapshot again. */
-    bool wanted = good && shard_enqueued(shard) < shard->install->info.index &&
+    bool is_in_place = rebuilds_in_place(shard, &shard->install->info);
+    bool wanted = good && (is_in_place || shard_enqueued(shard) < shard->install->info.index) &&
                   shard_snapshot_pins(shard) == 0;
     struct error error = job->error;
     if (job->code == ERROR_NONE) {
@@ -78,7 +122,8 @@ static void verify_done(struct job *job) {
     /* Jobs that apply entries may still be under way: the install job runs behind them, and nothing
      * new is submitted until it is done. */
     if (!wanted ||
-        !group_offer_snapshot(shard->group, now_ms, shard->install->from, &shard->install->info)) {
+        (!is_in_place && !group_offer_snapshot(shard->group, now_ms, shard->install->from,
+                                               &shard->install->info))) {
         shard->stats.snapshots_failed += good ? 0 : 1;
         say_discarded(shard, good ? NULL : error.message);
         port->discard(port->data, shard->install->path);
@@ -89,6 +134,7 @@ static void verify_done(struct job *job) {
     shard_cancel_fetch(shard); /* entries being read belong to the log that is replaced */
     struct job *install = job_new(JOB_INSTALL, shard->options.number, install_done, shard);
     install->path = mem_strdup(shard->install->path);
+    install->quarantine_ms = keeps_old_files(shard) ? port->wall_ms(port->data) : 0;
     workers_submit(shard->options.workers, install);
 }
 
@@ -127,6 +173,9 @@ void shard_on_snapshot_received(struct shard *shard, uint64_t from,
 }
 
 void shard_end_installing(struct shard *shard) {
+    if (shard_is_halted(shard)) {
+        return; /* The new files are corrupt too. */
+    }
     shard->stats.snapshots_installed++;
     say_info("snapshot installed", "shard=%u number=%llu", shard->options.number,
              (unsigned long long)shard->state.applied_index);

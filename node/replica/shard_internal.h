@@ -131,6 +131,12 @@ void shard_install_free(struct shard *shard);
 void shard_resume_install(struct shard *shard);
 void shard_end_installing(struct shard *shard);
 
+/* ---- shard_quarantine.c ---- */
+
+void shard_update_last_resort(struct shard *shard);
+/* The corrupt state has been replaced or removed. */
+void shard_end_quarantine(struct shard *shard);
+
 /* ---- shard_split.c ---- */
 
 void shard_split_init(struct shard *shard);

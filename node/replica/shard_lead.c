@@ -36,7 +36,8 @@ bool shard_knows_time(const struct shard *shard) {
 }
 
 bool shard_has_opened(const struct shard *shard) {
-    return !shard->stopped && shard->lead->term != 0 && group_role(shard->group) == GROUP_LEADER &&
+    return !shard->stopped && !shard_is_bypassed(shard) && shard->lead->term != 0 &&
+           group_role(shard->group) == GROUP_LEADER &&
            shard->lead->term == group_term(shard->group) && shard->lead->opening_index > 0;
 }
 
@@ -169,6 +170,8 @@ static void begin_leading(struct shard *shard) {
 
 /* Voters may have come up since the first probes: all their wall clocks count. */
 void shard_lead_tick(struct shard *shard, uint64_t now_ms) {
+    /* A leader that cannot apply its own clients' writes has to ask for their results. */
+    shard_keep_outcomes_of(shard, group_leader(shard->group));
     try_open(shard, now_ms);
     if (shard->clock.opening && shard->lead->term != 0 &&
         group_role(shard->group) == GROUP_LEADER) {
@@ -187,6 +190,7 @@ static void end_leading(struct shard *shard) {
 
 void shard_follow_role(struct shard *shard) {
     bool leads = group_role(shard->group) == GROUP_LEADER;
+    shard_keep_outcomes_of(shard, group_leader(shard->group));
     if (shard->lead->term != 0 && (!leads || shard->lead->term != group_term(shard->group))) {
         end_leading(shard);
     }

@@ -155,6 +155,9 @@ static unsigned trailing_of(const struct shard *shard, uint64_t durable_index) {
  * are others: so what is kept for somebody counts as if it was not durable, and may go a moment
  * later. */
 void shard_cut_log(struct shard *shard) {
+    if (shard_is_halted(shard)) {
+        return;
+    }
     const struct machine_state *durable = &shard->durable;
     unsigned trailing = trailing_of(shard, durable->applied_index);
     uint64_t away = missed(shard, durable->applied_index);

@@ -24,6 +24,7 @@ struct pin {
     void (*held)(void *data, struct job *job);
     void *data;
     bool wants_old_form;
+    bool is_rebuild; /* The receiver needs it whatever its log holds, and from any replica. */
 };
 
 /* The leader's last look for followers that are stuck for lack of room. */
@@ -95,13 +96,14 @@ static void send(const struct pin *pin, struct job *job) {
     uint64_t to = pin->to;
     struct shard_port *port = &shard->options.port;
     const struct machine_state *flushed = &job->flushed;
-    struct snapshot_info info = {.leader_term = group_term(shard->group),
+    bool leads = group_role(shard->group) == GROUP_LEADER;
+    struct snapshot_info info = {.leader_term = leads ? group_term(shard->group) : 0,
                                  .index = flushed->applied_index,
                                  .term = flushed->applied_term,
                                  .config_index = flushed->config_index,
                                  .config = buffer_slice(&job->config),
                                  .size = snapshot_file_size(job->snapshot_file)};
-    if (group_role(shard->group) == GROUP_LEADER && group_match(shard->group, to) <= pin->match &&
+    if ((pin->is_rebuild || (leads && group_match(shard->group, to) <= pin->match)) &&
         port->send_snapshot(port->data, shard->options.number, to, &info, job->snapshot_file)) {
         job->snapshot_file = NULL;
         note_sending(shard, to, info.index);
@@ -121,6 +123,7 @@ static void refuse(struct shard *shard, uint64_t to, const struct job *job) {
 static void end_pin(struct job *job) {
     struct pin pin = *(struct pin *)job->data;
     mem_free(job->data);
+    (void)shard_found_corruption(pin.shard, job);
     if (pin.held != NULL) {
         if (job->code != ERROR_NONE) {
             release(pin.shard);
@@ -177,7 +180,8 @@ void shard_submit_waiting_pin(struct shard *shard) {
     if (job == NULL) {
         return;
     }
-    if (shard_is_flushing(shard) || shard->state.flushed_index < shard->sender->pin_index) {
+    if (!shard_is_halted(shard) &&
+        (shard_is_flushing(shard) || shard->state.flushed_index < shard->sender->pin_index)) {
         shard_flush(shard);
         return;
     }
@@ -185,13 +189,24 @@ void shard_submit_waiting_pin(struct shard *shard) {
     workers_submit(shard->options.workers, job);
 }
 
+static bool may_send(const struct shard *shard) {
+    return !shard->stopped && !shard_is_quarantined(shard) && !shard->is_replacing &&
+           shard->sender->pins == 0 && shard->state.config_index > 0 &&
+           shard_now_of(shard) >= shard->sender->pin_after_ms;
+}
+
+void shard_send_rebuild(struct shard *shard, uint64_t to, uint64_t min_index) {
+    if (may_send(shard) && shard->state.applied_index >= min_index) {
+        submit_pin(shard, (struct pin){.to = to, .is_rebuild = true});
+    }
+}
+
 void shard_send_snapshot(struct shard *shard, uint64_t to) {
     uint64_t match = group_match(shard->group, to);
     bool installs = to == shard->sender->hold.follower && match < shard->sender->hold.index &&
                     shard_now_of(shard) < shard->sender->installs_until_ms;
     /* One at a time per shard: the next follower's turn comes with libraft's next request. */
-    if (shard->stopped || shard->sender->pins > 0 || shard->state.config_index == 0 || installs ||
-        shard_now_of(shard) < shard->sender->pin_after_ms) {
+    if (!may_send(shard) || installs) {
         return;
     }
     submit_pin(shard, (struct pin){.to = to, .match = match});
@@ -233,7 +248,7 @@ void shard_help_full_followers(struct shard *shard, uint64_t now_ms) {
 bool shard_pin_backup(struct shard *shard, bool wants_old_form,
                       void (*held)(void *data, struct job *job), void *data) {
     if (shard->stopped || shard->sender->pins > 0 || shard->is_replacing ||
-        shard->state.config_index == 0) {
+        shard_is_bypassed(shard) || shard->state.config_index == 0) {
         return false;
     }
     submit_pin(shard, (struct pin){.held = held, .data = data, .wants_old_form = wants_old_form});

@@ -81,7 +81,8 @@ static void spares_opened(struct job *job) {
 
 void shard_open_spares(struct shard *shard) {
     if (shard->split->spares == NULL && shard->state.applied_index > 0 &&
-        !shard->split->is_opening && !shard->stopped && !shard->is_replacing) {
+        !shard->split->is_opening && !shard->stopped && !shard_is_quarantined(shard) &&
+        !shard->is_replacing) {
         shard->split->is_opening = true;
         workers_submit(shard->options.workers,
                        job_new(JOB_OPEN_SPARES, shard->options.number, spares_opened, shard));
@@ -112,7 +113,9 @@ bool shard_has_proposed_split(const struct shard *shard) {
 static void child_made(struct job *job) {
     struct shard *shard = job->data;
     shard->split->is_making = false;
-    if (job->code == ERROR_NOSPACE) {
+    if (shard_found_corruption(shard, job)) {
+        end_waiting(shard);
+    } else if (job->code == ERROR_NOSPACE) {
         say_warn("cannot split a shard; retrying", "shard=%u reason=%s", shard->options.number,
                  job->error.message);
         shard->split->retry_after_ms = shard_now_of(shard) + RETRY_MS;
@@ -131,7 +134,7 @@ void shard_go_on_splitting(struct shard *shard) {
     struct shard_split *split = shard->split;
     const struct shard_port *port = &shard->options.port;
     if (split->entry.payload == NULL || split->is_making || shard->stopped ||
-        shard_is_applying(shard) || shard->is_replacing ||
+        shard_is_halted(shard) || shard_is_applying(shard) || shard->is_replacing ||
         shard_now_of(shard) < split->retry_after_ms) {
         return;
     }
@@ -176,6 +179,12 @@ static void born(struct job *job) {
     struct shard *shard = job->data;
     const struct machine_state *state = &job->state;
     uint64_t now_ms = shard_now_of(shard);
+    shard->is_replacing = false;
+    shard->split->is_being_born = false;
+    if (shard_found_corruption(shard, job)) {
+        job_free(job);
+        return;
+    }
     if (job->code == ERROR_NONE) {
         shard_take_place(shard, job, buffer_slice(&job->config));
         job->code = group_start(shard->group, now_ms, state->applied_index, state->applied_term,
@@ -185,8 +194,6 @@ static void born(struct job *job) {
         assert_fatal("shard %u: cannot open the state created by a split: %s",
                      shard->options.number, job->error.message);
     }
-    shard->is_replacing = false;
-    shard->split->is_being_born = false;
     if (shard->split->stands_first) {
         group_stand_first(shard->group, now_ms);
     }

@@ -6,7 +6,8 @@
 #include "node/replica/shard_internal.h"
 
 bool shard_has_anything(const struct shard *shard) {
-    return shard->state.applied_index > 0 || group_last(shard->group) > 0;
+    return shard->state.applied_index > 0 || group_last(shard->group) > 0 ||
+           shard_is_quarantined(shard);
 }
 
 bool shard_may_vacate(const struct shard *shard, struct log_position floor) {
@@ -28,6 +29,7 @@ static void begin_anew(struct shard *shard, const struct job *job) {
     shard_retention_reset(shard);
     shard_lead_reset(shard);
     shard_split_reset(shard);
+    shard_end_quarantine(shard);
     cluster_time_init(&shard->clock, 0, shard_now_of(shard));
     shard->is_replacing = false;
 }

@@ -28,6 +28,7 @@ struct shard_outcomes {
 
 struct outcomes {
     uint64_t keep_ms;
+    bool is_placed;
     uint64_t bytes;
     struct list_node blocks; /* oldest first */
     struct buffer scratch;
@@ -68,8 +69,9 @@ void outcomes_free(struct outcomes *outcomes) {
 
 void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms) {
     struct block *block;
-    while ((block = oldest_of(outcomes)) != NULL && (outcomes->bytes > THRESHOLD(OUTCOMES_BYTES) ||
-                                                     now_ms >= block->at_ms + outcomes->keep_ms)) {
+    uint64_t max_bytes = outcomes->is_placed ? THRESHOLD(OUTCOMES_BYTES) : OUTCOMES_UNPLACED_BYTES;
+    while ((block = oldest_of(outcomes)) != NULL &&
+           (outcomes->bytes > max_bytes || now_ms >= block->at_ms + outcomes->keep_ms)) {
         drop(outcomes, block);
     }
 }
@@ -139,10 +141,7 @@ static void keep_results(struct outcomes *outcomes, const struct job *job, uint6
 void outcomes_note(struct outcomes *outcomes, const struct job *job, uint64_t now_ms) {
     struct shard_outcomes *shard = &outcomes->shards[job->shard];
     const struct log_position applied = {job->state.applied_index, job->state.applied_term};
-    if (!job->keeps_outcomes) {
-        outcomes_restart(outcomes, job->shard, applied);
-        return;
-    }
+    outcomes->is_placed = outcomes->is_placed || !job->is_unplaced;
     if (memcmp(&shard->voters, &job->voters, sizeof job->voters) != 0) {
         take_voters(shard, &job->voters);
     }

@@ -1,6 +1,7 @@
 /* What became of the writes of nodes that have no replica of their shard. Such a node cannot look
  * at the log when the leader's answer is lost, so every replica remembers the results for a while,
- * and since which entry it has missed none: docs/placement.md.
+ * and since which entry it has missed none: docs/placement.md. The same holds for a node whose
+ * replica is quarantined, and for the leader, whose replica may halt before it has the results.
  *
  * A record is: u32 node, u64 boot, u64 sequence, u64 index, u32+ encoded result.
  *
@@ -10,8 +11,9 @@
 #include "node/worker/jobs.h"
 #include "raft/log/log.h"
 
-#define OUTCOMES_BYTES (32 * MIB)       /* of all shards; the oldest go first */
-#define OUTCOMES_RESULT_BYTES (1 * MIB) /* of a longer result it is kept that there was one */
+#define OUTCOMES_BYTES (32 * MIB)         /* of all shards; the oldest go first */
+#define OUTCOMES_UNPLACED_BYTES (4 * MIB) /* the same if every node has every shard */
+#define OUTCOMES_RESULT_BYTES (1 * MIB)   /* of a longer result it is kept that there was one */
 
 struct outcomes;
 

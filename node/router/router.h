@@ -84,6 +84,8 @@ struct router_place {
 void router_locate(struct router *router, unsigned shard, const struct router_place *place);
 /* The first of these replicas with a link behind the `skip` nearest ones, round again; 0: none. */
 uint64_t router_replica(const struct router *router, unsigned shard, unsigned skip);
+/* Whether this node is asking the leader for the outcome of writes. */
+bool router_is_recalling(const struct router *router, unsigned shard);
 /* This node's replica is emptied. */
 void router_on_vacated(struct router *router, unsigned shard);
 /* Operations that this node has taken as the shard's leader, since the start. */

@@ -22,9 +22,6 @@ static void send_reply(struct route *route, uint64_t node, const struct forward_
 }
 
 void lead_reply(struct route *route, const struct job_result *result) {
-    if ((result->origin.sequence & ROUTER_FENCE_BIT) != 0 && !route->shard->is_placed) {
-        return; /* its sender sees it in the log */
-    }
     struct forward_reply reply = {.boot = result->origin.boot,
                                   .sequence = result->origin.sequence,
                                   .kind = FORWARD_REPLY_RESULT,
@@ -286,6 +283,14 @@ static void begin_read(struct route *route, struct op *op) {
 enum lead_answer lead_submit(struct route *route, struct op *op) {
     struct router *router = route->router;
     if (!shard_is_ready(route->shard)) {
+        if (shard_is_halted(route->shard) &&
+            group_is_last_resort(route->shard->group, router_now(router))) {
+            router_fail(
+                router, op, ERROR_NOLEADER,
+                "this shard has halted because a file is missing or fails its checksum, and "
+                "no healthy replica is available; the command was not executed");
+            return LEAD_ANSWERED;
+        }
         return LEAD_LATER;
     }
     if (!op->is_write) {
@@ -549,6 +554,7 @@ static void reads_done(struct job *job) {
     struct router *router = route->router;
     ASSERT(route->read_jobs > 0);
     route->read_jobs--;
+    (void)shard_found_corruption(route->shard, job);
     for (unsigned i = job->n_reads; i-- > job->n_done;) {
         if (job->reads[i].data != NULL) {
             read_again(route, job->reads[i].data);
@@ -608,6 +614,7 @@ static void submit_reads(struct route *route, struct job *job) {
         op->job = &job->reads[i];
     }
     route->read_jobs++;
+    job->is_last_resort = route->shard->is_last_resort;
     workers_submit(route->shard->options.workers, job);
 }
 

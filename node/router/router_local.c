@@ -204,6 +204,7 @@ static void local_done(struct job *job) {
     struct route *route = job->data;
     ASSERT(route->local_job);
     route->local_job = false;
+    (void)shard_found_corruption(route->shard, job);
     local_note_fresh(route);
     if (route->place.is_far && job->state.applied_index > route->floor) {
         route->floor = job->state.applied_index;
@@ -231,7 +232,7 @@ static void local_done(struct job *job) {
 static bool is_runnable(const struct route *route, const struct op *op) {
     return (op->level == READ_EVENTUAL ||
             (replica_is_whole(route) && route->floor <= shard_enqueued(route->shard))) &&
-           op->index <= shard_enqueued(route->shard);
+           op->index <= shard_enqueued(route->shard) && !shard_is_bypassed(route->shard);
 }
 
 void local_run(struct route *route) {
@@ -268,6 +269,7 @@ void local_run(struct route *route) {
         op->job = &job->reads[i];
     }
     route->local_job = true;
+    job->is_last_resort = route->shard->is_last_resort;
     workers_submit(route->shard->options.workers, job);
 }
 

@@ -17,16 +17,26 @@ static void send_recall(struct route *route, uint64_t to, uint8_t type,
     buffer_free(&header);
 }
 
-/* All in flight are of one term, and before the same fences. */
-void recall_if_needed(struct route *route, uint64_t now_ms) {
+/* Returns the first operation in flight if the log has decided its outcome, and otherwise NULL. All
+ * in flight are of one term, and before the same fences. */
+static const struct op *first_decided(const struct route *route) {
     const struct list_node *first = list_first(&route->inflight);
-    if (!route->place.is_far || first == NULL || route->place.leader == 0 ||
-        now_ms < route->recall_after_ms) {
-        return;
+    if (!route->place.is_far || first == NULL) {
+        return NULL;
     }
     const struct op *op = LIST_ENTRY(first, const struct op, link);
-    if (op->term < route->place.term ||
-        (op->state == OP_FORWARDED && op->fence < route->fence_passed)) {
+    bool is_fenced = op->state == OP_FORWARDED && op->fence < route->fence_passed;
+    return op->term < route->place.term || is_fenced ? op : NULL;
+}
+
+bool router_is_recalling(const struct router *router, unsigned shard) {
+    return first_decided(router_route(router, shard, false)) != NULL ||
+           first_decided(router_route(router, shard, true)) != NULL;
+}
+
+void recall_if_needed(struct route *route, uint64_t now_ms) {
+    const struct op *op = first_decided(route);
+    if (op != NULL && route->place.leader != 0 && now_ms >= route->recall_after_ms) {
         const struct forward_recall recall = {.boot = route->router->options.boot,
                                               .lowest = op->sequence,
                                               .is_scripts = route->is_scripts};
@@ -88,6 +98,9 @@ static bool take_answer(struct route *route, const struct forward_recall *recall
         note_forgotten(route, recall, fence);
         router_settle_fence(route, fence);
         router_settle_terms(route, recall->term);
+    }
+    if (recall->term < route->place.term) { /* The new leader has yet to apply its first entry. */
+        route->recall_after_ms = router_now(route->router) + ROUTER_RETRY_MS;
     }
     router_drain(router_route(route->router, route->number, false));
     router_drain(router_route(route->router, route->number, true));

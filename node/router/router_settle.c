@@ -154,6 +154,15 @@ static void lose_outcomes(struct route *route) {
     }
 }
 
+static bool has_client_results(const struct job *job) {
+    for (unsigned i = 0; i < job->n_results; i++) {
+        if (job->results[i].is_awaited || !job->is_unplaced) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void on_applied(struct route *route, const struct shard_event *event) {
     struct job *job = event->job;
     route->applied = (struct log_position){event->index, event->term};
@@ -162,7 +171,7 @@ static void on_applied(struct route *route, const struct shard_event *event) {
         outcomes_restart(route->router->outcomes, route->number, route->applied);
     } else {
         outcomes_note(route->router->outcomes, job, router_now(route->router));
-        if (job->n_results > 0) {
+        if (has_client_results(job)) {
             router_note_use(route->router, route->number, router_now(route->router));
         }
         if (job->project.data != NULL) {

@@ -102,6 +102,8 @@ void server_on_tick(struct server *server) {
     if (server->local.is_started && !server->local.is_stopping) {
         leave_low_disk(server, now_ms);
         splitter_update(server->splitter, now_ms);
+        healer_update(server->healer, now_ms);
+        scrubber_update(server->scrubber, now_ms);
     }
     router_tick(server->router, now_ms);
     if (server->local.is_started) {

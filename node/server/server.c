@@ -149,6 +149,9 @@ static enum error_code open_peers(struct server *server, struct error *error) {
     registry_attach(server->registry, server->peers);
     struct snapshot_callbacks callbacks = server_snapshot_callbacks(server);
     server->streams = snapshot_streams_new(server->local.loop, server->peers, &callbacks);
+    server->healer = healer_new(&server->local, server->shards, server->registry, server->locator,
+                                server->disk, server->splitter, server->router, server->streams);
+    server->scrubber = scrubber_new(&server->local, server->shards);
     return ERROR_NONE;
 }
 
@@ -286,6 +289,8 @@ static void free_server(struct local_node *local) {
     memory_monitor_free(server->memory_monitor);
     recorder_free(server->recorder);
     collector_free(server->collector);
+    mem_free(server->healer);
+    mem_free(server->scrubber);
     /* Each of these modules is a single allocation. */
     void *const plain[] = {server->disk,   server->restore,  server->locator,    server->changes,
                            server->ledger, server->exporter, server->upgrade,    server->splitter,

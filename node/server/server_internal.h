@@ -3,11 +3,13 @@
 #pragma once
 
 #include "node/backup/exporter.h"
+#include "node/cluster/heal/healer.h"
 #include "node/cluster/join/join.h"
 #include "node/cluster/membership/membership.h"
 #include "node/cluster/placement/placer.h"
 #include "node/config/tls_files.h"
 #include "node/connections/listener_uv.h"
+#include "node/disk/scrubber.h"
 #include "node/http/server/http.h"
 #include "node/process/notify.h"
 #include "node/scripts/scripts.h"
@@ -55,6 +57,8 @@ struct server {
     struct join *join;
     struct peers *peers;
     struct snapshot_streams *streams;
+    struct healer *healer;
+    struct scrubber *scrubber;
     struct session_host sessions;
     struct digests *digests;
     struct client_log *client_log;

@@ -60,6 +60,8 @@ const struct status *server_status(void *data) {
     gather_resources(server, to);
     ledger_fill_status(server->ledger, to);
     archive_fill_status(server->archive, to);
+    healer_fill_status(server->healer, to);
+    scrubber_fill_status(server->scrubber, to);
     return to;
 }
 

@@ -223,6 +223,8 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
         return splitter_receive(server->splitter, from, message->header);
     case PEER_MESSAGE_RESTORE:
         return restore_receive(server->restore, from, message->header);
+    case PEER_MESSAGE_REBUILD:
+        return healer_receive(server->healer, from, message->header);
     case PEER_MESSAGE_FOLLOW:
     case PEER_MESSAGE_EVENTS:
         return relay_receive(server->relay, from, message);
@@ -346,9 +348,7 @@ static bool snapshot_offer(void *data, uint64_t from, uint16_t group,
     if (server->local.is_closing || !server->local.is_started ||
         group >= shards_count(server->shards) ||
         !shard_accepts_snapshot(shards_get(server->shards, group), info) ||
-        waits_for_archiver(server, group) ||
-        !disk_fits_snapshot(server->disk, info->size,
-                            shards_get(server->shards, group)->room.file_bytes)) {
+        waits_for_archiver(server, group) || !healer_make_room(server->healer, group, info->size)) {
         return false;
     }
     int length = snprintf(path, path_size, "%s.incoming", shards_path(server->shards, group).text);

@@ -74,6 +74,13 @@ void collector_on_refused(struct collector *collector, uint64_t node, const char
 
 static enum shard_fault fault_of(const struct collector *collector, unsigned shard,
                                  const struct status_shard *status) {
+    const struct shard *replica = shards_get(collector->shards, shard);
+    if (shard_is_bypassed(replica)) { /* Requests are forwarded, so only the leader matters. */
+        bool is_stuck =
+            shard_is_halted(replica) && group_is_last_resort(replica->group, clock_monotonic_ms());
+        return is_stuck || (status->leader == 0 && status->successor == 0) ? SHARD_NO_LEADER
+                                                                           : SHARD_FINE;
+    }
     if (group_is_installing(shards_group(collector->shards, shard)) ||
         shards_get(collector->shards, shard)->is_replacing || status->snapshot.receiving) {
         return SHARD_INSTALLING;
@@ -161,7 +168,7 @@ static void gather_shard(struct collector *collector, unsigned i, uint64_t now_m
     uint64_t fresh_ms = router_fresh_ms(collector->router, i);
     uint64_t begun_ms = to->born_ms != 0 ? to->born_ms : collector->local->started_ms;
     uint64_t since_ms = fresh_ms > 0 ? fresh_ms : begun_ms;
-    to->leader = group_leader(group);
+    to->leader = group_leadership(group, now_ms).leader;
     to->successor = group_successor(group, now_ms);
     to->term = group_term(group);
     to->commit = group_commit(group);
@@ -274,7 +281,7 @@ static void gather_phase(const struct collector *collector, struct status *to) {
     to->is_stopping = collector->local->is_stopping;
     to->is_joining = !collector->local->is_started;
     to->is_unadded =
-        collector->local->is_started &&
+        collector->local->is_started && !shard_is_halted(shards_get(collector->shards, 0)) &&
         member_presence(shards_group(collector->shards, 0), collector->local->id) == ABSENT;
     for (unsigned i = 0; i < to->n_shards; i++) {
         lacks_something = lacks_something || to->shards[i].fault == SHARD_NO_LEADER;
@@ -336,7 +343,7 @@ static void on_scan_step(struct job *job) {
     job->top = NULL;
     job_free(job);
     collector->is_scanning[shard] = false;
-    if (collector->local->is_closing || !shards_is_leader(collector->shards, shard)) {
+    if (collector->local->is_closing || !shard_is_ready(shards_get(collector->shards, shard))) {
         mem_free(top);
         return;
     }

@@ -133,6 +133,9 @@ static void put_shards(const struct status *status, struct buffer *out) {
         info_write(out, status, "Shards");
     }
     for (unsigned i = 0; i < status->n_shards && out->size < MEMBERS_END; i++) {
+        if (status->shards[i].corruption != 0) {
+            put_line(out, "shard%u:corrupt=%u", i, status->shards[i].corruption);
+        }
         if (status->shards[i].role == STATUS_LEADER) {
             put_members(&status->shards[i], i, out);
         } else if (status->shards[i].successor != 0) {

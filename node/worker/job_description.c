@@ -10,7 +10,7 @@ static const char *const operation_names[UINT8_MAX + 1] = {
 #include "protocol/commands.h"
 };
 
-static const char *activity_of(enum job_kind kind) {
+const char *job_activity(enum job_kind kind) {
     switch (kind) {
     case JOB_APPLY:
         return "applying entries";
@@ -42,6 +42,10 @@ static const char *activity_of(enum job_kind kind) {
         return "installing a snapshot";
     case JOB_VACATE:
         return "removing the replica";
+    case JOB_DISCARD:
+        return "removing corrupt files";
+    case JOB_SCRUB:
+        return "scrubbing";
     case JOB_BIRTH:
         return "opening the child of a split";
     case JOB_OPEN_SPARES:
@@ -94,10 +98,10 @@ void job_describe(const struct job *job, char *text, size_t size) {
         add_command(&summary, command_view(job->reads[i].command));
     }
     if (summary.n_commands == 0) {
-        snprintf(text, size, "shard %u: %s", job->shard, activity_of(job->kind));
+        snprintf(text, size, "shard %u: %s", job->shard, job_activity(job->kind));
         return;
     }
     snprintf(text, size, "shard %u: %s, %u commands including %s in project '%s'", job->shard,
-             activity_of(job->kind), summary.n_commands, operation_names[summary.heaviest.kind],
+             job_activity(job->kind), summary.n_commands, operation_names[summary.heaviest.kind],
              project_label(summary.heaviest.project).text);
 }

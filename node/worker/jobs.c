@@ -7,6 +7,7 @@
 #include "base/threshold.h"
 #include "node/lsm/lsm.h"
 #include "node/lsm/row/prefetch.h"
+#include "node/worker/quarantine_dir.h"
 #include "os/files.h"
 
 struct job *job_new(enum job_kind kind, unsigned shard, void (*done)(struct job *job), void *data) {
@@ -68,8 +69,8 @@ static void keep_result(void *data, uint64_t index, struct command_origin origin
     bool own = origin.node == job->self && origin.boot == job->boot;
     bool remote = origin.node != 0 && origin.node != job->self;
     bool is_awaited = own || (remote && term == job->answer_term);
-    bool is_kept = remote && job->keeps_outcomes && result->kind != RESULT_LOST &&
-                   !job_voters_have(&job->voters, origin.node);
+    bool is_kept =
+        remote && result->kind != RESULT_LOST && !job_voters_have(&job->voters, origin.node);
     if ((!is_awaited && !is_kept) || index <= job->settled) {
         return;
     }
@@ -164,12 +165,29 @@ static uint64_t read_some(struct job *job, struct machine *machine) {
     /* After a pause the next read is likely to pause too, which would waste the rest of a batch. */
     unsigned most = machine_read_has_paused(machine) ? 1 : SOME;
     unsigned n = job->n_reads - job->n_done < most ? job->n_reads - job->n_done : most;
+    n = job->code == ERROR_CORRUPT ? 1 : n; /* An error fails all commands of one call. */
     unsigned n_done = 0;
     uint64_t bytes = 0;
     for (unsigned i = 0; i < n; i++) {
         commands[i] = command_view(reads[i].command); /* checked when made or received */
     }
-    job->code = machine_read(machine, commands, n, results, &n_done, &job->error);
+    enum error_code code = machine_read(machine, commands, n, results, &n_done, &job->error);
+    job->code = job->code == ERROR_CORRUPT ? job->code : code;
+    if (code == ERROR_CORRUPT) {
+        for (unsigned i = 0; i < n_done; i++) {
+            result_free(&results[i]);
+        }
+        job->behind = !job->is_last_resort;
+        if (job->behind || n > 1) {
+            return 0;
+        }
+        results[0] = (struct result){0};
+        result_set_error(
+            results, code,
+            "the data is corrupt: a file of shard %u is missing or fails its checksum, "
+            "and no healthy replica is available",
+            job->shard);
+    }
     for (unsigned i = 0; i < n_done; i++) {
         reads[i].result = results[i];
         bytes += results[i].data.size;
@@ -189,7 +207,7 @@ static void run_read(struct job *job, struct machine *machine) {
     machine_set_read_time(machine, job->time_ms);
     machine_allow_pauses(machine, true);
     machine_expect_reads(machine, job->n_reads);
-    while (job->n_done < job->n_reads && bytes < THRESHOLD(MACHINE_READ_BYTES)) {
+    while (job->n_done < job->n_reads && !job->behind && bytes < THRESHOLD(MACHINE_READ_BYTES)) {
         bytes += read_some(job, machine);
     }
     machine_allow_pauses(machine, false);
@@ -274,15 +292,20 @@ static void run_verify(struct job *job, const struct machine_options *options) {
 
 static void run_install(struct job *job, struct machine **machine,
                         const struct machine_options *options) {
-    machine_abandon(*machine);
-    *machine = NULL;
-    if (job->kind == JOB_VACATE) {
+    if (*machine != NULL) {
+        machine_abandon(*machine);
+        *machine = NULL;
+    }
+    if (job->quarantine_ms != 0) {
+        quarantine_dir_add(options->path, job->quarantine_ms);
+    }
+    if (job->kind != JOB_INSTALL) {
         job->path = passing_path(job, options, ".vacated");
         job->code = machine_remove(options, job->path, &job->error);
     } else {
         job->code = machine_replace(options, job->path, &job->error);
     }
-    if (job->code != ERROR_NONE) {
+    if (job->code != ERROR_NONE || job->kind == JOB_DISCARD) {
         return;
     }
     job->code = machine_open(machine, options, &job->error);
@@ -315,7 +338,21 @@ static void run_birth(struct job *job, struct machine **machine,
 
 bool job_runs_beside(enum job_kind kind) {
     return kind == JOB_WRITE_FLUSH || kind == JOB_COMPACT || kind == JOB_EXPORT ||
-           kind == JOB_VERIFY || kind == JOB_OPEN_SPARES;
+           kind == JOB_VERIFY || kind == JOB_OPEN_SPARES || kind == JOB_SCRUB;
+}
+
+bool job_replaces_state(enum job_kind kind) {
+    return kind == JOB_INSTALL || kind == JOB_VACATE || kind == JOB_BIRTH || kind == JOB_DISCARD;
+}
+
+/* A job that only reads files leaves the machine consistent. */
+static bool halts_machine(const struct job *job, struct machine *machine) {
+    if (job->code != ERROR_CORRUPT || job->kind == JOB_VERIFY) {
+        return job->kind == JOB_DISCARD;
+    }
+    bool only_reads = job->kind == JOB_READ || job->kind == JOB_COMPACT || job->kind == JOB_PIN ||
+                      job->kind == JOB_EXPORT || job->kind == JOB_SCRUB;
+    return !only_reads || !machine_verifies_reads(machine);
 }
 
 static void run_beside(struct job *job, struct machine *machine,
@@ -330,6 +367,9 @@ static void run_beside(struct job *job, struct machine *machine,
         break;
     case JOB_OPEN_SPARES:
         job->spares = machine_open_spares(machine);
+        break;
+    case JOB_SCRUB:
+        job->code = machine_scrub(machine, job->scrub, &job->error);
         break;
     case JOB_EXPORT:
         run_export(job, options);
@@ -396,11 +436,15 @@ static void run(struct job *job, struct machine **machine, const struct machine_
 void job_run(struct job *job, struct machine **machine, const struct machine_options *options) {
     if (job_runs_beside(job->kind)) {
         run_beside(job, *machine, options);
+        job->has_halted = halts_machine(job, *machine);
         return;
     }
     unsigned steps = *machine != NULL ? slot_map_steps(machine_slots(*machine)) : 0;
     run(job, machine, options);
-    if (*machine != NULL) {
+    job->has_halted = halts_machine(job, *machine);
+    if (job->has_halted) {
+        job->n_done = 0;
+    } else if (*machine != NULL) {
         job->state = machine_state(*machine);
         if (job->state.split_steps > steps) {
             slot_map_encode(machine_slots(*machine), &job->splits);

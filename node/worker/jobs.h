@@ -9,6 +9,7 @@
 #include "base/list.h"
 #include "base/payload.h"
 #include "node/machine/machine.h"
+#include "node/machine/scrub.h"
 #include "node/machine/top.h"
 #include "node/worker/snapshot_file.h"
 
@@ -29,6 +30,8 @@ enum job_kind {
     JOB_INSTALL,       /* replaces the state by it, in order but in libuv's pool */
     JOB_VACATE,        /* ... or by an empty one, ... */
     JOB_BIRTH,         /* ... or by the one that a split has made */
+    JOB_DISCARD,       /* removes a corrupt state to make room for its replacement */
+    JOB_SCRUB,         /* see machine_scrub(); runs beside other jobs */
     JOB_OPEN_SPARES,   /* copies file metadata for it, beside other jobs */
     JOB_MAKE_CHILD     /* makes it: see machine_make_child() */
 };
@@ -50,7 +53,7 @@ struct job_result {
     uint64_t work_us;     /* see struct work_meter */
     bool copies;          /* see command_may_copy() */
     bool is_awaited;      /* by a client of this node, or from this node as the leader */
-    bool is_kept;         /* see job.keeps_outcomes */
+    bool is_kept;         /* see job.voters */
 };
 
 /* Those of a shard's voters that fit. */
@@ -101,8 +104,8 @@ struct job {
     uint64_t boot;            /* ... of this boot, and ... */
     uint64_t answer_term;     /* ... of others' commands in entries of this term; 0: none ... */
     uint64_t settled;         /* ... unless the entry was applied before, as the ones up to here */
-    bool keeps_outcomes;      /* so are those of all other nodes, see outcomes.h, ... */
-    struct job_voters voters; /* ... but for these, which apply the entries themselves */
+    struct job_voters voters; /* the results of all other nodes are kept: see outcomes.h */
+    bool is_unplaced;         /* every node has a replica, so few outcomes are needed */
     bool knows_time;          /* the next is to be kept, see machine_set_wall_offset() */
     int64_t wall_offset_ms;
     /* JOB_APPLY out: */
@@ -139,6 +142,13 @@ struct job {
     uint64_t bytes_per_s;
     bool did;
 
+    /* JOB_READ in: a read of corrupt data gets an error. Otherwise the job ends as if `behind`. */
+    bool is_last_resort;
+    /* JOB_SCRUB in and out; borrowed. */
+    struct scrub_cursor *scrub;
+    /* JOB_INSTALL in: if not 0, the old files are kept; see quarantine_dir_add(). */
+    uint64_t quarantine_ms;
+
     /* JOB_REBASE in. */
     uint64_t base_index;
 
@@ -164,6 +174,9 @@ struct job {
     /* All, out: */
     enum error_code code;
     struct error error;
+    /* Corruption has made the machine unusable, in this job or an earlier one. No output but the
+     * error is valid. Until the state is replaced, all later jobs fail in the same way. */
+    bool has_halted;
     struct machine_state state; /* of the machine after the job; JOB_VERIFY: of the staged file */
     struct buffer splits;       /* machine_slots(), encoded, when the job has changed them */
     struct machine_room room;   /* JOB_END_FLUSH, JOB_SAVE_MANIFEST, JOB_INSTALL, JOB_PIN */
@@ -190,5 +203,9 @@ bool job_runs_beside(enum job_kind kind);
  * threads may do as well. *machine is replaced by JOB_INSTALL. */
 void job_run(struct job *job, struct machine **machine, const struct machine_options *options);
 
+/* Whether the job works on a machine that has halted. */
+bool job_replaces_state(enum job_kind kind);
+
 /* Describes what a job has done, after job_run(). */
 void job_describe(const struct job *job, char *text, size_t size);
+const char *job_activity(enum job_kind kind);

@@ -48,6 +48,8 @@ struct shard_jobs {
     bool has_install; /* A JOB_INSTALL is outstanding, so later jobs wait in `held`. */
     struct list_node held;
     atomic_bool is_installing; /* The thread has handed the machine over to that job. */
+    atomic_bool is_halted;     /* see job.has_halted */
+    char *corruption;          /* see workers_corruption() */
 };
 
 /* Jobs that run beside those of the threads, in libuv's pool. Of each kind one at a time: others
@@ -92,7 +94,9 @@ static void hand_back(struct workers *workers, struct job *job) {
 
 /* Gives back some memory that others want; true when more is to do. */
 static bool tidy_shard(const struct workers *workers, unsigned shard) {
-    struct machine *machine = workers->jobs[shard].is_installing ? NULL : workers->machines[shard];
+    const struct shard_jobs *jobs = &workers->jobs[shard];
+    struct machine *machine =
+        jobs->is_installing || jobs->is_halted ? NULL : workers->machines[shard];
     if (machine == NULL) {
         return false;
     }
@@ -161,12 +165,28 @@ static void drop_empty(struct machine **machine, const struct machine_options *o
     mem_free(aside);
 }
 
+/* A machine that has halted may be in the middle of an entry, which must be neither read nor
+ * flushed. */
+static void run_unless_halted(struct workers *workers, struct job *job) {
+    struct shard_jobs *jobs = &workers->jobs[job->shard];
+    if (jobs->is_halted && !job_replaces_state(job->kind)) {
+        job->code = error_set(&job->error, ERROR_CORRUPT, "this replica of shard %u is corrupt",
+                              job->shard);
+        job->has_halted = true;
+        return;
+    }
+    job_run(job, &workers->machines[job->shard], &workers->options[job->shard]);
+    if (job->has_halted || job_replaces_state(job->kind)) {
+        jobs->is_halted = job->has_halted;
+    }
+}
+
 /* A node without room takes neither entries nor snapshots, so a machine can be made. */
 static void run_on_thread(struct workers *workers, struct job *job) {
     struct machine **machine = &workers->machines[job->shard];
     const struct machine_options *options = &workers->options[job->shard];
     struct error error = {0};
-    if (*machine == NULL && job->kind != JOB_BIRTH &&
+    if (*machine == NULL && job->kind != JOB_BIRTH && !workers->jobs[job->shard].is_halted &&
         machine_open(machine, options, &error) != ERROR_NONE) {
         assert_fatal("shard %u: cannot create a replica: %s", job->shard, error.message);
     }
@@ -174,7 +194,7 @@ static void run_on_thread(struct workers *workers, struct job *job) {
         workers->jobs[job->shard].is_installing = true;
         return;
     }
-    job_run(job, machine, options);
+    run_unless_halted(workers, job);
     if (job->kind == JOB_VACATE && job->code == ERROR_NONE &&
         (workers->drops_empty || job->shard >= LIMIT_FEW_SHARDS)) {
         drop_empty(machine, options, job);
@@ -278,6 +298,7 @@ static void *worker_main(void *data) {
 static void free_all(struct workers *workers) {
     for (unsigned i = 0; i < workers->n_shards; i++) {
         ownership_destroy(&workers->ownerships[i]);
+        mem_free(workers->jobs[i].corruption);
     }
     for (unsigned i = 0; i < workers->n_threads; i++) {
         mem_free(workers->threads[i].queues);
@@ -310,7 +331,8 @@ static void finish_close(struct workers *workers) {
         pthread_mutex_destroy(&worker->mutex);
     }
     for (unsigned i = 0; i < workers->n_shards; i++) {
-        machine_close(workers->machines[i]);
+        bool must_not_flush = workers->jobs[i].is_halted && workers->machines[i] != NULL;
+        (must_not_flush ? machine_abandon : machine_close)(workers->machines[i]);
     }
     pthread_mutex_destroy(&workers->done_mutex);
     waker_free(workers->waker, waker_closed);
@@ -404,11 +426,25 @@ enum error_code workers_add(struct workers *workers, const struct machine_option
     list_init(&workers->jobs[shard].waiting);
     list_init(&workers->jobs[shard].held);
     list_init(&workers->threads[shard % workers->n_threads].queues[shard]);
+    struct error reason = {0};
     enum error_code code =
-        opens ? machine_open(&workers->machines[shard], &workers->options[shard], error)
+        opens ? machine_open(&workers->machines[shard], &workers->options[shard], &reason)
               : ERROR_NONE;
+    if (code == ERROR_CORRUPT) {
+        workers_reject(workers, shard, reason.message);
+        code = ERROR_NONE;
+    }
     workers->n_shards++; /* threads see it from here on */
-    return code;
+    return code == ERROR_NONE ? code : error_set(error, code, "%s", reason.message);
+}
+
+const char *workers_corruption(const struct workers *workers, unsigned shard) {
+    return workers->jobs[shard].corruption;
+}
+
+void workers_reject(struct workers *workers, unsigned shard, const char *reason) {
+    workers->jobs[shard].is_halted = true;
+    workers->jobs[shard].corruption = mem_strdup(reason);
 }
 
 static struct workers *workers_new(unsigned n_threads) {
@@ -486,9 +522,12 @@ static void run_in_lane(uv_work_t *work) {
     struct workers *workers = work->data;
     struct job *job = LIST_ENTRY(work, struct lane, work)->running;
     /* A snapshot is verified without the machine, which its thread may be opening. */
-    struct machine *none = NULL;
-    job_run(job, job->kind == JOB_VERIFY ? &none : &workers->machines[job->shard],
-            &workers->options[job->shard]);
+    if (job->kind == JOB_VERIFY) {
+        struct machine *none = NULL;
+        job_run(job, &none, &workers->options[job->shard]);
+    } else {
+        run_unless_halted(workers, job);
+    }
 }
 
 static void lane_finished(uv_work_t *work, int status);
@@ -659,7 +698,8 @@ static bool run_here(struct workers *workers, struct worker *worker, unsigned sh
     if (jobs->has_heavy || !ownership_borrow(ownership, jobs->n_out > 0)) {
         return false;
     }
-    if (workers->machines[shard] == NULL || !is_for_loop(workers, worker, shard)) {
+    if (jobs->is_halted || workers->machines[shard] == NULL ||
+        !is_for_loop(workers, worker, shard)) {
         ownership_return(ownership);
         return false;
     }
@@ -667,7 +707,7 @@ static bool run_here(struct workers *workers, struct worker *worker, unsigned sh
     list_take(&done, &workers->jobs[shard].waiting);
     for (node = done.next; node != &done; node = node->next) {
         struct job *job = LIST_ENTRY(node, struct job, link);
-        job_run(job, &workers->machines[shard], &workers->options[shard]);
+        run_unless_halted(workers, job);
         workers->n_waiting--;
     }
     ownership_return(ownership);

@@ -20,6 +20,12 @@ enum error_code workers_open(struct workers **workers, struct uv_loop_s *loop, u
 enum error_code workers_add(struct workers *workers, const struct machine_options *options,
                             bool opens, struct error *error);
 
+/* A corrupt shard does not make those two functions fail. It gets no machine, and this function
+ * returns the reason. For any other shard it returns NULL. */
+const char *workers_corruption(const struct workers *workers, unsigned shard);
+/* Halts a machine that turns out to be unusable, before its first job. */
+void workers_reject(struct workers *workers, unsigned shard, const char *reason);
+
 /* State of a shard's machine; only before the first job was submitted. */
 struct machine_state workers_initial_state(const struct workers *workers, unsigned shard);
 struct slice workers_initial_config(const struct workers *workers, unsigned shard);

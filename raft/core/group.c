@@ -151,6 +151,8 @@ static void state_changed(struct group *group) {
     if (libraft_state(&group->raft) == RAFT_CANDIDATE) {
         group->elections++;
     }
+    group->yield_since_ms = group->now_ms;
+    group->yield_again_ms = 0;
     read_index_reset(&group->reads);
     group_forget_sends(group);
     for (unsigned i = 0; i < group->n_peers; i++) {
@@ -520,6 +522,9 @@ uint64_t group_tick(struct group *group, uint64_t now_ms) {
         return now_ms + 1000;
     }
     group_set_now(group, now_ms);
+    if (group->condition != GROUP_HEALTHY) {
+        group_yield(group, is_timeout_due(group, next_timeout(group)));
+    }
     if (is_timeout_due(group, next_timeout(group))) {
         struct raft_event event = {.type = RAFT_TIMEOUT};
         bool lost = libraft_state(&group->raft) == RAFT_CANDIDATE;
@@ -606,7 +611,7 @@ static bool submit(struct group *group, enum raft_entry_type type, struct payloa
 }
 
 /* libraft would take any voter that has the whole log, even one that is gone. */
-static uint64_t best_successor(const struct group *group) {
+uint64_t group_best_successor(const struct group *group, enum group_condition worst) {
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(group, voters);
     uint64_t best = 0;
@@ -618,7 +623,7 @@ static uint64_t best_successor(const struct group *group) {
             votes = votes || voters[k] == peer->id;
         }
         uint64_t match = group_match(group, peer->id);
-        if (votes && peer->heard_ms > 0 &&
+        if (votes && peer->condition <= worst && peer->heard_ms > 0 &&
             group->now_ms < peer->heard_ms + group->options.election_ms && match > best_match) {
             best = peer->id;
             best_match = match;
@@ -680,9 +685,10 @@ bool group_transfer(struct group *group, uint64_t now_ms, uint64_t to) {
         return false;
     }
     if (to == 0) {
-        to = best_successor(group);
+        to = group_best_successor(group, group->condition);
     }
-    if (to == 0) {
+    const struct group_peer *target = find_peer(group, to);
+    if (to == 0 || (target != NULL && target->condition > group->condition)) {
         return false;
     }
     struct raft_event event = {.type = RAFT_TRANSFER};

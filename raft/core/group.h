@@ -152,6 +152,26 @@ void group_vacate(struct group *group, struct log_position floor, struct log_req
 bool group_may_vacate(const struct group *group, struct log_position floor);
 bool group_is_refilling(const struct group *group);
 
+/* The condition of a replica's state machine, from best to worst. Its log is intact in any case, so
+ * it keeps storing entries and voting. An unhealthy replica campaigns only after better ones have
+ * had their chance, and transfers leadership to a better one as soon as it can. */
+enum group_condition {
+    GROUP_HEALTHY,
+    GROUP_CORRUPT, /* Some data is unreadable. */
+    GROUP_HALTED   /* The state machine cannot run at all. */
+};
+void group_set_condition(struct group *group, uint64_t now_ms, enum group_condition condition);
+/* Whether this unhealthy replica leads and no better one has taken over in time. */
+bool group_is_last_resort(const struct group *group, uint64_t now_ms);
+
+struct group_leadership {
+    uint64_t leader; /* 0 if unknown */
+    uint64_t term;
+    uint64_t commit;
+};
+/* Also works for a halted replica whose group could not be started, from the leader's messages. */
+struct group_leadership group_leadership(const struct group *group, uint64_t now_ms);
+
 /* Starts from the log and from what the state machine has applied (index 0: nothing). Where the
  * state machine is ahead of the log (a snapshot was installed and the log's reset was lost in a
  * crash, or entries were applied that were not on this disk yet), the log is reset. ERROR_CORRUPT

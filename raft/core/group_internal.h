@@ -72,6 +72,7 @@ struct group_peer {
         uint64_t began_ms;
         uint64_t previous_ms; /* the duration of the previous round */
     } round;
+    enum group_condition condition;
     struct group_clock clock; /* as it told it ... */
     uint64_t clock_noted_ms;  /* ... at this time; 0: that was taken */
 };
@@ -152,6 +153,12 @@ struct group {
         uint64_t until_ms;
     } successor;
 
+    enum group_condition condition;
+    uint64_t had_leader_ms;  /* when this unhealthy replica last led, or became unhealthy */
+    uint64_t yield_since_ms; /* when it began to look for a successor */
+    uint64_t yield_again_ms; /* the earliest time for the next transfer */
+    struct group_leadership overheard; /* at contact_ms, while the group is not started */
+
     bool installing;
     struct raft_snapshot_metadata install;
     struct log_request install_request;
@@ -179,11 +186,21 @@ void group_set_now(struct group *group, uint64_t now_ms);
 /* Lowers the election timeout while the leader is known to be gone. */
 void group_set_fast_election(struct group *group, bool fast);
 
+/* Returns the most up-to-date voter that responds and whose condition is `worst` or better, or 0.
+ */
+uint64_t group_best_successor(const struct group *group, enum group_condition worst);
+
 /* group_vacate.c */
 /* The log has the floor, or a snapshot that ends at `covered` has. */
 bool group_has_floor(const struct group *group, uint64_t covered);
 /* Ends the refilling when that is so on the disk. */
 void group_note_refilled(struct group *group);
+
+/* group_condition.c */
+/* Skips an election timeout, or starts a transfer, in favor of healthier replicas. */
+void group_yield(struct group *group, bool has_timed_out);
+void group_overhear(struct group *group, uint64_t now_ms, uint64_t from,
+                    const struct peer_message *message);
 
 /* group_state.c */
 /* When a majority of voters, this leader included, was last known to follow, which is when the

@@ -289,6 +289,9 @@ static void receive_append_result(struct group *group, struct raft_message *mess
     if (peer != NULL) {
         peer->disk_low = (wire->sender_flags & RAFT_SENDER_DISK_LOW) != 0;
         peer->joining = (wire->sender_flags & RAFT_SENDER_JOINING) != 0;
+        peer->condition = (wire->sender_flags & RAFT_SENDER_HALTED) != 0    ? GROUP_HALTED
+                          : (wire->sender_flags & RAFT_SENDER_CORRUPT) != 0 ? GROUP_CORRUPT
+                                                                            : GROUP_HEALTHY;
         peer->role =
             (wire->sender_flags & RAFT_SENDER_READER) != 0 ? GROUP_PEER_READS : GROUP_PEER_VOTES;
     }
@@ -521,6 +524,7 @@ bool group_receive(struct group *group, uint64_t now_ms, uint64_t from,
     struct raft_wire wire;
     bool counts = group->started && is_accepted(group, from, message->type);
     if (!counts || !raft_wire_decode(message->type, message->header, &wire)) {
+        group_overhear(group, now_ms, from, message);
         peer_message_release(message);
         return !counts;
     }

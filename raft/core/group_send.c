@@ -11,6 +11,8 @@ static uint8_t sender_flags(const struct group *group) {
     flags |= group_may_stand(group) ? 0 : RAFT_SENDER_JOINING;
     flags |= group->refilling ? RAFT_SENDER_REFILLS : 0;
     flags |= group->options.reads_only ? RAFT_SENDER_READER : 0;
+    flags |= group->condition != GROUP_HEALTHY ? RAFT_SENDER_CORRUPT | RAFT_SENDER_JOINING : 0;
+    flags |= group->condition == GROUP_HALTED ? RAFT_SENDER_HALTED : 0;
     return (uint8_t)flags;
 }
 

@@ -52,6 +52,11 @@ void libraft_forget_leader(struct raft *raft) {
     raft->follower_state.current_leader.id = 0;
 }
 
+void libraft_skip_election(struct raft *raft, uint64_t now_ms) {
+    libraft_forget_leader(raft);
+    raft->election_timer_start = now_ms;
+}
+
 bool libraft_transfers_to(const struct raft *raft, uint64_t server) {
     return raft->leader_state.transferring && raft->leader_state.transferee == server;
 }

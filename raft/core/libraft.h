@@ -40,6 +40,8 @@ bool libraft_is_barrier(const struct raft *raft, const struct raft_entry *batch)
 /* Of a follower: also the leader of an older term; 0: none. */
 uint64_t libraft_leader(const struct raft *raft);
 void libraft_forget_leader(struct raft *raft);
+/* Restarts a follower's election timer, and lets the follower vote for other candidates. */
+void libraft_skip_election(struct raft *raft, uint64_t now_ms);
 /* A leader has asked this server to take its place. */
 bool libraft_transfers_to(const struct raft *raft, uint64_t server);
 

@@ -39,7 +39,9 @@ enum raft_sender_flags {
     RAFT_SENDER_DISK_LOW = 1, /* the sender refuses new entries: its disk is nearly full */
     RAFT_SENDER_JOINING = 2,  /* it could not stand for election: it must not become a voter yet */
     RAFT_SENDER_READER = 4,   /* nor ever: it is joining as well, which older releases know */
-    RAFT_SENDER_REFILLS = 8   /* it has given its log up, with what it had acknowledged of it */
+    RAFT_SENDER_REFILLS = 8,  /* it has given its log up, with what it had acknowledged of it */
+    RAFT_SENDER_CORRUPT = 16, /* see enum group_condition; older releases ignore these two */
+    RAFT_SENDER_HALTED = 32
 };
 
 enum { RAFT_APPEND_ENTRIES_MAX = 256 /* entries of one APPEND message */ };

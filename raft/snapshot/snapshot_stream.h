@@ -24,7 +24,7 @@ struct snapshot_streams;
 
 /* What a snapshot is: travels with the first message. */
 struct snapshot_info {
-    uint64_t leader_term; /* term of the sender as leader */
+    uint64_t leader_term; /* the sender's term, or 0 if the sender does not lead */
     uint64_t index;       /* last log index that the file contains */
     uint64_t term;        /* its term */
     uint64_t config_index;

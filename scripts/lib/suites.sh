@@ -43,7 +43,7 @@ chaos() {
         say "SKIPPED disk faults: chaos-fs was not built, because libfuse3-dev is missing"
         disk=plain
     fi
-    chaos/run --minutes "$1" --seed "$2" --disk $disk
+    chaos/run --minutes "$1" --seed "$2" --disk $disk "${@:3}"
 }
 
 # Installs the tools for an Ansible stage, or reports that the stage is skipped.

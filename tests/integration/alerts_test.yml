@@ -481,3 +481,31 @@ tests:
           - exp_labels: {severity: page, job: kv, cluster: shop, shard: "700"}
             exp_annotations:
               summary: "Shard 700 of shop has no leader: its projects are unavailable"
+  - name: corruption alerts only if it lasts or recurs
+    interval: 1m
+    input_series:
+      - series: 'invokekv_replicas_quarantined{instance="a"}'
+        values: "1x5 0x4 1x20"
+      - series: 'invokekv_recent_corruptions{instance="a"}'
+        values: "2x10 3x20"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: InvokeKvDiskSuspect
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: InvokeKvReplicaCorrupt
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: InvokeKvDiskSuspect
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a}
+            exp_annotations:
+              summary: "a: corruption was found 3 times in 24 hours"
+              description: "Check the disk and the memory of this node."
+      - eval_time: 30m
+        alertname: InvokeKvReplicaCorrupt
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              summary: "a: a corrupt replica has not been rebuilt"
+              description: "Keep the data directories and see docs/corruption.md."

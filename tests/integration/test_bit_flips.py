@@ -120,10 +120,11 @@ class CorruptLeaderTest(ClusterTest):
         ) as database:
             database.executescript("INSERT INTO row_dead VALUES (1 << 40, 1)")
         lagging.start()
-        leader.wait_for_log("cannot create a snapshot.*do not match their checksum")
-        leader.kill()
+        leader.wait_for_log("quarantined.*do not match their checksum")
+        leader.wait_for_log("corrupt replica rebuilt")
         cluster.wait_caught_up()
         for node in (lagging, intact):
             self.assertEqual(node.call("MGET", *KEYS), [model[key] for key in KEYS])
-        lagging.stop()
-        self.assertEqual([run_server("verify", node.data)[0] for node in (lagging, leader)], [0, 2])
+        for node in (lagging, leader):
+            node.stop()
+            self.assertEqual(run_server("verify", node.data)[0], 0)

@@ -140,16 +140,17 @@ class DamagedLogTest(ClusterTest):
         node.start()
         cluster.wait_ready()
 
-    def test_damaged_database_is_refused(self):
+    def test_corrupt_database_is_rebuilt(self):
         cluster, load = self._cluster_with_load()
         node = cluster.others(cluster.leader_of())[0]
         node.stop()
         path = os.path.join(node.data, "shard-0.db")
         disk.overwrite(path, 0, os.urandom(4096))
         node.start()
-        self.assertNotEqual(node.wait_exit(), 0)
-        self.assertRegex(node.log(), "shard-0.db")
-        self.assertEqual(load.lost(cluster.running()[0]), [])
+        node.wait_for_log("corrupt replica rebuilt")
+        self.assertRegex(node.log(), "quarantined.*shard-0.db")
+        cluster.wait_caught_up()
+        self.assertEqual(load.lost(node), [])
 
 
 class IdentityTest(ClusterTest):

@@ -476,8 +476,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "followers-keep-no-outcomes": (
         "only the leader remembers what became of far nodes' writes",
         "scenario/died_with_its_leader", "node/worker/jobs.c",
-        "    bool is_kept = remote && job->keeps_outcomes",
-        "    bool is_kept = is_awaited && remote && job->keeps_outcomes"),
+        "    bool is_kept =\n",
+        "    bool is_kept = is_awaited &&\n"),
     "far-read-overtakes": (
         "a far node answers a session's read while the one before it may be sent again",
         "scenario/not_overtaken", "node/router/router_far.c",

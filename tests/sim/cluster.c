@@ -94,6 +94,10 @@ static void make_config(const struct node *node, struct config *config) {
         set(config, "shard_split_load=%llu", (unsigned long long)options.split_load);
         set(config, "shard_split_after=%llu", (unsigned long long)options.split_after_ms);
     }
+    if (options.scrub_interval_ms > 0) {
+        set(config, "scrub_interval=%llu", (unsigned long long)options.scrub_interval_ms);
+        set(config, "quarantine_size=1MiB");
+    }
     if (options.n_zones > 0) {
         set(config, "zone=z%u", places_zone_of(node));
     }

@@ -25,6 +25,7 @@ struct node {
     bool ready;      /* as /readyz would say */
     bool damaged;    /* the simulator damaged its files: it may refuse to start */
     bool refused;    /* ... and did */
+    bool is_rotten;  /* its shard files may be corrupt: see rot.h */
     bool blank;      /* its disk is empty: it has to be replaced */
     bool clean_stop; /* the last end was an orderly one */
     bool listed;     /* the files of all nodes have its line: it may run */
@@ -54,11 +55,12 @@ struct cluster_options {
     unsigned replicas; /* at first: places.h */
     unsigned n_zones;  /* nodes are in them in turn; 0: they name none */
     uint64_t repair_after_ms;
-    uint64_t split_size;     /* shard_split_size, ... */
-    uint64_t split_load;     /* ... _load and ... */
-    uint64_t split_after_ms; /* ... _after; 0: shards do not split by themselves */
-    bool upgrades;           /* it begins with the release before: upgrades.h */
-    bool auth;               /* clients must show a token, or one of the secrets above */
+    uint64_t split_size;        /* shard_split_size, ... */
+    uint64_t split_load;        /* ... _load and ... */
+    uint64_t split_after_ms;    /* ... _after; 0: shards do not split by themselves */
+    uint64_t scrub_interval_ms; /* 0: the default */
+    bool upgrades;              /* it begins with the release before: upgrades.h */
+    bool auth;                  /* clients must show a token, or one of the secrets above */
 };
 
 void cluster_start(const struct cluster_options *options);

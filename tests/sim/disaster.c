@@ -31,7 +31,7 @@ static struct backup_manifest manifest = {.id = "0123456789abcdef",
 static void take_image(void *data) {
     struct node *node = cluster_node(cluster_some_member());
     (void)data;
-    if (!node->damaged && !node->blank) {
+    if (!node->damaged && !node->blank && !node->is_rotten) {
         sim_log("an image of the disk of n%u is taken", node->id);
         survivor = node;
         image = disk_clone(node->host->disk, node->host);

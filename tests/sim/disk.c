@@ -628,6 +628,14 @@ static struct disk_name *some_file(struct disk *disk, const char *word) {
     return chosen;
 }
 
+void inode_corrupt(struct inode *inode, uint64_t offset, uint8_t mask) {
+    inode_bytes(inode)[offset] ^= mask;
+    if (offset < inode->durable_size) {
+        grow(&inode->durable, &inode->durable_capacity, inode->durable_size);
+        inode->durable[offset] ^= mask;
+    }
+}
+
 bool disk_flip_bit(struct disk *disk, const char *word, char *path, uint64_t *offset) {
     struct disk_name *name = some_file(disk, word);
     if (name == NULL) {
@@ -636,15 +644,12 @@ bool disk_flip_bit(struct disk *disk, const char *word, char *path, uint64_t *of
     struct inode *inode = name->inode;
     /* Where something was written, so that the flip is worth it. */
     uint64_t used = inode->size;
-    uint8_t *bytes = inode_bytes(inode);
+    const uint8_t *bytes = inode_bytes(inode);
     while (used > 1 && bytes[used - 1] == 0) {
         used--;
     }
     *offset = kernel_random(used);
-    uint8_t bit = (uint8_t)(1U << kernel_random(8));
-    bytes[*offset] ^= bit;
-    grow(&inode->durable, &inode->durable_capacity, inode->size);
-    inode->durable[*offset] = bytes[*offset];
+    inode_corrupt(inode, *offset, (uint8_t)(1U << kernel_random(8)));
     snprintf(path, DISK_PATH, "%s", name->path);
     return true;
 }

@@ -109,6 +109,8 @@ bool disk_has_entries(const struct disk *disk, const char *dir);
 int disk_sync_dir(struct disk *disk, const char *dir);
 /* Returns all bytes of the file, to inspect or corrupt them. */
 uint8_t *inode_bytes(struct inode *inode);
+/* Flips bits of one byte, both in the page cache and on the disk. */
+void inode_corrupt(struct inode *inode, uint64_t offset, uint8_t mask);
 void inode_ref(struct inode *inode);
 void inode_unref(struct disk *disk, struct inode *inode);
 ssize_t disk_read(struct disk *disk, struct inode *inode, void *data, size_t size, uint64_t offset);

@@ -538,6 +538,10 @@ static void check_shard(const struct node *node, unsigned k) {
     const struct shard *shard = shards_get(node->server->shards, k);
     struct log_group_state state = log_state(shards_log(node->server->shards), k);
     bool is_vacated = !group_is_started(group);
+    /* A rebuild would otherwise hide bugs that corrupt files. */
+    if (shard_is_quarantined(shard) && !node->is_rotten && !node->damaged) {
+        sim_fail("CORRUPT shard %u: node %u reports corruption that was not injected", k, node->id);
+    }
     if (own->process != node->process->number || is_vacated) {
         own->process = node->process->number;
         own->commit = 0;
@@ -607,7 +611,8 @@ static void check_shard(const struct node *node, unsigned k) {
         sim_fail("APPLIED shard %u: node %u went back from %llu to %llu", k, node->id,
                  (unsigned long long)own->settled, (unsigned long long)shard->settled);
     }
-    if (state.first > shard->durable.applied_index + 1 && !group_is_installing(group)) {
+    if (state.first > shard->durable.applied_index + 1 && !group_is_installing(group) &&
+        !shard_is_halted(shard)) {
         sim_fail("CUT shard %u: node %u has its log from %llu on, and has committed %llu", k,
                  node->id, (unsigned long long)state.first,
                  (unsigned long long)shard->durable.applied_index);

@@ -32,6 +32,7 @@ static void usage(FILE *to) {
           "  --swarm       many seeds on all cores; coverage and totals at the end\n"
           "  --placed      whatever the seed, each shard is on three of the nodes\n"
           "  --splits      whatever the seed, shards split\n"
+          "  --rot         whatever the seed, shard files are corrupted\n"
           "  --cpu         minutes of processor time instead of real ones\n"
           "  --list FILE   the seeds of a file, with their options, one line each\n"
           "  --scenarios   what tests/sim/scenarios/ sets up; WORD: those with it in their name\n"
@@ -101,6 +102,8 @@ int main(int argc, char **argv) {
             wanted.is_placed = true;
         } else if (strcmp(name, "--splits") == 0) {
             wanted.has_splits = true;
+        } else if (strcmp(name, "--rot") == 0) {
+            wanted.has_rot = true;
         } else if (strcmp(name, "--cpu") == 0) {
             swarm.cpu_minutes = true;
         } else if (strcmp(name, "--swarm") == 0) {

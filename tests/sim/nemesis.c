@@ -11,6 +11,7 @@
 #include "tests/sim/members.h"
 #include "tests/sim/network.h"
 #include "tests/sim/places.h"
+#include "tests/sim/rot.h"
 #include "tests/sim/upgrades.h"
 #include "tests/sim/uv.h"
 
@@ -56,7 +57,7 @@ static struct node *some_leader(void) {
 }
 
 bool nemesis_is_replacing(void) {
-    return replaced != 0 || members_are_changing();
+    return replaced != 0 || damage_after_stop != 0 || members_are_changing();
 }
 
 /* ---- nodes ---- */
@@ -443,7 +444,8 @@ static enum fault planned_damage;
 static void begin_loss(struct node *node, enum fault fault) {
     char reason[100];
     if (cluster_count_members() < 3 || replaced != 0 || damage_after_stop != 0 ||
-        members_are_changing() || !node->member || !cluster_is_healthy(reason, sizeof reason)) {
+        rot_is_present() || members_are_changing() || !node->member ||
+        !cluster_is_healthy(reason, sizeof reason)) {
         return;
     }
     if (fault == FAULT_WIPE) {
@@ -591,6 +593,7 @@ static void strike(enum fault fault) {
     case FAULT_FILE_SYSTEM:
     case FAULT_SHARD_FLIP:
     case FAULT_DISASTER:
+    case FAULT_ROT:
     case FAULTS:
         break;
     }
@@ -664,7 +667,7 @@ static void watch(void *data) {
         clients_allow_early_expiry();
     }
     watch_replacement();
-    members_watch(replaced == 0 && damage_after_stop == 0);
+    members_watch(replaced == 0 && damage_after_stop == 0 && !rot_is_present());
     upgrades_watch();
     restart_nodes();
     kernel_at(kernel_now() + WATCH_MS * SIM_MS, NULL, watch, NULL);

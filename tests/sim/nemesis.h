@@ -35,7 +35,8 @@ struct node;
     X(FAULT_THRESHOLDS, "thresholds")                                                              \
     X(FAULT_FILE_SYSTEM, "file-system")                                                            \
     X(FAULT_SHARD_FLIP, "shard-flip")                                                              \
-    X(FAULT_DISASTER, "disaster")
+    X(FAULT_DISASTER, "disaster")                                                                  \
+    X(FAULT_ROT, "rot")
 
 enum fault {
 #define FAULT_ENUM(symbol, name) symbol,

@@ -12,6 +12,7 @@
 #include "tests/sim/nemesis.h"
 #include "tests/sim/network.h"
 #include "tests/sim/places.h"
+#include "tests/sim/rot.h"
 #include "tests/sim/shard_flips.h"
 #include "tests/sim/splits.h"
 #include "tests/sim/thresholds.h"
@@ -147,7 +148,11 @@ static void plan_storage(uint64_t seed, struct plan *plan, const struct run_limi
     plan->faults |= PICK(&prng, 0, 1, 1, 1) << FAULT_THRESHOLDS;
     plan->faults |= (uint64_t)1 << FAULT_FILE_SYSTEM | (uint64_t)1 << FAULT_SHARD_FLIP |
                     (uint64_t)1 << FAULT_DISASTER;
+    plan->faults |= (uint64_t)(prng_below(&prng, 4) == 0 || limits->has_rot) << FAULT_ROT;
     plan->faults &= ~limits->faults_off;
+    if (has_fault(plan, FAULT_ROT)) {
+        plan->cluster.scrub_interval_ms = PICK(&prng, 1000, 4000);
+    }
     /* Without trailing entries every entry is flushed alone, and no flush reaches a threshold. */
     if (has_fault(plan, FAULT_THRESHOLDS) && plan->cluster.trailing_entries == 0) {
         plan->cluster.trailing_entries = 2;
@@ -299,6 +304,10 @@ static bool is_healthy(void) {
 }
 
 static bool is_healed(void) {
+    if (is_healthy() && rot_is_present()) {
+        snprintf(reason, sizeof reason, "a corrupt replica is not rebuilt");
+        return false;
+    }
     if (is_healthy() && !splits_are_done()) {
         snprintf(reason, sizeof reason, "a split does not end");
         return false;
@@ -393,6 +402,9 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     }
     if (has_fault(&plan, FAULT_DISASTER)) {
         disaster_prepare(plan.chaos_ns);
+    }
+    if (has_fault(&plan, FAULT_ROT)) {
+        rot_start(plan.chaos_ns);
     }
     run_for(plan.chaos_ns);
     splitter_stop();

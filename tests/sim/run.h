@@ -12,6 +12,7 @@ struct run_limits {
     unsigned shards;
     bool is_placed;      /* every seed has `replicas` */
     bool has_splits;     /* and splits */
+    bool has_rot;        /* and corrupt shard files */
     uint64_t seconds;    /* of faults, simulated */
     uint64_t faults_off; /* bit by enum fault */
 };

@@ -8,6 +8,7 @@
 #include "node/server/server_internal.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/nemesis.h"
+#include "tests/sim/rot.h"
 
 /* Of a shard's projects; both sides of a split keep all sessions. */
 struct contents {
@@ -213,7 +214,14 @@ void __wrap_job_run(struct job *job, struct machine **machine,
     if (node != NULL && (job->kind == JOB_MAKE_CHILD || job->kind == JOB_BIRTH)) {
         nemesis_on_split(node);
     }
+    bool begins_scrub = job->kind == JOB_SCRUB && !job->scrub->has_begun;
+    if (begins_scrub) {
+        rot_on_scrub(node, job->shard);
+    }
     __real_job_run(job, machine, options);
+    if (node != NULL) {
+        rot_on_job(node, job);
+    }
     if (job->kind == JOB_INSTALL && job->shard >= known.n_founded) {
         cover("snapshots of shards that came from a split");
     }

@@ -16,6 +16,7 @@ enum { JOBS_MAX = 64, COVER_MAX = 256, NAME = 96, KIND = 32, LIMIT_S = 600 };
 
 /* What every swarm of some minutes has to exercise. */
 static const char *const required[] = {"leaders elected",
+                                       "corruption found by the scrub",
                                        "kills",
                                        "power losses",
                                        "crash at an I/O boundary",
@@ -141,6 +142,9 @@ void swarm_format_command(char *text, size_t size, uint64_t seed, const struct r
     }
     if (limits->is_placed) {
         n += (size_t)snprintf(text + n, size - n, " --placed");
+    }
+    if (limits->has_rot) {
+        n += (size_t)snprintf(text + n, size - n, " --rot");
     }
     if (limits->has_splits) {
         n += (size_t)snprintf(text + n, size - n, " --splits");

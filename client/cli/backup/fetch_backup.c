@@ -478,7 +478,7 @@ static unsigned find_members(const struct cluster_info *cluster, unsigned shard,
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
         enum membership state;
-        if (node != leader && node->is_reached &&
+        if (node != leader && node->is_reached && node_info_shard(node, shard)->corrupt == 0 &&
             cluster_membership(cluster, shard, node->id, &state) && state == wanted) {
             found[n++] = node;
         }

@@ -81,6 +81,9 @@ static bool start_groups(struct join *join, struct error *error) {
         if (is_joining(join, i)) {
             group_begin_joining(shards_group(join->shards, i));
         }
+        if (shard_is_halted(shards_get(join->shards, i))) {
+            continue; /* Its group starts after the rebuild. */
+        }
         struct machine_state state = workers_initial_state(shards_workers(join->shards), i);
         enum error_code code = group_start(
             shards_group(join->shards, i), now_ms, state.applied_index, state.applied_term,

@@ -74,6 +74,11 @@ void relay_on_replica_deleted(struct relay *relay, unsigned shard) {
     relay->states[shard].replica_index = 0;
 }
 
+static bool is_served_elsewhere(const struct relay *relay, unsigned shard) {
+    return locator_is_remote(relay->locator, shard) ||
+           shard_is_bypassed(shards_get(relay->shards, shard));
+}
+
 static void hand_over_all(struct relay *relay) {
     while (relay->n_fed < shards_count(relay->shards)) {
         feed_hand_over(relay->feed, shards_slots(relay->shards), relay->n_fed++);
@@ -92,10 +97,10 @@ static const struct split *unfed_split(const struct relay *relay) {
 static void hand_over_due(struct relay *relay, uint64_t now_ms) {
     const struct split *split = unfed_split(relay);
     unsigned child = relay->n_fed;
-    if (split != NULL && (locator_is_remote(relay->locator, split->parent) ||
-                          child + 1 < shards_count(relay->shards) ||
-                          feed_index(relay->feed, split->parent) >= split->index ||
-                          now_ms >= splitter_split_ms(relay->splitter, child) + CHILD_WAIT_MS)) {
+    if (split != NULL &&
+        (is_served_elsewhere(relay, split->parent) || child + 1 < shards_count(relay->shards) ||
+         feed_index(relay->feed, split->parent) >= split->index ||
+         now_ms >= splitter_split_ms(relay->splitter, child) + CHILD_WAIT_MS)) {
         hand_over_all(relay);
     }
 }
@@ -114,7 +119,7 @@ static bool is_being_created(const struct relay *relay, unsigned shard) {
     bool is_young =
         shard >= relay->local->config->shards &&
         clock_monotonic_ms() < splitter_split_ms(relay->splitter, shard) + CHILD_WAIT_MS;
-    return shard >= relay->n_fed || (is_young && !locator_is_remote(relay->locator, shard) &&
+    return shard >= relay->n_fed || (is_young && !is_served_elsewhere(relay, shard) &&
                                      !router_replica_is_whole(relay->router, shard));
 }
 
@@ -195,13 +200,13 @@ void relay_on_applied(struct relay *relay, unsigned shard, const struct shard_ev
 bool relay_must_wait(const struct relay *relay, unsigned shard) {
     return feed_is_on(relay->feed) &&
            (is_being_created(relay, shard) ||
-            (locator_is_remote(relay->locator, shard) && !relay->states[shard].is_current));
+            (is_served_elsewhere(relay, shard) && !relay->states[shard].is_current));
 }
 
 bool relay_is_serving(const struct relay *relay, unsigned shard) {
-    return relay->local->is_started && (locator_is_remote(relay->locator, shard)
-                                            ? !relay_must_wait(relay, shard)
-                                            : router_replica_is_whole(relay->router, shard));
+    return relay->local->is_started &&
+           (is_served_elsewhere(relay, shard) ? !relay_must_wait(relay, shard)
+                                              : router_replica_is_whole(relay->router, shard));
 }
 
 /* --- following a remote replica --------------------------------------------------------------- */
@@ -247,7 +252,7 @@ static void end_following(struct relay *relay, unsigned shard) {
     struct relay_shard *state = &relay->states[shard];
     state->is_following = false;
     state->is_current = false;
-    if (locator_is_remote(relay->locator, shard)) {
+    if (is_served_elsewhere(relay, shard)) {
         feed_forget(relay->feed, shard);
     }
     submit_waiting(relay, shard, UINT64_MAX);
@@ -286,7 +291,7 @@ static void keep_following(struct relay *relay, unsigned shard, uint64_t now_ms)
 
 static void update_feed(struct relay *relay, unsigned shard, uint64_t now_ms) {
     struct relay_shard *state = &relay->states[shard];
-    bool is_remote = locator_is_remote(relay->locator, shard);
+    bool is_remote = is_served_elsewhere(relay, shard);
     bool is_wanted = feed_has_readers(relay->feed, shard) || !list_empty(&state->waiting);
     state->wanted_ms = is_wanted ? now_ms : state->wanted_ms;
     bool ends = is_remote ? now_ms >= state->wanted_ms + LINGER_MS
@@ -308,7 +313,7 @@ static void update_feed(struct relay *relay, unsigned shard, uint64_t now_ms) {
 
 void relay_update(struct relay *relay, uint64_t now_ms) {
     hand_over_due(relay, now_ms);
-    for (unsigned i = 1; i < shards_count(relay->shards) && feed_is_on(relay->feed); i++) {
+    for (unsigned i = 0; i < shards_count(relay->shards) && feed_is_on(relay->feed); i++) {
         if (!is_being_created(relay, i)) {
             update_feed(relay, i, now_ms);
         }

@@ -270,6 +270,9 @@ static bool try_start_child(struct splitter *splitter, unsigned child, uint64_t 
     if (shard->is_replacing || shard_is_making_child(parent)) {
         return false;
     }
+    if (shard_is_quarantined(shard)) {
+        return false; /* The rebuild starts its group. */
+    }
     if (!has_own_state(splitter, child) && machine_is_born(path)) {
         return shard_take_birth(shard, parent);
     }

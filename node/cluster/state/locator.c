@@ -85,7 +85,7 @@ bool locator_is_departing(const struct locator *locator) {
 
 uint64_t locator_leader(const struct locator *locator, unsigned shard) {
     if (!locator_is_remote(locator, shard)) {
-        return group_leader(shards_group(locator->shards, shard));
+        return group_leadership(shards_group(locator->shards, shard), clock_monotonic_ms()).leader;
     }
     const struct announcement *latest = &locator->announced[shard];
     bool is_recent =
@@ -109,11 +109,15 @@ void locator_set_leading_since(struct locator *locator, unsigned shard, uint64_t
 /* The child of a split inherits its parent's level, even while it has no local state. */
 unsigned locator_level(const struct locator *locator) {
     unsigned level = release_level();
+    bool is_known = false;
     for (unsigned i = 0; i < locator->local->config->shards; i++) {
-        unsigned own = shards_get(locator->shards, i)->state.level;
-        level = own < level && !locator_is_remote(locator, i) ? own : level;
+        const struct shard *replica = shards_get(locator->shards, i);
+        if (!locator_is_remote(locator, i) && !shard_is_halted(replica)) {
+            level = replica->state.level < level ? replica->state.level : level;
+            is_known = true;
+        }
     }
-    return level;
+    return is_known ? level : shards_get(locator->shards, 0)->state.level;
 }
 
 bool locator_level_is_unsure(const struct locator *locator) {
@@ -182,6 +186,25 @@ static void find_replicas(const struct locator *locator, unsigned shard,
     }
 }
 
+/* Routes around a quarantined replica. Its Raft group still knows the leader. */
+static struct router_place bypass(const struct locator *locator, unsigned shard) {
+    const struct group *group = shards_group(locator->shards, shard);
+    const struct group_leadership known = group_leadership(group, clock_monotonic_ms());
+    struct router_place place = {.is_far = true,
+                                 .leader = known.leader != locator->local->id ? known.leader : 0,
+                                 .term = known.term,
+                                 .commit = known.commit};
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(group, voters);
+    for (unsigned i = 0; i < n; i++) {
+        add_replica(locator, &place, voters[i]);
+    }
+    if (n == 0 && place.leader != 0) {
+        add_replica(locator, &place, place.leader);
+    }
+    return place;
+}
+
 void locator_locate(struct locator *locator, unsigned shard) {
     const struct announcement *latest = &locator->announced[shard];
     struct router_place place = {.is_far = lacks_replica(locator, shard),
@@ -196,6 +219,9 @@ void locator_locate(struct locator *locator, unsigned shard) {
         shards_set_active(locator->shards, shard, true);
     }
     find_replicas(locator, shard, &place);
+    if (!place.is_far && shard_is_bypassed(shards_get(locator->shards, shard))) {
+        place = bypass(locator, shard);
+    }
     router_locate(locator->router, shard, &place);
     uint64_t leader = locator_leader(locator, shard);
     if (leader != 0 && leader != locator->last_leaders[shard]) {
@@ -284,7 +310,11 @@ bool locator_receive(struct locator *locator, uint64_t from, struct slice bytes)
 /* A leader knows the outcome of all earlier writes once it has applied an entry of its term. */
 static bool may_announce(const struct locator *locator, unsigned shard) {
     const struct shard *replica = shards_get(locator->shards, shard);
-    return locator->map.is_enabled && shard != 0 && shard_is_ready(replica) &&
+    /* The map is unknown while shard 0 cannot be opened, but other nodes rely on announcements. */
+    bool is_placed =
+        locator->map.is_enabled || (locator->local->config->replicas > 0 &&
+                                    !group_is_started(shards_group(locator->shards, 0)));
+    return is_placed && shard != 0 && shard_is_ready(replica) &&
            replica->state.applied_term == group_term(replica->group);
 }
 

@@ -113,10 +113,13 @@ static enum error_code read_pinned(struct blob_file *file, uint64_t number, stru
         return code;
     }
     uint32_t sum = (uint32_t)sqlite3_column_int64(file->get, 1);
+    /* The copy is what gets verified, because a mapped page can change between two reads. */
+    size_t before = value->size;
+    buffer_append_slice(value, data);
+    data.data = data.size > 0 ? value->data + before : data.data;
     if (file->salt != 0 && crc32c_salted(file->salt, number, data) != sum) {
         code = immutable_db_damaged(&file->file, "value", number, error);
-    } else {
-        buffer_append_slice(value, data);
+        value->size = before;
     }
     (void)sqlite3_reset(file->get);
     return code;

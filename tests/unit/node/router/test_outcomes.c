@@ -35,7 +35,6 @@ static void apply(uint32_t node, uint64_t sequence, size_t size) {
         buffer_put_u8(&result.result.data, 'x');
     }
     const struct job job = {.shard = 1,
-                            .keeps_outcomes = true,
                             .voters = t.voters,
                             .results = &result,
                             .n_results = 1,

@@ -68,6 +68,7 @@ static void run(struct fixture *f, struct job *job) {
 TEST_WITH(results_that_somebody_waits_for, setup, teardown) {
     struct fixture *f = *state;
     struct job *job = apply_job(8, 5);
+    job->voters.ids[0] = OTHER;
     add(job, 1, 4, batch_of(START_MS, SELF, BOOT, 10, "a", "v"));
     add(job, 2, 4, batch_of(START_MS, SELF, BOOT - 1, 11, "b", "v")); /* an earlier boot */
     add(job, 3, 4, batch_of(START_MS, OTHER, 1, 12, "c", "v"));       /* an earlier term */

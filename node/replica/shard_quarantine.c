@@ -1,0 +1,118 @@
+/* Takes a replica with corrupt files out of service until it is rebuilt (docs/corruption.md).
+ *
+ * Quarantine changes nothing on disk. The term, the vote and the log stay valid, and the files stay
+ * in place until a verified snapshot replaces them, so a crash needs no recovery of its own.
+ *
+ * A quarantined follower applies no entries. A snapshot that is taken after it has stopped is
+ * therefore never older than its state, and its log has all entries that follow the snapshot. */
+#include "base/assert.h"
+#include "node/process/logging.h"
+#include "node/replica/shard_internal.h"
+
+static void set_condition(struct shard *shard, enum group_condition condition) {
+    shard->condition = condition;
+    shard->apply_limit = 0;
+    group_set_condition(shard->group, shard_now_of(shard), condition);
+    shard_update_last_resort(shard);
+    shard_note_role(shard);
+    shard_note_reads(shard);
+}
+
+void shard_update_last_resort(struct shard *shard) {
+    bool serves = shard->condition == GROUP_CORRUPT &&
+                  group_is_last_resort(shard->group, shard_now_of(shard));
+    if (serves == shard->is_last_resort) {
+        return;
+    }
+    shard->is_last_resort = serves;
+    shard_note_role(shard);
+    if (serves) {
+        say_error("no healthy replica can lead; serving the intact data", "shard=%u",
+                  shard->options.number);
+    }
+}
+
+void shard_quarantine(struct shard *shard, enum group_condition condition, const char *activity,
+                      const char *reason) {
+    if (condition <= shard->condition) {
+        return;
+    }
+    shard->stats.corruptions += !shard_is_quarantined(shard);
+    say_error("corrupt replica quarantined", "shard=%u halted=%s while=%s reason=%s",
+              shard->options.number, condition == GROUP_HALTED ? "yes" : "no", activity, reason);
+    set_condition(shard, condition);
+}
+
+bool shard_found_corruption(struct shard *shard, const struct job *job) {
+    if (job->code != ERROR_CORRUPT) {
+        return false;
+    }
+    shard_quarantine(shard, job->has_halted ? GROUP_HALTED : GROUP_CORRUPT, job_activity(job->kind),
+                     job->error.message);
+    return true;
+}
+
+void shard_end_quarantine(struct shard *shard) {
+    if (shard_is_quarantined(shard)) {
+        shard_flusher_reset(shard);
+        shard_abandon_expiry(shard);
+        set_condition(shard, GROUP_HEALTHY);
+    }
+}
+
+uint64_t shard_rebuild_index(const struct shard *shard) {
+    uint64_t truncated = log_state(shard->options.log, shard->options.number).first - 1;
+    return truncated > shard_enqueued(shard) ? truncated : shard_enqueued(shard);
+}
+
+void shard_catch_up(struct shard *shard) {
+    shard->apply_limit = group_commit(shard->group);
+    shard_pump(shard);
+}
+
+static void on_discarded(struct job *job) {
+    struct shard *shard = job->data;
+    if (job->code != ERROR_NONE) {
+        assert_fatal("shard %u: cannot remove the corrupt files: %s", shard->options.number,
+                     job->error.message);
+    }
+    shard->options.port.discard(shard->options.port.data, job->path);
+    shard->room = (struct machine_room){0};
+    shard->is_replacing = false;
+    job_free(job);
+}
+
+void shard_discard_files(struct shard *shard) {
+    if (!shard_is_bypassed(shard) || shard->stopped || shard->is_replacing ||
+        shard_uses_files(shard) || shard_snapshot_pins(shard) > 0) {
+        return;
+    }
+    say_warn("deleting a corrupt replica to make room for its replacement", "shard=%u",
+             shard->options.number);
+    set_condition(shard, GROUP_HALTED);
+    shard->is_replacing = true;
+    struct job *job = job_new(JOB_DISCARD, shard->options.number, on_discarded, shard);
+    job->snapshot_number = ++shard->n_snapshots;
+    workers_submit(shard->options.workers, job);
+}
+
+static void on_scrubbed(struct job *job) {
+    struct shard_scrub *scrub = job->data;
+    scrub->shard->is_scrubbing = false;
+    (void)shard_found_corruption(scrub->shard, job);
+    shard_go_on(scrub->shard);
+    scrub->done(scrub, job);
+    job_free(job);
+}
+
+bool shard_scrub(struct shard_scrub *scrub) {
+    struct shard *shard = scrub->shard;
+    if (shard->stopped || shard->is_replacing || shard->state.applied_index == 0) {
+        return false;
+    }
+    struct job *job = job_new(JOB_SCRUB, shard->options.number, on_scrubbed, scrub);
+    job->scrub = &scrub->cursor;
+    shard->is_scrubbing = true;
+    workers_submit(shard->options.workers, job);
+    return true;
+}

@@ -1,0 +1,100 @@
+"""A running node repairs corrupt shard files from its peers, and reports what it cannot repair."""
+
+import json
+import os
+import shutil
+from pathlib import Path
+
+from harness.case import ClusterTest, asan, quick
+from harness.cli import invoke_kv
+from harness.cluster import run_server
+from harness.segments import flip_bit
+from harness.wait import wait_for
+
+VALUES = {f"key:{i:04}": b"value-%d-end" % i * 10 for i in range(500)}
+VALUES["large"] = b"large-value" * 3000
+
+
+def files_of(node, kind):
+    return list(Path(node.data).glob(f"shard-0.db-{kind}-*"))
+
+
+def flip(node, kind, text):
+    paths = [path for path in files_of(node, kind) if text in path.read_bytes()]
+    assert paths, f"{node} has no file with {text}"
+    for path in paths:
+        flip_bit(path, path.read_bytes().find(text))
+
+
+def problems(cluster):
+    _, out, _ = invoke_kv(cluster.running(), "--json", "cluster", "status")
+    return {reason["code"] for reason in json.loads(out)["details"]}
+
+
+class CorruptionTest(ClusterTest):
+    def start_with_cold_data(self, n, **settings):
+        cluster = self.start_cluster(n, shards=1, **settings)
+        cluster.wait_newest_level()
+        cluster[1].call("MSET", *(word for pair in VALUES.items() for word in pair))
+        cluster.wait_caught_up()
+        for node in cluster.nodes:
+            node.stop()
+            node.start()
+            cluster.wait_ready()
+        return cluster
+
+    def read_locally(self, node):
+        with node.client() as client:
+            client.call("CONSISTENCY", "EVENTUAL")
+            self.assertEqual(client.call("MGET", *VALUES), list(VALUES.values()))
+
+    def wait_for_rebuilds(self, node, count):
+        wait_for(lambda: node.log().count("corrupt replica rebuilt") == count, "a rebuild")
+
+    @quick
+    @asan
+    def test_truncated_mapped_files(self):
+        cluster = self.start_with_cold_data(3, scrub_interval=0)
+        node = cluster.leader_of()
+        for count, kind in enumerate(["rows", "values"], 1):
+            for path in files_of(node, kind):
+                os.truncate(path, 4096)
+            self.read_locally(node)
+            self.wait_for_rebuilds(node, count)
+        self.read_locally(node)
+        node.stop()
+        self.assertEqual(run_server("verify", node.data)[0], 0)
+
+    def test_the_scrub_finds_cold_corruption_and_reports_the_disk(self):
+        cluster = self.start_with_cold_data(3, scrub_interval="200ms", quarantine_size="400KiB")
+        node = cluster[2]
+        flip(node, "rows", b"value-250-end")
+        self.wait_for_rebuilds(node, 1)
+        flip(node, "values", b"large-value")
+        self.wait_for_rebuilds(node, 2)
+        self.assertNotIn("disk_suspect", problems(cluster))
+        files_of(node, "values")[0].unlink()
+        self.wait_for_rebuilds(node, 3)
+        wait_for(lambda: problems(cluster) == {"disk_suspect"}, "a warning about the disk")
+        self.read_locally(node)
+        kept = Path(node.data, "quarantine")
+        wait_for(lambda: len(list(kept.glob("*-shard-0.db"))) in (1, 2), "the oldest copy to go")
+
+    def test_a_single_node_keeps_its_files(self):
+        cluster = self.start_with_cold_data(1, scrub_interval="200ms")
+        node = cluster[1]
+        [blob] = files_of(node, "values")
+        intact = shutil.copy(blob, cluster.directory)
+        flip(node, "values", b"large-value")
+        wait_for(lambda: problems(cluster) == {"shards_corrupt", "replica_corrupt"}, "the reasons")
+        with node.client() as client:
+            bad, good = client.pipeline([("GET", "large"), ("GET", "key:0001")])
+            self.assertIn("no healthy replica", str(bad))
+            self.assertNotIn(node.data, str(bad))
+            self.assertEqual(good, VALUES["key:0001"])
+            self.assertEqual(client.call("SET", "new", "1"), "OK")
+        node.stop()
+        shutil.copy(intact, blob)
+        cluster.start()
+        self.read_locally(node)
+        wait_for(lambda: not problems(cluster), "a healthy cluster")
