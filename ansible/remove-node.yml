@@ -7,8 +7,8 @@
 # fewer_than_three=true). The host's data is moved to /var/lib/invoke-kv.removed-TIME. With invoke_kv_replicas,
 # the node is drained first, for up to invoke_kv_drain_s seconds.
 #
-# Pass -e dead=true to remove a dead host without connecting to it. The cluster refuses the removal unless all
-# other nodes are connected, which protects against naming the wrong host.
+# Pass -e dead=true to remove a dead host without connecting to it. The cluster refuses to remove a working node
+# while another one is down, which protects against naming the wrong host.
 - name: Validate the request
   hosts: "invoke_kv:!{{ node | default('no_node_given') }}"
   become: true

@@ -3,7 +3,8 @@
 #
 #   ansible-playbook -i inventory/prod replace-node.yml -e node=kv2.example.org
 #
-# All other nodes must be healthy. Any data that remains on the host is moved aside.
+# Every shard must have a quorum without the node. If several nodes are lost, run the playbook for each one.
+# Any data that remains on the host is moved aside.
 - name: Connect to the hosts
   hosts: invoke_kv
   become: true
@@ -41,15 +42,17 @@
         name: invoke_kv
         tasks_from: look.yml
 
-    # Before anything of the named one is stopped: it may be the wrong one.
-    - name: Check that all other nodes are healthy
-      ansible.builtin.assert:
-        that: invoke_kv_is_running and not invoke_kv_is_blank
-        fail_msg: >-
-          {{ inventory_hostname }} is not running, and without {{ node }} the cluster could lose quorum. Check that
-          -e node names the failed host. Nothing was changed
-        quiet: true
+    - name: Group the other nodes by their state
+      ansible.builtin.group_by:
+        key: "invoke_kv_{{ 'working' if invoke_kv_is_running and not invoke_kv_is_blank else 'failed' }}"
+      changed_when: false
       when: inventory_hostname != node
+
+    - name: Check that the replacement is safe although other nodes have failed
+      ansible.builtin.include_role:
+        name: invoke_kv
+        tasks_from: can_replace.yml
+      when: groups.invoke_kv_failed is defined and inventory_hostname == (groups.invoke_kv_working | default([node])) | first
 
     - name: Check that the data can be moved aside
       ansible.builtin.include_role:
@@ -82,7 +85,7 @@
         invoke_kv_aside: replaced
 
 - name: Retire the lost node's identity
-  hosts: "invoke_kv:!{{ node | default('no_node_given') }}"
+  hosts: invoke_kv_working
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -107,6 +110,16 @@
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml
+      when: groups.invoke_kv_failed is not defined
+
+    # The cluster stays degraded until the other failed nodes are replaced too.
+    - name: Wait until the node has joined
+      ansible.builtin.import_role:
+        name: invoke_kv
+        tasks_from: member_command.yml
+      vars:
+        invoke_kv_member_command: [cluster, add, "{{ invoke_kv_node_id | string }}"]
+      when: groups.invoke_kv_failed is defined
 
     - name: Test the backup target
       ansible.builtin.import_role:

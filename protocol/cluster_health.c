@@ -386,6 +386,63 @@ static void judge_replicas(struct judging *judging, const struct node_info *node
     }
 }
 
+/* --- zones ------------------------------------------------------------------------------------ */
+
+/* The extra voter of a move is removed at once, so such a shard is not reported. */
+static bool depends_on_zone(const struct judging *judging, unsigned number, const char *zone,
+                            const struct node_info *leader) {
+    const struct shard_info *shard = node_info_shard(leader, number);
+    unsigned voters = 0;
+    unsigned inside = 0;
+    for (unsigned i = 0; i < shard->n_members; i++) {
+        if (shard->members[i].votes) {
+            const struct node_info *node =
+                cluster_find_node(judging->cluster, shard->members[i].id);
+            voters++;
+            inside += node != NULL && strcmp(node->zone, zone) == 0;
+        }
+    }
+    return inside > 1 && 2 * inside >= voters &&
+           (judging->replicas == 0 || voters <= judging->replicas);
+}
+
+/* Lists the zones that contain several nodes. A cluster in a single zone is not meant to survive
+ * the loss of that zone, so its list is empty. */
+static unsigned list_shared_zones(const struct cluster_info *cluster, const char **zones) {
+    bool has_several = false;
+    unsigned n = 0;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const char *zone = cluster->nodes[i].zone;
+        unsigned earlier = 0;
+        for (unsigned k = 0; k < i && zone[0] != '\0'; k++) {
+            bool is_same = strcmp(cluster->nodes[k].zone, zone) == 0;
+            earlier += is_same;
+            has_several = has_several || (!is_same && cluster->nodes[k].zone[0] != '\0');
+        }
+        if (earlier == 1) {
+            zones[n++] = zone;
+        }
+    }
+    return has_several ? n : 0;
+}
+
+static void judge_zones(struct judging *judging) {
+    const char *zones[INFO_NODES];
+    for (unsigned k = 0, n = list_shared_zones(judging->cluster, zones); k < n; k++) {
+        struct numbers shards = {0};
+        for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
+            const struct node_info *leader = cluster_leader(judging->cluster, i);
+            if (leader != NULL && depends_on_zone(judging, i, zones[k], leader)) {
+                shards.list[shards.n++] = i;
+            }
+        }
+        if (shards.n > 0) {
+            FOUND(judging, HEALTH_GOOD, REASON_ZONE_MAJORITY, .shards = ids_of(&shards),
+                  .name = zones[k]);
+        }
+    }
+}
+
 /* --- corruption ------------------------------------------------------------------------------- */
 
 enum { SUSPECT_CORRUPTIONS = 3, REPLICA_HALTED = 2 };
@@ -583,6 +640,7 @@ static enum health judge(const struct cluster_info *cluster, const struct health
     judge_unlisted(&judging);
     judge_shards(&judging);
     if (!question->is_about_members) {
+        judge_zones(&judging);
         judge_split(&judging);
         judge_backups(&judging);
         judge_certificates(&judging);

@@ -15,11 +15,13 @@ static void write_bulk_and_free(struct call *call, struct buffer *text) {
 }
 
 void verb_cluster_slots(struct call *call) {
+    call->session->has_slot_map = true;
     topology_write_slots(call_reply(call), session_status(call->session),
                          session_shard(call->session), call_version(call));
 }
 
 void verb_cluster_shards(struct call *call) {
+    call->session->has_slot_map = true;
     topology_write_shards(call_reply(call), session_status(call->session),
                           session_shard(call->session), call_version(call));
 }
@@ -59,7 +61,7 @@ void verb_cluster_redirect(struct call *call) {
         return;
     }
     call->session->redirect = on;
-    call->session->declines_redirect = !on;
+    call->session->has_slot_map = false;
     call_ok(call);
 }
 
@@ -80,10 +82,8 @@ bool call_redirect(struct call *call, bool needs_leader) {
     const struct session_port *port = &session->host->port;
     const char *host;
     uint16_t number;
-    /* A cluster-mode client refreshes its topology only after -MOVED, and its connections look like
-     * any others. A departing node, which is about to stop serving, therefore redirects them all.
-     */
-    bool is_evicted = session->host->is_departing && !session->declines_redirect;
+    /* A cluster-mode client refreshes its slot map after -MOVED, but a standalone one fails. */
+    bool is_evicted = session->host->is_departing && session->has_slot_map;
     if (!(session->redirect || is_evicted) || !needs_leader) {
         return false;
     }

@@ -37,8 +37,7 @@ static bool is_leaving(const struct status *status, uint32_t id) {
     return node != NULL && node->is_leaving;
 }
 
-/* The node that is listed as the master. Without a leader that is this node, unless it is leaving.
- */
+/* The listed master. Without a leader that is this node, unless it is leaving. */
 static uint32_t owner_of(const struct status *status, unsigned shard) {
     uint32_t leader = topology_leader(status, shard);
     bool needs_other = leader == 0 && is_leaving(status, status->node_id);

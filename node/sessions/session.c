@@ -78,7 +78,7 @@ void session_set_defaults(struct session *session) {
     session->name[0] = '\0';
     session->reset_ms = session_host_now_ms(session->host);
     session->redirect = session->host->limits.redirect;
-    session->declines_redirect = false;
+    session->has_slot_map = false;
     const struct credentials *credentials = session->host->credentials;
     session_access_reset(&session->access, credentials != NULL && credentials->required);
 }

@@ -40,8 +40,8 @@ struct session {
     uint64_t *seen;        /* see session_seen(); for so many shards: */
     unsigned n_seen;
 
-    bool redirect;          /* what only the leader can do is answered with -MOVED elsewhere */
-    bool declines_redirect; /* the client has sent CLUSTER REDIRECT OFF */
+    bool redirect;     /* what only the leader can do is answered with -MOVED elsewhere */
+    bool has_slot_map; /* the client has sent CLUSTER SLOTS or CLUSTER SHARDS */
     struct transaction transaction;               /* MULTI and WATCH */
     struct incomplete_reports incomplete_reports; /* CLUSTER ARCHIVE */
 

@@ -6,6 +6,7 @@ import shutil
 import time
 
 from harness.case import ClusterTest, quick
+from harness.cli import invoke_kv
 from harness.load import Load
 from harness.wait import wait_for
 
@@ -42,6 +43,25 @@ class ReplaceTest(ClusterTest):
         wait_for(lambda: lost.call("SET", "after", "the loss") == "OK", "writes with the new node")
         for node in (lost, second):
             self.assertEqual(load.lost(node), [])
+
+    def test_two_of_five_disks_are_lost(self):
+        cluster = self.start_cluster(5, shards=2)
+        cluster[1].call("SET", "key", "value")
+        for node in (cluster[4], cluster[5]):
+            self._lose_disk(node)
+        wait_for(lambda: invoke_kv([cluster[1]], "cluster", "status")[0] == 1, "new leaders")
+        code, _, err = invoke_kv([cluster[1]], "cluster", "replace", 3)
+        self.assertNotEqual(code, 0)
+        self.assertIn("replace failed nodes first", err)
+        for node in (cluster[4], cluster[5]):
+            code, _, err = invoke_kv([cluster[1]], "cluster", "replace", node.id)
+            self.assertEqual(code, 0, err)
+            node.write_config(join="yes")
+            node.start()
+            code, _, err = invoke_kv([cluster[1]], "cluster", "add", node.id)
+            self.assertEqual(code, 0, err)
+        wait_for(lambda: voters(cluster[5]) == [5, 5], "five voters")
+        self.assertEqual(cluster[5].call("GET", "key"), b"value")
 
     @quick
     def test_twice_in_a_row(self):

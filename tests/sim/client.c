@@ -7,7 +7,6 @@
 #include "base/assert.h"
 #include "tests/sim/client_internal.h"
 #include "tests/sim/cluster.h"
-#include "tests/sim/places.h"
 
 enum { CONNECT_TIMEOUT_S = 3 };
 
@@ -123,8 +122,7 @@ bool client_is_redirected(struct client *client, const struct line_value *reply)
         return false;
     }
     snprintf(text, sizeof text, "%.*s", (int)reply->text.size, reply->text.data);
-    if (!(client->follows || places_may_evict_clients()) ||
-        sscanf(text, "MOVED %*u 10.0.0.%u:", &node) != 1 || node == 0 ||
+    if (!client->follows || sscanf(text, "MOVED %*u 10.0.0.%u:", &node) != 1 || node == 0 ||
         node > cluster_options()->n_nodes) {
         sim_fail("REPLY client %u: %s", client->number, text);
     }

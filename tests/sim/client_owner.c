@@ -197,8 +197,7 @@ void owner_answered(struct client *client, struct pending *pending,
         return;
     }
     if (reply->kind == LINE_ERROR) {
-        if (!line_is_error(reply, "UNCERTAIN") && !reply_is_refusal(reply) &&
-            !client_is_redirected(client, reply)) {
+        if (!line_is_error(reply, "UNCERTAIN") && !reply_is_refusal(reply)) {
             client_fail(client, "unexpected error", reply);
         }
         if (pending->kind == PENDING_WRITE && !line_is_error(reply, "UNCERTAIN")) {

@@ -167,10 +167,6 @@ void places_on_sent_away(const struct node *node) {
     sent_away |= (uint64_t)1 << node->id;
 }
 
-bool places_may_evict_clients(void) {
-    return sent_away != 0;
-}
-
 /* Only an operator who takes a node out leaves a shard with fewer than three. */
 void places_check_change(unsigned shard, uint64_t voters_before, uint64_t voters) {
     uint64_t gone = voters_before & ~voters;

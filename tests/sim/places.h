@@ -29,7 +29,5 @@ void places_strike(void);
 bool places_let_go(const struct node *node);
 /* An operator removes or replaces it. */
 void places_on_sent_away(const struct node *node);
-/* Whether a node may redirect clients that did not ask for it, because it is being removed. */
-bool places_may_evict_clients(void);
 /* A change of the shard's members that leaves these voters (node n is bit n) is committed. */
 void places_check_change(unsigned shard, uint64_t voters_before, uint64_t voters);

@@ -6,7 +6,6 @@
 
 #include "base/assert.h"
 #include "tests/sim/cluster.h"
-#include "tests/sim/places.h"
 #include "tests/sim/worker.h"
 
 enum { WORKERS_MAX = 16, CONNECT_TIMEOUT_S = 3, LISTEN_TIMEOUT_S = 12 };
@@ -107,10 +106,6 @@ static void on_reply(void *data, const struct line_value *value) {
             worker_fail(worker, "a reply that it did not ask for", value);
         }
         worker->kind->pushed(worker, value);
-        return;
-    }
-    if (places_may_evict_clients() && line_is_error(value, "MOVED ")) {
-        worker_move_on(worker);
         return;
     }
     unsigned at = worker->n_answered++;

@@ -72,8 +72,7 @@ bool membership_mark(const struct cluster_view *view, unsigned shard, const stru
     if (shard == 0 && view->change.node == member->id) {
         bool is_added = change_is_adding(&view->change);
         marks.is_leaving = !is_added && (marks.is_leaving || is_removal_requested(view, member));
-        marks.is_drained = (!is_added || view->change.keeps_drain) &&
-                           (marks.is_drained || view->change.kind == CLUSTER_DRAIN);
+        marks.is_drained = !is_added && (marks.is_drained || view->change.kind == CLUSTER_DRAIN);
     }
     if (map != NULL) {
         mark_placement(map, member->id, &marks);
@@ -224,7 +223,6 @@ struct membership_action membership_decide(const struct cluster_view *view, unsi
         action.step = MEMBERSHIP_NONE;
     }
     action.successor = membership_successor(&goal);
-    action.is_drained = shard == 0 && action.node == view->change.node && view->change.keeps_drain;
     /* The root's commit index has grown since any earlier membership of the node. */
     action.membership = shard == 0 ? group->commit : view_member(view, 0, action.node)->membership;
     return action;
@@ -315,13 +313,12 @@ static enum error_code check_add_member(const struct cluster_view *view, uint64_
     const struct view_node *node = view_node(view, id);
     bool is_refused = !node->is_connected && node->refused_directory != 0 &&
                       member->directory != 0 && node->refused_directory != member->directory;
-    bool is_retiring = change_is_retiring(&view->change, id);
-    if (is_retiring ? view->change.keeps_drain : is_refused && member->is_leaving) {
-        return REFUSE(error, REASON_CHANGE_IN_PROGRESS, .node = id,
-                      .name = change_participle(is_retiring ? CLUSTER_REPLACE : CLUSTER_REMOVE));
+    if (!is_refused || change_is_retiring(&view->change, id)) {
+        return ERROR_NONE;
     }
-    return is_refused && !is_retiring ? REFUSE(error, REASON_DIRECTORY_MISMATCH, .node = id)
-                                      : ERROR_NONE;
+    return member->is_leaving ? REFUSE(error, REASON_CHANGE_IN_PROGRESS, .node = id,
+                                       .name = change_participle(CLUSTER_REMOVE))
+                              : REFUSE(error, REASON_DIRECTORY_MISMATCH, .node = id);
 }
 
 static enum error_code check_add(const struct cluster_view *view, uint64_t node,

@@ -15,7 +15,6 @@ struct membership_action {
     enum membership_step step;
     uint64_t node;
     uint64_t membership; /* for MEMBERSHIP_ADD; see marks.h */
-    bool is_drained;     /* likewise */
     uint64_t successor;  /* for MEMBERSHIP_HAND_OVER; 0: the most up-to-date voter */
 };
 

@@ -119,7 +119,7 @@ static void change_member(struct membership *membership, unsigned shard,
     } else if (action.step != MEMBERSHIP_ADD) {
         servers[at].voter = action.step == MEMBERSHIP_PROMOTE;
     } else if (node != NULL) {
-        marks_begin(node, action.membership, action.is_drained, address);
+        marks_begin(node, action.membership, address);
         servers[n++] = (struct group_server){.id = action.node, .address = address};
     } else {
         if (local_is_due(&membership->warned_ms, WARN_EVERY_MS)) {

@@ -37,7 +37,7 @@ const char *placement_reason_text(enum placement_reason reason) {
                                             "the source node is draining or being removed",
                                         [PLACEMENT_ROOM] = "the target node is low on disk space",
                                         [PLACEMENT_FULL] = "the source node is low on disk space",
-[PLACEMENT_ZONE] = "two replicas are in one zone",
+                                        [PLACEMENT_ZONE] = "two replicas are in one zone",
                                         [PLACEMENT_BALANCE] = "rebalancing data or load"};
     return texts[reason];
 }

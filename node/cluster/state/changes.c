@@ -139,8 +139,7 @@ void changes_check_progress(struct changes *changes, uint64_t now_ms) {
         check_removal(changes, marks.is_leaving);
     } else if (request->kind == CLUSTER_DRAIN && is_member && marks.is_drained) {
         finish(changes, "a node is draining");
-    } else if (change_is_adding(request) && is_member && !marks.is_leaving &&
-               (!marks.is_drained || request->kind == CLUSTER_REPLACE)) {
+    } else if (change_is_adding(request) && is_member && !marks.is_leaving && !marks.is_drained) {
         finish(changes, "a node was added");
     }
     if (request->kind != CLUSTER_CHANGE_NONE && now_ms >= changes->deadline_ms) {
@@ -166,16 +165,6 @@ static bool is_about_leaders(uint8_t kind) {
     return kind == CLUSTER_TRANSFER || kind == CLUSTER_REBALANCE;
 }
 
-/* Releases before feature level 4 wait for a replacement to clear the mark. A repeated request may
- * arrive while the node is not a member, and therefore has no marks. */
-static bool keeps_drain(const struct changes *changes, const struct change_message *message) {
-    const struct change_request *request = &changes->request;
-    bool is_repeated = request->kind == CLUSTER_REPLACE && request->node == message->node;
-    return message->kind == CLUSTER_REPLACE && locator_level(changes->locator) >= MACHINE_LEVEL_4 &&
-           (member_marks(shards_group(changes->shards, 0), message->node).is_drained ||
-            (is_repeated && request->keeps_drain));
-}
-
 /* A replacement ends by adding the node. Superseding it would keep the lost directory a member. */
 static bool is_implied(const struct changes *changes, const struct change_message *message) {
     return message->kind == CLUSTER_ADD && change_is_retiring(&changes->request, message->node);
@@ -189,7 +178,6 @@ static void begin(struct changes *changes, const struct change_message *message)
         request->balance_until_ms = message->kind == CLUSTER_TRANSFER ? 0 : now_ms + BALANCE_MS;
         return;
     }
-    request->keeps_drain = keeps_drain(changes, message);
     request->kind = (enum cluster_change)message->kind;
     request->node = message->node;
     request->membership = message->membership;

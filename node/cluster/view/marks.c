@@ -97,10 +97,10 @@ void marks_write(const struct marks *marks, char address[MARKS_ADDRESS_SIZE]) {
              marks->is_leaving ? "!" : "", marks->is_drained ? "<" : "", place);
 }
 
-void marks_begin(const struct config_node *node, uint64_t membership, bool is_drained,
+void marks_begin(const struct config_node *node, uint64_t membership,
                  char address[MARKS_ADDRESS_SIZE]) {
     config_format_address(&node->peer, address, MARKS_ADDRESS_SIZE);
     size_t size = strlen(address);
-    snprintf(address + size, MARKS_ADDRESS_SIZE - size, "#%" PRIu64 "%s%s", membership,
-             node->role == CONFIG_ROLE_READER ? "~" : "", is_drained ? "<" : "");
+    snprintf(address + size, MARKS_ADDRESS_SIZE - size, "#%" PRIu64 "%s", membership,
+             node->role == CONFIG_ROLE_READER ? "~" : "");
 }

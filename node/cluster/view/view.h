@@ -45,7 +45,6 @@ struct change_request {
     uint64_t membership; /* the one to end (marks.h); a later membership of the node is not meant */
     uint64_t incarnation; /* the node's data directory when the change began, or 0 if unknown */
     bool is_readding;     /* the second phase of CLUSTER_REPLACE */
-    bool keeps_drain;     /* the node that is being replaced was drained */
     uint64_t balance_after_ms;   /* leader balancing is paused until then */
     uint64_t balance_until_ms;   /* leader balancing is forced until then */
     uint64_t dismissed_until_ms; /* a peer has said that this node is no longer a member */

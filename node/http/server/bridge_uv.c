@@ -57,7 +57,6 @@ static void on_arrivals(uv_async_t *async) {
         struct session *session = listener_adopt(bridge->listener, arrival->fd, arrival->peer);
         if (session != NULL) { /* the API cannot follow -MOVED */
             session->redirect = false;
-            session->declines_redirect = true;
         }
         if (session != NULL && arrival->is_known) {
             introduce(session, &arrival->who);

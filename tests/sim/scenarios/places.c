@@ -423,19 +423,8 @@ SCENARIO(adding_a_wiped_node_is_refused_unless_it_is_being_replaced) {
     UNTIL(places_are_done());
 }
 
-SCENARIO(a_replaced_node_stays_drained) {
-    struct node *drained = found_four_with_one_drained();
-    lose_disk(drained);
-    order("REPLACE", drained);
-    node_start(drained);
-    UNTIL(places_are_done());
-    EXPECT(member_marks(group_of(leader_of(0), 0), drained->id).is_drained);
-    order("ADD", drained);
-    UNTIL(!member_marks(group_of(leader_of(0), 0), drained->id).is_drained);
-}
-
 /* The second seed uses a placement map. */
-SCENARIO_SEEDS(a_departing_node_redirects_its_clients, 2) {
+SCENARIO_SEEDS(a_departing_node_redirects_only_cluster_mode_clients, 2) {
     found_cluster((struct cluster_options){
         .n_nodes = 4, .n_shards = 2, .replicas = scenario_seed() == 2 ? 3 : 0});
     settle_levels();
@@ -443,6 +432,9 @@ SCENARIO_SEEDS(a_departing_node_redirects_its_clients, 2) {
     struct node *removed = leader_of(SHARD);
     struct node *other = follower();
     struct talk *talk = talk_in(removed, SHARD);
+    struct talk *standalone = talk_in(removed, SHARD);
+    talk_send(talk, "CLUSTER SLOTS");
+    (void)talk_answer(talk);
     char host[16];
     snprintf(host, sizeof host, "10.0.0.%u", removed->id);
     remove_by(other, removed);
@@ -454,6 +446,8 @@ SCENARIO_SEEDS(a_departing_node_redirects_its_clients, 2) {
         answer = talk_answer(talk);
     } while (strcmp(answer, "OK") == 0);
     EXPECT(begins(answer, "MOVED") && strstr(answer, host) == NULL);
+    talk_send(standalone, "GET a");
+    EXPECT(!begins(talk_answer(standalone), "MOVED"));
     UNTIL(member_presence(group_of(other, 0), removed->id) == ABSENT);
     run_for_ms(3000);
     talk_send(talk, "GET a");

@@ -366,6 +366,16 @@ TEST_WITH(without_a_leader_nodes_say_what_they_hold, setup_placed, NULL) {
     assert_true(cluster_holds(&cluster, &nodes[3], 1));
 }
 
+TEST_WITH(a_zone_with_a_majority_is_a_warning, setup_placed, NULL) {
+    says(3, "zone:7\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "");
+    says(2, "zone:8\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "shard 1 would lose quorum if zone 7 failed\n");
+    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    says(2, "members1:changing=0,1=0,2=0,3=0,4=0\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "shard 1 is moving\n");
+}
+
 TEST_WITH(a_move_is_a_note, setup_placed, NULL) {
     says(2, "members1:changing=0,1=standby,2=0,3=0,4=0\r\n");
     assert_health(HEALTH_GOOD, &health_to_spare, "shard 1 is moving to node 1\n");
