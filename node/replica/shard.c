@@ -209,6 +209,7 @@ bool shard_take(struct shard *shard, struct shard_event *event) {
 
 void shard_tick(struct shard *shard, uint64_t now_ms) {
     shard_update_last_resort(shard);
+    shard_limit_halted_log(shard);
     shard_lead_tick(shard, now_ms);
     shard_expire(shard, now_ms);
     shard_flush_due(shard, now_ms);

@@ -257,8 +257,7 @@ uint64_t shard_rebuild_index(const struct shard *shard);
 void shard_send_rebuild(struct shard *shard, uint64_t to, uint64_t min_index);
 /* Lets a quarantined replica apply what is committed now, so that its log can be truncated. */
 void shard_catch_up(struct shard *shard);
-/* Deletes the quarantined files unless they are in use. A peer must have offered a verified copy.
- */
+/* Deletes the quarantined files if they are unused. A peer must have offered a verified copy. */
 void shard_discard_files(struct shard *shard);
 /* For a while, this replica caches the results of that voter's writes (node/router/outcomes.h). */
 void shard_keep_outcomes_of(struct shard *shard, uint64_t node);

@@ -134,6 +134,8 @@ void shard_end_installing(struct shard *shard);
 /* ---- shard_quarantine.c ---- */
 
 void shard_update_last_resort(struct shard *shard);
+/* A halted replica cannot truncate its log, so it eventually stops storing entries. */
+void shard_limit_halted_log(struct shard *shard);
 /* The corrupt state has been replaced or removed. */
 void shard_end_quarantine(struct shard *shard);
 

@@ -32,6 +32,14 @@ void shard_update_last_resort(struct shard *shard) {
     }
 }
 
+void shard_limit_halted_log(struct shard *shard) {
+    enum { FLUSH_INTERVALS = 4 };
+    if (shard_is_halted(shard) && shard_log_cost(shard, shard_enqueued(shard)) >
+                                      FLUSH_INTERVALS * shard->options.snapshot_log_bytes) {
+        group_decline_entries(shard->group);
+    }
+}
+
 void shard_quarantine(struct shard *shard, enum group_condition condition, const char *activity,
                       const char *reason) {
     if (condition <= shard->condition) {

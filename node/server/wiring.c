@@ -348,7 +348,8 @@ static bool snapshot_offer(void *data, uint64_t from, uint16_t group,
     if (server->local.is_closing || !server->local.is_started ||
         group >= shards_count(server->shards) ||
         !shard_accepts_snapshot(shards_get(server->shards, group), info) ||
-        waits_for_archiver(server, group) || !healer_make_room(server->healer, group, info->size)) {
+        waits_for_archiver(server, group) ||
+        !healer_make_room(server->healer, from, group, info->size)) {
         return false;
     }
     int length = snprintf(path, path_size, "%s.incoming", shards_path(server->shards, group).text);

@@ -161,6 +161,8 @@ enum group_condition {
     GROUP_HALTED   /* The state machine cannot run at all. */
 };
 void group_set_condition(struct group *group, uint64_t now_ms, enum group_condition condition);
+/* Makes a halted follower decline further entries, until its condition changes. */
+void group_decline_entries(struct group *group);
 /* Whether this unhealthy replica leads and no better one has taken over in time. */
 bool group_is_last_resort(const struct group *group, uint64_t now_ms);
 

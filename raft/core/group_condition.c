@@ -18,9 +18,14 @@ static uint64_t timeouts_ms(const struct group *group, unsigned n) {
 void group_set_condition(struct group *group, uint64_t now_ms, enum group_condition condition) {
     group_set_now(group, now_ms);
     group->condition = condition;
+    group->declines_entries = false;
     group->had_leader_ms = now_ms;
     group->yield_since_ms = now_ms;
     group->yield_again_ms = 0;
+}
+
+void group_decline_entries(struct group *group) {
+    group->declines_entries = true;
 }
 
 bool group_is_last_resort(const struct group *group, uint64_t now_ms) {

@@ -154,6 +154,7 @@ struct group {
     } successor;
 
     enum group_condition condition;
+    bool declines_entries;
     uint64_t had_leader_ms;  /* when this unhealthy replica last led, or became unhealthy */
     uint64_t yield_since_ms; /* when it began to look for a successor */
     uint64_t yield_again_ms; /* the earliest time for the next transfer */
@@ -186,8 +187,7 @@ void group_set_now(struct group *group, uint64_t now_ms);
 /* Lowers the election timeout while the leader is known to be gone. */
 void group_set_fast_election(struct group *group, bool fast);
 
-/* Returns the most up-to-date voter that responds and whose condition is `worst` or better, or 0.
- */
+/* Returns the most up-to-date voter that responds and is in condition `worst` or better, or 0. */
 uint64_t group_best_successor(const struct group *group, enum group_condition worst);
 
 /* group_vacate.c */

@@ -142,6 +142,28 @@ static void note_leader_contact(struct group *group, uint64_t from, const struct
     group_set_fast_election(group, false);
 }
 
+/* Returns how many entries of the message to store. Entries that are declined count as lost: the
+ * leader continues with the other followers and sends them again. The message then becomes a
+ * heartbeat, anchored at an entry that this log is known to have. */
+static unsigned admit_entries(struct group *group, const struct raft_wire *wire,
+                              const struct peer_message *message, uint64_t *prev_index,
+                              uint64_t *prev_term) {
+    unsigned n = wire->append.n;
+    /* A leader with a lower commit index may need this follower before it can offer a snapshot. */
+    if (n > 0 && group->declines_entries && wire->append.commit >= group_commit(group)) {
+        /* An anchor within the log is kept, because a rebuild needs the commit index to advance. */
+        if (*prev_index > group_last(group) || is_cut_off(group, *prev_index)) {
+            anchor_at_committed(group, prev_index, prev_term);
+        }
+        return 0;
+    }
+    if ((n > 0 && !claim_room(group, wire, message)) || is_cut_off(group, *prev_index)) {
+        anchor_at_committed(group, prev_index, prev_term);
+        return 0;
+    }
+    return n;
+}
+
 static bool receive_append(struct group *group, struct raft_message *message,
                            const struct raft_wire *wire, struct peer_message *from) {
     struct raft_entry entries[RAFT_APPEND_ENTRIES_MAX];
@@ -165,14 +187,7 @@ static bool receive_append(struct group *group, struct raft_message *message,
         peer_message_release(from);
         return true;
     }
-    /* Without room the entries are as good as lost on the way: the leader goes on with
-     * the others and sends them again. And what was cut off cannot be compared any more. In both
-     * cases answer as if a heartbeat had come that is anchored at something certain. */
-    bool full = n > 0 && !claim_room(group, wire, from);
-    if (full || is_cut_off(group, prev_index)) {
-        anchor_at_committed(group, &prev_index, &prev_term);
-        n = 0;
-    }
+    n = admit_entries(group, wire, from, &prev_index, &prev_term);
     void *batch = n > 0 ? raft_malloc(1) : NULL;
     for (unsigned i = 0; i < n; i++) {
         entries[i].term = wire->append.entries[i].term;

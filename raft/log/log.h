@@ -159,6 +159,10 @@ bool log_has_space_for(const struct log *log, uint64_t bytes);
  * few entries keep an old segment out of it as soon as it can. */
 void log_set_short_of_room(struct log *log, bool is_short);
 
+/* Declares that some group cannot truncate its entries for a long time. The log then relocates them
+ * even out of full segments, so that they do not retain all later segments. */
+void log_set_stalled(struct log *log, bool is_stalled);
+
 /* Entries of `group` whose bytes lie in the oldest segment keep it from being removed. Returns true
  * and the group whose cut would free the oldest segment when the log holds more than
  * `max_segments` segments, so that the caller can cut that group's log. */

@@ -77,6 +77,7 @@ struct log {
     struct segment_list retired;  /* to be recycled or removed, oldest first */
     bool job_running;
     bool prepare_failed;   /* and there is no spare */
+    bool is_stalled;       /* see log_set_stalled() */
     bool is_short_of_room; /* see log_set_short_of_room() */
     bool starved;          /* the log thread waits for space, as last seen in `shared` */
     unsigned n_spares;     /* as last seen in `shared` */

@@ -311,6 +311,18 @@ void log_read(struct log *log, unsigned group, uint64_t first, unsigned n, uint6
     read_start(read, read_after);
 }
 
+/* Whether copying all live entries would free at least twice the space that it takes. */
+static bool is_mostly_garbage(const struct log *log) {
+    enum { RECORD_OVERHEAD = 64 };
+    uint64_t live = 0;
+    for (unsigned g = 0; g < log_groups(log); g++) {
+        struct log_group_state state = log_index_state(log->index, g);
+        live +=
+            log_index_group_bytes(log->index, g) + RECORD_OVERHEAD * (state.last + 1 - state.first);
+    }
+    return 3 * live < (log->segments.n - 1) * log->files.segment_size;
+}
+
 bool log_relocation_is_due(const struct log *log) {
     /* What is moved must not need the file that a full disk has no room for. */
     bool is_early = log->is_short_of_room && log->n_spares > 0;
@@ -322,7 +334,9 @@ bool log_relocation_is_due(const struct log *log) {
     uint64_t most = log->segments.n > THRESHOLD(RELOCATE_SEGMENTS_LATE)
                         ? log->files.segment_size / 2
                         : log->files.segment_size / 8;
-    return live > 0 && log_index_oldest_live_bytes(log->index) <= most;
+    bool is_forced = log->is_stalled && log->segments.n > THRESHOLD(RELOCATE_SEGMENTS) &&
+                     log_has_space(log) && is_mostly_garbage(log);
+    return live > 0 && (is_forced || log_index_oldest_live_bytes(log->index) <= most);
 }
 
 static void relocate_after(uv_work_t *work, int status) {

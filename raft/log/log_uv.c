@@ -277,6 +277,10 @@ void log_set_short_of_room(struct log *log, bool is_short) {
     }
 }
 
+void log_set_stalled(struct log *log, bool is_stalled) {
+    log->is_stalled = is_stalled;
+}
+
 void log_add_groups(struct log *log, unsigned n_groups) {
     log_index_add_groups(log->index, n_groups);
 }

@@ -58,6 +58,13 @@ struct healer *healer_new(struct local_node *local, struct shards *shards,
     return healer;
 }
 
+/* Older releases neither answer rebuild requests nor verify the snapshots that they offer. */
+static bool can_provide(const struct healer *healer, uint64_t node) {
+    return node != 0 && node != healer->local->id &&
+           registry_is_connected(healer->registry, node) &&
+           registry_get(healer->registry, node)->handshake.level >= MACHINE_LEVEL_4;
+}
+
 /* --- disk space ------------------------------------------------------------------------------- */
 
 static void prune_on_pool(void *data) {
@@ -81,7 +88,7 @@ static void prune(struct healer *healer, bool needs_space) {
     }
 }
 
-bool healer_make_room(struct healer *healer, unsigned shard, uint64_t size) {
+bool healer_make_room(struct healer *healer, uint64_t from, unsigned shard, uint64_t size) {
     struct shard *replica = shards_get(healer->shards, shard);
     uint64_t held = replica->room.file_bytes;
     /* The log and the reserve may have taken some of the space that discarded files have left. */
@@ -91,7 +98,7 @@ bool healer_make_room(struct healer *healer, unsigned shard, uint64_t size) {
     }
     if (healer->kept_bytes > 0) {
         prune(healer, true);
-    } else if (shard_is_quarantined(replica) && held > 0 &&
+    } else if (shard_is_quarantined(replica) && held > 0 && can_provide(healer, from) &&
                disk_usage(healer->disk)->free_bytes + held >=
                    size + healer->local->config->min_free_disk) {
         shard_discard_files(replica);
@@ -104,12 +111,6 @@ bool healer_make_room(struct healer *healer, unsigned shard, uint64_t size) {
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
-
-static bool can_provide(const struct healer *healer, uint64_t node) {
-    return node != 0 && node != healer->local->id &&
-           registry_is_connected(healer->registry, node) &&
-           registry_get(healer->registry, node)->handshake.level >= MACHINE_LEVEL_4;
-}
 
 /* The leader is preferred, because it also retains the entries that follow its snapshot. But every
  * replica's state is committed, so a rebuild needs neither a leader nor a quorum. */
@@ -169,14 +170,17 @@ static void pursue_rebuild(struct healer *healer, unsigned shard, uint64_t now_m
 }
 
 void healer_update(struct healer *healer, uint64_t now_ms) {
+    bool has_quarantined = false;
     SHARD_SET_EACH (i, shards_active(healer->shards)) {
         if (shard_is_quarantined(shards_get(healer->shards, i))) {
+            has_quarantined = true;
             pursue_rebuild(healer, i, now_ms);
         } else if (healer->rebuilds[i].is_pending) {
             healer->rebuilds[i] = (struct rebuild){0};
             healer->pruned_ms = 0;
         }
     }
+    log_set_stalled(shards_log(healer->shards), has_quarantined);
     prune(healer, disk_usage(healer->disk)->is_tight);
 }
 

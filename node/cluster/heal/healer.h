@@ -15,7 +15,7 @@ struct healer *healer_new(struct local_node *local, struct shards *shards,
 void healer_update(struct healer *healer, uint64_t now_ms);
 /* Handles PEER_MESSAGE_REBUILD. Returns false if the message is malformed. */
 bool healer_receive(struct healer *healer, uint64_t from, struct slice header);
-/* Returns whether a verified snapshot that a peer offers fits on the disk. If it does not, this
+/* Returns whether a snapshot that a peer offers fits on the disk. If it does not, this
  * frees the space of corrupt files for the next offer. */
-bool healer_make_room(struct healer *healer, unsigned shard, uint64_t size);
+bool healer_make_room(struct healer *healer, uint64_t from, unsigned shard, uint64_t size);
 void healer_fill_status(const struct healer *healer, struct status *status);

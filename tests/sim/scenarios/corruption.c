@@ -185,6 +185,30 @@ SCENARIO(a_corrupt_replica_passes_on_the_entries_that_only_it_has) {
     EXPECT_ANSWER(COLD "!", node->id, "GET cold");
 }
 
+/* With the second seed, the rebuild has to restore the quorum. */
+SCENARIO_SEEDS(the_log_of_a_corrupt_replica_that_has_halted_is_bounded, 2) {
+    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(0);
+    struct node *node = other_node(leader->id, 0);
+    lose_messages(is_snapshot);
+    corrupt_cold_key(node);
+    EXPECT_ANSWER("26", leader->id, "APPEND cold !");
+    UNTIL(shard_is_halted(replica_of(node)));
+    for (unsigned i = 0; i < 12; i++) {
+        write_large(leader->id, "SET z", 70000);
+        run_for_ms(100);
+    }
+    EXPECT(log_group_bytes(shards_log(node->server->shards), 0) < 500 * KIB);
+    if (scenario_seed() == 2) {
+        node_kill(other_node(leader->id, node->id), true);
+        node_kill(leader, true);
+        start(leader);
+    }
+    lose_messages(NULL);
+    UNTIL(replica_of(node)->stats.rebuilds == 1);
+    EXPECT_ANSWER("27", node->id, "APPEND cold !");
+}
+
 SCENARIO_SEEDS(corrupt_files_stay_and_serve_if_no_healthy_copy_exists, 2) {
     unsigned n = scenario_seed() == 1 ? 1 : 3;
     found_with_cold_data((struct cluster_options){.n_nodes = n});

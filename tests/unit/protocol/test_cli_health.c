@@ -322,6 +322,20 @@ TEST_WITH(silence, setup, NULL) {
     assert_ptr_equal(cluster_leader(&cluster, 0), &nodes[2]);
 }
 
+TEST_WITH(corruption_degrades_a_shard_until_every_replica_has_halted, setup, NULL) {
+    says(3, "recent_corruptions:3\r\n");
+    assert_health(HEALTH_GOOD, &health_now, "node 3 has found corruption 3 times in 24 hours\n");
+    says(3, "shard1:corrupt=2\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "node 3 has quarantined its corrupt copy of shard 1\n");
+    says(1, "shard1:corrupt=2\r\n");
+    says(2, "shard1:corrupt=1\r\n");
+    assert_int_equal(cluster_health(&cluster, &health_now, add_line, NULL), HEALTH_DEGRADED);
+    assert_non_null(strstr(told, "!shard 1 is corrupt on every replica that is up\n"));
+    says(2, "shard1:corrupt=2\r\n");
+    assert_int_equal(cluster_health(&cluster, &health_now, NULL, NULL), HEALTH_DOWN);
+}
+
 /* --- placed shards ---------------------------------------------------------------------------- */
 
 /* A fourth node has a copy of shard 0, and shard 1 in the place of node 1. */

@@ -489,6 +489,19 @@ TEST_WITH(quiet_group_pins_nothing, setup, teardown) {
     assert_int_equal(log_state(f->log, 0).base_term, 4);
 }
 
+TEST_WITH(full_segments_of_a_stalled_group_are_relocated, setup, teardown) {
+    struct fixture *f = *state;
+    open_log(f);
+    log_set_stalled(f->log, true);
+    append_range(f, 1, 1, 120, 3, 10000);
+    append_range(f, 0, 1, 800, 4, 10000);
+    assert_true(log_stats(f->log).segments > 6);
+    log_cut(f->log, 0, 800);
+    RUN_UNTIL(f, log_stats(f->log).segments <= 5);
+    reopen_log(f);
+    assert_readable(f, 1, 1, 120, 3, 10000);
+}
+
 /* On a disk that is nearly full the log takes the one segment that it writes and the next one. */
 TEST_WITH(gives_back_what_is_for_later, setup, teardown) {
     struct fixture *f = *state;
