@@ -168,7 +168,7 @@ static void write_build(const struct source *source, const struct row *row) {
 }
 
 static void write_ready(const struct source *source, const struct row *row) {
-    buffer_printf(source->out, "%s %d\n", row->name, readiness_is_ready(source->status));
+    buffer_printf(source->out, "%s %d\n", row->name, readiness_can_serve(source->status));
 }
 
 static void write_certificates(const struct source *source, const struct row *row) {

@@ -65,6 +65,36 @@ bool readiness_is_ready(const struct status *status) {
     return all_reasons(status, NULL, NULL) == 0;
 }
 
+/* On the smaller side of a partition, clients are better served by the other nodes. */
+static bool is_in_minority(const struct status *status) {
+    unsigned members = 0;
+    unsigned connected = 0;
+    for (unsigned i = 0; i < status->n_nodes; i++) {
+        const struct status_node *node = &status->nodes[i];
+        if (!node->is_reader && !node->is_leaving) {
+            members++;
+            connected += node->connected;
+        }
+    }
+    return 2 * connected < members;
+}
+
+/* A rolling restart must wait for a voter that has just started and not yet heard its leader. */
+static bool is_outage(const struct status_shard *shard) {
+    bool is_starting = shard->role != STATUS_NONE && shard->role != STATUS_STANDBY &&
+                       !shard->has_staleness && shard->staleness_ms < STATUS_STALE_MS;
+    return shard->fault == SHARD_NO_LEADER && !is_starting;
+}
+
+bool readiness_can_serve(const struct status *status) {
+    unsigned outages = 0;
+    for (unsigned i = 0; i < shards_of(status); i++) {
+        outages += is_outage(&status->shards[i]);
+    }
+    bool is_partial = outages < shards_of(status) && !is_in_minority(status);
+    return all_reasons(status, NULL, NULL) == (is_partial ? outages : 0);
+}
+
 static void put_line(struct buffer *out, const struct reason *reason) {
     char text[2 * REASON_WIRE_SIZE];
     reason_format(reason, false, text, sizeof text);
@@ -108,9 +138,9 @@ static void put_shard(struct buffer *out, const struct status *status, unsigned 
     json_close(out, '}');
 }
 
-void readiness_write_json(const struct status *status, struct buffer *out) {
+void readiness_write_json(const struct status *status, bool is_ready, struct buffer *out) {
     json_open(out, NULL, '{');
-    json_put_bool(out, "ready", readiness_is_ready(status));
+    json_put_bool(out, "ready", is_ready);
     json_open(out, "reasons", '[');
     (void)node_reasons(status, put_element, out);
     json_close(out, ']');

@@ -206,7 +206,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     take_status(status);
     enum http_page page = http_page_find(slice_of(method), slice_of(path));
     if (page == HTTP_PAGE_READY) {
-        http_page_write_ready(status, format[0] != '\0' ? format : NULL, &reply);
+        http_page_write_ready(status, format[0] != '\0' ? format : NULL, true, &reply);
         expect((reply.status == 200) == readiness_is_ready(status));
         if (strcmp(format, "json") == 0) {
             check_json(buffer_slice(&reply.body));

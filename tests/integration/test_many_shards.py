@@ -107,7 +107,7 @@ class ManyShardsTest(Placed):
         self.assertRegex(plan, r"\n1 .* up +\d+ shards +unchanged")
         self.assertEqual(len(json.loads(page(node, "/api/v1/cluster"))["shards"]), n)
         # Both pages show one periodic snapshot, which may be older than the first elections.
-        wait_for(lambda: page(node, "/readyz"), "the node to report that it is ready")
+        wait_for(lambda: page(node, "/readyz?scope=cluster"), "the node to report that it is ready")
         metrics = page(node, "/metrics")
         self.assertIn(f'invokekv_shards{{state="all"}} {n}\n', metrics)
         self.assertEqual(set(re.findall(r'\{shard="(\w+)"', metrics)), {"0", "all"})

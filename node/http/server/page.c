@@ -27,16 +27,21 @@ enum http_page http_page_find(struct slice method, struct slice path) {
     return HTTP_PAGE_UNKNOWN;
 }
 
-void http_page_write_ready(const struct status *status, const char *format,
+void http_page_write_ready(const struct status *status, const char *format, bool is_cluster_wide,
                            struct http_reply *reply) {
-    reply->status = readiness_is_ready(status) ? OK : UNAVAILABLE;
+    bool is_ready = is_cluster_wide ? readiness_is_ready(status) : readiness_can_serve(status);
+    reply->status = is_ready ? OK : UNAVAILABLE;
     if (format != NULL && strcmp(format, "json") == 0) {
         reply->type = "application/json";
-        readiness_write_json(status, &reply->body);
+        readiness_write_json(status, is_ready, &reply->body);
         return;
     }
     reply->type = text_type;
-    readiness_write_text(status, false, &reply->body);
+    if (is_ready) {
+        buffer_append_slice(&reply->body, slice_of("ok\n"));
+    } else {
+        readiness_write_text(status, false, &reply->body);
+    }
 }
 
 void http_page_write_metrics(const struct status *status, const struct metrics_process *process,

@@ -31,7 +31,7 @@ struct http_reply {
 enum http_page http_page_find(struct slice method, struct slice path);
 
 /* Fill a zeroed *reply. `format`: what the query says, NULL when it does not; "json" or text. */
-void http_page_write_ready(const struct status *status, const char *format,
+void http_page_write_ready(const struct status *status, const char *format, bool is_cluster_wide,
                            struct http_reply *reply);
 void http_page_write_metrics(const struct status *status, const struct metrics_process *process,
                              struct http_reply *reply);

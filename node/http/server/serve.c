@@ -319,7 +319,13 @@ static void answer_ready(struct exchange *exchange, const struct status *status)
     struct buffer format = {0};
     bool has_format = http_query_get(exchange->request->query, "format", &format);
     buffer_put_u8(&format, '\0');
-    http_page_write_ready(status, has_format ? (const char *)format.data : NULL, &exchange->reply);
+    /* A misspelled scope gets the stricter check. */
+    struct buffer scope = {0};
+    bool is_cluster_wide = http_query_get(exchange->request->query, "scope", &scope) &&
+                           !slice_equal(buffer_slice(&scope), slice_of("node"));
+    http_page_write_ready(status, has_format ? (const char *)format.data : NULL, is_cluster_wide,
+                          &exchange->reply);
+    buffer_free(&scope);
     buffer_free(&format);
 }
 

@@ -13,7 +13,7 @@ static void expect_text(const struct status *status, const char *text) {
 
 static void expect_json(const struct status *status, const char *text) {
     struct buffer out = {0};
-    readiness_write_json(status, &out);
+    readiness_write_json(status, readiness_is_ready(status), &out);
     buffer_put_u8(&out, '\0');
     assert_string_equal((const char *)out.data, text);
     buffer_free(&out);
@@ -46,7 +46,24 @@ TEST(every_reason_counts) {
     };
     for (unsigned i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         assert_false(readiness_is_ready(&cases[i]));
+        assert_false(readiness_can_serve(&cases[i]));
     }
+}
+
+TEST(a_node_can_serve_during_a_partial_outage) {
+    struct status_shard shards[2] = {{.fault = SHARD_NO_LEADER, .role = STATUS_FOLLOWER}};
+    struct status status = {.taken_ms = 1, .n_shards = 2, .shards = shards, .n_nodes = 3};
+    status.nodes[0].connected = true;
+    status.nodes[1].connected = true;
+    assert_false(readiness_can_serve(&status)); /* It has just started. */
+    shards[0].staleness_ms = STATUS_STALE_MS;
+    assert_true(readiness_can_serve(&status));
+    assert_false(readiness_is_ready(&status));
+    shards[1].fault = SHARD_BEHIND;
+    assert_false(readiness_can_serve(&status));
+    shards[1].fault = SHARD_FINE;
+    status.nodes[1].connected = false;
+    assert_false(readiness_can_serve(&status));
 }
 
 TEST(reasons_in_words) {
