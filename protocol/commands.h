@@ -383,7 +383,7 @@ COMMAND("project|hotkeys", -2, VERB_OWN, NO_KEYS, SERVER, "[count]",
 COMMAND("project|info", -2, VERB_READONLY | VERB_OWN, NO_KEYS, SERVER, "[name [RATE]]",
         "Returns a project's key count, size, quota and shard", RUNS(verb_project_info))
 COMMAND("project|list", -2, VERB_READONLY | VERB_SERVICE | VERB_SETTLED | VERB_OWN, NO_KEYS, SERVER,
-        "[CURSOR cursor] [COUNT count]", "Iterates over the names of all projects",
+        "[CURSOR cursor] [COUNT count] [PARTIAL]", "Iterates over the names of all projects",
         RUNS(verb_project_list))
 COMMAND("project|set-quota", 4, VERB_WRITE | VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "name bytes",
         "Sets how many bytes of keys and values a project may hold", RUNS(verb_project_set_quota))

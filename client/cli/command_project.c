@@ -121,22 +121,52 @@ int run_project_create(struct cli *cli, const struct arguments *arguments) {
     return code;
 }
 
-/* One page of names; *cursor moves on, 0 at the end. */
-static int list_page(struct cli *cli, char *cursor) {
+/* PARTIAL does not wait for an election, and older nodes reject it. It is therefore sent only after
+ * a shard has proved to be unavailable. */
+static int request_page(struct cli *cli, const char *cursor, bool is_partial, ikv_reply **reply) {
     ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("LIST"),  ikv_text("CURSOR"),
-                         ikv_text(cursor),    ikv_text("COUNT"), ikv_text("1000")};
+                         ikv_text(cursor),    ikv_text("COUNT"), ikv_text("1000"),
+                         ikv_text("PARTIAL")};
+    int error = ikv_node_command(cli->client, NULL, is_partial ? 7 : 6, words, 0, reply);
+    if (error == IKV_OK) {
+        return EXIT_OK;
+    }
+    ikv_reply *failure = *reply;
+    int code = EXIT_OK;
+    *reply = NULL;
+    if ((error != IKV_ERR_NO_LEADER && error != IKV_ERR_TIMEOUT) ||
+        ikv_node_command(cli->client, NULL, 7, words, 0, reply) != IKV_OK) {
+        code = cli_fail_reply(cli, error, failure, NULL);
+        ikv_reply_free(*reply);
+        *reply = NULL;
+    }
+    ikv_reply_free(failure);
+    return code;
+}
+
+static void note_skipped(const ikv_value *shards, struct buffer *skipped) {
+    for (size_t i = 0; shards->type == IKV_ARRAY && i < shards->size; i++) {
+        int64_t shard;
+        if (cli_number(&shards->elements[i], &shard)) {
+            buffer_printf(skipped, "%s%" PRId64, skipped->size > 0 ? "," : "", shard);
+        }
+    }
+}
+
+/* Prints one page and advances the cursor. `skipped` is a comma-separated list of shards. */
+static int list_page(struct cli *cli, char *cursor, struct buffer *skipped) {
     ikv_reply *reply = NULL;
-    /* The first call goes without a cursor. */
-    ikv_bytes first[] = {words[0], words[1], words[4], words[5]};
-    bool is_first = *cursor == '\0';
-    int code = cli_call_node(cli, is_first ? 4 : 6, is_first ? first : words, &reply);
+    int code = request_page(cli, cursor, skipped->size > 0, &reply);
     if (code != EXIT_OK) {
         return code;
     }
     const ikv_value *value = ikv_reply_value(reply);
-    if (value->type != IKV_ARRAY || value->size != 2 || value->elements[1].type != IKV_ARRAY) {
+    if (value->type != IKV_ARRAY || value->size < 2 || value->elements[1].type != IKV_ARRAY) {
         ikv_reply_free(reply);
         return cli_fail(cli, EXIT_UNREACHABLE, "unexpected reply to PROJECT LIST");
+    }
+    if (value->size > 2) {
+        note_skipped(&value->elements[2], skipped);
     }
     snprintf(cursor, 64, "%.*s", (int)(value->elements[0].size < 63 ? value->elements[0].size : 63),
              value->elements[0].data);
@@ -154,20 +184,32 @@ static int list_page(struct cli *cli, char *cursor) {
 }
 
 int run_project_list(struct cli *cli, const struct arguments *arguments) {
-    char cursor[64] = "";
+    char cursor[64] = "0";
+    struct buffer skipped = {0};
     int code;
     (void)arguments;
     if (cli->json) {
         buffer_put_text(&cli->out, "{\"projects\":[");
     }
     do {
-        code = list_page(cli, cursor);
+        code = list_page(cli, cursor, &skipped);
     } while (code == EXIT_OK && strcmp(cursor, "0") != 0);
     if (code != EXIT_OK) {
         cli->out.size = 0; /* half of a list would look like all of it */
+    } else if (skipped.size > 0) {
+        buffer_put_u8(&skipped, '\0');
+        const char *shards = (const char *)skipped.data;
+        if (cli->json) {
+            buffer_put_text(&cli->out, "],\"unavailable_shards\":[");
+            buffer_put_text(&cli->out, shards);
+            buffer_put_text(&cli->out, "]}\n");
+        }
+        code = cli_fail(cli, EXIT_UNREACHABLE,
+                        "the list is incomplete, because these shards have no leader: %s", shards);
     } else if (cli->json) {
         buffer_put_text(&cli->out, "]}\n");
     }
+    buffer_free(&skipped);
     return code;
 }
 

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/number.h"
+#include "base/shard_set.h"
 #include "node/commands/commands.h"
 #include "node/machine/project_name.h"
 #include "node/machine/token_table.h"
@@ -330,6 +331,9 @@ struct list_step {
     uint64_t wanted; /* names still to be found */
     uint64_t found;
     struct buffer names; /* as the reply will have them */
+    bool is_partial;
+    struct shard_set leaderless; /* empty unless `is_partial` */
+    struct shard_set skipped;
 };
 
 static void release_list(struct call_step *base) {
@@ -348,10 +352,25 @@ static void prepare_list(struct list_step *step, const struct session *session, 
 static void write_list(const struct list_step *step, uint64_t cursor, struct buffer *out) {
     char text[32];
     snprintf(text, sizeof text, "%" PRIu64, cursor);
-    resp_write_array(out, 2);
+    resp_write_array(out, step->is_partial ? 3 : 2);
     resp_write_bulk(out, slice_of(text));
     resp_write_array(out, step->found);
     buffer_append_slice(out, buffer_slice(&step->names));
+    if (step->is_partial) {
+        resp_write_array(out, shard_set_count(&step->skipped));
+        SHARD_SET_EACH (i, &step->skipped) {
+            resp_write_integer(out, i);
+        }
+    }
+}
+
+/* Returns false if no shard is left. */
+static bool skip_leaderless(struct list_step *step, const struct session *session) {
+    unsigned n_shards = slot_map_shards(session_slots(session));
+    for (; step->shard < n_shards && shard_set_has(&step->leaderless, step->shard); step->shard++) {
+        shard_set_add(&step->skipped, step->shard);
+    }
+    return step->shard < n_shards;
 }
 
 static uint64_t cursor_tag(const struct session *session) {
@@ -382,10 +401,28 @@ static void list_again(struct list_step *step, const struct session *session, st
     }
 }
 
+static void list_next_shard(struct list_step *step, const struct session *session,
+                            struct buffer *out) {
+    step->shard++;
+    if (!skip_leaderless(step, session)) {
+        write_list(step, 0, out);
+    } else if (step->wanted == 0) {
+        write_list(step, cursor_at(session, step->shard, 0), out);
+    } else {
+        prepare_list(step, session, 0);
+        step->base.again = true;
+    }
+}
+
 /* Takes the names of one shard; goes on with the next while there is room for more. */
 static bool gather_list(struct call_step *base, struct session *session,
                         const struct result *result, struct buffer *out) {
     struct list_step *step = (struct list_step *)base;
+    if (step->is_partial && result->kind == RESULT_ERROR && result->code == ERROR_NOLEADER) {
+        shard_set_add(&step->skipped, step->shard);
+        list_next_shard(step, session, out);
+        return true;
+    }
     if (result->kind != RESULT_ARRAY) {
         return false;
     }
@@ -410,28 +447,23 @@ static bool gather_list(struct call_step *base, struct session *session,
         write_list(step, cursor_at(session, step->shard, next), out);
         return true;
     }
-    step->shard++;
-    if (step->shard >= slot_map_shards(session_slots(session))) {
-        write_list(step, 0, out);
-    } else if (step->wanted == 0) {
-        write_list(step, cursor_at(session, step->shard, 0), out);
-    } else {
-        prepare_list(step, session, 0);
-        step->base.again = true;
-    }
+    list_next_shard(step, session, out);
     return true;
 }
 
 struct list_options {
     int64_t cursor;
     int64_t count;
+    bool is_partial;
 };
 
 static bool parse_list(struct call *call, struct list_options *options) {
     *options = (struct list_options){.count = LIST_COUNT_DEFAULT};
-    for (unsigned i = 2; i < call->argc; i += 2) {
+    options->is_partial = slice_equal_nocase(call->argv[call->argc - 1], "PARTIAL");
+    unsigned end = call->argc - options->is_partial;
+    for (unsigned i = 2; i < end; i += 2) {
         bool is_cursor = slice_equal_nocase(call->argv[i], "CURSOR");
-        if (i + 1 == call->argc || (!is_cursor && !slice_equal_nocase(call->argv[i], "COUNT"))) {
+        if (i + 1 == end || (!is_cursor && !slice_equal_nocase(call->argv[i], "COUNT"))) {
             call_syntax_error(call);
             return false;
         }
@@ -471,6 +503,19 @@ void verb_project_list(struct call *call) {
     step->base.blocks = true;
     step->shard = (unsigned)(cursor >> CURSOR_PROJECT_BITS);
     step->wanted = (uint64_t)options.count;
+    step->is_partial = options.is_partial;
+    const struct status *status = step->is_partial ? session_status(call->session) : NULL;
+    for (unsigned i = 0; status != NULL && i < status->n_shards; i++) {
+        if (status->shards[i].fault == SHARD_NO_LEADER) {
+            shard_set_add(&step->leaderless, i);
+        }
+    }
+    if (!skip_leaderless(step, call->session)) {
+        write_list(step, 0, call_reply(call));
+        mem_free(step);
+        return;
+    }
+    cursor = shard_set_is_empty(&step->skipped) ? cursor : 0;
     prepare_list(step, call->session, cursor & ((UINT64_C(1) << CURSOR_TAG_SHIFT) - 1));
     call_submit_step(call, &step->base);
 }

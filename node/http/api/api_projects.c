@@ -3,6 +3,7 @@
 
 #include "base/json.h"
 #include "base/mem.h"
+#include "base/shard_set.h"
 #include "node/http/api/api.h"
 
 enum { PAGE_MAX = 200, LISTED = 1000 /* names that one PROJECT LIST answers */ };
@@ -60,6 +61,8 @@ struct search {
     uint64_t found;       /* also before `after` */
     struct buffer *names; /* limit + 1, the smallest first */
     uint64_t n_names;
+    bool is_partial;
+    struct shard_set skipped;
 };
 
 static bool matches(struct slice name, struct slice part) {
@@ -104,8 +107,10 @@ static bool walk_all(struct exchange *exchange, struct search *search) {
     snprintf(count, sizeof count, "%d", LISTED);
     do {
         struct slice reply;
-        link_say(&exchange->link, "PROJECT", "LIST", "CURSOR", cursor, "COUNT", count);
-        if (!api_take(exchange, &reply)) {
+        const struct slice argv[] = {slice_of("PROJECT"), slice_of("LIST"),  slice_of("CURSOR"),
+                                     slice_of(cursor),    slice_of("COUNT"), slice_of(count),
+                                     slice_of("PARTIAL")};
+        if (!api_ask(exchange, search->is_partial ? 7 : 6, argv, &reply)) {
             return false;
         }
         (void)reply_next(&reply);
@@ -113,6 +118,9 @@ static bool walk_all(struct exchange *exchange, struct search *search) {
         slice_to_text(next, cursor, sizeof cursor);
         for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
             keep(search, reply_next(&reply).text);
+        }
+        for (int64_t n = search->is_partial ? reply_next(&reply).integer : 0; n > 0; n--) {
+            shard_set_add(&search->skipped, (unsigned)reply_next(&reply).integer);
         }
     } while (strcmp(cursor, "0") != 0);
     return true;
@@ -146,6 +154,13 @@ static bool put_found(struct exchange *exchange, const struct search *search) {
     }
     json_close(out, ']');
     json_put_unsigned(out, "found", search->found);
+    if (!shard_set_is_empty(&search->skipped)) {
+        json_open(out, "unavailable_shards", '[');
+        SHARD_SET_EACH (i, &search->skipped) {
+            json_put_unsigned(out, NULL, i);
+        }
+        json_close(out, ']');
+    }
     if (search->n_names > search->limit) {
         json_put_bytes(out, "next", buffer_slice(&search->names[n - 1]));
     } else {
@@ -176,7 +191,8 @@ static bool list_own(struct exchange *exchange) {
 static bool list_projects(struct exchange *exchange) {
     struct search search = {.part = api_asked(exchange, "search")->text,
                             .after = api_asked(exchange, "after")->text,
-                            .limit = api_asked(exchange, "limit")->number};
+                            .limit = api_asked(exchange, "limit")->number,
+                            .is_partial = api_asked(exchange, "partial")->number != 0};
     if (!api_connect(exchange)) {
         return false;
     }
@@ -363,6 +379,7 @@ static const struct api_field project_answer[] = {API_ALWAYS("name", API_TEXT),
 static const struct api_field projects_answer[] = {
     API_FIELD("projects", LIST, NULL, .members = project_answer, .is_needed = true),
     API_ALWAYS("found", API_NUMBER),
+    API_FIELD("unavailable_shards", NUMBERS, "the shards that `partial` has skipped, if any"),
     API_OR_NULL("next", API_TEXT),
     {.name = NULL}};
 static const struct api_field created_answer[] = {API_ALWAYS("name", API_TEXT),
@@ -388,7 +405,8 @@ static const struct api_route routes[] = {
      .query = {API_FIELD("search", TEXT, "case-insensitive substring of the name"),
                API_FIELD("after", TEXT, "`next` from the previous page"),
                API_FIELD("limit", NUMBER, "maximum projects per page", .most = PAGE_MAX,
-                         .initial = 100)}},
+                         .initial = 100),
+               API_FIELD("partial", FLAG, "skip shards that have no leader instead of failing")}},
     {"POST", "/projects", create_project, API_SERVICE,
      .help = "Creates a project; its token is shown only once", .status = 201,
      .answer = created_answer,

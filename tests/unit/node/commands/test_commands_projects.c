@@ -120,6 +120,16 @@ TEST_WITH(the_list_walks_from_shard_to_shard, setup_open, teardown) {
     assert_string_equal(sent(), "*2\r\n$1\r\n0\r\n*0\r\n");
 }
 
+TEST_WITH(a_partial_list_names_a_shard_that_loses_its_leader, setup_open, teardown) {
+    feed("PROJECT LIST PARTIAL\r\n");
+    complete_error(0, ERROR_NOLEADER, "no leader");
+    for (unsigned i = 1; i < SHARDS; i++) {
+        resume();
+        complete_page(i, 0, 0, i == 1);
+    }
+    assert_string_equal(sent(), "*3\r\n$1\r\n0\r\n*1\r\n$2\r\nn0\r\n*1\r\n:0\r\n");
+}
+
 TEST_WITH(a_list_may_fail_or_be_left, setup_open, teardown) {
     feed("PROJECT LIST\r\n");
     complete_page(0, 0, 0, 1);
