@@ -176,7 +176,7 @@ static bool is_told_already(const struct judging *judging, const struct node_inf
 
 const char *cluster_node_state(const struct cluster_info *cluster, const struct node_info *node) {
     if (node->is_up) {
-        return node->is_ready ? "up" : "not ready";
+        return cluster_node_is_ready(cluster, node) ? "up" : "not ready";
     }
     return cluster_reaches(cluster, node->id) ? "unresponsive" : "down";
 }

@@ -77,15 +77,59 @@ const struct node_info *cluster_open_split(const struct cluster_info *cluster) {
     return first;
 }
 
-const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
-                                         uint64_t id) {
-    const struct node_info *leader = cluster_leader(cluster, shard);
-    for (unsigned i = 0; leader != NULL && i < node_info_shard(leader, shard)->n_members; i++) {
-        if (node_info_shard(leader, shard)->members[i].id == id) {
-            return &node_info_shard(leader, shard)->members[i];
+static const struct member_info *find_member(const struct shard_info *shard, uint64_t id) {
+    for (unsigned i = 0; shard != NULL && i < shard->n_members; i++) {
+        if (shard->members[i].id == id) {
+            return &shard->members[i];
         }
     }
     return NULL;
+}
+
+const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
+                                         uint64_t id) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    return leader != NULL ? find_member(node_info_shard(leader, shard), id) : NULL;
+}
+
+/* Returns the most recent report that lists the shard's members, or NULL. */
+static const struct shard_info *known_members(const struct cluster_info *cluster, unsigned shard) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    const struct shard_info *best = leader != NULL ? node_info_shard(leader, shard) : NULL;
+    for (unsigned i = 0; i < cluster->n_nodes && leader == NULL; i++) {
+        const struct shard_info *own = node_info_shard(&cluster->nodes[i], shard);
+        if (own->n_members > 0 && (best == NULL || own->commit > best->commit)) {
+            best = own;
+        }
+    }
+    return best != NULL && best->n_members > 0 ? best : NULL;
+}
+
+const struct member_info *cluster_known_member(const struct cluster_info *cluster, unsigned shard,
+                                               uint64_t id) {
+    return find_member(known_members(cluster, shard), id);
+}
+
+const struct shard_info *cluster_best_replica(const struct cluster_info *cluster, unsigned shard) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    const struct shard_info *best = leader != NULL ? node_info_shard(leader, shard) : NULL;
+    for (unsigned i = 0; i < cluster->n_nodes && leader == NULL; i++) {
+        const struct shard_info *own = node_info_shard(&cluster->nodes[i], shard);
+        /* A report has the voters if it has the size. */
+        bool has_size = cluster->nodes[i].is_up && own->voters > 0;
+        if (has_size && own->applied > (best != NULL ? best->applied : 0)) {
+            best = own;
+        }
+    }
+    return best;
+}
+
+bool cluster_node_is_ready(const struct cluster_info *cluster, const struct node_info *node) {
+    bool is_ready = node->is_ready;
+    for (unsigned i = 0; i < cluster->n_shards && node->can_serve && !is_ready; i++) {
+        is_ready = cluster_leader(cluster, i) == NULL;
+    }
+    return node->is_up && is_ready;
 }
 
 /* The leader of shard 0 is the first to know. */
@@ -103,10 +147,8 @@ bool cluster_holds(const struct cluster_info *cluster, const struct node_info *n
     if (cluster_replicas(cluster) == 0) {
         return true;
     }
-    const struct node_info *leader = cluster_leader(cluster, shard);
-    bool is_told = leader != NULL && node_info_shard(leader, shard)->n_members > 0;
-    return is_told ? cluster_member(cluster, shard, node->id) != NULL
-                   : node_info_has_shard(node, shard);
+    const struct shard_info *known = known_members(cluster, shard);
+    return known != NULL ? find_member(known, node->id) != NULL : node_info_has_shard(node, shard);
 }
 
 /* Its leader counts a node in before the node hears of that. */

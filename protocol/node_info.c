@@ -172,6 +172,8 @@ static void parse_health(struct node_info *node, struct slice name, struct slice
     } else if (is(name, "unready") && node->n_unready++ == 0) {
         copy_words(node->unready, sizeof node->unready, value);
         node->unready_code = reason_of(node->unready);
+    } else if (is(name, "outage")) {
+        node->can_serve = is(value, "partial");
     } else if (is(name, "order")) {
         copy_words(node->order, sizeof node->order, value);
         struct slice verb = slice_cut(&value, ' ');

@@ -94,6 +94,7 @@ struct node_info {
     uint64_t recent_corruptions;
     bool disk_is_full;
     bool is_ready;
+    bool can_serve;            /* It is not ready only because some shards have no leader. */
     unsigned n_unready;        /* reasons */
     char unready[INFO_REASON]; /* the first of them */
     enum reason_code unready_code;
@@ -154,10 +155,16 @@ const struct node_info *cluster_leader(const struct cluster_info *cluster, unsig
  */
 const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
                                          uint64_t id);
+/* The same, but without a leader it uses the last known members, whose `behind` is meaningless. */
+const struct member_info *cluster_known_member(const struct cluster_info *cluster, unsigned shard,
+                                               uint64_t id);
+/* Returns the leader's replica, or else the most advanced one that is up, or NULL. */
+const struct shard_info *cluster_best_replica(const struct cluster_info *cluster, unsigned shard);
+/* Whether the node is ready, or lacks only shards whose outage is not its fault. */
+bool cluster_node_is_ready(const struct cluster_info *cluster, const struct node_info *node);
 /* Voters that each shard is to have; 0: the cluster is not placed, every node has every shard. */
 unsigned cluster_replicas(const struct cluster_info *cluster);
-/* The node has the shard or is being given it: as the leader says, without one as it says itself.
- */
+/* Whether the node has the shard or is receiving it, even if the node is down. */
 bool cluster_holds(const struct cluster_info *cluster, const struct node_info *node,
                    unsigned shard);
 /* Of a node that is up and holds the shard. */

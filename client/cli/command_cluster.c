@@ -80,7 +80,8 @@ static void print_node(struct cli *cli, const struct cluster_info *cluster,
 /* Its voters, and with a plus who is being filled. */
 static void print_holders(struct cli *cli, const struct cluster_info *cluster, unsigned shard) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        const struct member_info *member = cluster_member(cluster, shard, cluster->nodes[i].id);
+        const struct member_info *member =
+            cluster_known_member(cluster, shard, cluster->nodes[i].id);
         if (member != NULL && (member->votes || member->is_standby)) {
             cli_print(cli, " %s%" PRIu64, member->votes ? "" : "+", member->id);
         }
@@ -92,18 +93,26 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
     char keys[UNITS_TEXT_SIZE];
     char bytes[UNITS_TEXT_SIZE];
     char clock[40] = "-";
-    if (leader == NULL) {
+    char name[24];
+    if (leader != NULL) {
+        snprintf(name, sizeof name, "%" PRIu64, leader->id);
+    } else {
         bool is_unknown = cluster_has_unseen_leader(cluster, number) ||
                           cluster_is_changing_leader(cluster, number);
-        cli_print(cli, "%-5u %s\n", number, is_unknown ? "unknown" : "NONE");
+        snprintf(name, sizeof name, "%s", is_unknown ? "unknown" : "NONE");
+    }
+    const struct shard_info *shard = cluster_best_replica(cluster, number);
+    if (shard == NULL) {
+        cli_print(cli, "%-5u %-6s %-76s", number, name, "(no replica reports its state)");
+        print_holders(cli, cluster, number);
+        cli_print(cli, "\n");
         return;
     }
-    const struct shard_info *shard = node_info_shard(leader, number);
     if (shard->clock_ms > 0) {
         clock_format(clock, sizeof clock, "%Y-%m-%d %H:%M:%S", (time_t)(shard->clock_ms / 1000));
     }
-    cli_print(cli, "%-5u %-6" PRIu64 " %-6" PRIu64 " %-16" PRIu64 " %-6" PRIu64 " %-12s %-11s ",
-              number, leader->id, shard->term, shard->commit, shard->voters,
+    cli_print(cli, "%-5u %-6s %-6" PRIu64 " %-16" PRIu64 " %-6" PRIu64 " %-12s %-11s ", number,
+              name, shard->term, shard->commit, shard->voters,
               units_format_count(shard->keys, keys), units_format_size(shard->bytes, bytes));
     if (cluster_replicas(cluster) > 0) {
         cli_print(cli, "%-20s", clock);
@@ -150,11 +159,11 @@ static void print_sums(struct cli *cli, const struct cluster_info *cluster, unsi
     uint64_t bytes = 0;
     unsigned n_empty = 0;
     for (unsigned i = 0; i < cluster->n_shards; i++) {
-        const struct node_info *leader = cluster_leader(cluster, i);
-        if (leader != NULL) {
-            keys += node_info_shard(leader, i)->keys;
-            bytes += node_info_shard(leader, i)->bytes;
-            n_empty += node_info_shard(leader, i)->keys == 0;
+        const struct shard_info *shard = cluster_best_replica(cluster, i);
+        if (shard != NULL) {
+            keys += shard->keys;
+            bytes += shard->bytes;
+            n_empty += shard->keys == 0;
         }
     }
     cli_print(cli,
@@ -355,7 +364,7 @@ static void json_node(struct buffer *out, const struct cluster_info *cluster,
 
 static void json_replica(struct buffer *out, const struct cluster_info *cluster, unsigned number,
                          const struct node_info *node) {
-    const struct member_info *member = cluster_member(cluster, number, node->id);
+    const struct member_info *member = cluster_known_member(cluster, number, node->id);
     uint64_t lag;
     json_open(out, NULL, '{');
     json_put_unsigned(out, "node", node->id);
@@ -385,8 +394,8 @@ static void json_shard(struct buffer *out, const struct cluster_info *cluster, u
     json_open(out, NULL, '{');
     json_put_unsigned(out, "shard", number);
     json_put_unsigned(out, "leader", leader != NULL ? leader->id : 0);
-    if (leader != NULL) {
-        const struct shard_info *shard = node_info_shard(leader, number);
+    const struct shard_info *shard = cluster_best_replica(cluster, number);
+    if (shard != NULL) {
         json_put_unsigned(out, "term", shard->term);
         json_put_unsigned(out, "commit", shard->commit);
         json_put_unsigned(out, "voters", shard->voters);

@@ -62,6 +62,9 @@ static void put_readiness(const struct status *status, struct buffer *out) {
     struct buffer text = {0};
     bool ready = readiness_is_ready(status);
     put_line(out, "ready:%d", ready);
+    if (!ready && readiness_can_serve(status)) {
+        put_line(out, "outage:partial");
+    }
     readiness_write_text(status, true, &text);
     for (size_t at = 0; at < text.size && !ready;) {
         const char *line = (const char *)text.data + at;
@@ -117,7 +120,7 @@ static void put_many_shards(const struct status *status, struct buffer *out) {
                       ",applied=%" PRIu64,
                       i, status_role_name(shard->role), shard->leader, shard->term, shard->commit,
                       shard->state.applied_index);
-        if (shard->role == STATUS_LEADER) {
+        if (shard->role == STATUS_LEADER || shard->leader == 0) {
             buffer_printf(out, ",voters=%u,clock=%" PRIu64 ",keys=%" PRIu64 ",bytes=%" PRIu64,
                           shard->voters, shard->state.clock_ms, shard->state.keys,
                           shard->state.used_bytes);
@@ -140,6 +143,12 @@ static void put_shards(const struct status *status, struct buffer *out) {
             put_members(&status->shards[i], i, out);
         } else if (status->shards[i].successor != 0) {
             put_line(out, "shard%u:successor=%" PRIu64, i, status->shards[i].successor);
+        }
+    }
+    /* The last known members of leaderless shards get the space that is left. */
+    for (unsigned i = 0; i < status->n_shards && out->size < MEMBERS_END; i++) {
+        if (status->shards[i].leader == 0 && status->shards[i].n_members > 0) {
+            put_members(&status->shards[i], i, out);
         }
     }
 }

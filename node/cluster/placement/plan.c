@@ -149,6 +149,10 @@ void plan_write(const struct cluster_view *view, const struct archive *archive, 
     resp_write_text_field(out, "waits", waits);
     resp_write_array_field(out, "nodes", map->n_nodes);
     for (unsigned i = 0; i < map->n_nodes; i++) {
+        /* Before there is a map, a node without the `replicas` setting announces nothing. */
+        if (!is_placed && view_is_reachable(view, 0, map->nodes[i].id)) {
+            map->nodes[i].health = PLACEMENT_UP;
+        }
         write_node(out, &map->nodes[i], version);
     }
     resp_write_array_field(out, "moves", moves.n);

@@ -196,7 +196,7 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
     put_addresses(out, http, node->id);
     json_put_bool(out, "up", node->is_up);
     json_put_optional(out, "heard_ms", member->heard_ms >= 0, (uint64_t)member->heard_ms);
-    json_put_bool(out, "ready", node->is_up && node->is_ready);
+    json_put_bool(out, "ready", cluster_node_is_ready(&view->cluster, node));
     put_reasons(out, member->report, false);
     put_reasons(out, member->report, true);
     json_put_text(out, "version", node->version);
@@ -219,7 +219,7 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
 
 static void put_replica(struct buffer *out, const struct cluster_info *cluster, unsigned shard,
                         const struct node_info *node) {
-    const struct member_info *member = cluster_member(cluster, shard, node->id);
+    const struct member_info *member = cluster_known_member(cluster, shard, node->id);
     const char *role = node->is_up ? cluster_role(node, shard) : "";
     uint64_t lag = 0;
     bool knows_lag = cluster_lag(cluster, node, shard, &lag);
@@ -237,13 +237,17 @@ static void put_replica(struct buffer *out, const struct cluster_info *cluster, 
 static void put_shard(struct buffer *out, const struct cluster_info *cluster, unsigned shard) {
     const struct node_info *leader = cluster_leader(cluster, shard);
     const struct shard_info none = {.leader = 0};
-    const struct shard_info *info = leader != NULL ? node_info_shard(leader, shard) : &none;
+    const struct shard_info *best = cluster_best_replica(cluster, shard);
+    const struct shard_info *info = best != NULL ? best : &none;
     json_open(out, NULL, '{');
     json_put_unsigned(out, "id", shard);
     json_put_unsigned(out, "leader", leader != NULL ? leader->id : 0);
     json_put_unsigned(out, "term", info->term);
     json_put_unsigned(out, "keys", info->keys);
     json_put_unsigned(out, "used_bytes", info->bytes);
+    if (best == NULL) {
+        json_put_bool(out, "size_unknown", true);
+    }
     json_open(out, "replicas", '[');
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         if (cluster_holds(cluster, &cluster->nodes[i], shard)) {
@@ -426,6 +430,7 @@ static const struct api_field of_shard[] = {
     API_ALWAYS("term", API_NUMBER),
     API_ALWAYS("keys", API_NUMBER),
     API_ALWAYS("used_bytes", API_NUMBER),
+    API_FIELD("size_unknown", FLAG, "no replica reports `keys` and `used_bytes`"),
     API_FIELD("replicas", LIST, "the nodes that store the shard", .members = of_replica,
               .is_needed = true),
     {.name = NULL}};
