@@ -92,7 +92,9 @@ bool readiness_can_serve(const struct status *status) {
         outages += is_outage(&status->shards[i]);
     }
     bool is_partial = outages < shards_of(status) && !is_in_minority(status);
-    return all_reasons(status, NULL, NULL) == (is_partial ? outages : 0);
+    /* A refusal, however old, is reported only as a possible cause of a missing leader. */
+    unsigned tolerated = outages + (outages > 0 && status->refusal[0] != '\0');
+    return all_reasons(status, NULL, NULL) == (is_partial ? tolerated : 0);
 }
 
 static void put_line(struct buffer *out, const struct reason *reason) {

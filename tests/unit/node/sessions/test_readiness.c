@@ -59,6 +59,8 @@ TEST(a_node_can_serve_during_a_partial_outage) {
     shards[0].staleness_ms = STATUS_STALE_MS;
     assert_true(readiness_can_serve(&status));
     assert_false(readiness_is_ready(&status));
+    snprintf(status.refusal, sizeof status.refusal, "an old refusal");
+    assert_true(readiness_can_serve(&status));
     shards[1].fault = SHARD_BEHIND;
     assert_false(readiness_can_serve(&status));
     shards[1].fault = SHARD_FINE;
