@@ -85,7 +85,12 @@ static enum shard_fault fault_of(const struct collector *collector, unsigned sha
         shards_get(collector->shards, shard)->is_replacing || status->snapshot.receiving) {
         return SHARD_INSTALLING;
     }
-    if (status->leader == 0 && status->successor == 0) {
+    /* A replica that does not vote never campaigns, so it remembers a leader that is gone. A read
+     * replica remains useful without a leader until its state is stale. */
+    bool needs_leader = status->role == STATUS_STANDBY ||
+                        (status->role == STATUS_READER && status->staleness_ms >= STATUS_STALE_MS);
+    bool is_gone = needs_leader && group_leader_is_silent(replica->group, clock_monotonic_ms());
+    if (is_gone || (status->leader == 0 && status->successor == 0)) {
         return SHARD_NO_LEADER;
     }
     return status->staleness_ms >= STATUS_STALE_MS ? SHARD_BEHIND : SHARD_FINE;

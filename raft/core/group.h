@@ -270,6 +270,8 @@ bool group_quorum_is_caught_up(const struct group *group, uint64_t now_ms);
 /* Index up to which all followers hold this leader's log that have answered within some election
  * timeouts; UINT64_MAX: none is known to lack anything, or this node does not lead. */
 uint64_t group_held_by_followers(const struct group *group);
+/* Whether this follower has heard from no leader for two election timeouts. */
+bool group_leader_is_silent(const struct group *group, uint64_t now_ms);
 /* What a replica knows of how new its state is. */
 struct group_contact {
     uint64_t at_ms;  /* a leader of the current term led then; or, as leader, a majority answered */

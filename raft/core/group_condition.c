@@ -78,6 +78,6 @@ struct group_leadership group_leadership(const struct group *group, uint64_t now
                                          group_commit(group)};
     }
     struct group_leadership known = group->overheard;
-    known.leader = now_ms < group->contact_ms + timeouts_ms(group, 2) ? known.leader : 0;
+    known.leader = group_leader_is_silent(group, now_ms) ? 0 : known.leader;
     return known;
 }

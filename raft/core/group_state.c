@@ -69,6 +69,10 @@ uint64_t group_match(const struct group *group, uint64_t node) {
     return raft_match_index(&group->raft, node, &index) == 0 ? index : 0;
 }
 
+bool group_leader_is_silent(const struct group *group, uint64_t now_ms) {
+    return now_ms >= group->contact_ms + 2 * (uint64_t)group->options.election_ms;
+}
+
 bool group_is_caught_up(const struct group *group, uint64_t node, uint64_t now_ms) {
     uint64_t limit_ms = group->options.election_ms;
     for (unsigned i = 0; i < group->n_peers; i++) {
