@@ -116,6 +116,8 @@ SCENARIO(a_gateway_that_loses_its_replica_does_not_throttle_copies) {
     EXPECT_NEXT("OK", talk);
     order("DRAIN", gateway);
     UNTIL(route->place.is_far && places_are_done());
+    /* The write must stay in flight for long enough to be observed. */
+    net_path(gateway->id, leader_of(SHARD)->id)->distance_ns = 50 * SIM_MS;
     talk_send(talk, "APPEND small x");
     UNTIL(route->window_ops > 0);
     EXPECT(route->window_bytes < TURNS_OP_BYTES + 256);
