@@ -112,6 +112,21 @@ groups:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
           summary: "{{ $labels.instance }}: a replica differs from its leader"
           description: "Keep the data directories and see docs/runbook.md, 'replicas differ'."
+      - alert: InvokeKvReplicaCorrupt
+        expr: invokekv_replicas_quarantined > 0
+        for: 15m
+        labels: {severity: page}
+        annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
+          summary: "{{ $labels.instance }}: a corrupt replica has not been rebuilt"
+          description: "Keep the data directories and see docs/corruption.md."
+      - alert: InvokeKvDiskSuspect
+        expr: invokekv_recent_corruptions >= 3
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
+          summary: "{{ $labels.instance }}: corruption was found {{ $value }} times in 24 hours"
+          description: "Check the disk and the memory of this node."
       - alert: InvokeKvReplicaStale
         expr: invokekv_replica_staleness_seconds > 30 unless on (job, instance, shard) invokekv:no_copy
         for: 1m

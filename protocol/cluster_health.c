@@ -176,7 +176,7 @@ static bool is_told_already(const struct judging *judging, const struct node_inf
 
 const char *cluster_node_state(const struct cluster_info *cluster, const struct node_info *node) {
     if (node->is_up) {
-        return node->is_ready ? "up" : "not ready";
+        return cluster_node_is_ready(cluster, node) ? "up" : "not ready";
     }
     return cluster_reaches(cluster, node->id) ? "unresponsive" : "down";
 }
@@ -264,21 +264,12 @@ static bool has_members_of_root(const struct cluster_info *cluster, unsigned sha
     return same;
 }
 
-static bool is_listed(const struct cluster_info *cluster, uint64_t id) {
-    for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        if (cluster->nodes[i].id == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* The list of nodes is one node's configuration, which may lack a line. */
 static void judge_unlisted(struct judging *judging) {
     const struct node_info *root = cluster_leader(judging->cluster, 0);
     for (unsigned i = 0; root != NULL && i < node_info_shard(root, 0)->n_members; i++) {
         uint64_t id = node_info_shard(root, 0)->members[i].id;
-        if (!is_listed(judging->cluster, id)) {
+        if (cluster_find_node(judging->cluster, id) == NULL) {
             FOUND(judging, HEALTH_DEGRADED, REASON_NODE_NOT_CONFIGURED, .node = id);
         }
     }
@@ -392,6 +383,108 @@ static void judge_replicas(struct judging *judging, const struct node_info *node
         FOUND(judging, HEALTH_DEGRADED, REASON_NODE_LAGGING, .node = node->id, .count = n_behind,
               .total = cluster->n_shards, .entries = worst,
               .is_of_read_replica = judging->is_of_reader);
+    }
+}
+
+/* --- zones ------------------------------------------------------------------------------------ */
+
+/* The extra voter of a move is removed at once, so such a shard is not reported. */
+static bool depends_on_zone(const struct judging *judging, unsigned number, const char *zone,
+                            const struct node_info *leader) {
+    const struct shard_info *shard = node_info_shard(leader, number);
+    unsigned voters = 0;
+    unsigned inside = 0;
+    for (unsigned i = 0; i < shard->n_members; i++) {
+        if (shard->members[i].votes) {
+            const struct node_info *node =
+                cluster_find_node(judging->cluster, shard->members[i].id);
+            voters++;
+            inside += node != NULL && strcmp(node->zone, zone) == 0;
+        }
+    }
+    return inside > 1 && 2 * inside >= voters &&
+           (judging->replicas == 0 || voters <= judging->replicas);
+}
+
+/* Lists the zones that contain several nodes. A cluster in a single zone is not meant to survive
+ * the loss of that zone, so its list is empty. */
+static unsigned list_shared_zones(const struct cluster_info *cluster, const char **zones) {
+    bool has_several = false;
+    unsigned n = 0;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const char *zone = cluster->nodes[i].zone;
+        unsigned earlier = 0;
+        for (unsigned k = 0; k < i && zone[0] != '\0'; k++) {
+            bool is_same = strcmp(cluster->nodes[k].zone, zone) == 0;
+            earlier += is_same;
+            has_several = has_several || (!is_same && cluster->nodes[k].zone[0] != '\0');
+        }
+        if (earlier == 1) {
+            zones[n++] = zone;
+        }
+    }
+    return has_several ? n : 0;
+}
+
+static void judge_zones(struct judging *judging) {
+    const char *zones[INFO_NODES];
+    for (unsigned k = 0, n = list_shared_zones(judging->cluster, zones); k < n; k++) {
+        struct numbers shards = {0};
+        for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
+            const struct node_info *leader = cluster_leader(judging->cluster, i);
+            if (leader != NULL && depends_on_zone(judging, i, zones[k], leader)) {
+                shards.list[shards.n++] = i;
+            }
+        }
+        if (shards.n > 0) {
+            FOUND(judging, HEALTH_GOOD, REASON_ZONE_MAJORITY, .shards = ids_of(&shards),
+                  .name = zones[k]);
+        }
+    }
+}
+
+/* --- corruption ------------------------------------------------------------------------------- */
+
+enum { SUSPECT_CORRUPTIONS = 3, REPLICA_HALTED = 2 };
+
+static void judge_corrupt_replicas(struct judging *judging, const struct node_info *node) {
+    struct numbers shards = {0};
+    for (unsigned i = 0; i < judging->cluster->n_shards && node->is_up; i++) {
+        if (node_info_shard(node, i)->corrupt != 0) {
+            shards.list[shards.n++] = i;
+        }
+    }
+    if (shards.n > 0) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_REPLICA_CORRUPT, .node = node->id,
+              .shards = ids_of(&shards));
+    }
+    /* This is only a warning, so that it does not block the replacement of the node. */
+    if (node->is_up && node->recent_corruptions >= SUSPECT_CORRUPTIONS &&
+        !judging->question->is_about_members) {
+        FOUND(judging, HEALTH_GOOD, REASON_DISK_SUSPECT, .node = node->id,
+              .count = node->recent_corruptions);
+    }
+}
+
+static void judge_corrupt_shards(struct judging *judging) {
+    const struct cluster_info *cluster = judging->cluster;
+    struct numbers shards = {0};
+    enum health health = HEALTH_DEGRADED;
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        uint64_t best = UINT64_MAX;
+        for (unsigned k = 0; k < cluster->n_nodes && best != 0; k++) {
+            const struct shard_info *replica = node_info_shard(&cluster->nodes[k], i);
+            if (cluster->nodes[k].is_up && (replica->corrupt != 0 || replica->applied > 0)) {
+                best = replica->corrupt < best ? replica->corrupt : best;
+            }
+        }
+        if (best != 0 && best != UINT64_MAX) {
+            shards.list[shards.n++] = i;
+            health = best >= REPLICA_HALTED ? HEALTH_DOWN : health;
+        }
+    }
+    if (shards.n > 0) {
+        FOUND(judging, health, REASON_SHARDS_CORRUPT, .shards = ids_of(&shards));
     }
 }
 
@@ -521,6 +614,7 @@ static enum health judge(const struct cluster_info *cluster, const struct health
         votes[i] = counts[i] && !cluster_is_reader(cluster, cluster->nodes[i].id);
     }
     judge_leaders(&judging, votes);
+    judge_corrupt_shards(&judging);
     judge_leader_changes(&judging);
     judge_disks(&judging, votes);
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
@@ -529,6 +623,7 @@ static enum health judge(const struct cluster_info *cluster, const struct health
         if (counts[i]) {
             judge_node(&judging, node);
             judge_replicas(&judging, node);
+            judge_corrupt_replicas(&judging, node);
         } else if (!question->is_about_members) {
             FOUND(&judging, HEALTH_DEGRADED, REASON_NODE_NOT_MEMBER, .node = node->id);
         }
@@ -545,6 +640,7 @@ static enum health judge(const struct cluster_info *cluster, const struct health
     judge_unlisted(&judging);
     judge_shards(&judging);
     if (!question->is_about_members) {
+        judge_zones(&judging);
         judge_split(&judging);
         judge_backups(&judging);
         judge_certificates(&judging);

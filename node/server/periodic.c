@@ -113,11 +113,14 @@ void server_on_tick(struct server *server) {
     if (server->local.is_started && !server->local.is_stopping) {
         leave_low_disk(server, now_ms);
         splitter_update(server->splitter, now_ms);
+        healer_update(server->healer, now_ms);
+        scrubber_update(server->scrubber, now_ms);
     }
     expire_credentials(server);
     router_tick(server->router, now_ms);
     if (server->local.is_started) {
         relay_update(server->relay, now_ms);
+        server->sessions.is_departing = locator_is_departing(server->locator);
     }
     if (period_is_over) {
         run_period(server, now_ms);

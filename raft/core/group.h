@@ -152,6 +152,28 @@ void group_vacate(struct group *group, struct log_position floor, struct log_req
 bool group_may_vacate(const struct group *group, struct log_position floor);
 bool group_is_refilling(const struct group *group);
 
+/* The condition of a replica's state machine, from best to worst. Its log is intact in any case, so
+ * it keeps storing entries and voting. An unhealthy replica campaigns only after better ones have
+ * had their chance, and transfers leadership to a better one as soon as it can. */
+enum group_condition {
+    GROUP_HEALTHY,
+    GROUP_CORRUPT, /* Some data is unreadable. */
+    GROUP_HALTED   /* The state machine cannot run at all. */
+};
+void group_set_condition(struct group *group, uint64_t now_ms, enum group_condition condition);
+/* Makes a halted follower decline further entries, until its condition changes. */
+void group_decline_entries(struct group *group);
+/* Whether this unhealthy replica leads and no better one has taken over in time. */
+bool group_is_last_resort(const struct group *group, uint64_t now_ms);
+
+struct group_leadership {
+    uint64_t leader; /* 0 if unknown */
+    uint64_t term;
+    uint64_t commit;
+};
+/* Also works for a halted replica whose group could not be started, from the leader's messages. */
+struct group_leadership group_leadership(const struct group *group, uint64_t now_ms);
+
 /* Starts from the log and from what the state machine has applied (index 0: nothing). Where the
  * state machine is ahead of the log (a snapshot was installed and the log's reset was lost in a
  * crash, or entries were applied that were not on this disk yet), the log is reset. ERROR_CORRUPT
@@ -241,9 +263,15 @@ uint64_t group_successor(const struct group *group, uint64_t now_ms);
 bool group_is_installing(const struct group *group);
 /* Index up to which `node` is known to hold this leader's log; 0 when unknown or not leader. */
 uint64_t group_match(const struct group *group, uint64_t node);
+/* Whether the follower responds to this leader and lags by less than an election timeout. */
+bool group_is_caught_up(const struct group *group, uint64_t node, uint64_t now_ms);
+/* Whether this leader and the voters that are caught up form a quorum. */
+bool group_quorum_is_caught_up(const struct group *group, uint64_t now_ms);
 /* Index up to which all followers hold this leader's log that have answered within some election
  * timeouts; UINT64_MAX: none is known to lack anything, or this node does not lead. */
 uint64_t group_held_by_followers(const struct group *group);
+/* Whether this follower has heard from no leader for two election timeouts. */
+bool group_leader_is_silent(const struct group *group, uint64_t now_ms);
 /* What a replica knows of how new its state is. */
 struct group_contact {
     uint64_t at_ms;  /* a leader of the current term led then; or, as leader, a majority answered */

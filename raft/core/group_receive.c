@@ -85,13 +85,15 @@ static void note_freshness(struct group *group, uint64_t commit, uint64_t since_
     group->contact_noted_term = group->contact_term;
 }
 
-/* Whether the message holds only ticks, barriers and purges. The leader generates these entries,
- * and reads wait for them to commit. */
-static bool is_maintenance(const struct group_port *port, const struct peer_message *message) {
+/* Whether the message holds only ticks, barriers, purges and configurations. Reads wait for these
+ * entries to commit, and a replica cannot move off a full disk without a new configuration. */
+static bool is_maintenance(const struct group_port *port, const struct raft_wire *wire,
+                           const struct peer_message *message) {
     enum { TINY_BYTES = 32 };
     for (unsigned i = 0; i < message->n_attachments; i++) {
         struct slice entry = payload_slice(message->attachments[i]);
-        if (entry.size > TINY_BYTES && (port->is_purge == NULL || !port->is_purge(entry))) {
+        if (entry.size > TINY_BYTES && wire->append.entries[i].kind != LOG_ENTRY_CHANGE &&
+            (port->is_purge == NULL || !port->is_purge(entry))) {
             return false;
         }
     }
@@ -100,7 +102,8 @@ static bool is_maintenance(const struct group_port *port, const struct peer_mess
 
 /* For entries in the log, and for what they make of the state machine. What a new leader has to
  * commit before it answers anybody, if only by a refusal, makes nothing of it. */
-static bool claim_room(const struct group *group, const struct peer_message *message) {
+static bool claim_room(const struct group *group, const struct raft_wire *wire,
+                       const struct peer_message *message) {
     const struct group_port *port = &group->options.port;
     uint64_t bytes = 0;
     for (unsigned i = 0; i < message->n_attachments; i++) {
@@ -110,7 +113,7 @@ static bool claim_room(const struct group *group, const struct peer_message *mes
     if (log_has_space(log) && (port->claim_room == NULL || port->claim_room(port->data, bytes))) {
         return true;
     }
-    return is_maintenance(port, message) && log_has_space_for(log, bytes);
+    return is_maintenance(port, wire, message) && log_has_space_for(log, bytes);
 }
 
 static void note_clock(struct group *group, uint64_t from, const struct group_clock *clock) {
@@ -139,6 +142,28 @@ static void note_leader_contact(struct group *group, uint64_t from, const struct
     group_set_fast_election(group, false);
 }
 
+/* Returns how many entries of the message to store. Entries that are declined count as lost: the
+ * leader continues with the other followers and sends them again. The message then becomes a
+ * heartbeat, anchored at an entry that this log is known to have. */
+static unsigned admit_entries(struct group *group, const struct raft_wire *wire,
+                              const struct peer_message *message, uint64_t *prev_index,
+                              uint64_t *prev_term) {
+    unsigned n = wire->append.n;
+    /* A leader with a lower commit index may need this follower before it can offer a snapshot. */
+    if (n > 0 && group->declines_entries && wire->append.commit >= group_commit(group)) {
+        /* An anchor within the log is kept, because a rebuild needs the commit index to advance. */
+        if (*prev_index > group_last(group) || is_cut_off(group, *prev_index)) {
+            anchor_at_committed(group, prev_index, prev_term);
+        }
+        return 0;
+    }
+    if ((n > 0 && !claim_room(group, wire, message)) || is_cut_off(group, *prev_index)) {
+        anchor_at_committed(group, prev_index, prev_term);
+        return 0;
+    }
+    return n;
+}
+
 static bool receive_append(struct group *group, struct raft_message *message,
                            const struct raft_wire *wire, struct peer_message *from) {
     struct raft_entry entries[RAFT_APPEND_ENTRIES_MAX];
@@ -162,14 +187,7 @@ static bool receive_append(struct group *group, struct raft_message *message,
         peer_message_release(from);
         return true;
     }
-    /* Without room the entries are as good as lost on the way: the leader goes on with
-     * the others and sends them again. And what was cut off cannot be compared any more. In both
-     * cases answer as if a heartbeat had come that is anchored at something certain. */
-    bool full = n > 0 && !claim_room(group, from);
-    if (full || is_cut_off(group, prev_index)) {
-        anchor_at_committed(group, &prev_index, &prev_term);
-        n = 0;
-    }
+    n = admit_entries(group, wire, from, &prev_index, &prev_term);
     void *batch = n > 0 ? raft_malloc(1) : NULL;
     for (unsigned i = 0; i < n; i++) {
         entries[i].term = wire->append.entries[i].term;
@@ -267,12 +285,28 @@ static void make_good(struct group *group, const struct group_peer *peer,
     }
 }
 
+static void measure_lag(const struct group *group, struct group_peer *peer, uint64_t term,
+                        uint64_t match) {
+    uint64_t commit = raft_commit_index(&group->raft);
+    bool is_first = peer->round.term != term;
+    if (is_first || match >= peer->round.index) {
+        uint64_t took_ms = is_first ? UINT64_MAX : group->now_ms - peer->round.began_ms;
+        peer->round.previous_ms = match >= commit ? 0 : took_ms;
+        peer->round.term = term;
+        peer->round.index = commit;
+        peer->round.began_ms = group->now_ms;
+    }
+}
+
 static void receive_append_result(struct group *group, struct raft_message *message,
                                   const struct raft_wire *wire) {
     struct group_peer *peer = group_peer_of(group, message->server_id);
     if (peer != NULL) {
         peer->disk_low = (wire->sender_flags & RAFT_SENDER_DISK_LOW) != 0;
         peer->joining = (wire->sender_flags & RAFT_SENDER_JOINING) != 0;
+        peer->condition = (wire->sender_flags & RAFT_SENDER_HALTED) != 0    ? GROUP_HALTED
+                          : (wire->sender_flags & RAFT_SENDER_CORRUPT) != 0 ? GROUP_CORRUPT
+                                                                            : GROUP_HEALTHY;
         peer->role =
             (wire->sender_flags & RAFT_SENDER_READER) != 0 ? GROUP_PEER_READS : GROUP_PEER_VOTES;
     }
@@ -311,6 +345,7 @@ static void receive_append_result(struct group *group, struct raft_message *mess
         return;
     }
     uint64_t match = group_match(group, message->server_id);
+    measure_lag(group, peer, wire->term, match);
     peer->heard_ms = group->now_ms;
     peer->heard_sent_ms = wire->append_result.sent_ms;
     if (wire->append_result.heard_ms > peer->followed_ms) {
@@ -504,6 +539,7 @@ bool group_receive(struct group *group, uint64_t now_ms, uint64_t from,
     struct raft_wire wire;
     bool counts = group->started && is_accepted(group, from, message->type);
     if (!counts || !raft_wire_decode(message->type, message->header, &wire)) {
+        group_overhear(group, now_ms, from, message);
         peer_message_release(message);
         return !counts;
     }

@@ -165,6 +165,11 @@ static bool is_about_leaders(uint8_t kind) {
     return kind == CLUSTER_TRANSFER || kind == CLUSTER_REBALANCE;
 }
 
+/* A replacement ends by adding the node. Superseding it would keep the lost directory a member. */
+static bool is_implied(const struct changes *changes, const struct change_message *message) {
+    return message->kind == CLUSTER_ADD && change_is_retiring(&changes->request, message->node);
+}
+
 static void begin(struct changes *changes, const struct change_message *message) {
     struct change_request *request = &changes->request;
     uint64_t now_ms = clock_monotonic_ms();
@@ -209,6 +214,9 @@ static void send_message(const struct changes *changes, const struct change_mess
 void changes_submit(struct changes *changes, enum cluster_change kind, uint64_t node) {
     const struct identity *identity = &changes->local->identity;
     struct change_message message = {.node = node, .kind = (uint8_t)kind};
+    if (is_implied(changes, &message)) {
+        return;
+    }
     message.number = identity->incarnation + (identity->boot << 32) + ++changes->n_submitted;
     for (unsigned i = 0; i < shards_count(changes->shards); i++) {
         uint64_t membership = member_marks(locator_members(changes->locator, i), node).membership;
@@ -252,7 +260,7 @@ static bool applies_to_self(const struct changes *changes, uint8_t kind) {
 static bool is_new(const struct changes *changes, uint64_t from,
                    const struct change_message *message) {
     return message->number != changes->numbers[0] && message->number != changes->numbers[1] &&
-           message->node != from && message->node != 0 &&
+           !is_implied(changes, message) && message->node != from && message->node != 0 &&
            (message->node != changes->local->id || applies_to_self(changes, message->kind));
 }
 
@@ -274,8 +282,7 @@ void changes_receive(struct changes *changes, uint64_t from, struct slice header
     } else if (message.is_removed) {
         if (remembers(changes, message.node, message.incarnation) &&
             forget(changes, message.node, message.incarnation) &&
-            request->kind == CLUSTER_REPLACE && request->node == message.node &&
-            !request->is_readding) {
+            change_is_retiring(request, message.node)) {
             begin_readding(changes);
         }
     } else if (is_about_leaders(message.kind) || is_new(changes, from, &message)) {

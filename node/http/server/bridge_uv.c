@@ -69,6 +69,7 @@ static void on_arrivals(uv_async_t *async) {
         struct session *session = listener_adopt(bridge->listener, arrival->fd, arrival->peer);
         if (session != NULL) {
             session->is_http = true;
+            session->redirect = false; /* the API cannot follow -MOVED */
         }
         if (session != NULL && arrival->is_known) {
             introduce(session, &arrival->who);
