@@ -7,8 +7,8 @@
 # fewer_than_three=true). The host's data is moved to /var/lib/invoke-kv.removed-TIME. With invoke_kv_replicas,
 # the node is drained first, for up to invoke_kv_drain_s seconds.
 #
-# Pass -e dead=true to remove a dead host without connecting to it. The cluster refuses the removal unless all
-# other nodes are connected, which protects against naming the wrong host.
+# Pass -e dead=true to remove a dead host without connecting to it. The cluster refuses to remove a working node
+# while another one is down, which protects against naming the wrong host.
 - name: Validate the request
   hosts: "invoke_kv:!{{ node | default('no_node_given') }}"
   become: true
@@ -144,6 +144,16 @@
         name: invoke_kv
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
+
+    - name: Revoke the credential of the node's backup jobs
+      ansible.builtin.command:
+        argv: "{{ invoke_kv_cli + ['credential', 'revoke', 'backup-node-' ~ hostvars[node].invoke_kv_node_id] }}"
+      register: invoke_kv_revoked
+      changed_when: invoke_kv_revoked.rc == 0
+      # Status 1 means that it had none, and status 2 comes from the command line of an earlier release.
+      failed_when: invoke_kv_revoked.rc > 2 and invoke_kv_revoked.stderr is not search(invoke_kv_reasons.no_credentials)
+      run_once: true # noqa run-once
+      when: not ansible_check_mode
 
     - name: Show the remaining manual steps
       ansible.builtin.debug:

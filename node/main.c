@@ -21,10 +21,12 @@
 #include "node/config/tls_files.h"
 #include "node/local/descriptors.h"
 #include "node/machine/page_memory.h"
+#include "node/offline/audit_note.h"
 #include "node/offline/offline.h"
 #include "node/offline/owner.h"
 #include "node/process/crash.h"
 #include "node/process/logging.h"
+#include "node/process/mapped_faults.h"
 #include "node/process/release.h"
 #include "node/process/short_turns.h"
 #include "node/sandbox/sandbox.h"
@@ -45,8 +47,9 @@ static void private_files_begin(void) {
 }
 
 static bool is_ours(const char *name) {
-    static const char *const names[] = {"identity", "boot", "peers",   "lock",    "level",
-                                        "history",  "log",  "reserve", "archived"};
+    static const char *const names[] = {"identity", "boot",    "peers",     "lock",
+                                        "level",    "history", "log",       "reserve",
+                                        "archived", "scrub",   "quarantine"};
     for (unsigned i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (strcmp(name, names[i]) == 0) {
             return true;
@@ -231,6 +234,10 @@ static int run_tool(const struct arguments *given, const struct config *config) 
                  : given->tool == &tools[TOOL_RECOVER]
                      ? offline_recover(config, given->versions_above)
                      : offline_go_back(config);
+    if (status == 0 && given->tool != &tools[TOOL_DOWNGRADE]) {
+        audit_note_save(config, given->tool == &tools[TOOL_RESTORE] ? "cluster.restore"
+                                                                    : "cluster.recover");
+    }
     if (!owner_give(&owner, config->data_dir)) {
         return EXIT_CANNOT_START;
     }
@@ -464,6 +471,7 @@ static int run(struct config *config) {
         (void)prctl(PR_SET_DUMPABLE, 0);
     }
     crash_install();
+    mapped_faults_install();
     (void)signal(SIGHUP, SIG_IGN); /* until there is something to reload */
     private_files_narrow(config->data_dir);
     mem_keep_large();
@@ -479,6 +487,7 @@ static int run(struct config *config) {
         /* Nothing was promised to anybody yet: threads and files end with the process. */
         _Exit(EXIT_CANNOT_START);
     }
+    audit_note_publish(config);
     watch_signals(&loop, server);
     /* Clients and other nodes wait for this thread; the others compute. */
     if (!short_turns_ask()) {
@@ -490,6 +499,7 @@ static int run(struct config *config) {
 }
 
 int main(int argc, char **argv) {
+    say_detect_journal();
     if (argc == 2 && strcmp(argv[1], SANDBOX_ARGUMENT) == 0) {
         return sandbox_main();
     }

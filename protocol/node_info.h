@@ -30,6 +30,7 @@ struct shard_info {
     char role[INFO_TEXT];
     uint64_t leader, term, commit, applied, keys, bytes, voters;
     uint64_t successor; /* the target of a leadership transfer in progress, or 0 */
+    uint64_t corrupt;   /* 1 if the replica is quarantined, 2 if it has also halted */
     uint64_t clock_ms;  /* the shard's clock; 0: not told */
     bool is_changing;   /* its members, at the leader */
     unsigned n_members; /* 0: not told */
@@ -90,11 +91,14 @@ struct node_info {
     /* Unix time, 0: not known: see struct backup_summary. */
     uint64_t backup_proved_s, backup_newest_s, backup_next_s;
 
+    uint64_t recent_corruptions;
     bool disk_is_full;
     bool is_ready;
+    bool can_serve;            /* It is not ready only because some shards have no leader. */
     unsigned n_unready;        /* reasons */
     char unready[INFO_REASON]; /* the first of them */
     enum reason_code unready_code;
+    uint64_t order_node;     /* the node that `order` concerns, or 0 */
     bool order_empties_node; /* `order` is a removal or a drain */
     char order[INFO_TEXT];   /* of an operator, that it carries out; empty: none */
     bool backup_is_missing;  /* one is wanted, and none was ever proved */
@@ -138,6 +142,8 @@ struct cluster_info {
 
 /* Releases its nodes. */
 void cluster_free(struct cluster_info *cluster);
+/* Returns NULL if the node is not listed. */
+struct node_info *cluster_find_node(const struct cluster_info *cluster, uint64_t id);
 /* Sets the three numbers of shards by what the nodes tell, which learn of a split one after the
  * other. Nodes that were founded with another number do not count. */
 void cluster_count_shards(struct cluster_info *cluster, unsigned n_founded);
@@ -149,10 +155,16 @@ const struct node_info *cluster_leader(const struct cluster_info *cluster, unsig
  */
 const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
                                          uint64_t id);
+/* The same, but without a leader it uses the last known members, whose `behind` is meaningless. */
+const struct member_info *cluster_known_member(const struct cluster_info *cluster, unsigned shard,
+                                               uint64_t id);
+/* Returns the leader's replica, or else the most advanced one that is up, or NULL. */
+const struct shard_info *cluster_best_replica(const struct cluster_info *cluster, unsigned shard);
+/* Whether the node is ready, or lacks only shards whose outage is not its fault. */
+bool cluster_node_is_ready(const struct cluster_info *cluster, const struct node_info *node);
 /* Voters that each shard is to have; 0: the cluster is not placed, every node has every shard. */
 unsigned cluster_replicas(const struct cluster_info *cluster);
-/* The node has the shard or is being given it: as the leader says, without one as it says itself.
- */
+/* Whether the node has the shard or is receiving it, even if the node is down. */
 bool cluster_holds(const struct cluster_info *cluster, const struct node_info *node,
                    unsigned shard);
 /* Of a node that is up and holds the shard. */

@@ -5,17 +5,25 @@
 #include <stdatomic.h>
 #include <stddef.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/json.h"
 #include "node/process/recent.h"
 #include "os/clock.h"
 
 static atomic_int current_level = SAY_INFO;
 static atomic_int descriptor = STDERR_FILENO;
+static atomic_bool has_priorities;
 
 static const char *const level_names[] = {"error", "warn", "info", "debug"};
+
+/* The journal strips this prefix from a line and uses it as the syslog priority. */
+static const char *const priorities[] = {"<3>", "<4>", "<6>", "<7>"};
+enum { PRIORITY_SIZE = 3 };
 
 void say_set_level(enum say_level level) {
     atomic_store_explicit(&current_level, (int)level, memory_order_relaxed);
@@ -57,9 +65,28 @@ static bool value_is_plain(const char *value, size_t size) {
     return size > 0;
 }
 
+/* The journal hides lines with invalid UTF-8, C1 controls or noncharacters, and some log readers
+ * split lines at U+0085, U+2028 and U+2029. */
+static bool is_printable_unicode(struct slice text) {
+    if (!utf8_is_valid(text)) {
+        return false;
+    }
+    for (const uint8_t *c = text.data; c < text.data + text.size; c++) {
+        bool is_control = c[0] == 0xc2 && c[1] < 0xa0;
+        bool is_separator = c[0] == 0xe2 && c[1] == 0x80 && (c[2] == 0xa8 || c[2] == 0xa9);
+        bool may_be_noncharacter =
+            (c[0] == 0xef && (c[1] == 0xb7 || c[1] == 0xbf)) || (c[0] >= 0xf0 && c[2] == 0xbf);
+        if (is_control || is_separator || may_be_noncharacter) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void line_put_value(struct line *line, const char *value, size_t size) {
     static const char hex[] = "0123456789abcdef";
-    if (value_is_plain(value, size)) {
+    bool is_printable = is_printable_unicode(slice_make(value, size));
+    if (is_printable && value_is_plain(value, size)) {
         for (size_t i = 0; i < size; i++) {
             line_put(line, value[i]);
         }
@@ -73,7 +100,7 @@ static void line_put_value(struct line *line, const char *value, size_t size) {
             line_put(line, (char)c);
         } else if (c == '\n') {
             line_put_text(line, "\\n");
-        } else if (c < ' ' || c == 0x7f) {
+        } else if (c < ' ' || c == 0x7f || (c > 0x7f && !is_printable)) {
             line_put_text(line, "\\x");
             line_put(line, hex[c >> 4]);
             line_put(line, hex[c & 15]);
@@ -250,24 +277,42 @@ size_t say_format(char *line, size_t size, uint64_t unix_ms, enum say_level leve
     return length;
 }
 
-void say(enum say_level level, const char *event, const char *format, ...) {
-    if (level > say_level()) {
-        return;
+/* systemd puts the device and inode of the journal's stream in JOURNAL_STREAM. A process whose
+ * output is redirected inherits the variable too, so its presence alone proves nothing. */
+static bool is_journal(int fd) {
+    const char *stream = getenv("JOURNAL_STREAM");
+    struct stat status;
+    char own[48];
+    if (stream == NULL || fstat(fd, &status) != 0) {
+        return false;
     }
+    snprintf(own, sizeof own, "%ju:%ju", (uintmax_t)status.st_dev, (uintmax_t)status.st_ino);
+    return strcmp(stream, own) == 0;
+}
+
+void say_detect_journal(void) {
+    atomic_store(&has_priorities, is_journal(atomic_load(&descriptor)));
+}
+
+void say(enum say_level level, const char *event, const char *format, ...) {
     int saved_errno = errno;
     uint64_t unix_ms = clock_wall_ms();
 
+    int fd = atomic_load_explicit(&descriptor, memory_order_relaxed);
     char line[SAY_LINE_SIZE];
+    size_t prefix = atomic_load(&has_priorities) ? PRIORITY_SIZE : 0;
+    memcpy(line, priorities[level], prefix);
     struct arguments arguments;
     va_start(arguments.list, format);
-    size_t size = line_build(line, sizeof line, unix_ms, level, event, format, &arguments);
+    size_t size =
+        line_build(line + prefix, sizeof line - prefix, unix_ms, level, event, format, &arguments);
     va_end(arguments.list);
 
-    recent_note(unix_ms, slice_make(line, size));
+    recent_note(unix_ms, slice_make(line + prefix, size));
     /* A log line that cannot be written has nowhere to complain to. */
     ssize_t written;
     do {
-        written = write(atomic_load_explicit(&descriptor, memory_order_relaxed), line, size);
+        written = write(fd, line, prefix + size);
     } while (written < 0 && errno == EINTR);
     errno = saved_errno;
 }

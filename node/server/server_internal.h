@@ -3,11 +3,13 @@
 #pragma once
 
 #include "node/backup/exporter.h"
+#include "node/cluster/heal/healer.h"
 #include "node/cluster/join/join.h"
 #include "node/cluster/membership/membership.h"
 #include "node/cluster/placement/placer.h"
 #include "node/config/tls_files.h"
 #include "node/connections/listener_uv.h"
+#include "node/disk/scrubber.h"
 #include "node/http/server/http.h"
 #include "node/process/notify.h"
 #include "node/scripts/scripts.h"
@@ -18,6 +20,15 @@
 #include "node/telemetry/memory_monitor.h"
 
 enum { SERVER_TICK_MS = 20 }; /* the resolution of deadlines, retries and expiry */
+
+enum snapshot_urgency { URGENCY_READ_REPLICA, URGENCY_REDUNDANCY, URGENCY_QUORUM };
+
+/* The most urgent recent request for a snapshot of a shard. */
+struct snapshot_claim {
+    uint64_t node;
+    enum snapshot_urgency urgency;
+    uint64_t until_ms;
+};
 
 struct server {
     struct local_node local;
@@ -46,6 +57,8 @@ struct server {
     struct join *join;
     struct peers *peers;
     struct snapshot_streams *streams;
+    struct healer *healer;
+    struct scrubber *scrubber;
     struct session_host sessions;
     struct digests *digests;
     struct client_log *client_log;
@@ -71,7 +84,7 @@ struct server {
     uint64_t heard_ms;      /* see group_heard_until() */
     uint64_t last_period_ms;
     uint64_t stop_deadline_ms;
-    uint64_t voter_asked_ms[LIMIT_SHARDS]; /* when a voter last needed a snapshot */
+    struct snapshot_claim snapshot_claims[LIMIT_SHARDS];
 };
 
 /* status.c */

@@ -11,13 +11,15 @@
 #include "base/list.h"
 #include "node/process/memory_ceiling.h"
 #include "node/sessions/bounds.h"
+#include "node/sessions/logins.h"
 #include "protocol/slot_map.h"
 
+struct audit_log;
 struct busy_keys;
 struct credentials;
 struct feed;
 struct history_question;
-struct logins;
+struct keyring;
 struct op;
 struct project_limits;
 struct requests;
@@ -138,7 +140,10 @@ struct session_slow {
 
 /* A login that was refused. Never tells what was shown. */
 struct session_login {
-    const char *peer;  /* where it came from */
+    const char *peer; /* where it came from */
+    enum login_kind kind;
+    bool is_http;
+    uint64_t id;       /* of the token or named credential that was presented, or 0 */
     struct slice user; /* who was tried; empty when that may have been a secret */
     uint64_t wait_ms;  /* refused unseen: it may be tried again after so long; 0: it was wrong */
 };
@@ -221,10 +226,13 @@ struct session_host {
     /* The cluster id if the cluster came from a restore or a forced recovery, else 0. Positions and
      * cursors carry it, so that those of an earlier cluster are refused. */
     uint64_t restored_id;
+    bool is_departing; /* this node is about to leave the cluster, or has left it */
     struct session_limits limits;
     struct slot_map unsplit; /* for limits without slots */
     struct session_port port;
     const struct credentials *credentials; /* NULL: auth = off; set it before the first session */
+    struct keyring *keyring;               /* NULL: there are no named credentials */
+    struct audit_log *audit;               /* NULL: commands are not audited */
     struct logins *logins; /* NULL: not bounded, not counted; set it before the first session */
     /* Where commands are counted, NULL: they are not; set it before the first session. */
     struct requests *requests;

@@ -168,7 +168,7 @@ static void write_build(const struct source *source, const struct row *row) {
 }
 
 static void write_ready(const struct source *source, const struct row *row) {
-    buffer_printf(source->out, "%s %d\n", row->name, readiness_is_ready(source->status));
+    buffer_printf(source->out, "%s %d\n", row->name, readiness_can_serve(source->status));
 }
 
 static void write_certificates(const struct source *source, const struct row *row) {
@@ -187,7 +187,8 @@ static void write_logins(const struct source *source, const struct row *row) {
     static const char *const kinds[LOGIN_KINDS] = {[LOGIN_PROJECT] = "project",
                                                    [LOGIN_SERVICE] = "service",
                                                    [LOGIN_ADMIN] = "admin",
-                                                   [LOGIN_CERTIFICATE] = "certificate"};
+                                                   [LOGIN_CERTIFICATE] = "certificate",
+                                                   [LOGIN_NAMED] = "credential"};
     static const char *const results[LOGIN_RESULTS] = {
         [LOGIN_GOOD] = "good", [LOGIN_WRONG] = "wrong", [LOGIN_THROTTLED] = "throttled"};
     for (unsigned i = 0; i < LOGIN_KINDS; i++) {

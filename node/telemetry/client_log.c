@@ -41,9 +41,11 @@ void client_log_login(struct client_log *log, const struct session_login *login)
         log->login_skipped++;
         return;
     }
-    static const char *const roles[] = {
-        [LOGIN_PROJECT] = "project", [LOGIN_SERVICE] = "service", [LOGIN_ADMIN] = "admin"};
-    enum login_kind kind = login_kind_of(login->user);
+    static const char *const roles[] = {[LOGIN_PROJECT] = "project",
+                                        [LOGIN_SERVICE] = "service",
+                                        [LOGIN_ADMIN] = "admin",
+                                        [LOGIN_NAMED] = "credential"};
+    enum login_kind kind = login->kind;
     bool hidden = login->user.size == 0;
     say_warn("login refused",
              "peer=%s as=%s project=%s reason=%s wait_ms=%" PRIu64 " others_unsaid=%" PRIu64,

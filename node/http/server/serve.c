@@ -319,7 +319,13 @@ static void answer_ready(struct exchange *exchange, const struct status *status)
     struct buffer format = {0};
     bool has_format = http_query_get(exchange->request->query, "format", &format);
     buffer_put_u8(&format, '\0');
-    http_page_write_ready(status, has_format ? (const char *)format.data : NULL, &exchange->reply);
+    /* A misspelled scope gets the stricter check. */
+    struct buffer scope = {0};
+    bool is_cluster_wide = http_query_get(exchange->request->query, "scope", &scope) &&
+                           !slice_equal(buffer_slice(&scope), slice_of("node"));
+    http_page_write_ready(status, has_format ? (const char *)format.data : NULL, is_cluster_wide,
+                          &exchange->reply);
+    buffer_free(&scope);
     buffer_free(&format);
 }
 
@@ -489,7 +495,7 @@ static bool may_see(struct exchange *exchange, enum http_page page) {
         refuse(exchange, 403, "remote access requires TLS: use https:// at the same port");
         return false;
     }
-    return page != HTTP_PAGE_METRICS || exchange->http->api.is_service(exchange);
+    return page != HTTP_PAGE_METRICS || exchange->http->api.may_monitor(exchange);
 }
 
 static void answer(struct exchange *exchange) {
