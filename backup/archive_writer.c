@@ -307,7 +307,8 @@ enum error_code archive_writer_open(struct archive_writer *writer, struct store 
     snprintf(writer->dir, sizeof writer->dir, "%s", dir);
     do {
         if (RAND_bytes((uint8_t *)&writer->id, sizeof writer->id) != 1) {
-            return error_set(error, ERROR_IO, "cannot get random bytes");
+            return error_set(error, ERROR_IO,
+                             "cannot get random bytes from OpenSSL's random number generator");
         }
         writer->id &= ~(uint32_t)WRITER_BITS;
     } while (writer->id == 0);

@@ -51,7 +51,8 @@ enum error_code archived_get(struct store *store, const char *name, uint64_t clu
     code = code == ERROR_NONE ? archive_read(buffer_slice(&archived->bytes), &archived->file, error)
                               : code;
     if (code == ERROR_NONE && archived->file.cluster_id != cluster_id) {
-        code = error_set(error, ERROR_MISMATCH, "it belongs to cluster %016" PRIx64,
+        code = error_set(error, ERROR_MISMATCH,
+                         "the archive file belongs to another cluster, with ID %016" PRIx64,
                          archived->file.cluster_id);
     }
     return code == ERROR_NONE ? code : error_wrap(error, "%s", name);

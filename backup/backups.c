@@ -34,7 +34,9 @@ enum error_code backups_new_path(const char *cluster, int64_t now_ms, char path[
     char when[TIME_SIZE + 1] = "";
     if (RAND_bytes(random, sizeof random) != 1 ||
         clock_format(when, sizeof when, "%Y%m%dT%H%M%SZ", (time_t)(now_ms / 1000)) != TIME_SIZE) {
-        return error_set(error, ERROR_IO, "cannot get random bytes or a valid system time");
+        return error_set(error, ERROR_IO,
+                         "cannot name the backup: the random number generator failed, or the "
+                         "system time is invalid");
     }
     snprintf(path, BACKUPS_PATH_SIZE, "%s%s/%s-%03d%05" PRIx32, folder, cluster, when,
              (int)(now_ms % 1000), bytes_get_u32(random) & 0xfffff);

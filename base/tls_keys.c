@@ -118,7 +118,8 @@ static enum error_code use_chain(struct tls_keys *keys, BIO *bio, struct error *
         }
         if (n == CHAIN_MAX) {
             X509_free(certificate);
-            return error_set(error, ERROR_INVALID, "more than %d certificates", CHAIN_MAX);
+            return error_set(error, ERROR_INVALID,
+                             "the certificate chain has more than %d certificates", CHAIN_MAX);
         }
         enum error_code code = check_dates(keys, certificate, error);
         bool taken = code == ERROR_NONE &&

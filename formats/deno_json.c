@@ -47,13 +47,14 @@ static bool put_part(struct deno *deno, struct slice type, struct slice raw) {
         return put_bytes(deno, raw);
     }
     if (raw.size == 0 || strchr("{[n", raw.data[0]) != NULL) {
-        return fail(deno, "a part of the key is not a string, number or boolean");
+        return fail(deno, "a part of a Deno KV key is not a string, number or boolean");
     }
     if (raw.data[0] != '"') {
         buffer_append_slice(deno->out, raw);
         return true;
     }
-    return json_decode_string(raw, deno->out) || fail(deno, "unpaired surrogate in a string");
+    return json_decode_string(raw, deno->out) ||
+           fail(deno, "a string is not valid Unicode: it contains an unpaired surrogate");
 }
 
 bool deno_key_of_json(struct deno *deno, struct slice parts, bool *is_typed) {
@@ -202,7 +203,7 @@ static bool put_members(struct deno *deno, enum kind kind, struct slice raw) {
     const char *separator = "";
     char bracket = bracket_of(kind);
     if (raw.size == 0 || raw.data[0] != (uint8_t)bracket) {
-        return fail(deno, "a Deno KV value does not match its type");
+        return fail(deno, "a Deno KV value does not match its declared type");
     }
     buffer_put_u8(deno->out, (uint8_t)bracket);
     while (next(&cursor, bracket, &name, &member)) {

@@ -783,5 +783,6 @@ bool deno_value_of_row(struct deno *deno, struct slice value, int64_t encoding) 
         return true;
     }
     buffer_append_slice(deno->out, value);
-    return encoding == BYTES || fail(deno, "unknown Deno KV v_encoding");
+    return encoding == BYTES ||
+           fail(deno, "a Deno KV row has an unsupported value encoding in its v_encoding column");
 }

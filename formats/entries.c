@@ -188,7 +188,8 @@ static enum error_code end_object(struct entries *entries, struct error *error) 
         return refuse(
             entries,
             has_words
-                ? "more JSON follows; import the output of each call separately"
+                ? "more JSON follows the first object; import the output of each wrangler command "
+                  "separately"
                 : "unexpected data after the object; for one object per line use --format lines",
             error);
     }
@@ -270,7 +271,9 @@ static const char *take_text(struct slice raw, bool is_base64, struct buffer *ou
                "object";
     }
     if (!is_base64) {
-        return json_decode_string(raw, out) ? NULL : "unpaired surrogate in a string";
+        return json_decode_string(raw, out)
+                   ? NULL
+                   : "a string is not valid Unicode: it contains an unpaired surrogate";
     }
     return field_decode_base64(raw, out) ? NULL : "malformed base64";
 }
@@ -368,7 +371,9 @@ static const char *take_member(struct entries *entries, struct line *line, struc
     }
     if (is_name(name, ENTRIES_HEADER) || is_name(name, ENTRIES_END)) {
         line->kind = is_name(name, ENTRIES_END) ? LINE_END : LINE_HEADER;
-        return number_parse_integer(value, &line->number) ? NULL : "expected a number";
+        return number_parse_integer(value, &line->number)
+                   ? NULL
+                   : "invoke_kv_lines and invoke_kv_end must be integers";
     }
     const char *reason = take_foreign(entries, line, name, value, &is_known);
     return is_known ? reason : refuse_member(entries, name);
@@ -438,7 +443,9 @@ static const char *read_line(struct entries *entries, struct slice text, struct 
     }
     bool has_any = line->has_key || line->has_value || line->ttl_ms > 0;
     if (line->kind != LINE_ENTRY) {
-        return has_any ? "this field must be alone on its line" : NULL;
+        return has_any ? "a line with invoke_kv_lines or invoke_kv_end must not have a key, value "
+                         "or TTL"
+                       : NULL;
     }
     if (!line->has_key || !line->has_value) {
         return "a key or a value is missing";
@@ -685,8 +692,8 @@ static enum error_code detect(struct entries *entries, struct error *error) {
         entries->form = is_deno ? ENTRIES_LINES : ENTRIES_OBJECT;
         return is_deno ? ERROR_NONE
                        : refuse(entries,
-                                "is this an entry, or an object with the keys 'key' and 'value'? "
-                                "Use --format lines or --format object",
+                                "the format is ambiguous: use --format lines if this is one entry, "
+                                "or --format object if 'key' and 'value' are two keys to import",
                                 error);
     }
     if (entries->form == ENTRIES_OBJECT && c >= 0 &&

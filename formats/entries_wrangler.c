@@ -77,7 +77,7 @@ const char *wrangler_take_value(struct entries *entries, struct entry *entry, bo
     if (raw.data[0] != '"') {
         buffer_append_slice(&entries->value, raw); /* --type json */
     } else if (!json_decode_string(raw, &entries->value)) {
-        return "unpaired surrogate in a string";
+        return "a string is not valid Unicode: it contains an unpaired surrogate";
     }
     entries->n_lossy += memmem(raw.data, raw.size, "\xEF\xBF\xBD", 3) != NULL;
     entry->value = buffer_slice(&entries->value);

@@ -64,8 +64,9 @@ static bool is_wanted(const struct sql_dump *dump, const struct table_name *name
 static enum row_status note_found(struct reading *reading, const struct table_name *name) {
     struct sql_dump *dump = reading->dump;
     if (dump->found && !slice_equal(buffer_slice(&dump->database), buffer_slice(&name->database))) {
-        return sql_bad(&reading->text, "the dump has a table of this name in another database as "
-                                       "well; use --table DATABASE.TABLE");
+        return sql_bad(
+            &reading->text,
+            "several databases in the dump have a table of this name; use --table DATABASE.TABLE");
     }
     if (!dump->found) {
         buffer_append_slice(&dump->database, buffer_slice(&name->database));

@@ -337,7 +337,9 @@ enum row_status sql_take_name(struct sql_text *text, struct buffer *out) {
     if (text->at == text->text.size) {
         return sql_at_end(text);
     }
-    return text->at > start ? ROW_OK : sql_bad(text, "expected a name");
+    return text->at > start
+               ? ROW_OK
+               : sql_bad(text, "expected an SQL identifier, such as a table or column name");
 }
 
 /* --- statements ------------------------------------------------------------------------------- */

@@ -83,7 +83,7 @@ READ(AUTHENTICATE, 82, ADMINISTERS | ALONE, 0, "nh", read_authenticate)
 COMMAND("browse", -2, VERB_READONLY | VERB_OWN, NO_KEYS, GENERIC,
         "prefix [DELIMITER text] [MATCH pattern] [FROM start] [TO end] [COUNT count] [REVERSE] "
         "[VALUES]",
-        "Lists keys in order as a tree, with size, time to live and version",
+        "Lists keys in order, optionally grouped by a delimiter, with size, time to live and version",
         RUNS(verb_browse))
 /* prefix, delimiter, pattern, place to begin at, count : array of the place to go on from, nil at
  * the end, and array of arrays: a folder alone, or a key, the bytes of its value, its milliseconds
@@ -126,7 +126,7 @@ COMMAND("cluster|backup", -3, VERB_ADMIN | VERB_OWN | VERB_BACKUP, NO_KEYS, SERV
         "TROUBLE BACKUP|ARCHIVE host reason | FORGET",
         "Transfers a shard for a backup, and records the backup status", RUNS(verb_cluster_backup))
 COMMAND("cluster|drain", 3, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "node-id",
-        "Moves a node's shards to the others, until it is added again", RUNS(verb_cluster_drain))
+        "Moves all replicas off a node; CLUSTER ADD cancels the drain", RUNS(verb_cluster_drain))
 COMMAND("cluster|health", 2, VERB_SERVICE | VERB_OWN | VERB_MONITOR, NO_KEYS, SERVER, "",
         "Returns the latest health report of each node", RUNS(verb_cluster_health))
 COMMAND("cluster|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
@@ -150,11 +150,11 @@ COMMAND("cluster|members", 2, VERB_ADMIN | VERB_OWN | VERB_BACKUP, NO_KEYS, SERV
 COMMAND("cluster|myid", 2, VERB_MONITOR, NO_KEYS, SERVER, "",
         "Returns this node's Redis Cluster ID", RUNS(verb_cluster_myid))
 COMMAND("cluster|nodes", 2, VERB_MONITOR, NO_KEYS, SERVER, "",
-        "Lists the project's nodes, one per line", RUNS(verb_cluster_nodes))
+        "Lists the nodes that serve the project, in Redis Cluster format", RUNS(verb_cluster_nodes))
 COMMAND("cluster|plan", 2, VERB_SERVICE | VERB_OWN | VERB_MONITOR, NO_KEYS, SERVER, "",
         "Returns the replica placement and pending moves", RUNS(verb_cluster_plan))
 COMMAND("cluster|rebalance", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
-        "Returns leaderships to their preferred nodes", RUNS(verb_cluster_rebalance))
+        "Transfers the leadership of each shard to its preferred node", RUNS(verb_cluster_rebalance))
 COMMAND("cluster|redirect", 3, VERB_FAST | VERB_OWN | VERB_CONNECTION | VERB_MONITOR, NO_KEYS,
         SERVER, "ON | OFF",
         "Makes this connection receive -MOVED redirects to the leader instead of being proxied",
@@ -446,7 +446,7 @@ READ(TOKEN_LIST, 81, ADMINISTERS | ALONE, 0, "", read_token_list)
 COMMAND("psetex", 4, VERB_WRITE, ONE_KEY, STRING, "key milliseconds value",
         "Sets a key's value and expiry", RUNS(verb_psetex))
 COMMAND("psubscribe", -2, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
-        "pattern [pattern ...]", "Subscribes to the channels that match", RUNS(verb_psubscribe))
+        "pattern [pattern ...]", "Subscribes to the channels that match the given patterns", RUNS(verb_psubscribe))
 COMMAND("pttl", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
         "Returns a key's time to live in milliseconds", SUBMITS(PTTL, 0))
 /* key : milliseconds left, -1 without expiry, -2 when missing */

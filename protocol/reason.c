@@ -6,7 +6,7 @@
 static const char
     WAIT[] = "No action is needed. This state is temporary.",
     ADD[] = "Add the node: invoke-kv cluster add ID.",
-    RUNBOOK[] = "Look up the reason in the runbook.",
+    RUNBOOK[] = "Look up the reason in docs/runbook.md.",
     FREE_SPACE[] = "Free disk space, enlarge the disks, or delete keys.",
     CATCH_UP[] = "The node catches up automatically. If it does not, check its disk and network.",
     UPGRADE[] = "Upgrade the node that runs the older release.",

@@ -107,7 +107,7 @@ static enum error_code read_head(struct reader *reader, struct archive_file *fil
     struct slice begin = reader_take(reader, MAGIC_SIZE);
     memset(file, 0, sizeof *file);
     if (reader->failed || memcmp(begin.data, magic, MAGIC_SIZE - 1) != 0) {
-        return damaged(error, "it has no archive signature");
+        return damaged(error, "it does not start with the magic number of a log archive file");
     }
     if (memcmp(begin.data, magic, MAGIC_SIZE) != 0) {
         return error_set(error, ERROR_VERSION,

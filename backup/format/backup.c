@@ -275,7 +275,8 @@ static enum error_code check_one(const char *dir, const char *file, uint64_t wan
         return code;
     }
     if (size != wanted_size) {
-        return error_set(error, ERROR_CORRUPT, "%s has %llu bytes, not %llu: it is corrupt", path,
+        return error_set(error, ERROR_CORRUPT,
+                         "%s has %llu bytes, but the backup recorded %llu: it is corrupt", path,
                          (unsigned long long)size, (unsigned long long)wanted_size);
     }
     return strcmp(sha256, wanted_sha256) == 0

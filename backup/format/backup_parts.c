@@ -110,7 +110,9 @@ enum error_code backup_parse_parts(struct slice text, const struct backup_shard 
     }
     if (!is_good) {
         backup_parts_free(parts);
-        return error_set(error, ERROR_CORRUPT, "%s.parts is corrupt", shard->file);
+        return error_set(error, ERROR_CORRUPT,
+                         "%s.parts is corrupt: cannot parse this list of the shard's backup files",
+                         shard->file);
     }
     return ERROR_NONE;
 }

@@ -194,7 +194,9 @@ enum error_code s3_answer_list(struct slice xml, size_t skipped, struct store_li
     }
     good = good && xml_find(xml, "ListBucketResult", &text) && read_page(xml, &page);
     buffer_free(&text);
-    return good ? ERROR_NONE : error_set(error, ERROR_IO, "cannot parse the store's list of files");
+    return good ? ERROR_NONE
+                : error_set(error, ERROR_IO,
+                            "cannot parse the object listing that the S3 store returned");
 }
 
 size_t s3_answer_versions(struct slice xml, struct s3_ids *noncurrent, struct s3_ids *markers) {

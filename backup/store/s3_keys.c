@@ -40,7 +40,9 @@ static enum error_code take(struct slice value, char **to, struct error *error) 
     }
     for (size_t i = 0; i < value.size; i++) {
         if (value.data[i] <= ' ' || value.data[i] >= 0x7F) {
-            return error_set(error, ERROR_INVALID, "the key contains an invalid character");
+            return error_set(
+                error, ERROR_INVALID,
+                "the S3 credential contains a space, a control character or a non-ASCII character");
         }
     }
     if (value.size > 0) {

@@ -182,7 +182,8 @@ static enum error_code s3_refuse(const struct store *store, const struct s3_call
                     (int)reason.size, (const char *)reason.data, text.size > 0 ? ": " : "",
                     (int)text.size, (const char *)text.data,
                     is_expired && store->place.credentials == NULL
-                        ? "; put rotating access keys in a file (credentials)"
+                        ? "; put temporary access keys in a file that is kept up to date, and set "
+                          "`credentials` to its path"
                         : "");
     buffer_free(&reason);
     buffer_free(&text);
@@ -284,7 +285,9 @@ enum error_code s3_ask(const struct store *store, const struct s3_call *wanted,
             trying = (struct trying){.since_ms = clock_monotonic_ms(), .pause_ms = PAUSE_MS};
         }
         if (code == ERROR_NONE && call.from > 0 && answer->status == 200) {
-            code = error_set(error, ERROR_IO, "the store does not support resuming a download");
+            code = error_set(
+                error, ERROR_IO,
+                "the S3 store does not support resuming a download: it ignored the Range header");
             break;
         }
     }

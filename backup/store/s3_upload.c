@@ -35,7 +35,8 @@ static enum error_code begin_upload(struct upload *upload, struct error *error) 
     struct buffer id = {0};
     uint8_t random[MARK_SIZE / 2];
     if (RAND_bytes(random, sizeof random) != 1) {
-        return error_set(error, ERROR_IO, "cannot get random bytes");
+        return error_set(error, ERROR_IO,
+                         "cannot get random bytes from OpenSSL's random number generator");
     }
     hex_encode(random, sizeof random, upload->mark);
     enum error_code code = s3_ask(upload->store, &call, &answer, error);
@@ -49,7 +50,9 @@ static enum error_code begin_upload(struct upload *upload, struct error *error) 
     buffer_free(&id);
     buffer_free(&answer.answer);
     return good ? code
-                : error_set(error, ERROR_IO, "the store did not start the upload of %s",
+                : error_set(error, ERROR_IO,
+                            "the S3 store did not start the upload of %s: its response has no "
+                            "valid UploadId",
                             upload->name);
 }
 
@@ -103,9 +106,12 @@ static enum error_code join(const struct upload *upload, struct error *error) {
     if (code == ERROR_NONE) {
         struct buffer etag = {0};
         bool is_told = xml_find(buffer_slice(&answer.answer), "ETag", &etag);
-        code = is_told ? code
-                       : error_set(error, ERROR_IO, "the store did not confirm the upload of %s",
-                                   upload->name);
+        code = is_told
+                   ? code
+                   : error_set(
+                         error, ERROR_IO,
+                         "the S3 store did not confirm the upload of %s: its response has no ETag",
+                         upload->name);
         buffer_free(&etag);
         buffer_free(&answer.answer);
     }

@@ -103,7 +103,8 @@ enum error_code seal_source_init(struct seal_source *seal, struct source *plain,
         .plain = plain,
         .plain_left = plain->size};
     if (RAND_bytes(salt, sizeof salt) != 1) {
-        return error_set(error, ERROR_IO, "cannot get random bytes");
+        return error_set(error, ERROR_IO,
+                         "cannot get random bytes from OpenSSL's random number generator");
     }
     derive(secret, "invoke-kv check", salt, "", check);
     seal->cipher = make_cipher(secret, salt, name, true);
@@ -125,12 +126,14 @@ static enum error_code take_header(struct seal_sink *seal, struct error *error) 
     uint8_t check[KEY];
     const uint8_t *salt = seal->waiting.data + sizeof magic;
     if (!seal_is_sealed(buffer_slice(&seal->waiting))) {
-        return error_set(error, ERROR_MISMATCH, "it is not encrypted, but a key is configured");
+        return error_set(error, ERROR_MISMATCH,
+                         "it is not encrypted, but a key is configured (key_file)");
     }
     derive(seal->secret, "invoke-kv check", salt, "", check);
     if (CRYPTO_memcmp(check, salt + SEAL_SALT, SEAL_CHECK) != 0) {
         return error_set(error, ERROR_MISMATCH,
-                         "it is encrypted with another key; a new key needs a new target");
+                         "it is encrypted with another key; set key_file to the original key, or "
+                         "use a new backup target for the new key");
     }
     seal->cipher = make_cipher(seal->secret, salt, seal->name, false);
     buffer_consume(&seal->waiting, SEAL_HEADER);
@@ -150,7 +153,8 @@ static enum error_code open_chunk(struct seal_sink *seal, size_t size, bool is_l
         EVP_CIPHER_CTX_ctrl(seal->cipher, EVP_CTRL_GCM_SET_TAG, SEAL_TAG, sealed + size) == 1 &&
         EVP_DecryptFinal_ex(seal->cipher, plain + written, &rest) == 1;
     if (!good) {
-        return error_set(error, ERROR_CORRUPT, "it was altered, truncated or renamed");
+        return error_set(error, ERROR_CORRUPT,
+                         "decryption failed: it was altered, truncated or renamed");
     }
     buffer_consume(&seal->waiting, size + SEAL_TAG);
     return seal->plain->write(seal->plain, slice_make(plain, size), error);
@@ -183,7 +187,8 @@ void seal_sink_init(struct seal_sink *seal, struct sink *plain, struct slice sec
 
 enum error_code seal_sink_finish(struct seal_sink *seal, struct error *error) {
     if (seal->cipher == NULL && !seal_is_sealed(buffer_slice(&seal->waiting))) {
-        return error_set(error, ERROR_MISMATCH, "it is not encrypted, but a key is configured");
+        return error_set(error, ERROR_MISMATCH,
+                         "it is not encrypted, but a key is configured (key_file)");
     }
     if (seal->cipher == NULL || seal->waiting.size < SEAL_TAG) {
         return error_set(error, ERROR_CORRUPT, "it is truncated");

@@ -246,7 +246,9 @@ static enum error_code write_first(struct sink *sink, struct slice data, struct 
     size_t size = data.size < first->left ? data.size : first->left;
     buffer_append_slice(first->to, slice_make(data.data, size));
     first->left -= size;
-    return first->left > 0 ? ERROR_NONE : error_set(error, ERROR_TOOBIG, "that is enough");
+    return first->left > 0 ? ERROR_NONE
+                           : error_set(error, ERROR_TOOBIG,
+                                       "the read stopped after the requested number of bytes");
 }
 
 enum error_code store_get_first(struct store *store, const char *name, size_t size,

@@ -63,7 +63,7 @@ void raft_wire_encode(struct buffer *out, const struct raft_wire *wire) {
         buffer_put_u8(out, bits(wire->probe_ack.anchored, false));
         return;
     }
-    ASSERT(false && "a Raft message type");
+    ASSERT(false && "unknown Raft message type");
 }
 
 static bool decode_append(struct reader *reader, struct raft_wire *wire) {

@@ -425,7 +425,8 @@ static enum error_code recover_tail(struct recover *recover) {
     if (remains.later) {
         return error_set(recover->error, ERROR_CORRUPT,
                          "log segment %s/%s is corrupt at offset %" PRIu64 ": batch %" PRIu64
-                         " is not readable, but a later one at offset %" PRIu64 " is; " LOG_REBUILD,
+                         " is not readable, although a later batch at offset %" PRIu64
+                         " is intact; " LOG_REBUILD,
                          files->dir, name, end->offset, end->sequence, remains.later_offset);
     }
     if (recovery->n_segments == 1 && end->offset == LOG_BLOCK && end->sequence != 1) {
@@ -439,7 +440,8 @@ static enum error_code recover_tail(struct recover *recover) {
     }
     int result = files->inspector == NULL ? persist_tail(recover, newest) : 0;
     if (result != 0) {
-        return error_set_errno(recover->error, -result, "cannot repair the tail of %s/%s",
+        return error_set_errno(recover->error, -result,
+                               "cannot repair the end of log segment %s/%s during recovery",
                                files->dir, name);
     }
     recovery->tail = (struct log_tail){
@@ -484,7 +486,8 @@ static enum error_code recover_existing(struct recover *recover, const struct li
     unsigned n = listing->n_numbers;
     if (numbers[0] == 0 || numbers[n - 1] >= UINT32_MAX) {
         return error_set(recover->error, ERROR_CORRUPT,
-                         "a log segment in %s has an invalid sequence number", recover->files->dir);
+                         "a log segment in %s has an invalid sequence number in its file name",
+                         recover->files->dir);
     }
     recover->recovery->segments = mem_zalloc(n, sizeof *recover->recovery->segments);
     for (unsigned k = 0; k < n; k++) {

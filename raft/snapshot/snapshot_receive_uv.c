@@ -100,7 +100,7 @@ static enum error_code open_staged(struct receiver *receiver) {
     if (size > 0 && fs_allocate(receiver->fd, size) != 0 &&
         (errno == ENOSPC || errno == EDQUOT || errno == EFBIG)) {
         return error_set_errno(&receiver->error, errno == EFBIG ? ENOSPC : errno,
-                               "cannot stage a snapshot of %llu bytes",
+                               "cannot reserve disk space for an incoming snapshot of %llu bytes",
                                (unsigned long long)receiver->info.size);
     }
     return ERROR_NONE;
@@ -127,7 +127,8 @@ static enum error_code write_chunk(struct receiver *receiver) {
     struct slice bytes = payload_slice(chunk->payload);
     receiver->crc = crc32c(receiver->crc, bytes.data, bytes.size);
     if (receiver->crc != chunk->crc) {
-        return error_set(&receiver->error, ERROR_CORRUPT, "checksum mismatch before offset %llu",
+        return error_set(&receiver->error, ERROR_CORRUPT,
+                         "checksum mismatch in the snapshot chunk that ends at offset %llu",
                          (unsigned long long)(receiver->written_bytes + bytes.size));
     }
     enum error_code code = write_fully(receiver, bytes);
@@ -308,7 +309,7 @@ static void receiver_start(struct snapshot_streams *streams, uint64_t from, uint
     char path[PATH_SIZE];
     if (!callbacks->on_offer(callbacks->data, from, group, &offer->info, path, sizeof path)) {
         streams_send_abort(streams, from, group, offer->id, false, ERROR_BUSY,
-                           "the snapshot was declined");
+                           "the snapshot was declined by the receiving node");
         return;
     }
     if (streams->closing) {
@@ -351,7 +352,7 @@ static void on_offer(struct snapshot_streams *streams, uint64_t from, uint16_t g
         return;
     }
     if (is_receiving(current)) {
-        receiver_abort(current, ERROR_STALE, "a newer snapshot was offered");
+        receiver_abort(current, ERROR_STALE, "the transfer was superseded by a newer snapshot");
     }
     keep_offer(current, from, offer);
 }

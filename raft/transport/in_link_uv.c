@@ -99,16 +99,17 @@ static void refuse(struct in_link *link, uint64_t node, const struct error *erro
 static enum error_code check_epoch(const struct peer *peer, const struct wire_handshake *hello,
                                    struct error *error) {
     if (hello->epoch >> 32 != hello->boot) {
-        return error_set(
-            error, ERROR_INVALID,
-            "invalid handshake: the connection epoch does not match the peer's boot count");
+        return error_set(error, ERROR_INVALID,
+                         "invalid handshake: the peer's connection counter is inconsistent with "
+                         "its restart counter");
     }
     /* An older HELLO may arrive behind a newer one; a node whose boot number runs backwards has
      * forgotten what it promised. A replaced node counts anew. */
     if (hello->incarnation == peer->in_incarnation && hello->epoch <= peer->in_epoch) {
         return error_set(error, ERROR_MISMATCH,
-                         "connection epoch %llu is not newer than %llu, which was seen before; if "
-                         "the data directory was restored from a copy, replace the node instead",
+                         "the connecting node's handshake is stale: its connection counter %llu is "
+                         "not newer than %llu, which it sent earlier; if its data directory was "
+                         "restored from a copy, replace the node instead",
                          (unsigned long long)hello->epoch, (unsigned long long)peer->in_epoch);
     }
     return ERROR_NONE;
@@ -119,7 +120,8 @@ static enum error_code check_hello(struct in_link *link, const struct wire_hands
     struct peers *peers = link->peers;
     const struct peers_options *options = &peers->options;
     if (hello->kind != WIRE_HELLO) {
-        return error_set(error, ERROR_CORRUPT, "expected HELLO, got message type %d",
+        return error_set(error, ERROR_CORRUPT,
+                         "invalid peer handshake: expected HELLO, got message type %d",
                          (int)hello->kind);
     }
     if (strcmp(hello->cluster, options->cluster) != 0) {
@@ -366,7 +368,8 @@ void in_link_accept(struct peers *peers) {
     }
     if (peers->n_unidentified == PEERS_UNIDENTIFIED_MAX) {
         struct list_node *oldest = list_first(&peers->unidentified);
-        peers_log_limited(peers, "too many connections without a handshake, dropped the oldest");
+        peers_log_limited(peers, "too many connections to the peer port have not completed a "
+                                 "handshake; closed the oldest one");
         in_link_end(LIST_ENTRY(oldest, struct in_link, node), false);
     }
     struct in_link *link = in_link_new(peers);

@@ -116,7 +116,8 @@ static enum error_code check_welcome(struct out_link *link, const struct wire_ha
     struct peers *peers = link->peer->peers;
     uint64_t node = link->peer->address.id;
     if (welcome->kind != WIRE_WELCOME) {
-        return error_set(error, ERROR_CORRUPT, "expected WELCOME or REFUSED, got message type %d",
+        return error_set(error, ERROR_CORRUPT,
+                         "invalid peer handshake: expected WELCOME or REFUSED, got message type %d",
                          (int)welcome->kind);
     }
     if (strcmp(welcome->cluster, peers->options.cluster) != 0) {
@@ -125,10 +126,10 @@ static enum error_code check_welcome(struct out_link *link, const struct wire_ha
                          welcome->cluster, peers->options.cluster);
     }
     if (welcome->from != node) {
-        return error_set(
-            error, ERROR_MISMATCH,
-            "node %llu answered instead; check the peer addresses in the configuration",
-            (unsigned long long)welcome->from);
+        return error_set(error, ERROR_MISMATCH,
+                         "node %llu answered instead of the expected node; check the peer "
+                         "addresses in the configuration",
+                         (unsigned long long)welcome->from);
     }
     return peers_check(peers, welcome, error) ? ERROR_NONE : ERROR_MISMATCH;
 }

@@ -140,7 +140,7 @@ enum wire_status wire_handshake_decode(struct wire_handshake_decoder *decoder, s
     }
     uint32_t body_size = bytes_get_u32(frame + 8);
     if (body_size > WIRE_HANDSHAKE_BODY_MAX) {
-        return handshake_broken(error, "too long");
+        return handshake_broken(error, "the message is too long");
     }
     if (!handshake_collect(decoder, input, WIRE_HANDSHAKE_HEADER + body_size)) {
         return WIRE_MORE;
@@ -320,10 +320,10 @@ static const char *assembly_check_prefix(struct assembly *assembly, size_t fragm
         return "message header too long";
     }
     if (n > PEER_ATTACHMENTS_MAX) {
-        return "too many attachments";
+        return "a message has too many payloads";
     }
     if (WIRE_PREFIX + 4 * (size_t)n > fragment_size) {
-        return "the first fragment lacks attachment sizes";
+        return "the first fragment of a message lacks the payload sizes";
     }
     assembly->n_attachments = n;
     assembly->head_size = WIRE_PREFIX + 4 * (size_t)n + header_size;
@@ -345,7 +345,7 @@ static const char *assembly_check_sizes(struct assembly *assembly, size_t fragme
     for (unsigned i = 0; i < assembly->n_attachments; i++) {
         uint32_t size = attachment_size(assembly, i);
         if (size > LIMIT_ENTRY_SIZE || size > PEER_ATTACHMENTS_SIZE_MAX - total) {
-            return "attachments too long";
+            return "the payloads of a message exceed the size limit";
         }
         total += size;
     }

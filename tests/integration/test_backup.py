@@ -193,7 +193,7 @@ class BackupTest(Tools):
         for damage, words in [
             (flipped, "corrupt"),
             (missing, "cannot open"),
-            (short, "bytes, not"),
+            (short, "bytes, but the backup recorded"),
             (edited, "entry is invalid"),
             (unfinished, "missing or incomplete"),
             (newer, "format 3"),

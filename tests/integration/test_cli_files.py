@@ -120,7 +120,7 @@ class FilesTest(CliTest):
         cluster = self.start_cluster(1)
         self.use(cluster)
         line = self.path("sessions.json", '{"key":"a","value":"x"}\n')
-        self.assertIn("--format lines or --format object", self.run_cli("import", line, expect=LOCAL).err)
+        self.assertIn("the format is ambiguous", self.run_cli("import", line, expect=LOCAL).err)
         self.run_cli("import", line, "--format", "lines")
         self.assertEqual(self.run_cli("list").text, "a\n")
         for column in ("ttl", "expires_at", "Expiry"):

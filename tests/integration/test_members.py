@@ -233,7 +233,7 @@ class MembersTest(ClusterTest):
         for arguments, text in [
             (("ADD", "9"), "no node 9"),
             (("ADD", "x"), "not a positive integer"),
-            (("REMOVE", "1"), "this is node 1 itself"),
+            (("REMOVE", "1"), "node 1 received this command"),
             (("REMOVE", "9"), "no node 9"),
             (("TRANSFER", "9"), "no shard 9"),
             (("TRANSFER", "x"), "not a number"),

@@ -160,7 +160,7 @@ class ReplaceTest(ClusterTest):
     def test_refusals(self):
         cluster = self.start_cluster(shards=1)
         for arguments, text in [
-            (("1",), "this is node 1 itself"),
+            (("1",), "node 1 received this command"),
             (("9",), "no node 9"),
             (("two",), "not a positive integer"),
             (("-2",), "not a positive integer"),

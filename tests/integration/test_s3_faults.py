@@ -75,7 +75,7 @@ class ListsTest(OddPlaces):
         self.store.key = "another"
         result = self.run_cli("backup", "--list", self.store.url(), expect=LOCAL)
         self.assertIn("ExpiredToken", result.err)
-        self.assertIn("keys in a file (credentials)", result.err)
+        self.assertIn("set `credentials` to its path", result.err)
 
 
 class UploadsTest(OddPlaces):

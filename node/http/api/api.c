@@ -483,8 +483,10 @@ void api_answer(struct exchange *exchange) {
     if (route != NULL && (know(exchange) || (is_open && exchange->reply.status == 401))) {
         struct api_value values[2 * API_FIELDS];
         exchange->asked = values;
-        bool may = is_open || exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
-                   api_fail(exchange, 401, "NOAUTH", "sign in first");
+        bool may =
+            is_open || exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
+            api_fail(exchange, 401, "NOAUTH",
+                     "authentication required: sign in first, or send an Authorization header");
         if (may && prove(exchange) && api_take_asked(exchange)) {
             begin_answer(exchange);
             (void)route->handle(exchange);

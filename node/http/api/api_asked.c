@@ -382,14 +382,14 @@ static bool take_text_element(struct api_list *list, struct slice raw) {
     }
     buffer_free(&text);
     value->text = buffer_slice(&value->bytes);
-    return is_good || refuse(list->exchange, "this is not a valid %s",
+    return is_good || refuse(list->exchange, "expected a valid %s",
                              list->list->is_base64 ? "base64 string" : "string");
 }
 
 static bool take_object_element(struct api_list *list, struct slice raw) {
     const struct api_field *fields = list->list->field->members;
     bool is_good = raw.data[0] == '{' ? check_members(list->exchange, raw, fields)
-                                      : refuse(list->exchange, "this is not an object");
+                                      : refuse(list->exchange, "expected a JSON object");
     for (unsigned i = 0; is_good && fields[i].name != NULL; i++) {
         list->values[i].field = &fields[i];
         list->values[i].number = fields[i].initial;

@@ -82,9 +82,10 @@ static bool become_stream(struct exchange *exchange) {
     struct slice name = api_asked(exchange, "project")->text;
     name = name.size > 0 ? name : slice_make(who->project, who->project_size);
     return http_become_stream(exchange->connection, name) ||
-           api_fail(exchange, 429, "BUSY",
-                    "this project has reached its limit of streams on this node; try again later "
-                    "or use another node");
+           api_fail(
+               exchange, 429, "BUSY",
+               "this project has reached its limit of change streams on this node; try again later "
+               "or use another node");
 }
 
 /* The next event. A client that sends no more may still listen: what it is sent then tells. */
@@ -131,7 +132,8 @@ static const struct api_route routes[] = {
     {"GET", "/changes", follow_changes, API_READER,
      .help = "Streams key changes as server-sent events", .answer_type = "text/event-stream",
      .query = {API_PROJECT, API_FIELD("prefix", TEXT, "key prefix"),
-               API_FIELD("from", NUMBER, "index to resume from; omitted: start now",
+               API_FIELD("from", NUMBER,
+                         "log index to resume from; if omitted, only new changes are sent",
                          .most = INT64_MAX),
                API_FIELD("lastEventId", TEXT, "alternative to the Last-Event-ID header")}},
 };

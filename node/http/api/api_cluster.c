@@ -398,13 +398,14 @@ static const struct api_field of_figures[] = {API_FIELD("", NUMBER, NULL, .may_b
 static const struct api_field of_node[] = {
     API_ALWAYS("id", API_NUMBER),
     API_FIELD("role", CHOICE, NULL, .choices = "voter reader", .is_needed = true),
-    API_FIELD("zone", TEXT, "present if configured", .is_needed = false),
+    API_FIELD("zone", TEXT, "the node's availability zone, if one is configured",
+              .is_needed = false),
     API_ALWAYS("address", API_TEXT),
     API_OR_NULL("url", API_TEXT),
     API_ALWAYS("up", API_FLAG),
     API_OR_NULL("heard_ms", API_NUMBER),
     API_ALWAYS("ready", API_FLAG),
-    API_FIELD("reasons", LIST, "why it is not ready", .is_needed = true),
+    API_FIELD("reasons", LIST, "why the node is not ready", .is_needed = true),
     API_FIELD("reason_codes", LIST, "the code of each reason", .is_needed = true),
     API_ALWAYS("version", API_TEXT),
     API_OR_NULL("requests_per_second", API_DECIMAL),
@@ -413,9 +414,10 @@ static const struct api_field of_node[] = {
     API_FIELD("unserved_per_second", DECIMAL, "requests that failed because of the cluster",
               .is_needed = true, .may_be_null = true),
     API_FIELD("certificates", LIST, NULL, .members = of_certificate, .is_needed = true),
-    API_FIELD("leads", NUMBERS, "shards", .is_needed = true),
-    API_FIELD("figures", OBJECT, "present if requested", .members = of_figures),
-    API_FIELD("", NUMBER, "metrics; null: unknown", .may_be_null = true),
+    API_FIELD("leads", NUMBERS, "the shards that the node leads", .is_needed = true),
+    API_FIELD("figures", OBJECT, "the node's metrics, if the request sets `figures`",
+              .members = of_figures),
+    API_FIELD("", NUMBER, "the value of a metric, or null if it is unknown", .may_be_null = true),
     {.name = NULL}};
 static const struct api_field of_replica[] = {
     API_ALWAYS("node", API_NUMBER),
@@ -426,11 +428,12 @@ static const struct api_field of_replica[] = {
     {.name = NULL}};
 static const struct api_field of_shard[] = {
     API_ALWAYS("id", API_NUMBER),
-    API_FIELD("leader", NUMBER, "0: none", .is_needed = true),
+    API_FIELD("leader", NUMBER, "node ID of the leader, or 0 if there is none", .is_needed = true),
     API_ALWAYS("term", API_NUMBER),
     API_ALWAYS("keys", API_NUMBER),
     API_ALWAYS("used_bytes", API_NUMBER),
-    API_FIELD("size_unknown", FLAG, "no replica reports `keys` and `used_bytes`"),
+    API_FIELD("size_unknown", FLAG,
+              "true if `keys` and `used_bytes` are unknown because no replica reports them"),
     API_FIELD("replicas", LIST, "the nodes that store the shard", .members = of_replica,
               .is_needed = true),
     {.name = NULL}};
@@ -439,9 +442,9 @@ static const struct api_field of_event[] = {
     API_ALWAYS("event", API_TEXT),   API_ALWAYS("text", API_TEXT),   {.name = NULL}};
 static const struct api_field of_backups[] = {
     API_FIELD("wanted", FLAG, "whether backups are scheduled", .is_needed = true),
-    API_FIELD("newest_ms", NUMBER, "start of the newest backup, verified or not", .is_needed = true,
-              .may_be_null = true),
-    API_FIELD("proved_ms", NUMBER, "start of the newest verified backup", .is_needed = true,
+    API_FIELD("newest_ms", NUMBER, "start time of the newest backup, verified or not",
+              .is_needed = true, .may_be_null = true),
+    API_FIELD("proved_ms", NUMBER, "start time of the newest verified backup", .is_needed = true,
               .may_be_null = true),
     API_FIELD("next_ms", NUMBER, "when the next backup is due", .is_needed = true,
               .may_be_null = true),

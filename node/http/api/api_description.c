@@ -213,8 +213,10 @@ static void put_parameters(struct buffer *out, const struct api_route *route) {
     static const struct api_field match =
         API_FIELD("If-Match", TEXT,
                   "apply only if the key has one of these versions (* for any); otherwise 412");
-    static const struct api_field none_match = API_FIELD(
-        "If-None-Match", TEXT, "reads: 304 if the key has this version; writes: only * is allowed");
+    static const struct api_field none_match =
+        API_FIELD("If-None-Match", TEXT,
+                  "a read returns 304 if the key has this version; a write accepts only *, which "
+                  "requires the key not to exist");
     bool is_read = strcmp(route->method, "GET") == 0;
     for (const struct api_field *field = route->query; field->name != NULL; field++) {
         put_parameter(out, field, "query");
@@ -334,7 +336,8 @@ static void put_components(struct buffer *out) {
         {.name = NULL}};
     json_open(out, "components", '{');
     json_open(out, "securitySchemes", '{');
-    put_scheme(out, "basic", "admin, service or a project, and its secret or token");
+    put_scheme(out, "basic",
+               "the user is admin, service or a project name; the password is its secret or token");
     put_scheme(out, "bearer", "a session token from POST /session");
     json_close(out, '}');
     json_open(out, "responses", '{');

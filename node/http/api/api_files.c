@@ -223,8 +223,9 @@ static void queue(struct import *import, unsigned argc, const struct slice *argv
     import->n_batch++;
 }
 
-static const char too_large_to_replace[] = "the file is too large to replace in one transaction; "
-                                           "nothing was changed: merge it into an empty project";
+static const char too_large_to_replace[] =
+    "the file is too large to replace the project's keys in one transaction; nothing was changed: "
+    "import it into an empty project with strategy=merge";
 
 /* One transaction replaces all, so its bounds are those of a request. */
 static bool fits(struct import *import, const struct entry *entry) {
@@ -420,7 +421,9 @@ static bool choose_source(struct exchange *exchange, struct import *import) {
     const char *name = take_string(exchange, "format", &import->format);
     if (!text_input_init(&import->text, take_string(exchange, "encoding", &import->encoding),
                          read_body, import)) {
-        return api_fail(exchange, 400, "ERR", "unknown character encoding");
+        return api_fail(exchange, 400, "ERR",
+                        "unknown character encoding in the parameter encoding; use a name such as "
+                        "utf-8 or windows-1252");
     }
     entries_init(&import->entries, import_forms[format->number].form, text_input_read,
                  &import->text);
@@ -455,7 +458,8 @@ static const struct api_field import_answer[] = {
     API_ALWAYS("bytes", API_NUMBER),
     API_ALWAYS("stored", API_FLAG),
     API_FIELD("left_out_columns", LIST, NULL),
-    API_FIELD("converted", NUMBER, "values with types that JSON lacks"),
+    API_FIELD("converted", NUMBER,
+              "number of values that were converted because JSON does not support their type"),
     {.name = NULL}};
 
 static const struct api_route routes[] = {

@@ -335,14 +335,18 @@ static const struct api_field of_mark[] = {
               .choices = "started down up leads disk_full disk_has_room backup_failed "
                          "archive_failed level",
               .is_needed = true),
-    API_FIELD("text", TEXT, "the version that started, or why backups failed", .is_needed = true),
-    API_FIELD("shards", NUMBERS,
-              "for leads: the shards that the node began to lead; above 64 shards, `text` has "
-              "their count",
+    API_FIELD("text", TEXT,
+              "details of the event, such as the release that the node started with, or why a "
+              "backup failed",
               .is_needed = true),
+    API_FIELD(
+        "shards", NUMBERS,
+        "for a `leads` event: the shards that the node began to lead; above 64 shards, `text` has "
+        "their count",
+        .is_needed = true),
     {.name = NULL}};
 static const struct api_field answer[] = {
-    API_FIELD("from_ms", NUMBER, "time of the first point", .is_needed = true),
+    API_FIELD("from_ms", NUMBER, "time of the first data point", .is_needed = true),
     API_FIELD("step_ms", NUMBER, "interval between data points", .is_needed = true),
     API_FIELD("nodes", LIST, NULL, .members = of_node, .is_needed = true),
     API_FIELD("marks", LIST, NULL, .members = of_mark, .is_needed = true),
@@ -369,7 +373,8 @@ static const struct api_field of_hot_key[] = {
     API_ALWAYS("requests_per_second", API_DECIMAL),
     {.name = NULL}};
 static const struct api_field hot_keys_answer[] = {
-    API_FIELD("requests_per_second", DECIMAL, "for all keys of the project", .is_needed = true),
+    API_FIELD("requests_per_second", DECIMAL, "total request rate of all keys in the project",
+              .is_needed = true),
     API_FIELD("keys", LIST, "sorted by activity, highest first", .members = of_hot_key,
               .is_needed = true),
     {.name = NULL}};
@@ -391,10 +396,12 @@ static const struct api_route routes[] = {
      .handle = get_history,
      .role = API_MONITOR,
      .help = "Returns metrics and events of the last few days",
-     .query = {API_FIELD("node", NUMBER, "node ID; 0: all", .most = UINT32_MAX),
-               API_FIELD("from", NUMBER, "Unix time in ms; 0: an hour before `to`",
+     .query = {API_FIELD("node", NUMBER, "node ID, or 0 for all nodes", .most = UINT32_MAX),
+               API_FIELD("from", NUMBER,
+                         "start of the range as Unix time in ms; 0 means an hour before `to`",
                          .most = INT64_MAX),
-               API_FIELD("to", NUMBER, "Unix time in ms; 0: now", .most = INT64_MAX),
+               API_FIELD("to", NUMBER, "end of the range as Unix time in ms; 0 means now",
+                         .most = INT64_MAX),
                API_FIELD("step", NUMBER, "minimum interval between points, in ms",
                          .most = INT64_MAX)},
      .answer = answer},
@@ -425,7 +432,7 @@ static const struct api_route routes[] = {
      .path = "/bigkeys",
      .handle = get_big_keys,
      .role = API_READER,
-     .help = "Lists the largest keys found in a scan of half a second",
+     .help = "Scans a project for up to half a second and lists the largest keys found",
      .query = {API_PROJECT, API_FIELD("prefix", TEXT, "key prefix", .most = LIMIT_KEY_SIZE),
                API_FIELD("after", PLACE, "`next` from the previous page"),
                API_FIELD("limit", NUMBER, "maximum number of keys", .most = BIG_MAX,

@@ -116,7 +116,8 @@ static bool tell_key(struct exchange *exchange, struct slice key, struct key_fac
 static bool tell_value(struct exchange *exchange, struct slice key, struct key_facts *facts) {
     struct slice value = {0};
     if (!http_hold(exchange->connection, 2 * (uint64_t)facts->size)) {
-        return api_fail(exchange, 429, "BUSY", "memory limit for large values reached");
+        return api_fail(exchange, 429, "BUSY",
+                        "memory limit for large values reached; try again later");
     }
     if (!read_key(exchange, key, &value, facts)) {
         return false;

@@ -374,15 +374,15 @@ static void fail_change(struct writing *writing, const struct key_change *change
 /* Whether a change may stand in a step with others, which it would else take with it. */
 static bool check_size(struct writing *writing, const struct key_change *change) {
     uint64_t value_max = writing->exchange->http->max_value;
-    char error[128];
+    char error[192];
     if (change->key.size >= 1 && change->key.size <= LIMIT_KEY_SIZE &&
         change->value.size <= value_max) {
         return true;
     }
-    snprintf(
-        error, sizeof error,
-        "TOOBIG a key must have 1 to %d bytes, a value up to %llu (max_value), not %zu and %zu",
-        LIMIT_KEY_SIZE, (unsigned long long)value_max, change->key.size, change->value.size);
+    snprintf(error, sizeof error,
+             "TOOBIG a key must have 1 to %d bytes, a value up to %llu (max_value); this key has "
+             "%zu and its value %zu",
+             LIMIT_KEY_SIZE, (unsigned long long)value_max, change->key.size, change->value.size);
     fail_change(writing, change, slice_of(error));
     return false;
 }
@@ -508,11 +508,12 @@ static bool write_keys(struct exchange *exchange) {
 #define NAMES API_FIELD("keys", LIST, "key names", .is_needed = true, .least = 1, .most = PAGE_MAX)
 #define NEXT API_FIELD("next", PLACE, NULL, .is_needed = true, .may_be_null = true)
 
-static const struct api_field entry_answer[] = {API_FIELD("prefix", TEXT, "set for a folder"),
-                                                API_FIELD("key", TEXT, NULL),
-                                                API_FIELD("value", TEXT, "with `values`"),
-                                                KEYS_FACTS,
-                                                {.name = NULL}};
+static const struct api_field entry_answer[] = {
+    API_FIELD("prefix", TEXT, "the common prefix of a group of keys, if this entry is a folder"),
+    API_FIELD("key", TEXT, NULL),
+    API_FIELD("value", TEXT, "the key's value, if the request sets `values`"),
+    KEYS_FACTS,
+    {.name = NULL}};
 static const struct api_field keys_answer[] = {
     API_FIELD("entries", LIST, NULL, .members = entry_answer, .is_needed = true),
     NEXT,
@@ -525,8 +526,9 @@ static const struct api_field named_answer[] = {API_ALWAYS("deleted", API_NUMBER
 
 static const struct api_field read_entry[] = {
     API_FIELD("key", TEXT, NULL, .is_needed = true),
-    API_FIELD("value", TEXT, "omitted if over 1 MiB"),
-    API_FIELD("version", NUMBER, "0 if the key does not exist", .is_needed = true),
+    API_FIELD("value", TEXT, "the key's value; omitted if it is larger than 1 MiB"),
+    API_FIELD("version", NUMBER, "the key's version, or 0 if the key does not exist",
+              .is_needed = true),
     API_FIELD("size", NUMBER, "size of the value in bytes"),
     API_FIELD("ttl_ms", NUMBER, NULL, .may_be_null = true),
     {.name = NULL}};
@@ -582,7 +584,8 @@ static const struct api_route routes[] = {
     {"POST", "/keys/read", read_keys, API_READER,
      .help = "Returns values, versions and times to live of up to 1,000 keys",
      .answer = read_answer, .query = {API_PROJECT}, .members = {NAMES}, .body_max = NAMES_BYTES},
-    {"POST", "/keys/write", write_keys, API_WRITER, .help = "Sets up to 1,000 keys independently",
+    {"POST", "/keys/write", write_keys, API_WRITER,
+     .help = "Sets up to 1,000 keys; each write succeeds or fails independently",
      .answer = written_answer, .query = {API_PROJECT},
      .members = {API_FIELD("entries", LIST, "keys with their values", .members = written_entry,
                            .is_needed = true, .least = 1, .most = PAGE_MAX)},

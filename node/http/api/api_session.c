@@ -122,7 +122,9 @@ static bool renew_session(struct exchange *exchange) {
     struct pass *pass = &exchange->pass;
     uint64_t now_s = clock_wall_ms() / 1000;
     if (pass->until_s == 0) {
-        return api_fail(exchange, 400, "ERR", "there is no session to renew");
+        return api_fail(exchange, 400, "ERR",
+                        "there is no session to renew: the request has no session token; sign in "
+                        "with POST /session");
     }
     if (now_s >= pass->since_s + PASS_RENEWED_S) {
         return api_fail(exchange, 401, "NOAUTH", "the session has ended: sign in again");

@@ -307,8 +307,8 @@ STORE_TEST(a_wrong_key_is_told_from_damage) {
     store_close(store);
     store = open_sealed("0123456789abcdef0123456789abcdeg");
     assert_not_got(store, "f", ERROR_MISMATCH);
-    assert_string_equal(error.message,
-                        "f: it is encrypted with another key; a new key needs a new target");
+    assert_string_equal(error.message, "f: it is encrypted with another key; set key_file to the "
+                                       "original key, or use a new backup target for the new key");
     assert_not_got(store, "g", ERROR_MISSING);
     store_close(store);
     write_text(path_in("key"), "short");

@@ -195,7 +195,7 @@ TEST(dumps_that_change_or_mix_rows) {
           "a=1@0;line 2: the dump updates or deletes rows");
     check(
         "USE a;\nINSERT INTO keyv VALUES ('a','1');\nUSE b;\nINSERT INTO keyv VALUES ('a','2');\n",
-        TABLE_NONE, "a=1@0;line 4: the dump has a table of this name in another database");
+        TABLE_NONE, "a=1@0;line 4: several databases in the dump have a table of this name");
     check("INSERT INTO keyv (key,value) VALUES ('a','1')\nGO\nINSERT INTO keyv (key,value) VALUES "
           "('b','2');\n",
           TABLE_SQL, "line 3: an INSERT within another statement");

@@ -161,7 +161,8 @@ TEST_WITH(a_split_under_way, setup, NULL) {
     says(1, "shards:2\r\nsplit_child:2\r\nsplit_parent:1\r\nsplit_age_s:2\r\n");
     assert_health(HEALTH_GOOD, &health_now, "");
     says(1, "split_age_s:299\r\n");
-    assert_health(HEALTH_GOOD, &health_now, "shard 1 is splitting: its child is shard 2\n");
+    assert_health(HEALTH_GOOD, &health_now,
+                  "shard 1 is splitting: part of it moves to the new shard 2\n");
     says(2, "shards:2\r\nsplit_child:2\r\nsplit_parent:1\r\nsplit_age_s:420\r\n");
     assert_health(HEALTH_DEGRADED, &health_now, "shard 1 has been splitting for 7 minutes\n");
     assert_health(HEALTH_GOOD, &health_to_spare, "");

@@ -348,7 +348,8 @@ TEST(lines_form) {
         {"{\"key\":\"a\",\"value_base64\":\"Y\"}", "line 1: malformed base64"},
         {"{\"key\":\"a\",\"value\":\"b\"} x",
          "line 1: unexpected data after the object; each object must be on its own line"},
-        {"{\"invoke_kv_end\":0,\"key\":\"a\"}", "line 1: this field must be alone on its line"},
+        {"{\"invoke_kv_end\":0,\"key\":\"a\"}",
+         "line 1: a line with invoke_kv_lines or invoke_kv_end must not have a key, value or TTL"},
         {"\n\n[]", "line 3: expected an object, which begins with {"},
         {"{\"key\":\n\"a\"}", "line 1: unexpected end of input"}};
     for (size_t i = 0; i < COUNT(wrong); i++) {

@@ -199,8 +199,10 @@ TEST(the_page_has_every_command) {
     struct buffer rows = {0};
     put_names(&names);
     put_rows(&rows, (const char *)page.data);
-    docs_check_table("commands.md", "\n| who | commands |\n|---|---|\n", buffer_slice(&names));
-    docs_check_table("commands.md", "\n| command | what it does | who | |\n|---|---|---|---|\n",
+    docs_check_table("commands.md", "\n| Required role | Commands |\n|---|---|\n",
+                     buffer_slice(&names));
+    docs_check_table("commands.md",
+                     "\n| Command | Description | Required role | Notes |\n|---|---|---|---|\n",
                      buffer_slice(&rows));
     buffer_free(&page);
     buffer_free(&names);

@@ -637,6 +637,7 @@ TEST(routes_stand_in_the_documentation) {
         assert_null(route->members[API_FIELDS - 1].name);
         put_route(&rows, route);
     }
-    docs_check_table("api.md", "| request | role | |\n|---|---|---|\n", buffer_slice(&rows));
+    docs_check_table("api.md", "| Request | Required role | Description |\n|---|---|---|\n",
+                     buffer_slice(&rows));
     buffer_free(&rows);
 }
