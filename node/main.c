@@ -371,7 +371,8 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
     }
     if (given->wish.until != NULL || given->wish.cluster != NULL || given->project != NULL ||
         given->tells_damage || given->accepts_data_loss) {
-        fputs("invoke-kvd: this option applies only to restore or recover\n"
+        fputs("invoke-kvd: --until, --cluster, --project and --detailed-exit-code apply only to "
+              "restore, and --i-accept-data-loss only to recover\n"
               "Try 'invoke-kvd --help'.\n",
               stderr);
         return EXIT_USAGE;

@@ -470,8 +470,10 @@ static void take_report(struct archive *archive, const struct archive_request *r
     /* A report that omits a shard is no sign of life, so that another archiver takes over. */
     if (request->n < shards_count(archive->shards)) {
         count_incomplete(request->incomplete, request->n, now_ms);
-        (void)error_set(error, ERROR_INVALID, "the cluster has %u shards, not %u",
-                        shards_count(archive->shards), request->n);
+        (void)error_set(
+            error, ERROR_INVALID,
+            "the archiver's progress report is incomplete: the cluster has %u shards, not %u",
+            shards_count(archive->shards), request->n);
         return;
     }
     *request->incomplete = (struct incomplete_reports){0};

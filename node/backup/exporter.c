@@ -326,7 +326,8 @@ enum error_code exporter_command(struct exporter *exporter, const struct backup_
         return ERROR_NONE;
     }
     if (backup == NULL || backup->ticket != request->ticket) {
-        return error_set(error, ERROR_INVALID, "this backup is not in progress on this node");
+        return error_set(error, ERROR_INVALID,
+                         "this backup is not in progress on this node; start a new backup");
     }
     backup->asked_ms = clock_monotonic_ms();
     if (backup->state == BACKUP_FAILED) {

@@ -42,9 +42,11 @@ static const struct part_rule *find_rule(struct call *call, unsigned at) {
         }
         return rule;
     }
-    call_error(
-        call, "ERR", "'%.*s' is not one of CHECK, EQUAL, GET, SET, SUM, DEL, EXPIRE and PERSIST",
-        (int)(word.size < 64 ? word.size : 64), word.size > 0 ? (const char *)word.data : "");
+    call_error(call, "ERR",
+               "'%.*s' is not an ATOMIC operation; expected CHECK, EQUAL, GET, SET, SUM, DEL, "
+               "EXPIRE or PERSIST",
+               (int)(word.size < 64 ? word.size : 64),
+               word.size > 0 ? (const char *)word.data : "");
     return NULL;
 }
 

@@ -218,7 +218,8 @@ static void authenticate_named(struct call *call, struct auth_step *step) {
         return;
     }
     if (found == NULL && session_status(session)->is_level_unsure) {
-        call_error(call, "NOLEADER", "this node has not received the cluster's credentials yet");
+        call_error(call, "NOLEADER",
+                   "this node has not received the cluster's credentials yet; try again");
     } else {
         finish_named(step, session, found, call_reply(call));
     }

@@ -113,7 +113,8 @@ static const struct verb *find_named(struct slice name) {
 static bool check_name_count(struct call *call) {
     enum { MAX_NAMES = 1024 };
     if (call->argc - 2 > MAX_NAMES) {
-        call_error(call, "TOOBIG", "%u names exceed the limit of %d", call->argc - 2, MAX_NAMES);
+        call_error(call, "TOOBIG", "%u command names exceed the limit of %d", call->argc - 2,
+                   MAX_NAMES);
         return false;
     }
     return true;

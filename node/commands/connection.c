@@ -283,7 +283,7 @@ static bool parse_type(struct call *call, struct slice word, enum client_type *t
 static bool check_ids(struct call *call) {
     enum { MAX_IDS = 1024 };
     if (call->argc - 3 > MAX_IDS) {
-        call_error(call, "TOOBIG", "%u IDs exceed the limit of %d", call->argc - 3, MAX_IDS);
+        call_error(call, "TOOBIG", "%u client IDs exceed the limit of %d", call->argc - 3, MAX_IDS);
         return false;
     }
     for (unsigned i = 3; i < call->argc; i++) {

@@ -217,7 +217,8 @@ void verb_watchkeys(struct call *call) {
         call_error(call, "TOOBIG", "prefix of %zu bytes exceeds the limit of %d bytes", size,
                    LIMIT_KEY_SIZE);
     } else if (subscriptions_is_watching(call->session)) {
-        call_error(call, "ERR", "this connection already has a watch; send UNWATCHKEYS first");
+        call_error(call, "ERR",
+                   "WATCHKEYS is already active on this connection; send UNWATCHKEYS first");
     } else if (session_limits_may_subscribe(call)) {
         ask_or_begin(call, &wanted, 1);
     }

@@ -276,7 +276,9 @@ static void on_versions(struct session *session, uint32_t first, struct result *
         result->data.size != transaction->versions.size - first * sizeof(uint64_t)) {
         transaction->watch_failed = true;
         if (result->kind != RESULT_ERROR) {
-            result_set_error(result, ERROR_INVALID, "the leader returned no versions");
+            result_set_error(
+                result, ERROR_INVALID,
+                "WATCH failed: the shard's leader did not return the versions of the keys");
         }
         return;
     }

@@ -166,8 +166,8 @@ static enum error_code check_memory(struct config *config, struct error *error) 
     uint64_t least = least_memory(config);
     error_set(error, ERROR_INVALID,
               "max_memory = '%" PRIu64 "': must be at least %" PRIu64
-              "MiB, one and a half times what the node itself may need: log_cache, shard_cache and "
-              "feed_history of each shard, and %" PRIu64
+              "MiB, which is 1.5 times the sum of log_cache, each shard's shard_cache and "
+              "feed_history, and a fixed overhead of %" PRIu64
               "MiB; raise max_memory or lower these settings",
               config->max_memory, (least + MIB - 1) / MIB, MEMORY_OF_PROCESS / MIB);
     return wrap_place(config, CONFIG_KEY_max_memory, error);
@@ -250,10 +250,10 @@ static enum error_code check_replicas(const struct config *config, struct error 
         return wrap_place(config, CONFIG_KEY_replicas, error);
     }
     if (config->replicas == 0 && n > LIMIT_VOTERS) {
-        error_set(
-            error, ERROR_INVALID,
-            "%u `node` lines are voters: at most %d nodes vote in every shard; set replicas = 3", n,
-            LIMIT_VOTERS);
+        error_set(error, ERROR_INVALID,
+                  "the `node` lines list %u voters, but a shard can have at most %d; set replicas "
+                  "= 3 to store each shard on three of the nodes",
+                  n, LIMIT_VOTERS);
         return wrap_place(config, CONFIG_KEY_replicas, error);
     }
     return ERROR_NONE;

@@ -213,8 +213,9 @@ static enum error_code check_opened(struct shards *shards, unsigned i, struct er
         first > replica->state.applied_index + 1) {
         struct error gap;
         (void)error_set(&gap, ERROR_CORRUPT,
-                        "shard %u: the database ends at entry %llu but the log starts at %llu", i,
-                        (unsigned long long)replica->state.applied_index,
+                        "shard %u: log entries are missing: the database ends at entry %llu but "
+                        "the log starts at %llu",
+                        i, (unsigned long long)replica->state.applied_index,
                         (unsigned long long)first);
         workers_reject(shards->workers, i, gap.message);
     }

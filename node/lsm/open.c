@@ -13,7 +13,8 @@ static enum error_code check_shard(struct lsm *lsm, struct error *error) {
         get != NULL && sqlite3_step(get) == SQLITE_ROW && sqlite3_column_int(get, 0) >= FULL;
     sqlite3_finalize(get);
     return is_full ? ERROR_NONE
-                   : error_set(error, ERROR_INVALID, "%s must be opened with synchronous = FULL",
+                   : error_set(error, ERROR_INVALID,
+                               "internal error: %s must be opened with SQLite's synchronous = FULL",
                                lsm->shard.path);
 }
 

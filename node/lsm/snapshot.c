@@ -58,7 +58,9 @@ static enum error_code read_value(struct lsm_snapshot *snapshot, uint64_t number
     const struct lsm_version *version = snapshot->version;
     unsigned at = version_blob_index(version, number);
     if (at == version->n_values) {
-        return error_set(error, ERROR_CORRUPT, "%s: no blob file contains value %llu",
+        return error_set(error, ERROR_CORRUPT,
+                         "%s is corrupt: a key refers to large value %llu, which is in none of the "
+                         "shard's blob files",
                          snapshot->lsm->path, (unsigned long long)number);
     }
     if (snapshot->values == NULL) {

@@ -255,11 +255,12 @@ static enum error_code apply_next(const struct batch_context *batch, struct comm
         work->began_us = work->meter.total_us;
         work->copies = false;
     }
-    enum error_code code =
-        command_is_write(command->kind)
-            ? apply_command(batch, command, &result, error)
-            : error_set(error, ERROR_CORRUPT, "write batch: command %u is read-only",
-                        (unsigned)command->kind);
+    enum error_code code = command_is_write(command->kind)
+                               ? apply_command(batch, command, &result, error)
+                               : error_set(error, ERROR_CORRUPT,
+                                           "invalid log entry: command type %u is read-only, but "
+                                           "the log may contain only writes",
+                                           (unsigned)command->kind);
     if (command->kind == COMMAND_SCRIPT && result.kind != RESULT_REPLY) {
         *batch->script_lost = true;
     }

@@ -108,7 +108,7 @@ enum error_code checksum_verify(const struct database *database, struct error *e
     if (code == ERROR_NONE && computed != stored) {
         return error_set(
             error, ERROR_CORRUPT,
-            "%s is corrupt: its tables do not match their checksum; rebuild it from its peers",
+            "%s is corrupt: its tables do not match their checksum; see docs/corruption.md",
             database->path);
     }
     return code;

@@ -120,7 +120,8 @@ enum error_code machine_make_child(struct machine *parent, const char *path,
     struct slot_map told;
     ASSERT(!parent->is_flushing && parent->flushed.applied_index + 1 == entry->index);
     if (!machine_read_split(entry->payload, &told)) {
-        return error_set(error, ERROR_CORRUPT, "entry %llu is not a split",
+        return error_set(error, ERROR_CORRUPT,
+                         "cannot create the new shard: log entry %llu is not a split command",
                          (unsigned long long)entry->index);
     }
     char *unfinished = files_join(path, unfinished_suffix);
@@ -194,7 +195,7 @@ enum error_code child_apply_birth(struct machine *machine, struct error *error) 
                ? machine_apply(machine, &entry, 1, NULL, NULL, error)
                : error_set(error, ERROR_CORRUPT,
                            "%s is corrupt: the record of the split that created it is missing; "
-                           "rebuild it from its peers",
+                           "see docs/corruption.md",
                            tables->database.path);
     buffer_free(&payload);
     return code;

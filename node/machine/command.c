@@ -269,15 +269,16 @@ static enum error_code check_expiry(const struct command *command, const struct 
         bool wants_one =
             command->kind == COMMAND_EXPIRE || (command->kind == COMMAND_GETEX && !persists);
         if (wants_one) {
-            return error_set(error, ERROR_INVALID, "command %u requires an expiry",
+            return error_set(error, ERROR_INVALID, "malformed command: type %u requires an expiry",
                              (unsigned)command->kind);
         }
-        return command->expiry_ms == 0 ? ERROR_NONE
-                                       : error_set(error, ERROR_INVALID,
-                                                   "the command has an expiry but no expiry mode");
+        return command->expiry_ms == 0
+                   ? ERROR_NONE
+                   : error_set(error, ERROR_INVALID,
+                               "malformed command: it has an expiry time but no expiry mode");
     }
     if (!(rule->traits & EXPIRES) || tokenless) {
-        return error_set(error, ERROR_INVALID, "command %u does not take an expiry",
+        return error_set(error, ERROR_INVALID, "malformed command: type %u does not take an expiry",
                          (unsigned)command->kind);
     }
     if (keeps || persists) {
@@ -290,11 +291,13 @@ static enum error_code check_expiry(const struct command *command, const struct 
 static enum error_code check_options(const struct command *command, const struct command_rule *rule,
                                      struct error *error) {
     if ((command->flags & ~rule->flags) != 0) {
-        return error_set(error, ERROR_INVALID, "command %u does not take the flags 0x%02x",
+        return error_set(error, ERROR_INVALID,
+                         "malformed command: type %u does not take the flags 0x%02x",
                          (unsigned)command->kind, (unsigned)command->flags);
     }
     if (flags_exclude_each_other(command)) {
-        return error_set(error, ERROR_INVALID, "command %u: invalid combination of flags 0x%02x",
+        return error_set(error, ERROR_INVALID,
+                         "malformed command of type %u: invalid combination of flags 0x%02x",
                          (unsigned)command->kind, (unsigned)command->flags);
     }
     return check_expiry(command, rule, error);
@@ -408,19 +411,21 @@ enum error_code command_decode_nested(const struct command *outer, struct slice 
     /* The kind is looked at first: so that input cannot nest as deep as it likes. */
     unsigned kind = bytes.size > 0 ? bytes.data[0] : 0;
     if (!command_may_nest(outer->kind, (enum command_kind)kind)) {
-        return error_set(error, ERROR_INVALID, "command %u cannot be nested in command %u", kind,
+        return error_set(error, ERROR_INVALID,
+                         "malformed command: type %u cannot be nested in type %u", kind,
                          (unsigned)outer->kind);
     }
     enum error_code code = command_decode(bytes, nested, error);
     if (code == ERROR_NONE &&
         (!slice_equal(nested->project, outer->project) || nested->token != outer->token)) {
-        return error_set(
-            error, ERROR_INVALID,
-            "command %u has a different project or token than the enclosing command %u", kind,
-            (unsigned)outer->kind);
+        return error_set(error, ERROR_INVALID,
+                         "malformed command of type %u: it has a different project or token than "
+                         "the enclosing command of type %u",
+                         kind, (unsigned)outer->kind);
     }
     if (code == ERROR_NONE && outer->kind == COMMAND_ATOMIC && !is_part(nested)) {
-        return error_set(error, ERROR_INVALID, "command %u is not a valid part of command %u", kind,
+        return error_set(error, ERROR_INVALID,
+                         "malformed command: type %u is not a valid part of type %u", kind,
                          (unsigned)outer->kind);
     }
     return code;
@@ -466,7 +471,7 @@ static enum error_code check_transaction(const struct command *command, struct e
     }
     if (!reader_done(&args)) {
         return error_set(error, ERROR_INVALID,
-                         "the transaction's size does not match its arguments");
+                         "malformed transaction: its size does not match its arguments");
     }
     if (words > LIMIT_RESP_ARGS) {
         return error_set(
@@ -493,7 +498,8 @@ static enum error_code check_args(const struct command *command, const struct co
     expected_args(command, rule, letters);
     uint32_t round = (uint32_t)strlen(letters);
     if (!count_fits(command->n_args, round, rule)) {
-        return error_set(error, ERROR_INVALID, "command %u does not accept %u arguments",
+        return error_set(error, ERROR_INVALID,
+                         "malformed command: type %u does not accept %u arguments",
                          (unsigned)command->kind, command->n_args);
     }
     struct reader args = reader_make(command->args);
@@ -509,7 +515,7 @@ static enum error_code check_args(const struct command *command, const struct co
     }
     if (!reader_done(&args)) {
         return error_set(error, ERROR_INVALID,
-                         "the size of command %u does not match its arguments",
+                         "malformed command of type %u: its size does not match its arguments",
                          (unsigned)command->kind);
     }
     return ERROR_NONE;

@@ -23,9 +23,10 @@
 #include "node/machine/tokens.h"
 
 enum error_code expiry_index_is_corrupt(const struct machine *machine, struct error *error) {
-    return error_set(error, ERROR_CORRUPT,
-                     "%s: the expiry index does not match the rows; rebuild it from its peers",
-                     machine->tables.database.path);
+    return error_set(
+        error, ERROR_CORRUPT,
+        "%s is corrupt: the expiry index does not match the stored keys; see docs/corruption.md",
+        machine->tables.database.path);
 }
 
 /* Removes a row that the expiry index has returned. */

@@ -55,7 +55,7 @@ enum error_code key_walk_admit(struct machine *machine, const struct project *pr
     uint64_t bit = UINT64_C(1) << project->id % 64;
     if (step->may_pause && !step->is_admitted && (step->projects & bit) != 0 &&
         step->work >= step->work_limit) {
-        return error_set(error, ERROR_BUSY, "the iterator is paused");
+        return error_set(error, ERROR_BUSY, "the key scan was paused to let other requests run");
     }
     if (!step->is_admitted) {
         step->work_before = step->work;

@@ -372,9 +372,10 @@ static enum error_code scan(struct key_walk *walk, struct listing *listing, bool
     while (!refuse_reply(machine, listing, result) && !listing->is_complete) {
         struct slice key;
         bool found = false;
-        enum error_code code = machine->walks.work < pause_at
-                                   ? key_walk_next(walk, &key, &found, error)
-                                   : error_set(error, ERROR_BUSY, "the walk has paused");
+        enum error_code code =
+            machine->walks.work < pause_at
+                ? key_walk_next(walk, &key, &found, error)
+                : error_set(error, ERROR_BUSY, "the key scan was paused to let other requests run");
         if (code != ERROR_NONE || (found && refuse_key(listing, key, result))) {
             listing->stalls += listing->keys == keys_before;
             return code;

@@ -31,7 +31,7 @@ enum {
 
 static enum error_code damaged(const struct machine *machine, struct error *error,
                                const char *what) {
-    return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; rebuild it from its peers",
+    return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
                      machine->tables.database.path, what);
 }
 

@@ -26,7 +26,7 @@ enum { RESULTS_ID, RESULTS_SESSION, RESULTS_CHUNK, RESULTS_RESULTS };
 
 static enum error_code damaged(const struct machine *machine, struct error *error,
                                const char *what) {
-    return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; rebuild it from its peers",
+    return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
                      machine->tables.database.path, what);
 }
 
@@ -51,7 +51,7 @@ static enum error_code load_session(struct loading *loading, struct error *error
     if (reader.failed || reader.rest.size > LIMIT_PROJECT_NAME || expires_at_ms == 0 || low == 0 ||
         low > INT64_MAX || loading->count == ONCE_SESSIONS_MAX ||
         once_find(loading->once, id) != NULL) {
-        return damaged(loading->machine, error, "a session record is corrupt");
+        return damaged(loading->machine, error, "a ONCE session record is invalid");
     }
     struct once_session *session =
         once_add(loading->once, id, tables_u64(tables, all, SESSION_TTL), expires_at_ms, low);
@@ -117,11 +117,11 @@ static enum error_code load_chunk(struct loading *loading, struct error *error) 
         chunk->row > loading->once->last_row ? chunk->row : loading->once->last_row;
     while (reader.rest.size > 0) {
         if (!load_result(loading->once, session, chunk, &reader)) {
-            return damaged(machine, error, "a stored result is corrupt");
+            return damaged(machine, error, "a stored ONCE result is invalid");
         }
     }
     if (chunk->count == 0) {
-        return damaged(machine, error, "a row of stored results is empty");
+        return damaged(machine, error, "a record of stored ONCE results is empty");
     }
     return ERROR_NONE;
 }
@@ -382,7 +382,7 @@ static enum error_code compare(struct machine *machine, const struct once *count
         return error_set(error, ERROR_CORRUPT,
                          "%s is corrupt: found %zu sessions with %" PRIu64
                          " bytes and digest %" PRIx64 ", expected %zu with %" PRIu64 " and %" PRIx64
-                         "; rebuild it from its peers",
+                         "; see docs/corruption.md",
                          machine->tables.database.path, counted->count, counted->bytes,
                          counted->digest, kept->count, kept->bytes, kept->digest);
     }

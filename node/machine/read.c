@@ -299,7 +299,8 @@ enum error_code read_command(struct machine *machine, const struct command *comm
     struct project *project = projects_find(&machine->projects, command->project);
     size_t kind = (size_t)command->kind;
     if (kind >= sizeof(handlers) / sizeof(handlers[0]) || handlers[kind] == NULL) {
-        result_set_error(result, ERROR_INVALID, "command %zu is not read-only", kind);
+        result_set_error(result, ERROR_INVALID,
+                         "internal error: command %zu of a read batch is not read-only", kind);
         return ERROR_NONE;
     }
     if (splits_refuse(machine, command, result) || !access_is_allowed(machine, command, result)) {

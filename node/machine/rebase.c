@@ -7,7 +7,8 @@ enum error_code machine_rebase(struct machine *machine, uint64_t index, struct e
     struct machine_state *state = &machine->state;
     if (index < state->applied_index) {
         return error_set(error, ERROR_INVALID,
-                         "%s is at entry %" PRIu64 " and cannot move back to %" PRIu64,
+                         "cannot restore or recover %s: it has applied log entry %" PRIu64
+                         ", which is after the requested starting index %" PRIu64,
                          machine->tables.database.path, state->applied_index, index);
     }
     if (state->applied_index == 0 || state->applied_index == index) {

@@ -25,7 +25,7 @@ static enum error_code differs(const struct recount *recount, struct error *erro
                                uint64_t counted, uint64_t kept) {
     return error_set(error, ERROR_CORRUPT,
                      "%s is corrupt: %s: found %" PRIu64 ", expected %" PRIu64
-                     "; rebuild it from its peers",
+                     "; see docs/corruption.md",
                      recount->machine->tables.database.path, what, counted, kept);
 }
 
@@ -46,7 +46,8 @@ static enum error_code compare_kept(const struct recount *recount, struct row_pl
     const struct kept_row *kept = lsm_get_cached(recount->machine->lsm, place);
     return kept == NULL || (kept->row.exists && kept->row.hash == row->hash)
                ? ERROR_NONE
-               : differs(recount, error, "a cached record", row->hash, kept->row.hash);
+               : differs(recount, error, "checksum of a key on disk compared with its cached copy",
+                         row->hash, kept->row.hash);
 }
 
 static enum error_code count_row(struct recount *recount, struct row_place place,
@@ -58,7 +59,7 @@ static enum error_code count_row(struct recount *recount, struct row_place place
         return ERROR_NONE;
     }
     if (project == NULL || project->epoch != place.epoch) {
-        return differs(recount, error, "a record has an unknown project epoch", 1, 0);
+        return differs(recount, error, "keys that belong to a deleted or cleared project", 1, 0);
     }
     uint64_t hash = digest_row(project->seed, place.key, value, row->expires_at_ms);
     if (hash != row->hash) {
@@ -103,10 +104,11 @@ static enum error_code compare_projects(const struct recount *recount, struct er
         const struct project *project = machine->projects.by_id[i];
         const struct sums *sums = &recount->projects[i];
         if (sums->keys != project->keys) {
-            return differs(recount, error, "keys of a project", sums->keys, project->keys);
+            return differs(recount, error, "number of keys of a project", sums->keys,
+                           project->keys);
         }
         if (sums->used_bytes != project->used_bytes) {
-            return differs(recount, error, "bytes of a project", sums->used_bytes,
+            return differs(recount, error, "size in bytes of a project", sums->used_bytes,
                            project->used_bytes);
         }
         if (sums->digest != project->digest) {
@@ -141,7 +143,8 @@ static enum error_code compare_expiry(const struct recount *recount, struct erro
     return code != ERROR_NONE || next_ms == 0 ||
                    expiry_is_due(machine->state.next_expiry_ms, next_ms)
                ? code
-               : differs(recount, error, "next expiry", next_ms, machine->state.next_expiry_ms);
+               : differs(recount, error, "earliest key expiry time", next_ms,
+                         machine->state.next_expiry_ms);
 }
 
 static enum error_code compare_results(const struct recount *recount, struct error *error) {
@@ -149,7 +152,8 @@ static enum error_code compare_results(const struct recount *recount, struct err
     enum error_code code = once_recount(recount->machine, &large, error);
     return code != ERROR_NONE || large == recount->large_results
                ? code
-               : differs(recount, error, "large results", recount->large_results, large);
+               : differs(recount, error, "number of large stored ONCE results",
+                         recount->large_results, large);
 }
 
 enum error_code machine_recount(struct machine *machine, struct error *error) {

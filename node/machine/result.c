@@ -201,8 +201,10 @@ enum error_code result_decode(struct slice bytes, struct result *result, struct 
                          "the encoded result of %zu bytes has an inconsistent length", bytes.size);
     }
     if (!result_is_valid(&view)) {
-        return error_set(error, ERROR_INVALID, "result of kind %u, code %u, %zu bytes is malformed",
-                         (unsigned)view.kind, (unsigned)view.code, view.data.size);
+        return error_set(
+            error, ERROR_INVALID,
+            "cannot decode a command's result: it is malformed (type %u, error code %u, %zu bytes)",
+            (unsigned)view.kind, (unsigned)view.code, view.data.size);
     }
     result->kind = view.kind;
     result->code = view.code;

@@ -12,8 +12,8 @@ static enum error_code damaged_value(const struct project *project, struct slice
                                      struct error *error) {
     int shown = key.size < 64 ? (int)key.size : 64;
     return error_set(error, ERROR_CORRUPT,
-                     "project %s, key %.*s: the stored value does not match its checksum; rebuild "
-                     "this shard from its peers",
+                     "project %s, key %.*s: the stored value does not match its checksum; see "
+                     "docs/corruption.md",
                      project_label(project_name(project)).text, shown, (const char *)key.data);
 }
 

@@ -22,7 +22,7 @@ enum error_code splits_load(struct machine *machine, struct error *error) {
     }
     if (!slot_map_decode(tables_bytes(tables, STATEMENT_SPLITS_GET, 0), &machine->slots)) {
         code = error_set(error, ERROR_CORRUPT,
-                         "%s is corrupt: its list of splits is invalid; rebuild it from its peers",
+                         "%s is corrupt: its list of splits is invalid; see docs/corruption.md",
                          tables->database.path);
     }
     tables_reset(tables, STATEMENT_SPLITS_GET);

@@ -129,7 +129,7 @@ static enum error_code verify(struct tables *tables, unsigned level_max, struct 
     code = code == ERROR_NONE ? check_format(tables, level_max, error) : code;
     if (code == ERROR_NONE && !has_checksum && tables->level >= CHECKSUM_LEVEL) {
         return error_set(error, ERROR_CORRUPT,
-                         "%s is corrupt: its checksum is missing; rebuild it from its peers",
+                         "%s is corrupt: its checksum is missing; see docs/corruption.md",
                          database->path);
     }
     /* The checksum covers what a scan returns. Updates also rely on interior pages and the free

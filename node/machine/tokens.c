@@ -179,10 +179,9 @@ void tokens_purge(struct machine *machine, uint64_t now_ms, uint64_t *left_ms) {
 /* --- reading the table ----------------------------------------------------------------------- */
 
 static enum error_code damaged(const struct machine *machine, struct error *error) {
-    return error_set(
-        error, ERROR_CORRUPT,
-        "%s is corrupt: its tokens do not match its projects; rebuild it from its peers",
-        machine->tables.database.path);
+    return error_set(error, ERROR_CORRUPT,
+                     "%s is corrupt: its tokens do not match its projects; see docs/corruption.md",
+                     machine->tables.database.path);
 }
 
 /* The current row of STATEMENT_TOKEN_ALL; false when it cannot be one. */

@@ -8,7 +8,9 @@
 
 static enum error_code refuse_foreign(const struct backup_shard *shard, struct error *error) {
     return error_set(error, ERROR_CORRUPT,
-                     "the splits in %s are inconsistent with the other shards", shard->file);
+                     "the history of shard splits in backup file %s is inconsistent with the other "
+                     "shards; use another backup",
+                     shard->file);
 }
 
 /* Adds the shard's list to `all`. */

@@ -63,7 +63,9 @@ static enum error_code check_shard(const char *backup_dir, const struct backup_m
     bool fits = state.applied_index == described->index && state.applied_term == described->term &&
                 strcmp(digest, described->digest) == 0;
     return fits ? ERROR_NONE
-                : error_set(error, ERROR_CORRUPT, "%s does not match the manifest", path);
+                : error_set(error, ERROR_CORRUPT,
+                            "%s does not match the manifest of the backup; use another backup",
+                            path);
 }
 
 /* With `replicas` a node begins with its share of the shards. */

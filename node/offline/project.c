@@ -53,7 +53,9 @@ static enum error_code flush(struct exporting *exporting, struct error *error) {
     struct buffer *out = &exporting->out;
     bool good = fwrite(out->data, 1, out->size, stdout) == out->size && fflush(stdout) == 0;
     out->size = 0;
-    return good ? ERROR_NONE : error_set_errno(error, errno, "cannot write");
+    return good ? ERROR_NONE
+                : error_set_errno(error, errno,
+                                  "cannot write the project's keys to standard output");
 }
 
 static enum error_code put_key(struct exporting *exporting, struct slice key, struct error *error) {
@@ -101,7 +103,9 @@ static enum error_code put_page(struct exporting *exporting, const struct result
         left = reader.failed ? 1 : left;
     }
     return code == ERROR_NONE && (reader.failed || !is_sound)
-               ? error_set(error, ERROR_CORRUPT, "a key listing is truncated")
+               ? error_set(error, ERROR_CORRUPT,
+                           "cannot export the project: the restored shard returned a truncated "
+                           "list of keys")
                : code;
 }
 

@@ -177,7 +177,10 @@ static enum error_code apply_part(struct replaying *all, struct replayed *shard,
             continue;
         }
         if (entry.index != next) {
-            return error_set(error, ERROR_CORRUPT, "an archived entry is missing");
+            return error_set(error, ERROR_CORRUPT,
+                             "log entry %" PRIu64
+                             " is missing from the archive; choose an earlier time with --until",
+                             next);
         }
         code = time_of(&entry, &time_ms, error);
         if (code == ERROR_NONE && time_ms > all->until_ms) {

@@ -188,8 +188,8 @@ static void fetched(void *data, enum error_code code, uint64_t first, struct log
     bool current = fetch->epoch == shard->applier->fetch_epoch;
     mem_free(fetch);
     if (code == ERROR_CORRUPT) {
-        assert_fatal("shard %u: entry %llu cannot be read from the log: it is corrupt; rebuild "
-                     "this node from its peers",
+        assert_fatal("shard %u: entry %llu cannot be read from the log: it is corrupt; replace the "
+                     "node (docs/runbook.md#replacing-a-node)",
                      shard->options.number, (unsigned long long)first);
     }
     if (current) {

@@ -116,7 +116,8 @@ static void verify_done(struct job *job) {
                   shard_snapshot_pins(shard) == 0;
     struct error error = job->error;
     if (job->code == ERROR_NONE) {
-        (void)error_set(&error, ERROR_MISMATCH, "its last entry differs from the announced one");
+        (void)error_set(&error, ERROR_MISMATCH,
+                        "the snapshot ends at a different log entry than its sender announced");
     }
     job_free(job);
     /* Jobs that apply entries may still be under way: the install job runs behind them, and nothing

@@ -252,8 +252,9 @@ enum added { ADDED, REFUSED, FULL };
 static enum added add_effects(struct line *line, struct run *run, struct slice bytes,
                               struct effects *effects) {
     if (bytes.size > EFFECTS_MAX) {
-        run_refuse(line, run, ERROR_TOOBIG,
-                   "this script's writes are larger than a log entry; nothing was written");
+        run_refuse(
+            line, run, ERROR_TOOBIG,
+            "this script's writes exceed the size limit of a Raft log entry; nothing was written");
         return REFUSED;
     }
     if (effects->count > 0 && effects->batch.size + bytes.size > SCRIPTS_BATCH_BYTES) {
@@ -481,7 +482,8 @@ static void take_read(struct line *line, struct run *run) {
         answer(line, run, run->reply);
     } else if (++run->tries >= SCRIPTS_READ_TRIES) {
         run_refuse(line, run, ERROR_BUSY,
-                   "this script accesses different keys on every run; name them in KEYS");
+                   "cannot load the script's keys, because it accesses different keys on every "
+                   "run; name them in KEYS");
     }
 }
 

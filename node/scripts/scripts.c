@@ -181,7 +181,8 @@ static void take_calls(struct scripts *scripts) {
         list_init(&run->link);
         if (!decode_run(run, buffer_slice(&run->script.command))) {
             struct result result = {0};
-            result_set_error(&result, ERROR_INVALID, "malformed script call");
+            result_set_error(&result, ERROR_INVALID,
+                             "internal error: the shard's leader cannot decode the script request");
             router_answer_script(scripts->options.router, &run->script, &result);
             result_free(&result);
             buffer_free(&run->script.command);

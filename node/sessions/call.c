@@ -276,7 +276,9 @@ static void check_exec(const struct reply_place *place, struct result *result) {
         result->kind == RESULT_ERROR || result->kind == RESULT_NIL ||
         (result->kind == RESULT_RESULTS && bytes_get_u32(result->data.data) == place->plan.results);
     if (!fits) {
-        result_set_error(result, ERROR_INVALID, "the reply does not match the transaction");
+        result_set_error(result, ERROR_INVALID,
+                         "internal error: the leader did not return one result for each command of "
+                         "the transaction");
     }
 }
 
@@ -669,7 +671,8 @@ bool call_check_level(struct call *call, unsigned level) {
         return true;
     }
     if (session_status(call->session)->is_level_unsure) {
-        call_error(call, "NOLEADER", "this node does not know the cluster's feature level yet");
+        call_error(call, "NOLEADER",
+                   "this node does not know the cluster's feature level yet; try again");
     } else {
         struct error error;
         (void)REFUSE(&error, REASON_LEVEL_REQUIRED, .name = call->verb->name, .level = level);

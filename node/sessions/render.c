@@ -50,6 +50,7 @@ static const char *const rewordings[][2] = {
     {"a project's token does not administer projects",
      "a project token cannot manage projects; authenticate as service or admin"},
     {"a token of this number exists; try again", "the generated token ID is in use; try again"},
+    {"bytes together", "bytes in total; read fewer keys at a time"},
     {"impossible token", "invalid token ID or access level"},
     {"invalid expire time of a token", "the token's expiry time is out of range"},
     {"another split is under way; try again", "another split is in progress; try again"},
@@ -73,6 +74,12 @@ static void write_error(struct buffer *out, const struct result_view *result) {
                      rewordings[i][1]);
             break;
         }
+    }
+    /* The stored message has only the figures: "project shop: 11 of 10 bytes". */
+    if (result->code == ERROR_QUOTA) {
+        snprintf(text + size, sizeof text - size,
+                 " of the storage quota would be used; delete keys or raise the quota with PROJECT "
+                 "SET-QUOTA");
     }
     resp_write_error(out, error_prefix(result->code),
                      size > 0 ? text : error_describe(result->code));

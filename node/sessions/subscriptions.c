@@ -282,12 +282,13 @@ static void subscriber_on_lost(void *data, enum feed_loss loss, uint64_t index) 
     subscriber->told = 0; /* another event comes next */
     subscriber->told_names = 0;
     if (loss == FEED_TOO_SLOW) {
-        session_drop(subscriber->session, "the client does not read its messages, and the change "
-                                          "feed's history (feed_history) has moved past it");
+        session_drop(subscriber->session,
+                     "the client does not read its messages fast enough: undelivered events were "
+                     "discarded from the change feed's history (feed_history)");
     } else if (has_token(subscriber->token)) {
-        end_access(
-            subscriber->session,
-            "this replica has skipped entries that may have revoked the token; connect again");
+        end_access(subscriber->session,
+                   "the subscription ended because this replica skipped log entries and cannot "
+                   "tell whether the token was revoked; connect again");
     }
 }
 

@@ -246,9 +246,10 @@ static bool is_mostly_deleted(const struct job *job) {
 static enum error_code write_old_form(struct job *job, const char *path) {
     uint64_t wanted = old_form_bytes(&job->flushed);
     if (wanted > job->room_bytes) {
-        return error_set(&job->error, ERROR_NOSPACE,
-                         "not enough space for a snapshot of about %llu bytes, %llu are free",
-                         (unsigned long long)wanted, (unsigned long long)job->room_bytes);
+        return error_set(
+            &job->error, ERROR_NOSPACE,
+            "not enough disk space for a snapshot of about %llu bytes: only %llu bytes are free",
+            (unsigned long long)wanted, (unsigned long long)job->room_bytes);
     }
     return machine_export_write(job->export, path, &job->error);
 }

@@ -351,7 +351,7 @@ class VerifyTest(Tools):
                 self.assertIn("NOT CHECKED", out)
                 self.assertIn(words, out)
                 self.assertNotIn("CORRUPT", out)
-                self.assertNotIn("rebuild", out)
+                self.assertNotRegex(out, "rebuild|corruption.md")
         status, _, err = self.server("verify", os.path.join(cluster.directory, "nothing"))
         self.assertEqual(status, 1)
         self.assertIn("not a data directory", err)

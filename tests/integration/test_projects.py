@@ -104,6 +104,7 @@ class ProjectTest(ClusterTest):
         self.assertEqual(len(stored), 250)
         self.assertEqual(len(refused), 50)
         message = f"QUOTA project p: {251 * size} of {250 * size + 7} bytes"
+        message += " of the storage quota would be used; delete keys or raise the quota with PROJECT SET-QUOTA"
         self.assertEqual({reply.text for reply in refused}, {message})
         self.assertEqual(info_of(self.connect(cluster[2]), "p")["used_bytes"], 250 * size)
         client.call("AUTH", "p", "x")

@@ -70,7 +70,7 @@ function partAt(words, at) {
   const kind = upper(words[at]);
   const rule = RULES.get(kind);
   if (rule === undefined) {
-    throw refuse(`'${words[at].toString('utf8', 0, 64)}' is not one of CHECK, EQUAL, GET, SET, SUM, DEL, EXPIRE and PERSIST`);
+    throw refuse(`'${words[at].toString('utf8', 0, 64)}' is not an ATOMIC operation; expected CHECK, EQUAL, GET, SET, SUM, DEL, EXPIRE or PERSIST`);
   }
   const wrong = () => refuse(`${kind} takes ${rule.syntax}`);
   if (words.length - at < rule.words) {
@@ -247,7 +247,8 @@ function planAll(rows, parts) {
     inPart(i + 1, () => {
       read += part.kind === 'GET' && planned.exists ? valueOf(planned).length : 0;
       if (read > READ_MAX) {
-        throw new Refusal('TOOBIG', `the values that are read have more than ${READ_MAX} bytes together`);
+        const text = `the values that are read have more than ${READ_MAX} bytes in total; read fewer keys at a time`;
+        throw new Refusal('TOOBIG', text);
       }
       answers.push(plan(rows, planned, part));
     });

@@ -99,7 +99,8 @@ class Rows {
   checkQuota(added, removed) {
     const wanted = this.usedBytes - removed + added;
     if (added > removed && wanted > this.quota) {
-      throw new Refusal('QUOTA', `project ${this.#project}: ${wanted} of ${this.quota} bytes`);
+      const usage = `project ${this.#project}: ${wanted} of ${this.quota} bytes of the storage quota would be used`;
+      throw new Refusal('QUOTA', `${usage}; delete keys or raise the quota with PROJECT SET-QUOTA`);
     }
   }
 

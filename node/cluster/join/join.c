@@ -347,8 +347,8 @@ static enum error_code check_logs(const struct join *join, struct error *error) 
         if (group_is_blank(shards_group(join->shards, i)) &&
             workers_initial_state(shards_workers(join->shards), i).applied_index > 0) {
             return error_set(error, ERROR_CORRUPT,
-                             "shard %u has data but no log: the log directory was lost; rebuild "
-                             "this node from its peers (docs/runbook.md)",
+                             "shard %u has data but no log: the log directory was lost; replace "
+                             "the node (docs/runbook.md#replacing-a-node)",
                              i);
         }
     }

@@ -162,7 +162,9 @@ void upgrade_update(struct upgrade *upgrade, uint64_t now_ms) {
 static enum error_code set_delay(struct upgrade *upgrade, uint64_t after_ms, struct error *error) {
     struct upgrade_timer timer = upgrade->timer;
     if (upgrade->is_writing) {
-        return error_set(error, ERROR_BUSY, "the upgrade timer is being saved; try again");
+        return error_set(
+            error, ERROR_BUSY,
+            "cannot change the upgrade delay while the upgrade timer is being saved; try again");
     }
     timer.after_ms = after_ms < UPGRADE_FOREVER ? after_ms : UPGRADE_FOREVER;
     timer.setting++;

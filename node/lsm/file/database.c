@@ -20,15 +20,14 @@ enum error_code database_error(const struct database *database, int rc, struct e
         return error_set(error, ERROR_NOSPACE, "%s: no space left on disk", database->path);
     }
     if (primary == SQLITE_CORRUPT || primary == SQLITE_NOTADB) {
-        return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; rebuild it from its peers",
+        return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
                          database->path, sqlite3_errstr(rc));
     }
     /* All SQL is fixed, so it fails to compile only if the schema or the header is corrupt. */
     if (primary == SQLITE_ERROR) {
-        return error_set(
-            error, ERROR_CORRUPT,
-            "%s is corrupt: its schema or header is invalid; rebuild it from its peers",
-            database->path);
+        return error_set(error, ERROR_CORRUPT,
+                         "%s is corrupt: its schema or header is invalid; see docs/corruption.md",
+                         database->path);
     }
     if (primary == SQLITE_BUSY || primary == SQLITE_LOCKED) {
         return error_set(error, ERROR_LOCKED, "%s is in use by another process", database->path);
@@ -63,8 +62,7 @@ enum error_code database_connect_as_it_is(struct database *database, const char 
                                           const char *pragmas, struct error *error) {
     const char *path = database->path;
     if (!files_exists(path, "")) {
-        return error_set(error, ERROR_CORRUPT, "%s is missing; rebuild this shard from its peers",
-                         path);
+        return error_set(error, ERROR_CORRUPT, "%s is missing; see docs/corruption.md", path);
     }
     char *uri = immutable_uri(path);
     int rc = sqlite3_open_v2(
@@ -184,7 +182,7 @@ enum error_code database_check_pages(const struct database *database, struct err
     if (rc != SQLITE_ROW) {
         code = database_error(database, rc, error);
     } else if (strcmp((const char *)sqlite3_column_text(statement, 0), "ok") != 0) {
-        code = error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; rebuild it from its peers",
+        code = error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
                          database->path, (const char *)sqlite3_column_text(statement, 0));
     }
     sqlite3_finalize(statement);

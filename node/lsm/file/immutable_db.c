@@ -132,8 +132,8 @@ enum error_code immutable_db_next(struct database *file, sqlite3_stmt *statement
 
 enum error_code immutable_db_damaged(const struct database *file, const char *what, uint64_t number,
                                      struct error *error) {
-    return error_set(error, ERROR_CORRUPT,
-                     "%s is corrupt: %s %llu does not match its checksum or is missing; rebuild "
-                     "this shard from its peers",
-                     file->path, what, (unsigned long long)number);
+    return error_set(
+        error, ERROR_CORRUPT,
+        "%s is corrupt: %s %llu does not match its checksum or is missing; see docs/corruption.md",
+        file->path, what, (unsigned long long)number);
 }

@@ -131,10 +131,14 @@ enum error_code lsm_flush_write(struct lsm *lsm, struct error *error) {
     writer.edit.run = ++lsm->last_run;
     pthread_mutex_unlock(&lsm->lock);
     if (has_doubt) {
-        return error_set(error, ERROR_BUSY, "%s: the manifest must be synced first", lsm->path);
+        return error_set(error, ERROR_BUSY,
+                         "%s: cannot flush until the previous manifest update is synced to disk",
+                         lsm->path);
     }
     if (n_runs >= RUNS_MAX) {
-        return error_set(error, ERROR_BUSY, "%s: compaction is behind", lsm->path);
+        return error_set(error, ERROR_BUSY,
+                         "%s: cannot flush until compaction has reduced the number of SSTables",
+                         lsm->path);
     }
     enum error_code code = write_rows(&writer, error);
     code = code == ERROR_NONE ? blob_writer_end(&writer.values, &writer.edit, error) : code;

@@ -74,7 +74,7 @@ static enum error_code pause_walk(struct lsm *lsm, struct error *error) {
     struct iterator_budget *walks = &lsm->walks;
     walks->pauses += walks->left == 0 && walks->paused_step != lsm->gaps.step;
     walks->paused_step = lsm->gaps.step;
-    return error_set(error, ERROR_BUSY, "the iterator is paused");
+    return error_set(error, ERROR_BUSY, "the key scan was paused to let other requests run");
 }
 
 /* ---- the memtable ---- */

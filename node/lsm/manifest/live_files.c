@@ -315,12 +315,11 @@ enum error_code lsm_share_files(const char *from, const char *to, struct error *
 enum error_code lsm_read_blob(struct lsm *lsm, uint64_t number, struct buffer *value,
                               struct error *error) {
     struct lsm_file *file = version_blob_file(lsm->current, number);
-    return file != NULL
-               ? blob_file_read(&file->blob_file, number, value, error)
-               : error_set(
-                     error, ERROR_CORRUPT,
-                     "%s: no blob file contains value %llu; rebuild this shard from its peers",
-                     lsm->path, (unsigned long long)number);
+    return file != NULL ? blob_file_read(&file->blob_file, number, value, error)
+                        : error_set(error, ERROR_CORRUPT,
+                                    "%s is corrupt: a key refers to large value %llu, which is in "
+                                    "none of the shard's blob files; see docs/corruption.md",
+                                    lsm->path, (unsigned long long)number);
 }
 
 bool lsm_is_cleared(const struct lsm *lsm, uint64_t project, uint64_t epoch) {

@@ -51,7 +51,8 @@ static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *st
                                ? ERROR_NONE
                                : database_error(&cursor->file->file, rc, error);
     if (!is_sound) {
-        code = error_set(error, ERROR_CORRUPT, "%s: a value's size does not match its record",
+        code = error_set(error, ERROR_CORRUPT,
+                         "%s is corrupt: the size of a value differs from its recorded size",
                          cursor->file->file.path);
     }
     cursor->at = 0;
@@ -203,10 +204,9 @@ enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct 
     (void)close(fd);
     uint64_t found = UINT64_C(1) << 32 | crc; /* The extra bit keeps it from being 0. */
     if (code == ERROR_NONE && *checksum != 0 && *checksum != found) {
-        return error_set(error, ERROR_CORRUPT,
-                         "%s is corrupt: the file does not match its checksum; rebuild this shard "
-                         "from its peers",
-                         path);
+        return error_set(
+            error, ERROR_CORRUPT,
+            "%s is corrupt: the file does not match its checksum; see docs/corruption.md", path);
     }
     *checksum = found;
     return code;

@@ -161,7 +161,7 @@ export function keys({ fresh }) {
     const { leader, shard, ...usage } = await kv.usage();
     assert.deepEqual(usage, { keys: 1, usedBytes: 7, quotaBytes: 100 });
     assert.ok(leader > 0 && shard >= 0);
-    const message = `QUOTA project ${kv.name}: 103 of 100 bytes`;
+    const message = `QUOTA project ${kv.name}: 103 of 100 bytes of the storage quota would be used; delete keys or raise the quota with PROJECT SET-QUOTA`;
     const refused = { name: 'KvError', code: 'QUOTA', retryable: false, outcome: 'not-done', message };
     await assert.rejects(kv.set('abc', 'x'.repeat(98)), refused);
     await assert.rejects(kv.setMany({ abc: 'x'.repeat(98) }), refused);

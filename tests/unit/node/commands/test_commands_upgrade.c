@@ -59,8 +59,8 @@ TEST_WITH(what_has_no_older_words_is_refused, setup, session_fixture_end) {
 TEST_WITH(a_node_that_catches_up_refuses_nothing_for_good, setup, session_fixture_end) {
     t.status.is_level_unsure = true;
     feed("ATOMIC SUM n 1\r\n");
-    assert_string_equal(sent(),
-                        "-NOLEADER this node does not know the cluster's feature level yet\r\n");
+    assert_string_equal(
+        sent(), "-NOLEADER this node does not know the cluster's feature level yet; try again\r\n");
     assert_int_equal(t.n_ops, 0);
 }
 

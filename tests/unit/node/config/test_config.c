@@ -208,8 +208,7 @@ TEST(as_many_nodes_as_there_may_be) {
     assert_int_equal(parse(text), ERROR_NONE);
     add_nodes(text, 17, 84, "");
     assert_int_equal(parse(text), ERROR_INVALID);
-    assert_non_null(
-        strstr(error.message, "at most 16 nodes vote in every shard; set replicas = 3"));
+    assert_non_null(strstr(error.message, "a shard can have at most 16; set replicas = 3"));
     strcat(text, "replicas = 2\n");
     assert_int_equal(parse(text), ERROR_INVALID);
     assert_non_null(strstr(error.message, "too few to survive a node failure"));
@@ -283,9 +282,9 @@ TEST(many_shards_share_the_memory) {
 TEST(ceiling_of_memory) {
     assert_int_equal(parse("max_memory = 0\n" MINIMAL), ERROR_NONE);
     assert_refused("max_memory = 300MiB\n" MINIMAL,
-                   "node.conf:1: max_memory = '314572800': must be at least 984MiB, one and a half "
-                   "times what the node itself may need: log_cache, shard_cache and feed_history "
-                   "of each shard, and 64MiB; raise max_memory or lower these settings");
+                   "node.conf:1: max_memory = '314572800': must be at least 984MiB, which is 1.5 "
+                   "times the sum of log_cache, each shard's shard_cache and feed_history, "
+                   "and a fixed overhead of 64MiB; raise max_memory or lower these settings");
     assert_int_equal(parse("max_memory = 300MiB\nshard_cache = 2MiB\n" MINIMAL), ERROR_NONE);
     assert_int_equal(config.max_memory, 300 * MIB);
     assert_refused("requests_per_second = 1000001\n" MINIMAL,

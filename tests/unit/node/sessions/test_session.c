@@ -79,7 +79,7 @@ TEST_WITH(results, setup, session_fixture_end) {
     complete_bulk(1, 0, 'x');
     complete_bulk(2, 3, 'x');
     struct result error = {0};
-    result_set_error(&error, ERROR_QUOTA, "quota of 10 bytes\r\nreached");
+    result_set_error(&error, ERROR_BUSY, "limit of 10 bytes\r\nreached");
     complete(3, error);
     complete(4, (struct result){.kind = RESULT_ERROR, .code = ERROR_UNCERTAIN});
     struct result numbers = {.kind = RESULT_INTEGERS};
@@ -87,7 +87,7 @@ TEST_WITH(results, setup, session_fixture_end) {
     buffer_put_u64(&numbers.data, 8);
     complete(5, numbers);
     assert_string_equal(sent_by(t.session),
-                        "$-1\r\n$0\r\n\r\n$3\r\nxxx\r\n-QUOTA quota of 10 bytes  reached\r\n"
+                        "$-1\r\n$0\r\n\r\n$3\r\nxxx\r\n-BUSY limit of 10 bytes  reached\r\n"
                         "-UNCERTAIN the request may or may not have been executed\r\n"
                         "*2\r\n:7\r\n:8\r\n");
     assert_int_equal(t.wakes, 6);

@@ -114,8 +114,8 @@ TEST_WITH(exec_says_what_became_of_it, setup, session_fixture_end) {
                                 "transaction\r\n");
     feed("MULTI\r\nSET a 1\r\nEXEC\r\n");
     complete(2, (struct result){.kind = RESULT_OK});
-    assert_string_equal(sent(),
-                        "+OK\r\n+QUEUED\r\n-ERR the reply does not match the transaction\r\n");
+    assert_string_equal(sent(), "+OK\r\n+QUEUED\r\n-ERR internal error: the leader did not return "
+                                "one result for each command of the transaction\r\n");
 }
 
 TEST_WITH(reset_forgets_all_of_it, setup, session_fixture_end) {
@@ -192,11 +192,15 @@ TEST_WITH(a_watch_that_failed_aborts, setup, session_fixture_end) {
                                 "discarded because of previous errors.\r\n");
     feed("WATCH a\r\n");
     complete(1, (struct result){.kind = RESULT_OK});
-    assert_string_equal(sent(), "-ERR the leader returned no versions\r\n");
+    assert_string_equal(
+        sent(),
+        "-ERR WATCH failed: the shard's leader did not return the versions of the keys\r\n");
     assert_reply("UNWATCH\r\n", "+OK\r\n");
     feed("WATCH a b\r\n");
     complete_versions(2, (uint64_t[]){7}, 1);
-    assert_string_equal(sent(), "-ERR the leader returned no versions\r\n");
+    assert_string_equal(
+        sent(),
+        "-ERR WATCH failed: the shard's leader did not return the versions of the keys\r\n");
     assert_reply("UNWATCH\r\nMULTI\r\nEXEC\r\n", "+OK\r\n+OK\r\n*0\r\n");
 }
 

@@ -307,7 +307,7 @@ TEST_WITH(watch, setup, teardown) {
                                 "*4 $5 event :6 $7 persist $6 user:2 "
                                 "*4 $5 event :6 $8 progress $0  ");
     assert_reply("WATCHKEYS b\r\n",
-                 "-ERR this connection already has a watch; send UNWATCHKEYS first ");
+                 "-ERR WATCHKEYS is already active on this connection; send UNWATCHKEYS first ");
     happen(MACHINE_EVENT_SET, "other");
     assert_reply("UNWATCHKEYS\r\n", "*3 $11 unwatchkeys $5 user: :7 ");
     assert_reply("UNWATCHKEYS\r\n", "*3 $11 unwatchkeys $-1 :0 ");
@@ -642,7 +642,7 @@ TEST_WITH(gap_with_a_token, setup, teardown) {
     complete_nil();
     sent();
     feed_restart(t.feed, 0, 50);
-    assert_memory_equal(sent(), "-NOAUTH this replica has skipped", 32);
+    assert_memory_equal(sent(), "-NOAUTH the subscription ended", 30);
     assert_true(session_is_finished(t.session));
 }
 
