@@ -41,7 +41,7 @@ static int open_client(struct cli *cli, ikv_options *options) {
     char message[512] = "";
     int error = ikv_options_set_number(options, IKV_OPTION_TIMEOUT_MS, connection->timeout_ms);
     if (error != IKV_OK) {
-        return cli_fail(cli, EXIT_USAGE, "--timeout is out of range");
+        return cli_fail(cli, EXIT_USAGE, "--timeout must be from 1ms to 24h");
     }
     if (connection->user != NULL) {
         set_text(options, IKV_OPTION_USER, connection->user);
@@ -279,7 +279,7 @@ static void write_out(struct cli *cli) {
     if (!cli->out_failed && fs_write(STDOUT_FILENO, buffer_slice(&cli->out)) != 0) {
         cli->out_failed = true;
         if (errno != EPIPE) {
-            cli_fail(cli, EXIT_LOCAL, "cannot write: %s", strerror(errno));
+            cli_fail(cli, EXIT_LOCAL, "cannot write to standard output: %s", strerror(errno));
         }
     }
     cli->out.size = 0;

@@ -107,7 +107,7 @@ static int write_entry(struct exporting *exporting, const struct buffer *key,
     }
     if (value->type != IKV_STRING || ttl->type != IKV_INTEGER) {
         struct slice text = cli_slice(value->type != IKV_STRING ? value : ttl);
-        return cli_fail(cli, EXIT_REFUSED, "cannot read a key: %.*s", (int)text.size,
+        return cli_fail(cli, EXIT_REFUSED, "cannot read a key for the export: %.*s", (int)text.size,
                         (const char *)text.data);
     }
     struct entry entry = {.key = buffer_slice(key),
@@ -152,7 +152,8 @@ static int read_keys(struct exporting *exporting, const struct buffer *keys, siz
     const ikv_value *value = ikv_reply_value(*reply);
     return value->type == IKV_ARRAY && value->size == 2 * n
                ? EXIT_OK
-               : cli_fail(cli, EXIT_UNREACHABLE, "unexpected reply to a transaction");
+               : cli_fail(cli, EXIT_UNREACHABLE,
+                          "export failed: the server sent an unexpected reply while reading keys");
 }
 
 static int export_one(struct exporting *exporting, const struct buffer *key) {

@@ -175,7 +175,7 @@ static int check_values(struct importing *importing, const struct replacement *a
                ? code
                : cli_fail(importing->cli, EXIT_REFUSED,
                           "%s: a value of %zu bytes exceeds the server's max_value; nothing was "
-                          "changed. --dry-run lists the lines",
+                          "changed. Use --dry-run to list the lines with oversized values",
                           importing->file.name, largest);
 }
 
@@ -379,7 +379,7 @@ static int check_options(const struct cli *cli, const struct arguments *argument
         if (options[i].for_server != is_server &&
             argument_option(arguments, options[i].name) != NULL) {
             return cli_fail(cli, EXIT_USAGE, "--%s applies only to an import from a %s",
-                            options[i].name, is_server ? "file" : "server, as redis://HOST");
+                            options[i].name, is_server ? "file" : "server (redis://HOST)");
         }
     }
     return EXIT_OK;

@@ -149,7 +149,9 @@ static int add_condition(const struct cli *cli, const struct arguments *argument
                         "--if-missing, --if-exists and --if-version are mutually exclusive");
     }
     if (version != NULL && !units_parse_number(version, 0, INT64_MAX, &number)) {
-        return cli_fail(cli, EXIT_USAGE, "--if-version: '%s' is not a version", version);
+        return cli_fail(cli, EXIT_USAGE,
+                        "--if-version: '%s' is not a version: expected an integer of 0 or more",
+                        version);
     }
     if (missing) {
         add(words, "NX");

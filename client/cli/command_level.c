@@ -51,8 +51,8 @@ static int ask(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **
     }
     if (code == EXIT_OK && is_unknown(*reply)) {
         code = cli_fail(cli, EXIT_REFUSED,
-                        "no node supports this command: their release finalizes upgrades "
-                        "automatically; upgrade one node first");
+                        "no node supports cluster level: the nodes run an older release, which "
+                        "finalizes upgrades automatically; upgrade one node first");
     } else if (code == EXIT_OK && error != IKV_OK) {
         code = cli_fail_reply(cli, error, *reply, NULL);
     }

@@ -60,9 +60,10 @@ static int give(struct cli *cli, const struct cluster_info *cluster, const char 
     *given = false;
     if (address == NULL) {
         bool alone = cluster->n_nodes == 1;
-        return alone || over
-                   ? cli_fail(cli, EXIT_UNREACHABLE, "no other node of the cluster answers")
-                   : EXIT_OK;
+        return alone || over ? cli_fail(cli, EXIT_UNREACHABLE,
+                                        "cannot change the node's membership: no other node of the "
+                                        "cluster answers; see invoke-kv cluster status")
+                             : EXIT_OK;
     }
     ikv_reply *reply = NULL;
     int error = ikv_node_command(cli->client, address, 3, words, 0, &reply);
@@ -248,7 +249,8 @@ static int fail_late(struct cli *cli, const struct following *change) {
                         change->wanted->change, change->id);
     }
     return cli_fail(cli, EXIT_NO,
-                    "%s %" PRIu64 ": %u of %u shards so far; the change continues in the "
+                    "%s %" PRIu64
+                    ": stopped waiting with %u of %u shards done; the change continues in the "
                     "background, see invoke-kv cluster %s",
                     change->wanted->change, change->id, change->n_done, change->n_shards,
                     change->is_placed ? "plan" : "status");
@@ -269,8 +271,8 @@ static int follow(struct cli *cli, struct following *change) {
             return tell_done(cli, change->goal->done, change->id);
         }
         if (change->n_done != said) {
-            cli_note(cli, "node %" PRIu64 ": %u of %u shards", change->id, change->n_done,
-                     change->n_shards);
+            cli_note(cli, "node %" PRIu64 ": membership change done in %u of %u shards", change->id,
+                     change->n_done, change->n_shards);
             said = change->n_done;
         }
         if ((int64_t)clock_monotonic_ms() >= change->deadline_ms || cli_interrupted) {
@@ -404,7 +406,9 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
             return code;
         }
         if ((int64_t)clock_monotonic_ms() >= deadline_ms || cli_interrupted) {
-            return cli_fail(cli, EXIT_NO, "timed out transferring the leadership of shard %u",
+            return cli_fail(cli, EXIT_NO,
+                            "timed out transferring the leadership of shard %u; check in invoke-kv "
+                            "cluster status that the new leader is up and not lagging",
                             shard);
         }
         clock_sleep_ms(LOOK_MS / 5);

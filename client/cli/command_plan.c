@@ -148,7 +148,7 @@ static void print_verdict(struct cli *cli, uint64_t replicas, const ikv_value *m
         bytes += copies ? cli_field_number(&moves->elements[i], "bytes") : 0;
     }
     if (replicas == 0) {
-        cli_print(cli, "every node has every shard: `replicas` is not in effect\n");
+        cli_print(cli, "every node has every shard: the `replicas` setting is not in effect\n");
     } else if (moves->size == 0) {
         cli_print(cli, "%" PRIu64 " replicas of each shard; no moves are pending\n", replicas);
     } else {

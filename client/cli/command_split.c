@@ -151,7 +151,8 @@ static void print_json(struct cli *cli, const struct splitting *splitting) {
 static void print_text(struct cli *cli, const struct splitting *splitting) {
     unsigned n = count_slots(&splitting->slots, splitting->shard);
     if (splitting->was_alone) {
-        cli_print(cli, "the project's slot is already isolated in shard %u\n", splitting->shard);
+        cli_print(cli, "the project's hash slot is already isolated in shard %u\n",
+                  splitting->shard);
     } else {
         cli_print(cli, "created shard %u with %u slot%s from shard %u\n", splitting->shard, n,
                   n == 1 ? "" : "s", slot_map_split(&splitting->slots, splitting->shard)->parent);

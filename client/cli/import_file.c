@@ -97,8 +97,10 @@ int import_file_open(struct import_file *file, struct cli *cli, const struct arg
             format);
     }
     if (!text_input_init(&file->text, encoding, read_bytes, file)) {
-        return cli_fail(cli, EXIT_USAGE, "--encoding: '%s' is not known; iconv -l lists them",
-                        encoding);
+        return cli_fail(
+            cli, EXIT_USAGE,
+            "--encoding: '%s' is not a known encoding; run iconv -l to list the encodings",
+            encoding);
     }
     entries_init(&file->entries, forms[form].form, text_input_read, &file->text);
     file->entries.table.form = forms[form].table;

@@ -268,9 +268,11 @@ static int enqueue(struct merge *merge, const struct entry *entry) {
                          .read_ns = clock_monotonic_ns(),
                          .line = entry->line};
     if (row.target == NULL) {
-        return cli_fail(file->cli, EXIT_LOCAL,
-                        "%s: line %" PRIu64 ": the file has more than %d namespaces; split it",
-                        file->name, entry->line, PROJECTS_MAX);
+        return cli_fail(
+            file->cli, EXIT_LOCAL,
+            "%s: line %" PRIu64
+            ": the file has more than %d namespaces; split it into smaller files and import each",
+            file->name, entry->line, PROJECTS_MAX);
     }
     bool is_full = merge->n_queued == merge->n_batches * BATCH_KEYS ||
                    merge->bytes.size + size_of(&row) > merge->n_batches * BATCH_BYTES;

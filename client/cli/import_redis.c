@@ -40,11 +40,11 @@ struct moving {
 
 static int fail_source(const struct moving *moving, const struct error *error) {
     bool is_login = error->code == ERROR_NOAUTH;
-    const char *advice = is_login ? "; you can set the password in REDISCLI_AUTH"
-                         : moving->is_whole || moving->state.count > 0
-                             ? "; not all keys are copied, run the import "
-                               "again, with --strategy replace"
-                             : "";
+    const char *advice =
+        is_login ? "; you can set the password in REDISCLI_AUTH"
+        : moving->is_whole || moving->state.count > 0
+            ? "; not all keys are copied, so run the import again with --strategy replace"
+            : "";
     return cli_fail(moving->cli, is_login ? EXIT_REFUSED : EXIT_UNREACHABLE, "%s: %s%s",
                     moving->url.label, error->message, advice);
 }
@@ -423,7 +423,7 @@ static int report(struct moving *moving, bool is_written) {
     }
     if (!moving->is_dry && !is_written) {
         cli_note(cli, "all keys of %s are copied%s", moving->url.label,
-                 moving->is_blind ? ", as they were when each was read" : "");
+                 moving->is_blind ? ", but changes made during the import may be missing" : "");
     }
     return EXIT_OK;
 }

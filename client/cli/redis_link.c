@@ -47,7 +47,8 @@ static enum error_code connect_socket(struct redis_link *link, const struct redi
                                       struct error *error) {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     if (strlen(url->host) >= sizeof address.sun_path) {
-        return error_set(error, ERROR_INVALID, "the path of the socket is too long");
+        return error_set(error, ERROR_INVALID,
+                         "the Unix socket path is too long (at most 107 bytes)");
     }
     memcpy(address.sun_path, url->host, strlen(url->host) + 1);
     link->socket = connect_to(AF_UNIX, (const struct sockaddr *)&address, sizeof address);

@@ -241,9 +241,10 @@ enum error_code settings_check_environment(char *const *environment, struct erro
         nearest_try(&nearest, slice_of("config"));
         bool is_known = settings_text_is_key(nearest.word, nearest.name);
         if (nearest.name[0] != '\0' && nearest.edits == 1 && !is_known) {
-            return error_set(error, ERROR_INVALID,
-                             "the variable %.*s is not known; did you mean the variable for --%s?",
-                             (int)(size + nearest.word.size), *environment, nearest.name);
+            return error_set(
+                error, ERROR_INVALID,
+                "the environment variable %.*s is not known; did you mean the variable for --%s?",
+                (int)(size + nearest.word.size), *environment, nearest.name);
         }
     }
     return ERROR_NONE;
@@ -314,8 +315,8 @@ static enum error_code resolve_user(const struct settings *settings,
     enum error_code code = read_secret(file, &out->secret, error);
     if (code == ERROR_NONE && !credential_is_login(user, out->secret)) {
         return error_set(error, ERROR_INVALID,
-                         "--user must be service or admin, unless the secret is that of a named "
-                         "credential and begins with " CREDENTIAL_PREFIX);
+                         "--user must be service or admin, unless --secret-file contains a named "
+                         "credential's secret, which begins with " CREDENTIAL_PREFIX);
     }
     return code;
 }

@@ -15,7 +15,8 @@
     X(SETTING_SERVER, "server", 's', "SEEDS", NULL,                                                \
       "nodes of the cluster, HOST:PORT or URLs separated by commas; default 127.0.0.1:7101 to "    \
       "7103")                                                                                      \
-    X(SETTING_PROJECT, "project", 'p', "NAME", NULL, "project to use; default: default")           \
+    X(SETTING_PROJECT, "project", 'p', "NAME", NULL,                                               \
+      "project to use; default: the project named 'default'")                                      \
     X(SETTING_TOKEN, "token", 0, "TOKEN", NULL,                                                    \
       "the project's token; other users of this machine can see it, so prefer --token-file")       \
     X(SETTING_TOKEN_FILE, "token-file", 0, "FILE", "@file", "file with the project's token")       \

@@ -9,7 +9,9 @@ static int tell(struct cli *cli, struct walk *walk, const ikv_value *keys,
         struct slice key = cli_slice(&keys->elements[i]);
         if (i > 0 && slice_compare(before, key) >= 0) {
             /* Skipping would lose keys if they came in another order. */
-            return cli_fail(cli, EXIT_UNREACHABLE, "the server's SCAN returned keys out of order");
+            return cli_fail(cli, EXIT_UNREACHABLE,
+                            "cannot list the keys: the server's SCAN returned keys out of order; "
+                            "check that --server is an invoke-kv node");
         }
         before = key;
         if (walk->has_last && slice_compare(key, buffer_slice(&walk->last)) <= 0) {

@@ -13,7 +13,9 @@ static void explain(const char *what, int error) {
         fprintf(stderr, "%s: %s; nothing has changed\n", what, ikv_strerror(error));
         exit(1);
     case IKV_OUTCOME_UNKNOWN:
-        fprintf(stderr, "%s: %s; read before you write again\n", what, ikv_strerror(error));
+        fprintf(stderr,
+                "%s: %s; the write may have been applied, so read the key before retrying\n", what,
+                ikv_strerror(error));
         exit(1);
     }
 }

@@ -65,7 +65,7 @@ enum ikv_error {
     IKV_ERR_BUSY = 3,     /* a client or server limit was reached; retry later */
     IKV_ERR_CLOSED = 4,   /* the client was closed before the request was executed */
     IKV_ERR_DEADLOCK = 5, /* a blocking function was called from a callback */
-    IKV_ERR_FORKED = 6,   /* the handle belongs to the parent process */
+    IKV_ERR_FORKED = 6,   /* the handle was inherited through fork() */
 
     /* The deadline passed. The request was not executed and never will be. */
     IKV_ERR_TIMEOUT = 10,     /* nodes were reached but did not answer in time */
@@ -129,11 +129,11 @@ static inline ikv_bytes ikv_text(const char *text) {
 
 enum ikv_type {
     IKV_NIL = 0,     /* no value */
-    IKV_STRING = 1,  /* data, size */
-    IKV_STATUS = 2,  /* data, size: a status reply such as OK */
-    IKV_INTEGER = 3, /* integer */
-    IKV_ARRAY = 4,   /* elements, size; a map alternates names and values */
-    IKV_ERROR = 5    /* data, size: an error inside an array, as in a transaction */
+    IKV_STRING = 1,  /* a string of `size` bytes in `data` */
+    IKV_STATUS = 2,  /* a status reply such as OK, in `data` and `size` */
+    IKV_INTEGER = 3, /* a number in `integer` */
+    IKV_ARRAY = 4,   /* `size` values in `elements`; a map alternates names and values */
+    IKV_ERROR = 5    /* an error inside an array, as in a transaction; `data` is its text */
 };
 
 typedef struct ikv_value {
@@ -147,7 +147,7 @@ typedef struct ikv_value {
 /* The answer to a request: an error or a value. */
 typedef struct ikv_reply ikv_reply;
 
-/* 0 or one of enum ikv_error. */
+/* Returns 0 if the request succeeded, otherwise an enum ikv_error. */
 IKV_API int ikv_reply_error(const ikv_reply *reply);
 /* Returns the error message, or "" on success. The reply owns the string. */
 IKV_API const char *ikv_reply_message(const ikv_reply *reply);
@@ -158,7 +158,7 @@ IKV_API uint32_t ikv_reply_resends(const ikv_reply *reply);
 /* Takes ownership of a reply in a callback, so that it outlives the callback. Free it with
  * ikv_reply_free() on any thread. */
 IKV_API void ikv_reply_take(ikv_reply *reply);
-/* NULL is ignored. */
+/* Frees a reply. NULL is ignored. */
 IKV_API void ikv_reply_free(ikv_reply *reply);
 
 /* Called exactly once, on the client's thread, for each accepted asynchronous request. The reply
@@ -171,28 +171,39 @@ typedef struct ikv_options ikv_options;
 typedef struct ikv_client ikv_client;
 
 enum ikv_option {
-    /* Numeric options. Each comment gives the range, the default and the meaning. */
-    IKV_OPTION_TIMEOUT_MS = 1,         /* 1-86400000; 5000: default request timeout */
-    IKV_OPTION_CONNECT_TIMEOUT_MS = 2, /* 10-600000; 2000: for connecting and the handshake */
-    IKV_OPTION_PROBE_MS = 3,     /* 50-600000; 1000: a node that is silent this long is pinged, and
-                                    disconnected after the same time again */
-    IKV_OPTION_STALL_MS = 4,     /* 100-3600000; 15000: a connection whose replies are this late is
-                                    closed even if the node is up */
-    IKV_OPTION_TOPOLOGY_MS = 5,  /* 100-3600000; 30000: topology refresh interval while there are
-                                    requests; errors trigger an immediate refresh */
-    IKV_OPTION_MAX_REQUESTS = 6, /* 1-10000000; 100000: requests in flight */
-    IKV_OPTION_MAX_BYTES = 7,    /* 64 KiB-1 TiB; 256 MiB: bytes of requests in flight */
-    IKV_OPTION_EXACTLY_ONCE = 8, /* 0-1; 1: make writes idempotent and retry them */
-    IKV_OPTION_MAX_REPLY = 9,    /* 64 KiB-1 GiB; 160 MiB: bytes of one reply */
-    IKV_OPTION_THREAD = 10,      /* 0-1; 1: run a background thread; see ikv_descriptor() */
+    /* Numeric options. */
+
+    /* Timeout of requests that specify none. Range 1-86400000, default 5000. */
+    IKV_OPTION_TIMEOUT_MS = 1,
+    /* Timeout for connecting, including the handshake. Range 10-600000, default 2000. */
+    IKV_OPTION_CONNECT_TIMEOUT_MS = 2,
+    /* A node that is silent this long is pinged, and disconnected after the same time again.
+     * Range 50-600000, default 1000. */
+    IKV_OPTION_PROBE_MS = 3,
+    /* A connection whose replies are this late is closed, even if the node is up.
+     * Range 100-3600000, default 15000. */
+    IKV_OPTION_STALL_MS = 4,
+    /* Topology refresh interval while there are requests. Errors trigger an immediate refresh.
+     * Range 100-3600000, default 30000. */
+    IKV_OPTION_TOPOLOGY_MS = 5,
+    /* Maximum number of requests in flight. Range 1-10000000, default 100000. */
+    IKV_OPTION_MAX_REQUESTS = 6,
+    /* Maximum total size of requests in flight. Range 64 KiB-1 TiB, default 256 MiB. */
+    IKV_OPTION_MAX_BYTES = 7,
+    /* 1 (the default) makes writes idempotent and retries them; 0 disables this. */
+    IKV_OPTION_EXACTLY_ONCE = 8,
+    /* Maximum size of one reply. Range 64 KiB-1 GiB, default 160 MiB. */
+    IKV_OPTION_MAX_REPLY = 9,
+    /* 1 (the default) runs a background thread. For 0, see ikv_descriptor(). */
+    IKV_OPTION_THREAD = 10,
 
     /* String options. The default is NULL, which means unset. */
     IKV_OPTION_USER = 32,      /* "service", "admin" or the name of a credential */
     IKV_OPTION_SECRET = 33,    /* that user's secret; a seed URL can also set both */
-    IKV_OPTION_CA_FILE = 34,   /* rediss: PEM file of trusted CAs; default: the system's */
-    IKV_OPTION_TLS_NAME = 35,  /* rediss: name to expect in certificates instead of the host's */
-    IKV_OPTION_CERT_FILE = 36, /* rediss: PEM file of the client certificate chain */
-    IKV_OPTION_KEY_FILE = 37   /* rediss: PEM file of the client's private key */
+    IKV_OPTION_CA_FILE = 34,   /* TLS: PEM file of trusted CAs; default: the system's */
+    IKV_OPTION_TLS_NAME = 35,  /* TLS: name to expect in certificates instead of the host's */
+    IKV_OPTION_CERT_FILE = 36, /* TLS: PEM file of the client certificate chain */
+    IKV_OPTION_KEY_FILE = 37   /* TLS: PEM file of the client's private key */
 };
 
 /* Returns default options, or NULL if out of memory. The caller owns them. Not thread-safe. */
@@ -209,7 +220,7 @@ IKV_API void ikv_options_set_burst(ikv_options *options, void (*burst)(void *dat
  * `level` is an enum ikv_log_level. It runs on the client's thread or on a thread that waits in
  * a blocking function, and the rules for callbacks apply. */
 enum ikv_log_level {
-    IKV_LOG_INFO = 1,   /* connections made, topologies learned */
+    IKV_LOG_INFO = 1,   /* new connections and topology changes */
     IKV_LOG_WARNING = 2 /* connections lost or refused */
 };
 IKV_API void ikv_options_set_log(ikv_options *options,
@@ -224,7 +235,7 @@ enum ikv_notice_type {
 };
 typedef struct ikv_notice {
     int type;            /* enum ikv_notice_type */
-    uint32_t shard;      /* for IKV_NOTICE_LEADER, else 0 */
+    uint32_t shard;      /* the shard of an IKV_NOTICE_LEADER, otherwise 0 */
     const char *node;    /* "HOST:PORT", as in the topology or the seeds */
     const char *message; /* never NULL */
 } ikv_notice;
@@ -273,7 +284,7 @@ IKV_API int ikv_dispatch(ikv_client *client);
 IKV_API void ikv_cork(ikv_client *client);
 IKV_API void ikv_uncork(ikv_client *client);
 
-/* Succeeds when a node answers. *reply as in ikv_command(). */
+/* Checks that a node is reachable. The caller frees *reply, as for ikv_command(). */
 IKV_API int ikv_ping(ikv_client *client, uint32_t timeout_ms, ikv_reply **reply);
 
 /* Runs a node or cluster command such as INFO, CLUSTER or PROJECT. `node` is "HOST:PORT" as in
@@ -331,16 +342,16 @@ IKV_API const char *ikv_project_name(const ikv_project *project);
  * returns IKV_ERR_INVALID, IKV_ERR_TOO_BIG, IKV_ERR_BUSY, IKV_ERR_NOMEM, IKV_ERR_CLOSED or
  * IKV_ERR_FORKED. */
 
-/* Value: IKV_STRING, or IKV_NIL when the key is missing or has expired. */
+/* Reads a key. The reply's value is IKV_STRING, or IKV_NIL if the key is missing or has expired. */
 IKV_API int ikv_get(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_reply **reply);
 IKV_API int ikv_get_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms,
                           ikv_callback callback, void *data);
 
 enum ikv_set_flag {
-    IKV_SET_IF_MISSING = 1, /* only when the key is missing */
-    IKV_SET_IF_EXISTS = 2,  /* only when the key exists */
-    IKV_SET_IF_EQUAL = 4,   /* only when its value is `expected` */
-    IKV_SET_IF_VERSION = 8, /* only when its version is `version`; 0: missing */
+    IKV_SET_IF_MISSING = 1, /* set only if the key is missing */
+    IKV_SET_IF_EXISTS = 2,  /* set only if the key exists */
+    IKV_SET_IF_EQUAL = 4,   /* set only if the key's value is `expected` */
+    IKV_SET_IF_VERSION = 8, /* set only if the key has `version` (0 if missing) */
     IKV_SET_KEEP_TTL = 16   /* keep the current expiry */
 };
 
@@ -348,11 +359,11 @@ enum ikv_set_flag {
 typedef struct ikv_set_options {
     unsigned flags;     /* enum ikv_set_flag */
     int64_t ttl_ms;     /* > 0: the key expires after that many milliseconds; 0: never */
-    ikv_bytes expected; /* for IKV_SET_IF_EQUAL */
-    uint64_t version;   /* for IKV_SET_IF_VERSION */
+    ikv_bytes expected; /* the current value that IKV_SET_IF_EQUAL requires */
+    uint64_t version;   /* the current version that IKV_SET_IF_VERSION requires */
 } ikv_set_options;
 
-/* `options` may be NULL. *stored: 1, or 0 when the condition did not hold.
+/* Sets a key. `options` may be NULL. *stored is 1, or 0 if the condition was not met.
  * Asynchronous value: IKV_STATUS, or IKV_NIL when the condition did not hold. */
 IKV_API int ikv_set(ikv_project *project, ikv_bytes key, ikv_bytes value,
                     const ikv_set_options *options, uint32_t timeout_ms, int *stored);
@@ -371,8 +382,8 @@ IKV_API int ikv_cas_delete(ikv_project *project, ikv_bytes key, uint64_t version
                            uint32_t timeout_ms, int *deleted);
 IKV_API int ikv_cas_delete_async(ikv_project *project, ikv_bytes key, uint64_t version,
                                  uint32_t timeout_ms, ikv_callback callback, void *data);
-/* Value and version of a key. *version: 0 when the key is missing. The reply's value is IKV_NIL
- * then, else IKV_ARRAY of the value (IKV_STRING) and the version (IKV_INTEGER). */
+/* Reads a key's value and version. *version is 0 if the key is missing. The reply's value is
+ * IKV_NIL then, else IKV_ARRAY of the value (IKV_STRING) and the version (IKV_INTEGER). */
 IKV_API int ikv_get_version(ikv_project *project, ikv_bytes key, uint32_t timeout_ms,
                             uint64_t *version, ikv_reply **reply);
 IKV_API int ikv_get_version_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms,
@@ -418,8 +429,8 @@ IKV_API int ikv_increment(ikv_project *project, ikv_bytes key, int64_t by, uint3
 IKV_API int ikv_increment_async(ikv_project *project, ikv_bytes key, int64_t by,
                                 uint32_t timeout_ms, ikv_callback callback, void *data);
 
-/* Milliseconds until the key expires; -1: never; -2: it is missing. Asynchronous value:
- * IKV_INTEGER. */
+/* Returns the milliseconds until the key expires, -1 if it has no expiry, or -2 if it is missing.
+ * Asynchronous value: IKV_INTEGER. */
 IKV_API int ikv_ttl(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, int64_t *ttl_ms);
 IKV_API int ikv_ttl_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms,
                           ikv_callback callback, void *data);
@@ -437,9 +448,9 @@ IKV_API int ikv_list_async(ikv_project *project, ikv_bytes prefix, uint64_t curs
 typedef struct ikv_usage {
     uint64_t keys;        /* includes expired keys that are not purged yet */
     uint64_t used_bytes;  /* total size of keys and values */
-    uint64_t quota_bytes; /* limit of used_bytes */
+    uint64_t quota_bytes; /* storage quota: the maximum for used_bytes */
     uint32_t shard;       /* shard that the project lives in */
-    uint32_t leader;      /* id of the node that leads it, 0 when unknown */
+    uint32_t leader;      /* node ID of the shard's leader, or 0 if unknown */
 } ikv_usage;
 
 /* Returns the project's usage. Asynchronous value: the map that PROJECT INFO returns. */

@@ -30,13 +30,16 @@ static int check_part(const ikv_part *part, size_t number) {
     bool has_ttl = part->type == IKV_PART_SET || part->type == IKV_PART_EXPIRE;
     int64_t least = part->type == IKV_PART_SET ? IKV_KEEP_TTL : 0;
     if (part->type < IKV_PART_CHECK || part->type > IKV_PART_EXPIRE) {
-        return refuse(number, IKV_ERR_INVALID, "invalid part type");
+        return refuse(number, IKV_ERR_INVALID,
+                      "invalid part type: expected an IKV_PART_* constant");
     }
     if (part->type == IKV_PART_CHECK && part->version > INT64_MAX) {
-        return refuse(number, IKV_ERR_INVALID, "invalid version");
+        return refuse(number, IKV_ERR_INVALID, "invalid version: it must be below 2^63");
     }
     if (has_ttl && part->ttl_ms < least) {
-        return refuse(number, IKV_ERR_INVALID, "invalid time to live");
+        return refuse(
+            number, IKV_ERR_INVALID,
+            "invalid time to live: ttl_ms must be 0 or more, or IKV_KEEP_TTL for IKV_PART_SET");
     }
     int error = call_check_key(part->key);
     if (error != IKV_OK) {

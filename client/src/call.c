@@ -179,7 +179,7 @@ int call_refuse(struct call *call, int error) {
 }
 
 int call_mismatch(struct call *call) {
-    static const char text[] = "the server's reply does not match the command";
+    static const char text[] = "the server's reply has an unexpected type for this command";
     reply_set_error(call->reply, IKV_ERR_PROTOCOL, text);
     return message_set(IKV_ERR_PROTOCOL, text);
 }

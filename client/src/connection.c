@@ -469,7 +469,8 @@ static void tell_queue_error(struct connection *connection) {
 /* Takes the reply in the builder; returns the request that it answers, or NULL. */
 static struct request *take_reply(struct connection *connection) {
     if (connection->ring_head == connection->ring_tail) {
-        fail_with_reply(connection, IKV_ERR_PROTOCOL, "unsolicited reply");
+        fail_with_reply(connection, IKV_ERR_PROTOCOL,
+                        "the server sent a reply although no request was pending");
         return NULL;
     }
     struct entry *entry = pipeline_entry(connection, connection->ring_head);
@@ -500,7 +501,7 @@ static struct request *take_reply(struct connection *connection) {
     case ENTRY_USE:
         if (connection->builder.root.type == IKV_ERROR) {
             fail_with_reply(connection, IKV_ERR_PROTOCOL,
-                            "cannot switch the connection to the project");
+                            "the server refused to select the request's project");
         }
         break;
     case ENTRY_SETTING:
@@ -740,7 +741,8 @@ static void fire(struct timer *timer, uint64_t now_ms) {
         return;
     }
     char text[CLIENT_TEXT_SIZE];
-    snprintf(text, sizeof text, "%.120s: no connection within %llu ms", connection->node->name,
+    snprintf(text, sizeof text, "%.120s: connection attempt timed out after %llu ms",
+             connection->node->name,
              (unsigned long long)connection->client->options.connect_timeout_ms);
     connection_fail(connection, IKV_ERR_UNREACHABLE, text);
 }

@@ -56,7 +56,7 @@ const char *ikv_strerror(int error) {
     case IKV_ERR_DEADLOCK:
         return "a blocking function was called from a callback";
     case IKV_ERR_FORKED:
-        return "the client belongs to the parent process";
+        return "the client cannot be used after fork(); open a new client in the child process";
     case IKV_ERR_TIMEOUT:
         return "the request timed out and had no effect";
     case IKV_ERR_UNREACHABLE:
@@ -66,7 +66,7 @@ const char *ikv_strerror(int error) {
     case IKV_ERR_PROTOCOL:
         return "the server sent an invalid RESP reply";
     case IKV_ERR_NO_LEADER:
-        return "no leader was found in time; not executed";
+        return "timed out waiting for a shard leader; the request was not executed";
     case IKV_ERR_AUTH:
         return "not authenticated for this project";
     case IKV_ERR_PERMISSION:
@@ -78,7 +78,7 @@ const char *ikv_strerror(int error) {
     case IKV_ERR_NO_SPACE:
         return "the servers' disks are nearly full";
     case IKV_ERR_STALE:
-        return "no replica is fresh enough";
+        return "no replica meets the staleness limit of the read";
     case IKV_ERR_REFUSED:
         return "refused by the server";
     case IKV_ERR_UNKNOWN_OUTCOME:

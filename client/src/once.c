@@ -140,8 +140,12 @@ static void learn(void *data, ikv_reply *reply) {
         } else if (value->type == IKV_STRING && value->size >= 1 && value->size <= ID_SIZE) {
             take_session(shard, value, opening->project);
         } else {
-            client_note_failure(client, IKV_ERR_PROTOCOL, "unexpected reply to ONCE OPEN");
-            refuse_waiting(shard, NULL, IKV_ERR_PROTOCOL, "unexpected reply to ONCE OPEN");
+            client_note_failure(
+                client, IKV_ERR_PROTOCOL,
+                "cannot open a session for idempotent writes: unexpected reply to ONCE OPEN");
+            refuse_waiting(
+                shard, NULL, IKV_ERR_PROTOCOL,
+                "cannot open a session for idempotent writes: unexpected reply to ONCE OPEN");
         }
         list_take(&client->returned, &shard->waiting);
     }

@@ -263,7 +263,9 @@ int ikv_descriptor(const ikv_client *client) {
 
 int ikv_dispatch(ikv_client *client) {
     if (client == NULL || client->options.thread != 0) {
-        return message_set(IKV_ERR_INVALID, "the client is NULL or has its own thread");
+        return message_set(
+            IKV_ERR_INVALID,
+            "ikv_dispatch() requires a client that was opened with IKV_OPTION_THREAD 0");
     }
     if (client_is_forked(client)) {
         return message_set(IKV_ERR_FORKED, NULL);

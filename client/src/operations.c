@@ -405,7 +405,10 @@ static int call_list(ikv_project *project, ikv_bytes prefix, uint64_t cursor, ui
     struct words words = {.argc = 0};
     if (count < 1 || count > COUNT_MAX || cursor > INT64_MAX ||
         (prefix.data == NULL && prefix.size > 0)) {
-        return call_refuse(call, message_set(IKV_ERR_INVALID, "invalid cursor, count or prefix"));
+        return call_refuse(call,
+                           message_set(IKV_ERR_INVALID,
+                                       "cannot list keys: count must be 1 to 10000, cursor must "
+                                       "be below 2^63, and a non-empty prefix must not be NULL"));
     }
     if (prefix.size > PREFIX_MAX) {
         return call_refuse(call,
@@ -494,9 +497,8 @@ int ikv_get_usage_async(ikv_project *project, uint32_t timeout_ms, ikv_callback 
 /* --- any command ------------------------------------------------------------------------------ */
 
 static int refuse_verb(void) {
-    return message_set(
-        IKV_ERR_INVALID,
-        "the command is not allowed because it changes the connection, which is shared");
+    return message_set(IKV_ERR_INVALID, "the command is not allowed because it changes the state "
+                                        "of a connection that other requests share");
 }
 
 static int call_any(ikv_project *project, size_t argc, const ikv_bytes *argv, struct call *call) {

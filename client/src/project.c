@@ -160,7 +160,9 @@ static int check(const ikv_client *client, const char *name, const char *token,
             "a project token cannot be used on a client that has a service or admin credential");
     }
     if (level != IKV_LINEARIZABLE && level != IKV_SESSION && level != IKV_EVENTUAL) {
-        return message_set(IKV_ERR_INVALID, "invalid consistency level");
+        return message_set(
+            IKV_ERR_INVALID,
+            "invalid consistency level: expected IKV_LINEARIZABLE, IKV_SESSION or IKV_EVENTUAL");
     }
     if (max_stale_ms > INT32_MAX || (max_stale_ms > 0 && level != IKV_EVENTUAL)) {
         return message_set(IKV_ERR_INVALID,

@@ -186,7 +186,8 @@ static void route(struct request *request) {
         return;
     case ONCE_UNKNOWN:
         request_end(request, IKV_ERR_UNKNOWN_OUTCOME,
-                    "the client's idempotency session has expired");
+                    "the write may or may not have been applied, and cannot be retried safely "
+                    "because the client's idempotency session has expired");
         return;
     }
 }
@@ -345,7 +346,8 @@ static void answer_stale(struct request *request, struct connection *connection,
     request->to_leader = connection->purpose == PURPOSE_EVENTUAL;
     request_retry(request, IKV_ERR_STALE, value->data);
     if (connection->purpose == PURPOSE_SESSION) {
-        connection_fail(connection, IKV_ERR_STALE, "the replica is too far behind");
+        connection_fail(connection, IKV_ERR_STALE,
+                        "the replica lags too far behind the leader to serve session reads");
     }
 }
 

@@ -94,9 +94,9 @@ enum socket_status socket_connected(struct connection *connection, struct socket
     if (number != 0) {
         return fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot connect", number);
     }
-    return begin_to_wait(connection->fd)
-               ? SOCKET_OK
-               : fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot use the socket", errno);
+    return begin_to_wait(connection->fd) ? SOCKET_OK
+                                         : fail(connection, failure, IKV_ERR_UNREACHABLE,
+                                                "cannot configure the connected socket", errno);
 }
 
 void socket_close(struct connection *connection) {
@@ -139,7 +139,8 @@ static enum socket_status send_cipher(struct connection *connection,
     for (;;) {
         if (connection->cipher_offset == cipher->size) {
             if (!text_reserve(cipher, CLIENT_SCRATCH)) {
-                return fail(connection, failure, IKV_ERR_NOMEM, "TLS output", ENOMEM);
+                return fail(connection, failure, IKV_ERR_NOMEM, "cannot buffer outgoing TLS data",
+                            ENOMEM);
             }
             connection->cipher_offset = 0;
             cipher->size = tls_output(connection->tls, cipher->data, cipher->capacity);
@@ -210,7 +211,7 @@ static enum socket_status feed_tls(struct connection *connection, struct socket_
     size_t got = 0;
     enum socket_status status = receive_plain(connection, piece, sizeof piece, &got, failure);
     if (status == SOCKET_OK && !tls_feed(connection->tls, piece, got)) {
-        return fail(connection, failure, IKV_ERR_NOMEM, "TLS input", ENOMEM);
+        return fail(connection, failure, IKV_ERR_NOMEM, "cannot buffer incoming TLS data", ENOMEM);
     }
     return status;
 }

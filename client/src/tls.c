@@ -324,7 +324,7 @@ static enum tls_status status_of(struct tls *tls, int result, const char *what) 
 }
 
 static enum tls_status end_of_process(struct tls *tls) {
-    snprintf(tls->error, sizeof tls->error, "the process is exiting");
+    snprintf(tls->error, sizeof tls->error, "TLS is unavailable because the process is exiting");
     return TLS_FAILED;
 }
 

@@ -48,7 +48,9 @@ int ikv_transaction_add(ikv_transaction *transaction, size_t argc, const ikv_byt
     }
     enum call_kind kind = call_kind_of(argc, argv);
     if (kind != CALL_READS && kind != CALL_WRITES) {
-        return message_set(IKV_ERR_INVALID, "a transaction accepts only key commands");
+        return message_set(
+            IKV_ERR_INVALID,
+            "a transaction accepts only commands that read or write keys, such as GET and SET");
     }
     struct text *commands = &transaction->commands;
     size_t before = commands->size;

@@ -153,7 +153,8 @@ static bool parse_seed(struct parsing *parsing, const char *text, size_t size) {
     struct url_seeds *seeds = parsing->seeds;
     size_t number = seeds->count + 1;
     if (seeds->count == URL_SEEDS) {
-        return complain(parsing->message, parsing->message_size, "more than %d seeds", URL_SEEDS);
+        return complain(parsing->message, parsing->message_size,
+                        "the list of node addresses has more than %d seeds", URL_SEEDS);
     }
     struct url_seed *seed = &seeds->seeds[seeds->count];
     struct credentials credentials = {0};
@@ -163,7 +164,9 @@ static bool parse_seed(struct parsing *parsing, const char *text, size_t size) {
         if (!parse_url(text + scheme, size - scheme, seed, &credentials)) {
             return complain(parsing->message, parsing->message_size,
                             "seed %zu is not a URL like redis://PROJECT:TOKEN@HOST:PORT%s", number,
-                            memchr(text, '?', size) != NULL ? ", which takes no ?NAME=VALUE" : "");
+                            memchr(text, '?', size) != NULL
+                                ? "; query parameters (?NAME=VALUE) are not supported"
+                                : "");
         }
         if (!join_credentials(parsing, &credentials, tls)) {
             return false;

@@ -56,9 +56,9 @@ int ikv_watch_open(ikv_project *project, ikv_bytes prefix, uint64_t from_index,
     }
     if (project == NULL || callback == NULL || watch == NULL ||
         (prefix.data == NULL && prefix.size > 0) || from_index > INT64_MAX) {
-        return message_set(
-            IKV_ERR_INVALID,
-            "project, callback and watch must not be NULL, and the index must be valid");
+        return message_set(IKV_ERR_INVALID,
+                           "cannot open the watch: project, callback, watch and a non-empty prefix "
+                           "must not be NULL, and from_index must be below 2^63");
     }
     if (prefix.size > CLIENT_KEY_SIZE) {
         return message_set(IKV_ERR_TOO_BIG, "the prefix has more than 65536 bytes");

@@ -84,7 +84,8 @@ static void check_refusals(void) {
     parts[1] = (ikv_part){.type = IKV_PART_EXPIRE, .key = a, .ttl_ms = IKV_KEEP_TTL};
     refused(parts, 2, IKV_ERR_INVALID, "part 2: invalid time");
     parts[1].type = 0;
-    refused(parts, 2, IKV_ERR_INVALID, "part 2: invalid part type");
+    refused(parts, 2, IKV_ERR_INVALID,
+            "part 2: invalid part type: expected an IKV_PART_* constant");
     CHECK_OK(ikv_has(project, a, 0, &exists));
     CHECK(exists);
 }

@@ -44,7 +44,7 @@ class CheckTest(Places):
         self.run_cli("backup", store.url("of%20all"), "--server", self.server)
         key = self.path("key", "0123456789abcdef" * 4)
         err = self.check(LOCAL, target=store.url("of%20all"), key_file=key)
-        self.assertIn("a new key needs a new target", err)
+        self.assertIn("choose a new backup target", err)
         self.environment.update(store.keys("mistyped"))
         err = self.check(LOCAL, target=store.url())
         self.assertIn("SignatureDoesNotMatch", err)

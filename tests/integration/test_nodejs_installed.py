@@ -137,7 +137,7 @@ class NodePackageInstalled(Installed):
         tools = "dpkg, dpkg-query, pkg-config, readelf, cmake, ninja"
         compilers = "x86_64-linux-gnu-gcc, aarch64-linux-gnu-gcc"
         self.assertIn(f"npm pack lacks {tools}, {compilers}", packed.stderr)
-        self.assertIn(": scripts/install-deps --npm and npm ci install it\n", packed.stderr)
+        self.assertIn(": run scripts/install-deps --npm and npm ci\n", packed.stderr)
 
     @quick
     def test_the_lock_file_names_no_place_to_download_from(self):

@@ -72,7 +72,7 @@ bool source_find_nodes(struct source *source) {
         source->at = source->has_chosen ? source->at % source->n_nodes : find_first(source);
         source->has_chosen = true;
     } else {
-        (void)fails(source, "discovering the nodes",
+        (void)fails(source, "cannot discover the cluster's nodes",
                     error != IKV_OK ? ikv_strerror(error) : "no cluster node has been discovered");
     }
     ikv_reply_free(reply);
@@ -237,7 +237,8 @@ static void prefer_checking_node(struct source *source, struct source_state *sta
 
 bool source_ask(struct source *source, struct source_state *state) {
     if (source->n_nodes == 0) {
-        return fails(source, "asking", "no cluster node has been discovered");
+        return fails(source, "cannot query the archive status",
+                     "no cluster node has been discovered");
     }
     if (ask_first(source, state)) {
         prefer_checking_node(source, state);
@@ -335,11 +336,12 @@ static bool check(struct source *source, unsigned node, struct slice entries, ui
         }
         if (entry.index != *last + 1) {
             return fails(source, source->nodes[node],
-                         "the node sent entries that were not requested");
+                         "the node sent Raft log entries other than the requested ones");
         }
         *last = entry.index;
     }
-    return *last >= index || fails(source, source->nodes[node], "the node sent no entries");
+    return *last >= index || fails(source, source->nodes[node],
+                                   "the node sent none of the requested Raft log entries");
 }
 
 bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index,
@@ -366,7 +368,8 @@ bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t 
         }
         clock_sleep_ms(PAUSE_MS); /* it is on its way from the disk */
     }
-    return fails(source, source->nodes[node], "timed out reading old log entries");
+    return fails(source, source->nodes[node],
+                 "timed out waiting for the node to read Raft log entries from its disk");
 }
 
 /* --- reports ---------------------------------------------------------------------------------- */

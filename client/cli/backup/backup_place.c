@@ -204,9 +204,12 @@ int place_check_key(const struct cli *cli, struct store *store, const char *clus
     enum error_code code = backups_list(store, cluster, &backups, &error);
     code = code == ERROR_NONE ? try_newest(store, &backups, &error) : code;
     backups_free(&backups);
-    return code == ERROR_MISMATCH
-               ? cli_fail(cli, EXIT_LOCAL, "%s; a new key needs a new target", error.message)
-               : EXIT_OK;
+    return code == ERROR_MISMATCH ? cli_fail(cli, EXIT_LOCAL,
+                                             "%s; keep the key_file setting of the existing "
+                                             "backups, or choose a new backup "
+                                             "target to change the encryption key",
+                                             error.message)
+                                  : EXIT_OK;
 }
 
 int place_list(struct cli *cli, const char *place) {
@@ -222,7 +225,7 @@ int place_list(struct cli *cli, const char *place) {
         tell(cli, &backups.entries[i]);
     }
     if (code == EXIT_OK && backups.n == 0) {
-        cli_note(cli, "invoke-kv: there are no backups");
+        cli_note(cli, "invoke-kv: there are no backups in the backup target");
     }
     backups_free(&backups);
     store_close(store);
@@ -249,7 +252,7 @@ static int choose(const struct cli *cli, struct store *store, char path[BACKUPS_
     }
     backups_free(&backups);
     if (code == ERROR_NONE && path[0] == '\0') {
-        return cli_fail(cli, EXIT_NO, "there are no backups");
+        return cli_fail(cli, EXIT_NO, "there are no backups to verify in the backup target");
     }
     code = code == ERROR_NONE ? backups_read_manifest(store, path, manifest, &error) : code;
     return code == ERROR_NONE ? EXIT_OK : fail(cli, &error);

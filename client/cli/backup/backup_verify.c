@@ -213,6 +213,7 @@ void place_suspect(const struct cli *cli, struct store *store, const char *path)
         code = backups_set_suspect(store, path, true, &error);
     }
     if (code != ERROR_NONE) {
-        cli_note(cli, "invoke-kv: cannot mark backups for another verification: %s", error.message);
+        cli_note(cli, "invoke-kv: cannot flag possibly corrupt backups to be verified again: %s",
+                 error.message);
     }
 }

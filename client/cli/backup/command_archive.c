@@ -539,7 +539,8 @@ int run_archive(struct cli *cli, const struct arguments *arguments) {
     cli_catch_signals();
     if (getrandom(&archiver->writer, sizeof archiver->writer, 0) !=
         (ssize_t)sizeof archiver->writer) {
-        code = cli_fail(cli, EXIT_LOCAL, "cannot get random bytes: %s", strerror(errno));
+        code = cli_fail(cli, EXIT_LOCAL, "cannot generate a random ID for the archiver: %s",
+                        strerror(errno));
     }
     archiver->writer |= 1;
     code = code == EXIT_OK ? take_settings(archiver) : code;

@@ -43,7 +43,8 @@ static int try_place(const struct cli *cli, struct store *store, const char *clu
     struct buffer read = {0};
     struct error error;
     if (getrandom(&random, sizeof random, 0) != (ssize_t)sizeof random) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot get random bytes from the system");
+        return cli_fail(cli, EXIT_LOCAL,
+                        "cannot generate a random name for the test file: getrandom() failed");
     }
     snprintf(name, sizeof name, "backups/%s/check-%016" PRIx64, cluster, random);
     snprintf(words, sizeof words, "invoke-kv write test %016" PRIx64 "\n", ~random);

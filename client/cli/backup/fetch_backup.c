@@ -112,8 +112,9 @@ struct wanted_file {
 };
 
 static bool fails(struct fetching *fetching, const char *what, const char *why) {
-    snprintf(fetching->all->failure, sizeof fetching->all->failure, "shard %u from %s: %s: %s",
-             fetching->shard, fetching->address, what, why);
+    snprintf(fetching->all->failure, sizeof fetching->all->failure,
+             "cannot back up shard %u from %s: %s: %s", fetching->shard, fetching->address, what,
+             why);
     return false;
 }
 
@@ -179,7 +180,8 @@ static bool take_files(struct fetching *fetching, const struct backup_shard *sha
             return fails(fetching, "STATE", "the node sent an invalid reply");
         }
     }
-    return shard->size > 0 || fails(fetching, "STATE", "the node sent an empty database");
+    return shard->size > 0 ||
+           fails(fetching, "STATE", "the node reported a snapshot of 0 bytes, which is invalid");
 }
 
 static bool take_splits(struct fetching *fetching, const struct backup_shard *shard,
@@ -196,7 +198,8 @@ static bool take_splits(struct fetching *fetching, const struct backup_shard *sh
         slot_map_free(&told);
     }
     return shard->index >= least_index(fetching->all, fetching->shard) ||
-           fails(fetching, "STATE", "the node's replica predates a split");
+           fails(fetching, "STATE",
+                 "the node's replica has not yet applied a recent split of this shard");
 }
 
 /* Waits until the node has made its copy. */
@@ -248,7 +251,8 @@ static ikv_reply *read_piece(struct fetching *fetching, uint64_t offset) {
         ikv_reply_free(reply);
         clock_sleep_ms(2);
     }
-    (void)fails(fetching, "READ", cli_interrupted ? "interrupted" : "no answer");
+    (void)fails(fetching, "READ",
+                cli_interrupted ? "interrupted" : "timed out waiting for snapshot data");
     return NULL;
 }
 
@@ -294,7 +298,7 @@ static bool fetch_file(struct fetching *fetching, const struct wanted_file *want
     path_of(fetching->all, wanted->name, path);
     int file = fs_create(path, 0600);
     if (file < 0) {
-        return fails(fetching, "creating the file", strerror(errno));
+        return fails(fetching, "cannot create the backup file", strerror(errno));
     }
     file_sink_init(&to, path, file);
     bool good = has_room(fetching, wanted->size) && read_all(fetching, wanted, &to.sink) &&
@@ -376,9 +380,12 @@ static bool hash_file(struct fetching *fetching, const char *name, uint64_t size
     uint64_t found = 0;
     path_of(fetching->all, name, path);
     if (backup_hash_file(path, sha256, &found, &error) != ERROR_NONE) {
-        return fails(fetching, "reading back", error.message);
+        return fails(fetching, "cannot read the backup file to compute its checksum",
+                     error.message);
     }
-    return found == size || fails(fetching, name, "the file differs from what was written");
+    return found == size ||
+           fails(fetching, name,
+                 "the file's size differs from the number of bytes written; check the disk");
 }
 
 static bool take_over(struct fetching *fetching, const struct backup_part *part) {
@@ -388,7 +395,8 @@ static bool take_over(struct fetching *fetching, const struct backup_part *part)
         ERROR_NONE) {
         note_unreadable(fetching->all, error.code);
         earlier->path[0] = '\0'; /* the next attempt fetches all */
-        return fails(fetching, "reusing unchanged files", error.message);
+        return fails(fetching, "cannot reuse unchanged files of the previous backup",
+                     error.message);
     }
     earlier->taken_bytes += part->size;
     return true;
@@ -578,7 +586,9 @@ int fetch_description(struct cli *cli, struct backup_manifest *manifest) {
             cluster.nodes[i].is_reached && take_cluster(cli, cluster.nodes[i].address, manifest);
     }
     if (code == EXIT_OK && !is_told) {
-        code = cli_fail(cli, EXIT_UNREACHABLE, "no node reported the cluster topology");
+        code = cli_fail(cli, EXIT_UNREACHABLE,
+                        "cannot start the backup: no node reported the cluster topology; see "
+                        "invoke-kv cluster status");
     }
     manifest->n_shards = cluster.n_shards;
     cluster_free(&cluster);
@@ -642,10 +652,10 @@ static int fetch_shards(struct backing_up *all) {
             return code;
         }
     }
-    return cli_fail(
-        all->cli, EXIT_UNREACHABLE,
-        "shard splits interrupted the backup %d times: try again later, or with a higher rate",
-        ROUNDS);
+    return cli_fail(all->cli, EXIT_UNREACHABLE,
+                    "shard splits interrupted the backup %d times: try again later, or raise the "
+                    "backup's rate limit so that it finishes sooner",
+                    ROUNDS);
 }
 
 static int fetch_all(struct backing_up *all) {

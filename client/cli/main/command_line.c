@@ -60,7 +60,8 @@ static const struct option *find_option(const struct command *command, const cha
 
 static int note_option(struct reading *reading, const struct option *option, const char *value) {
     if (reading->n_seen == SEEN_MAX) {
-        return cli_fail(reading->cli, EXIT_USAGE, "more than %d options", SEEN_MAX);
+        return cli_fail(reading->cli, EXIT_USAGE, "the command line has more than %d options",
+                        SEEN_MAX);
     }
     reading->seen[reading->n_seen++] = (struct seen){option, value};
     return EXIT_OK;
@@ -155,7 +156,8 @@ static int set_option(struct cli *cli, struct invocation *invocation, const stru
     }
     if (option >= setting_options && option < setting_options + SETTING_COUNT) {
         if (*seen->value == '\0') {
-            return cli_fail(cli, EXIT_USAGE, "--%s is empty", option->name);
+            return cli_fail(cli, EXIT_USAGE, "--%s is empty; give it a value or omit the option",
+                            option->name);
         }
         settings_set(&cli->settings, (enum setting)(option - setting_options), seen->value,
                      FROM_OPTION);

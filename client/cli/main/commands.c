@@ -108,7 +108,8 @@ const struct command command_table[] = {
     {"atomic",
      "PART...",
      "check, read and write several keys atomically",
-     "Parts are check KEY VERSION, equal KEY VALUE, get KEY, set KEY VALUE [px MILLISECONDS | "
+     "Each part is one step of the atomic operation: check KEY VERSION, equal KEY VALUE, get KEY, "
+     "set KEY VALUE [px MILLISECONDS | "
      "keepttl], sum KEY NUMBER, del KEY, expire KEY px MILLISECONDS and persist KEY, such as:\n\n"
      "invoke-kv atomic check stock 412 sum stock -2 set order:7 apples\n\n"
      "Prints a line for each part except checks: the key's version (0 if it is missing), followed "
@@ -142,12 +143,13 @@ const struct command command_table[] = {
      "",
      "show the project's slow operations",
      "Lists operations on any node that took at least slowlog_ms, newest first. Each line has the "
-     "time, the duration, the client's node and the command. Long values are truncated.",
+     "time, the duration, the node that the client was connected to and the command. Long values "
+     "are truncated.",
      0,
      0,
      run_slowlog,
      NULL,
-     {{"limit", 'n', "NUMBER", NULL, "number of entries; default 20"}}},
+     {{"limit", 'n', "NUMBER", NULL, "number of entries to show; default 20"}}},
     {"hotkeys",
      "",
      "show the project's most requested keys",
@@ -156,7 +158,7 @@ const struct command command_table[] = {
      0,
      run_hotkeys,
      NULL,
-     {{"limit", 'n', "NUMBER", NULL, "number of entries; default 20"}}},
+     {{"limit", 'n', "NUMBER", NULL, "number of entries to show; default 20"}}},
     {"watch",
      "[PREFIX]",
      "stream changes to keys",
@@ -169,7 +171,8 @@ const struct command command_table[] = {
      run_watch,
      NULL,
      {KEY_BASE64,
-      {"from", 0, "INDEX", NULL, "start after this index instead of now"},
+      {"from", 0, "INDEX", NULL,
+       "resume after this log index, as printed by an earlier watch; default: only new changes"},
       {"count", 'n', "NUMBER", NULL, "exit after this many changes"},
       {"for", 0, "TIME", NULL, "exit after this duration"}}},
     {"export",
@@ -177,7 +180,8 @@ const struct command command_table[] = {
      "write all keys to a file",
      "Writes to standard output if FILE is omitted. FILE is replaced atomically when the export is "
      "complete.\n\n"
-     "The object format is one JSON object that maps keys to values, as Invoke's admin writes it. "
+     "The object format is one JSON object that maps keys to values, as exported by the Invoke "
+     "platform's admin interface. "
      "It omits expiry times with a warning, and fails with exit status 6 if a value is not JSON or "
      "a key is not UTF-8. The lines format has one JSON object per key and preserves everything. "
      "The csv format has the columns key, value and ttl_ms, and requires UTF-8.\n\n"
@@ -192,12 +196,14 @@ const struct command command_table[] = {
        "object"},
       {"prefix", 0, "PREFIX", NULL, "export only keys with this prefix"},
       {"progress", 0, "WHEN", "auto always never",
-       "auto (default): a bar on a terminal, lines otherwise; always: a bar; never"}}},
+       "how to show progress: auto (default) draws a bar on a terminal and prints lines otherwise, "
+       "always draws a bar, never shows nothing"}}},
     {"import",
      "[FILE | URL]",
      "read keys from a file, or from a running Redis",
-     "Reads standard input if FILE is omitted or is -. Accepts the output of export and of "
-     "Invoke's admin. In the object format, each value is stored as its JSON text. Memory use "
+     "Reads standard input if FILE is omitted or is -. Accepts the output of export and exports "
+     "from the Invoke platform's admin interface. In the object format, each value is stored as "
+     "its JSON text. Memory use "
      "depends on the largest value, not on the file size.\n\n"
      "The merge strategy (the default) adds and overwrites keys in file order, in batches of up to "
      "1000. If it is interrupted, earlier batches remain stored, and it is safe to run again.\n\n"
@@ -223,7 +229,9 @@ const struct command command_table[] = {
      1,
      run_import,
      "@file",
-     {{"strategy", 0, "STRATEGY", "merge replace", "merge or replace; default merge"},
+     {{"strategy", 0, "STRATEGY", "merge replace",
+       "merge (default) adds and overwrites keys; replace also deletes all other keys of the "
+       "project"},
       {"format", 'f', "FORMAT", "auto object lines csv copy sql mysql wrangler",
        "input format; auto (default) detects it from the file's name and contents"},
       {"encoding", 0, "NAME", NULL,
@@ -231,7 +239,8 @@ const struct command command_table[] = {
       {"table", 0, "NAME", NULL, "the table to read from an SQL dump; default keyv"},
       {"keyv", 0, "KIND", "prefixes projects kv",
        "how to import Keyv data: prefixes keeps keys unchanged; projects imports the namespace "
-       "named like the project and removes the prefix; kv also unwraps the values"},
+       "named like the project and removes the prefix; kv also removes Keyv's JSON wrapper from "
+       "the values, so that kv.get() can read them"},
       {"dry-run", 0, NULL, NULL, "list the rows that would be refused, and store nothing"},
       {"all-projects", 0, NULL, NULL,
        "with --keyv kv or projects: import each namespace into the project of the same name, and "
@@ -239,12 +248,13 @@ const struct command command_table[] = {
       {"skip-refused", 0, NULL, NULL,
        "report refused rows and import the others; the exit code is 1 if any were refused"},
       {"match", 0, "PATTERN", NULL,
-       "from a server: copy only keys that match this pattern, such as 'session:*'"},
+       "when importing from Redis: copy only keys that match this pattern, such as 'session:*'"},
       {"until-caught-up", 0, NULL, NULL,
-       "from a server: exit when the copy is complete instead of following changes"},
-      {"yes", 'y', NULL, NULL, "replace without asking"},
+       "when importing from Redis: exit when the copy is complete instead of following changes"},
+      {"yes", 'y', NULL, NULL, "do not ask for confirmation before replacing the project's keys"},
       {"progress", 0, "WHEN", "auto always never",
-       "auto (default): a bar on a terminal, lines otherwise; always: a bar; never"}}},
+       "how to show progress: auto (default) draws a bar on a terminal and prints lines otherwise, "
+       "always draws a bar, never shows nothing"}}},
     {"backup",
      "DIR | TARGET",
      "back up all shards of a running cluster",
@@ -280,10 +290,11 @@ const struct command command_table[] = {
       {"forget", 0, NULL, NULL,
        "clear the backup status and alerts after removing the target from the settings file"},
       {"progress", 0, "WHEN", "auto always never",
-       "auto (default): a bar on a terminal, lines otherwise; always: a bar; never"}}},
+       "how to show progress: auto (default) draws a bar on a terminal and prints lines otherwise, "
+       "always draws a bar, never shows nothing"}}},
     {"archive",
      "TARGET",
-     "continuously archive the log",
+     "archive the Raft log for point-in-time recovery",
      "Copies committed log entries to the backup target every few seconds, which enables "
      "point-in-time recovery with invoke-kvd restore --until. TARGET is the target of the backups: "
      "a directory, a URL or a settings file.\n\n"
@@ -358,9 +369,10 @@ const struct command command_table[] = {
        "archive"},
       {"quota", 0, "SIZE", NULL, "storage quota of NEW; default: the server's default_quota"},
       {"replace", 0, NULL, NULL, "overwrite the keys of the existing project NEW"},
-      {"yes", 'y', NULL, NULL, "replace without asking"},
+      {"yes", 'y', NULL, NULL, "do not ask for confirmation before replacing the project's keys"},
       {"cluster", 0, "NAME", NULL,
-       "cluster whose backups to use, if the target has none of this cluster"},
+       "name of the cluster whose backups to restore from; needed if the target has no backups of "
+       "the current cluster"},
       {"node-config", 0, "FILE", "@file",
        "the node's configuration file; default: /etc/invoke-kv/invoke-kvd.conf"},
       {"program", 0, "FILE", "@file", "path of invoke-kvd; default: search PATH"}}},
@@ -481,7 +493,8 @@ const struct command command_table[] = {
      "add a node to the cluster",
      "First add a node line for the new node to every node's configuration, and start it with an "
      "empty data directory and join = yes. The command waits until the node votes in every shard "
-     "or, if replicas is set, until it has caught up with shard 0. Adding a drained node cancels "
+     "or, if replicas is set, until it has caught up with shard 0, which every node replicates. "
+     "Adding a drained node cancels "
      "its drain. The command is idempotent. On timeout it exits with status 1, and the change "
      "continues in the background.",
      1,
@@ -511,7 +524,8 @@ const struct command command_table[] = {
      1,
      run_cluster_remove,
      NULL,
-     {{"within", 0, "TIME", NULL, "how long to wait; default 2m, with replicas 1h"}}},
+     {{"within", 0, "TIME", NULL,
+       "how long to wait; default 2m, or 1h if the replicas setting is in effect"}}},
     {"cluster replace",
      "ID",
      "let a node that lost its disk rejoin with an empty data directory",
@@ -525,16 +539,17 @@ const struct command command_table[] = {
     {"cluster transfer",
      "SHARD",
      "transfer the leadership of a shard to another node",
-     "SHARD is a shard number or all. With replicas and --to, all means the shards in which the "
-     "target votes. Automatic leader balancing then pauses for ten minutes, or until you run "
+     "SHARD is a shard number or all. If the replicas setting is in effect and --to is given, all "
+     "means the shards in which that node is a voter. Automatic leader balancing then pauses for "
+     "ten minutes, or until you run "
      "cluster rebalance.",
      1,
      1,
      run_cluster_transfer,
      "all",
-     {{"to", 0, "ID", NULL, "the new leader; default: chosen automatically"},
-      {"from", 0, "ID", NULL, "only shards that this node leads"},
-      {"within", 0, "TIME", NULL, "how long to try; default 30s"}}},
+     {{"to", 0, "ID", NULL, "node ID of the new leader; default: chosen automatically"},
+      {"from", 0, "ID", NULL, "transfer only the shards that this node leads"},
+      {"within", 0, "TIME", NULL, "how long to retry the transfer; default 30s"}}},
     {"cluster rebalance",
      "",
      "return leaderships to their preferred nodes; moves no data",
@@ -547,7 +562,7 @@ const struct command command_table[] = {
     {"cluster split",
      "SHARD",
      "split a shard in two",
-     "Splits the shard online into halves by size, or by slots if it is empty. Waits for any "
+     "Splits the shard online into halves by size, or by hash slots if it is empty. Waits for any "
      "earlier split and then for this one to finish. A split cannot be undone.",
      1,
      1,
@@ -557,7 +572,8 @@ const struct command command_table[] = {
     {"cluster isolate",
      "PROJECT",
      "move a project to a dedicated shard",
-     "Moves the project's slot, including any other projects in that slot, to a new shard. The "
+     "Moves the project's hash slot, including any other projects in that slot, to a new shard. "
+     "The "
      "project need not exist yet. Waits like cluster split, and does nothing if the slot is "
      "already isolated.",
      1,
@@ -579,7 +595,7 @@ const struct command command_table[] = {
      {{"after", 0, "TIME", NULL,
        "delay from the last member's upgrade to automatic finalization, or never; the setting "
        "persists"},
-      {"within", 0, "TIME", NULL, "how long to wait for LEVEL; default 60s"}}},
+      {"within", 0, "TIME", NULL, "how long to wait until every shard uses LEVEL; default 60s"}}},
     {"bench",
      "",
      "measure throughput and latency",
@@ -596,7 +612,8 @@ const struct command command_table[] = {
       {"size", 0, "SIZE", NULL, "value size, up to 1MiB; default 256"},
       {"keys", 'k', "NUMBER", NULL, "number of keys, up to 1000000; default 1000"},
       {"progress", 0, "WHEN", "auto always never",
-       "auto (default): a bar on a terminal, lines otherwise; always: a bar; never"}}},
+       "how to show progress: auto (default) draws a bar on a terminal and prints lines otherwise, "
+       "always draws a bar, never shows nothing"}}},
     {"completion",
      "SHELL",
      "print a completion script for a shell",

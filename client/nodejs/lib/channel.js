@@ -21,7 +21,7 @@ const TEXT_MAX = 64 * 1024; // longer strings are sent in Base64, whose size doe
  * @property {(error: KvError) => void} onEnd may be called more than once, but never synchronously by openChannel()
  */
 
-const closed = () => new KvError('CLOSED', 'the channel is closed');
+const closed = () => new KvError('CLOSED', 'the channel between the sandbox and its host is closed');
 
 /** @param {number} maxBytes */
 const tooLong = (maxBytes) => new KvError('TOO_BIG', `a message exceeds the channel's limit of ${maxBytes} bytes`);

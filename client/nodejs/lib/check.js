@@ -123,7 +123,7 @@ function form(value = 'json') {
 
 function text(value) {
   if (typeof value !== 'string' || !value.isWellFormed()) {
-    throw new TypeError(`a text must be a well-formed string, not ${describe(value)}`);
+    throw new TypeError(`a text value must be a well-formed string, not ${describe(value)}`);
   }
   return value;
 }
@@ -142,7 +142,7 @@ function bytes(value) {
 // A stream, or anything else that gives chunks.
 function source(value) {
   if (value === null || typeof value !== 'object' || !(Symbol.asyncIterator in value || Symbol.iterator in value) || ArrayBuffer.isView(value)) {
-    throw new TypeError(`a source must be a stream or another iterable of bytes, not ${describe(value)}`);
+    throw new TypeError(`the source for setStream() must be a stream or another iterable of bytes, not ${describe(value)}`);
   }
   return value;
 }

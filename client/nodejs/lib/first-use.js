@@ -16,7 +16,7 @@ const REPLICA_PAUSE_MS = 50;
 const now = performance.now.bind(performance);
 const { clearTimeout, setTimeout } = globalThis;
 
-const timedOut = () => new KvError('TIMEOUT', 'the new project was not available in time', true);
+const timedOut = () => new KvError('TIMEOUT', 'timed out waiting for the project to be created (create: true); try again', true);
 
 class FirstUse {
   #isConfirmed = false;
@@ -52,7 +52,7 @@ class FirstUse {
     const isFull = this.#waiting >= REQUESTS_MAX || this.#waitingBytes + size > BYTES_MAX;
     this.#waiting++;
     this.#waitingBytes += size;
-    await confirmAndSend(isFull ? new KvError('BUSY', 'too many calls are waiting for the project to be confirmed', true) : undefined);
+    await confirmAndSend(isFull ? new KvError('BUSY', 'too many calls are queued while the client checks that the project exists (create: true); try again later', true) : undefined);
     this.#waiting--;
     this.#waitingBytes -= size;
   }

@@ -72,7 +72,7 @@ class GuestLink extends CommandLink {
    * @returns {Promise<{ project: string, values: string }>}
    */
   greet(timeout) {
-    const timer = setTimeout(() => this.close(new KvError('TIMEOUT', `no host answered within ${timeout} ms`, true)), timeout);
+    const timer = setTimeout(() => this.close(new KvError('TIMEOUT', `no host answered within ${timeout} ms; check that the host calls serveKv() on this channel`, true)), timeout);
     return new Promise((resolve, reject) => {
       this.#greeting = { resolve, reject };
       this.#post({ type: 'hello', version: VERSION });
@@ -211,7 +211,7 @@ class GuestLink extends CommandLink {
 
   /** @param {number} id */
   #timeOut(id) {
-    const error = new KvError('TIMEOUT', 'no answer from the host in time', true);
+    const error = new KvError('TIMEOUT', "no answer from the sandbox's host before the call timed out", true);
     const call = this.#sent.get(id);
     if (call === undefined) {
       this.#remove(id)?.reject(error);
@@ -268,7 +268,7 @@ class GuestLink extends CommandLink {
       throw errorOf(1);
     }
     if (this.watches.size >= this.#limits.maxWatches) {
-      throw new KvError('BUSY', 'the guest has reached its limit maxWatches', true);
+      throw new KvError('BUSY', 'the sandbox has reached the maxWatches limit of serveKv(); close a watch first', true);
     }
     this.#post(message);
     return message.id;

@@ -42,7 +42,7 @@ function hasTooManyElements(text) {
  */
 function parseMessage(text) {
   if (text.length > ELEMENTS_MAX && hasTooManyElements(text)) {
-    throw new RangeError(`a message has more than ${ELEMENTS_MAX} elements`);
+    throw new RangeError(`a message from the sandbox has more than ${ELEMENTS_MAX} JSON elements`);
   }
   const message = JSON.parse(text);
   if (typeof message?.type !== 'string') {
@@ -65,7 +65,7 @@ function parseCommand(words, isInTransaction) {
   const name = words[0].slice(0, NAME_MAX).toUpperCase();
   const isUsage = name === 'PROJECT' && words.length === 2 && typeof words[1] === 'string' && /^info$/i.test(words[1]);
   if (!ALLOWED.has(name) && !(isInTransaction ? name === 'WATCHVER' && words.length === 3 : isUsage)) {
-    throw new KvError('PERMISSION', `a guest may not run this ${JSON.stringify(name)} command`);
+    throw new KvError('PERMISSION', `this ${JSON.stringify(name)} command is not allowed in a sandbox`);
   }
   return [name, ...words.slice(1).map((word) => fromWire(word, true))];
 }

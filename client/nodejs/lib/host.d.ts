@@ -13,13 +13,13 @@ export interface Port {
 export type Channel = Duplex | Port | ChildProcess | NodeJS.Process;
 
 export interface GuestLimits {
-  /** Size of one message in either direction, and of all requests in flight together; default 32 MiB. */
+  /** The maximum size of one message in either direction, and of all requests in flight together; default 32 MiB. */
   maxMessageBytes?: number;
-  /** Calls in flight; default 32. The guest queues further calls. */
+  /** The maximum number of calls in flight; default 32. The guest queues further calls. */
   maxCalls?: number;
-  /** Open watches; default 32. */
+  /** The maximum number of open watches; default 32. */
   maxWatches?: number;
-  /** Locks held; default 256. */
+  /** The maximum number of locks that the guest can hold; default 256. */
   maxLocks?: number;
 }
 

@@ -25,7 +25,7 @@ function describeError(error) {
 }
 
 /** @param {keyof Limits} limit */
-const busy = (limit) => new KvError('BUSY', `the guest has reached its limit ${limit}`, true);
+const busy = (limit) => new KvError('BUSY', `the sandbox has reached the ${limit} limit of serveKv()`, true);
 
 class Session {
   #project;
@@ -88,7 +88,7 @@ class Session {
     // A guest that follows the protocol has one unread message per call or watch. A channel can report a write as
     // complete after the guest has already reacted to it, hence the margin.
     if (this.#unsent > 2 * (this.#limits.maxCalls + this.#limits.maxWatches) + 16) {
-      void this.#end(new KvError('PROTOCOL', 'the guest does not read its replies'));
+      void this.#end(new KvError('PROTOCOL', 'the sandbox has left too many replies unread'));
     }
     if (!this.#isClosed) {
       this.#unsent++;
@@ -132,7 +132,7 @@ class Session {
   /** @param {Message} message */
   #greet({ type, version }) {
     if (type !== 'hello' || version !== VERSION) {
-      throw new TypeError(`the first message must be hello with version ${VERSION}`);
+      throw new TypeError(`the sandbox's first message must be "hello" with protocol version ${VERSION}`);
     }
     this.#isGreeted = true;
     const { name, timeout, values } = this.#project;
@@ -152,7 +152,7 @@ class Session {
       } else if (message.type === 'track') {
         this.#track(message);
       } else {
-        throw new KvError('UNSUPPORTED', 'the host does not know this type of request');
+        throw new KvError('UNSUPPORTED', 'the host does not support this request type; use the same invoke-kv version in the host and the sandbox');
       }
     } catch (error) {
       this.#sendError(message.id, error);
@@ -222,7 +222,7 @@ class Session {
  */
 function serveKv(kv, channel, options) {
   if (!(kv instanceof Kv)) {
-    throw new TypeError('serveKv() needs the kv of a project');
+    throw new TypeError('the first argument of serveKv() must be a kv object, such as store.project(name)');
   }
   const limits = { ...DEFAULT_LIMITS };
   const names = /** @type {(keyof Limits)[]} */ (Object.keys(limits));

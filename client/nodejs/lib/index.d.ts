@@ -99,7 +99,7 @@ export interface Atomic {
   check(key: string, version: number): this;
   /** Passes if the lock is still held. */
   check(lock: Lock): this;
-  /** Reads value and version, into `entries`. */
+  /** Reads the key's value and version into the `entries` of the result. */
   get(key: string): this;
   set(key: string, value: unknown, ttl?: Ttl, options?: { expiresAt?: Date | number | null; keepTtl?: boolean }): this;
   /** Increments an integer. A missing key counts as 0. */
@@ -148,14 +148,14 @@ export interface Versioned<T> {
  * once. If a value is not JSON, that step rejects with NOT_JSON, and iteration can continue after it.
  */
 export interface KeyList<Item = string> extends AsyncIterableIterator<Item> {
-  /** Resumes the list; null at the end. An unordered list that was left early repeats the keys of its last page. */
+  /** Pass this to list() to resume; null at the end. Resuming an unordered list in mid-page repeats that page's keys. */
   readonly cursor: string | null;
 }
 
 export type WatchEvent =
   | {
       type: 'change';
-      /** 'set', 'del', 'expired', 'expire', 'persist', 'clear' (of all keys; `key` is empty), ... */
+      /** The kind of change, such as 'set', 'del', 'expired', 'expire', 'persist' or 'clear' (all keys; `key` is empty). */
       kind: string;
       key: string;
       index: number;
@@ -195,10 +195,10 @@ type Entry = readonly [key: string, value: unknown, ttl?: Ttl];
 export interface Kv {
   readonly name: string;
 
-  /** The value, or null when the key is missing or has expired. */
+  /** Resolves to the key's value, or null when the key is missing or has expired. */
   get<T = any>(key: string): Promise<T | null>;
   get<T = any>(key: string, options?: CallOptions): Promise<T | null>;
-  /** `ttl` in milliseconds; without it, or with 0, null or Infinity, the key does not expire. */
+  /** Stores a value. `ttl` is in milliseconds; without it, or with 0, null or Infinity, the key does not expire. */
   set(key: string, value: Plain, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
   /** @deprecated The value may not be serializable as JSON, so it may be rejected or lose data. See `Storable`. */
   set<T>(key: string, value: Doubtful<T>, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
@@ -238,7 +238,7 @@ export interface Kv {
   setBytes(key: string, value: Bytes, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
   setBytes(key: string, value: Bytes, ttl: Ttl | undefined, options: ConditionalSetOptions): Promise<boolean>;
   setBytes(key: string, value: Bytes, ttl: Ttl | undefined, options: SetOptions | undefined): Promise<any>;
-  /** Streams the value, and fails with CHANGED rather than mix two values. Resolves to null if the key does not exist. */
+  /** Streams the value, or resolves to null for a missing key. The stream fails with CHANGED if the value changes. */
   getStream(key: string): Promise<ReadableStream<Uint8Array> | null>;
   getStream(key: string, options?: CallOptions): Promise<ReadableStream<Uint8Array> | null>;
   /**
@@ -274,13 +274,13 @@ export interface Kv {
   atomic(): Atomic;
   /**
    * Takes a lock, which is renewed while it is held. Callers wait in order of arrival and fail with LOCKED when `wait`
-   * or the timeout runs out. `name` is a key, which expires.
+   * or the timeout runs out. The lock is stored as the key `name`, with a time to live.
    */
   lock(name: string, options?: LockOptions): Promise<Lock>;
 
   /** Increments an integer and resolves to the result, a bigint from 2^53 on. A missing key counts as 0. */
   incr(key: string, by?: number | bigint, options?: CallOptions): Promise<number | bigint>;
-  /** Value and version, for cas(); null when the key is missing. */
+  /** Resolves to the key's value and version, for use with cas(), or to null when the key is missing. */
   getVersioned<T = any>(key: string, options?: CallOptions): Promise<Versioned<T> | null>;
   /** Compare-and-set: stores only if the key has `version` (0 for a missing key), and resolves to whether it did. */
   cas(key: string, version: number, value: Plain, ttl?: Ttl, options?: CallOptions): Promise<boolean>;
@@ -289,7 +289,7 @@ export interface Kv {
   cas<T>(key: string, version: number, value: T, ttl?: Ttl, options?: CallOptions): Promise<boolean>;
   casDelete(key: string, version: number, options?: CallOptions): Promise<boolean>;
 
-  /** Milliseconds until the key expires, Infinity when never, null when it is missing. */
+  /** Resolves to the milliseconds until the key expires, Infinity if it has no expiry, or null if it is missing. */
   ttl(key: string): Promise<number | null>;
   ttl(key: string, options?: CallOptions): Promise<number | null>;
   /** Sets the time to live in milliseconds, and resolves to whether the key existed. */
@@ -361,7 +361,7 @@ export interface ProjectOptions {
   /** Creates the project with the default quota whenever a call finds it missing. Cannot be combined with `token`. */
   create?: boolean;
   token?: string | null;
-  /** Default: linearizable. */
+  /** The read consistency level. Default: linearizable. */
   consistency?: 'linearizable' | 'session' | 'eventual';
   /** The maximum staleness of eventual reads in milliseconds. 0 means unlimited. */
   maxStale?: number;
@@ -372,12 +372,12 @@ export interface ProjectOptions {
 }
 
 export interface ConnectOptions {
-  /** HOST, HOST:PORT, or redis:// and rediss:// URLs. */
+  /** The addresses of cluster nodes: HOST, HOST:PORT, or redis:// and rediss:// URLs. */
   nodes: readonly string[] | string;
   /** The name of a credential, such as one with the `platform` role, or 'service' or 'admin'. Requires `secret`. */
   user?: string;
   secret?: string;
-  /** TLS to all nodes. The files are PEM. */
+  /** Enables TLS for connections to all nodes. Certificate and key files must be in PEM format. */
   tls?: boolean | { ca?: string; servername?: string; cert?: string; key?: string };
   /** The default timeout of calls. Default: 5000 ms. */
   timeout?: number;
@@ -458,7 +458,7 @@ export class KvError extends Error {
   readonly outcome: 'not-done' | 'unknown';
 }
 
-/** Resolves when a node has answered. */
+/** Connects to a cluster, and resolves to a store once a node has answered. */
 export function connect(options: ConnectOptions | readonly string[] | string): Promise<Store>;
 
 /** The version of the C library. */

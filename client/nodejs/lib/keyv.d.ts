@@ -16,7 +16,7 @@ export type KeyvInvokeOptions = Source &
     token?: string;
     /** The token of a project. */
     tokens?: (project: string) => string | undefined | Promise<string | undefined>;
-    /** 'keyv': values as Keyv serializes them (default); 'kv': as kv.set() does, for createKeyv(). */
+    /** The storage format: 'keyv' (default) is Keyv's serialization, and 'kv' is that of kv.set(), used by createKeyv(). */
     format?: 'keyv' | 'kv';
   };
 

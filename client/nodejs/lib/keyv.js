@@ -84,10 +84,10 @@ class KeyvInvoke extends EventEmitter {
       consistency, timeout, create,
     } = options ?? {};
     if ((store === undefined) === (connection === undefined)) {
-      throw new TypeError('KeyvInvoke needs either a store, from connect(), or options for connect() as connection');
+      throw new TypeError('KeyvInvoke needs exactly one of the options store (the result of connect()) and connection (options for connect())');
     }
     if (!KINDS.includes(namespaces) || !FORMATS.includes(format)) {
-      throw new TypeError(`namespaces must be one of ${KINDS.join(', ')}; format one of ${FORMATS.join(', ')}`);
+      throw new TypeError(`namespaces must be one of ${KINDS.join(', ')}, and format must be one of ${FORMATS.join(', ')}`);
     }
     this.#options = { store, connection, namespaces, project, token, tokens, format, consistency, timeout, create };
     // Keyv 5 offers its iterator only for the dialects that it knows.
@@ -251,7 +251,7 @@ class KeyvInvoke extends EventEmitter {
       return this.#namespace;
     }
     if (this.#isNew) {
-      throw new Error('one of the Keyv objects that share this adapter has another namespace now: give each its own adapter');
+      throw new Error('cannot iterate, because a Keyv object that shares this adapter has changed its namespace: give each its own adapter');
     }
     return own;
   }

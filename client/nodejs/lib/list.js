@@ -43,7 +43,7 @@ class List {
     const { cursor, limit = Infinity, values = false, timeout, signal } = options;
     const isCursor = kv.isCursor?.bind(kv) ?? ((/** @type {string} */ text) => /^\d{1,20}$/.test(text));
     if (cursor !== undefined && cursor !== null && !isCursor(String(cursor))) {
-      throw new TypeError('a cursor must come from an earlier list');
+      throw new TypeError('invalid cursor: pass the cursor property of an earlier list() with the same options');
     }
     if (limit !== Infinity && (!Number.isSafeInteger(limit) || limit < 0)) {
       throw new RangeError(`a limit must be a whole number of keys, not ${check.describe(limit)}`);

@@ -247,12 +247,12 @@ function encode(value, key) {
 // --- reading -----------------------------------------------------------------------------------------------------
 
 /** @param {string} what */
-const malformed = (what) => new SyntaxError(`${what} is not valid in a rich value`);
+const malformed = (what) => new SyntaxError(`cannot decode a value stored with { values: 'rich' }: ${what} is not valid`);
 
 /** @param {unknown} content */
 function textIn(content) {
   if (typeof content !== 'string') {
-    throw malformed('the content of a tag');
+    throw malformed('the content of a type tag');
   }
   return content;
 }
@@ -260,7 +260,7 @@ function textIn(content) {
 /** @param {unknown} content */
 function arrayIn(content) {
   if (!Array.isArray(content)) {
-    throw malformed('the content of a tag');
+    throw malformed('the content of a type tag');
   }
   return content;
 }
@@ -322,7 +322,7 @@ function fromRecord(record, depth) {
   }
   const make = TAGS.get(first);
   if (make === undefined) {
-    throw malformed(`the tag ${first.slice(0, KEY_SHOWN)}`);
+    throw malformed(`the type tag ${first.slice(0, KEY_SHOWN)}`);
   }
   return make(record[first], depth);
 }

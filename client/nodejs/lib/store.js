@@ -112,7 +112,7 @@ class Store extends EventEmitter {
     const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values, create = false } = options ?? {};
     check.projectName(name);
     if (check.flag(create, 'create') && token) {
-      throw new TypeError("create uses the store's credential and cannot be combined with a token");
+      throw new TypeError("the create option uses the store's credential and cannot be combined with a token");
     }
     text(token ?? '', 'token');
     if (!Object.hasOwn(LEVELS, consistency)) {

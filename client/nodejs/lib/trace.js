@@ -220,7 +220,7 @@ class Call {
   /** @param {unknown} [error] */
   end(error) {
     if (isDebugged) {
-      const again = this.#resends > 0 ? `, sent again: ${this.#resends}` : '';
+      const again = this.#resends > 0 ? `, retries: ${this.#resends}` : '';
       debug(`${this.#line}: ${(now() - this.#started).toFixed(2)} ms${again}${tellFailure(error)}`);
     }
     if (this.#span) {

@@ -70,7 +70,7 @@ function writeVersion(version) {
 function wantedPlatforms() {
   const unknown = WANTED.find((name) => !KNOWN.includes(name));
   if (unknown !== undefined) {
-    fail(`IKV_PLATFORMS has ${unknown}; known are ${KNOWN.join(', ')}`);
+    fail(`IKV_PLATFORMS contains the unknown platform ${unknown}; valid platforms are ${KNOWN.join(', ')}`);
   }
   return PLATFORMS.filter(({ name }) => WANTED.some((wanted) => wanted.startsWith(name)));
 }
@@ -108,7 +108,7 @@ function checkTools(platforms) {
     ...(findHeaders() === undefined ? ['node_api.h'] : []),
   ];
   if (missing.length > 0) {
-    fail(`npm pack lacks ${missing.join(', ')}: scripts/install-deps --npm and npm ci install it`);
+    fail(`npm pack lacks ${missing.join(', ')}: run scripts/install-deps --npm and npm ci`);
   }
 }
 
@@ -124,7 +124,7 @@ function checkLibraries(platform, system) {
     ...archivesOf(platform, system).filter((file) => !fs.existsSync(file)),
   ];
   if (missing.length > 0) {
-    fail(`npm pack lacks ${missing.join(', ')} for ${platform.name}: scripts/install-deps --npm and npm ci install it`);
+    fail(`npm pack lacks ${missing.join(', ')} for ${platform.name}: run scripts/install-deps --npm and npm ci`);
   }
 }
 

@@ -24,7 +24,9 @@ struct environment {
 static napi_value throw_broken(napi_env env) {
     bool pending = false;
     if (napi_is_exception_pending(env, &pending) == napi_ok && !pending)
-        (void)napi_throw_type_error(env, NULL, "invoke-kv: wrong arguments for the addon");
+        (void)napi_throw_type_error(
+            env, NULL,
+            "invoke-kv: internal error: the native addon was called with invalid arguments");
     return NULL;
 }
 
@@ -94,7 +96,7 @@ static bool describe(napi_env env, const struct record *record, size_t text_star
             (void)napi_get_and_clear_last_exception(env, &ignored);
         meta[1] = RECORD_ERROR;
         meta[2] = IKV_ERR_TOO_BIG;
-        static const char message[] = "the value exceeds the maximum string length";
+        static const char message[] = "the value exceeds the maximum string length of Node.js";
         extra = value_text(env, message, sizeof message - 1);
     }
     meta[3] = *n_extras;

@@ -154,7 +154,7 @@ for (const namespaces of ['projects', 'prefixes']) {
     assert.deepEqual(await collect(two), [['key', 'of two']]);
     assert.deepEqual(await collect(three), []);
     three.namespace = projectName();
-    await assert.rejects(collect(one), /another namespace now/);
+    await assert.rejects(collect(one), /has changed its namespace/);
     // Alone with its adapter a Keyv may take another namespace.
     const alone = new Keyv5({ store: new KeyvInvoke({ store, namespaces, project: projectName() }), namespace: 'first' });
     alone.namespace = projectName();

@@ -53,7 +53,7 @@ test('DEBUG tells calls, times and what was sent again', async () => {
   assert.deepEqual(lines.filter((line) => !isConnection(line)), [
     'command "PING": T ms',
     'set "a\\nb\\u001b[31m\\u009b\\u2028" in "shop": T ms',
-    'get "again" in "shop": T ms, sent again: 1',
+    'get "again" in "shop": T ms, retries: 1',
     'setMany "x" and 1 more in "shop": T ms',
     'setMany "x" and 1 more in "shop": T ms',
     'get "refused" in "shop": T ms, REFUSED',

@@ -23,12 +23,12 @@ TEST(the_last_call_says_why) {
     assert_string_equal(ikv_last_message(), "");
     assert_int_equal(ikv_increment(fixture.project, ikv_text("key"), 1, PATIENCE_MS, &sum),
                      IKV_ERR_PROTOCOL);
-    assert_non_null(strstr(ikv_last_message(), "reply does not match"));
+    assert_non_null(strstr(ikv_last_message(), "reply has an unexpected type"));
     assert_int_equal(sum, 0);
     assert_int_equal(ikv_get(fixture.project, ikv_text(""), 0, NULL), IKV_ERR_INVALID);
     assert_string_equal(ikv_last_message(), "the key is empty");
     assert_int_equal(ikv_command(fixture.project, 1, multi, 0, NULL), IKV_ERR_INVALID);
-    assert_non_null(strstr(ikv_last_message(), "changes the connection"));
+    assert_non_null(strstr(ikv_last_message(), "changes the state of a connection"));
     ikv_project *project = NULL;
     assert_int_equal(ikv_project_open(fixture.client, "", NULL, IKV_LINEARIZABLE, 0, &project),
                      IKV_ERR_INVALID);

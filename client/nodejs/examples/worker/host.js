@@ -44,7 +44,7 @@ async function readBody(request) {
   for await (const part of request) {
     size += part.length;
     if (size > BODY_MAX) {
-      throw Object.assign(new Error(`a body has at most ${BODY_MAX} bytes`), { status: 413 });
+      throw Object.assign(new Error(`the request body exceeds the limit of ${BODY_MAX} bytes`), { status: 413 });
     }
     parts.push(part);
   }
@@ -55,7 +55,7 @@ async function readBody(request) {
   try {
     return JSON.parse(text);
   } catch {
-    throw Object.assign(new Error('the body is not JSON'), { status: 400 });
+    throw Object.assign(new Error('the request body is not JSON'), { status: 400 });
   }
 }
 

@@ -35,7 +35,7 @@ class Sandbox extends EventEmitter {
       try {
         this.emit('message', message);
       } catch {
-        this.emit('error', new Error('the process sent an invalid message'));
+        this.emit('error', new Error('the sandbox process sent an invalid message'));
         child.kill('SIGKILL');
       }
     });

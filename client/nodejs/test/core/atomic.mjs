@@ -133,7 +133,7 @@ export function atomic({ fresh, later }) {
       assert.deepEqual(seen, reverse ? [...names].reverse() : names);
     }
     assert.throws(() => kv.list('', { start: 5 }), { name: 'TypeError', message: 'a prefix must be a well-formed string, not 5' });
-    assert.throws(() => kv.list('', { start: 'a', cursor: '17' }), { message: 'a cursor must come from an earlier list' });
+    assert.throws(() => kv.list('', { start: 'a', cursor: '17' }), { message: /^invalid cursor: pass the cursor property/ });
   });
 
   test('a list in order with keys and values that are no text', async () => {

@@ -118,7 +118,7 @@ export function streams({ fresh, later }) {
     await assert.rejects(large.setStream('key', [bytesOf(16 * MIB), 'x']), { code: 'TOO_BIG' });
     assert.deepEqual(await keysOf(large), []);
     for (const source of ['text', null, 5, Buffer.from('x'), {}]) {
-      await assert.rejects(kv.setStream('key', /** @type {any} */ (source)), { name: 'TypeError', message: /^a source must be a stream/ });
+      await assert.rejects(kv.setStream('key', /** @type {any} */ (source)), { name: 'TypeError', message: /^the source for setStream\(\) must be a stream/ });
     }
     await assert.rejects(kv.setStream('key', /** @type {any} */ ([5])), { name: 'TypeError', message: /^bytes must be/ });
     await assert.rejects(kv.setStream('key', ['x'], null, { signal: AbortSignal.abort() }), { name: 'AbortError' });

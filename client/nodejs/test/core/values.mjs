@@ -111,7 +111,7 @@ export function values({ fresh }) {
     }
     await kv.setManyText([['a', 'x'], ['b', '', 100000]]);
     assert.deepEqual(await kv.getManyText(['a', 'b', 'c']), ['x', '', null]);
-    await assert.rejects(kv.setText('raw', 1), { name: 'TypeError', message: 'a text must be a well-formed string, not 1' });
+    await assert.rejects(kv.setText('raw', 1), { name: 'TypeError', message: 'a text value must be a well-formed string, not 1' });
     await assert.rejects(kv.setText('raw', '\ud800'), TypeError);
   });
 

@@ -71,7 +71,7 @@ test('protocol violations end the session', async () => {
   assert.equal((await endless.session.closed).code, 'TOO_BIG');
   const deaf = rawGuest({}, false);
   await deaf.send(...Array.from({ length: 500 }, (_, id) => ({ ...request, id })));
-  assert.equal((await deaf.session.closed).message, 'the guest does not read its replies');
+  assert.equal((await deaf.session.closed).message, 'the sandbox has left too many replies unread');
 });
 
 test('random requests in random fragments each get one reply', async () => {

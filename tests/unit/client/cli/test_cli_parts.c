@@ -448,8 +448,9 @@ TEST(variables_that_were_mistyped) {
     struct error error = {0};
     assert_int_equal(settings_check_environment(strange, &error), ERROR_NONE);
     assert_int_equal(settings_check_environment(bad, &error), ERROR_INVALID);
-    assert_string_equal(error.message, "the variable INVOKE_KV_PROJCT is not known; did you mean "
-                                       "the variable for --project?");
+    assert_string_equal(error.message,
+                        "the environment variable INVOKE_KV_PROJCT is not known; did you mean "
+                        "the variable for --project?");
 }
 
 /* Who goes on with a file that has changed forgets what it said before. */
