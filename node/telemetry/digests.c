@@ -36,10 +36,10 @@ static void compare(struct digests *digests, unsigned shard, const struct job_di
     digests->mismatches++;
     say_error("replicas differ: this replica's digest does not match the leader's; rebuild one of "
               "the two nodes from its peers",
-              "shard=%u index=%" PRIu64 " own=%" PRIx64 " leader=%" PRIx64
-              " detail=\"keep all data directories, replace the node that differs from the others "
-              "(docs/runbook.md), and report a bug\"",
-              shard, own->index, own->digest, leader->digest);
+              "shard=%u index=%" PRIu64 " own=%" PRIx64 " leader=%" PRIx64 " detail=%s", shard,
+              own->index, own->digest, leader->digest,
+              "keep all data directories, replace the node that differs from the others "
+              "(docs/runbook.md), and report a bug");
 }
 
 static unsigned digest_slot(uint64_t index) {

@@ -247,7 +247,7 @@ static bool members_agree(struct join *join, uint64_t own_id) {
         uint64_t theirs = is_initial ? bootstrap_id_of(join, node->id) : own_id;
         if (theirs != own_id && theirs != 0 && local_is_due(&join->logged_ms, LOG_EVERY_MS)) {
             /* The released manual tells operators to match this event. */
-            say_error("cannot found the cluster", "node=%u detail=\"%s\"", node->id,
+            say_error("cannot found the cluster", "node=%u detail=%s", node->id,
                       "cannot bootstrap the cluster: the `shards`, `replicas` or `node` settings "
                       "differ on that node; make them identical on all nodes");
         }

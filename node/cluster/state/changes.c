@@ -145,8 +145,8 @@ void changes_check_progress(struct changes *changes, uint64_t now_ms) {
     if (request->kind != CLUSTER_CHANGE_NONE && now_ms >= changes->deadline_ms) {
         /* The released runbook tells operators to match this event. */
         say_warn("this took too long and is given up; give the command again",
-                 "node=%" PRIu64 " to_be=%s detail=\"membership change timed out\"", request->node,
-                 change_participle(request->kind));
+                 "node=%" PRIu64 " to_be=%s detail=%s", request->node,
+                 change_participle(request->kind), "membership change timed out");
         request->kind = CLUSTER_CHANGE_NONE;
     }
 }
