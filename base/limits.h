@@ -82,6 +82,13 @@ enum {
 #define LIMIT_SCRIPT_TEXT (512 * KIB)
 #define LIMIT_SCRIPT_TEXTS (1 * MIB)
 
+/* PUBLISH: bytes of a channel and its message, and the messages of one script. */
+#define LIMIT_MESSAGE_SIZE (1 * MIB)
+#define LIMIT_SCRIPT_MESSAGES 1000
+/* PUBSUB CHANNELS and NUMPAT: the names that all nodes together report, and their bytes. */
+#define LIMIT_CHANNELS_LISTED 100000
+#define LIMIT_CHANNELS_BYTES (4 * MIB)
+
 /* Log segment, bytes: default, and the least that a test may ask for. */
 #define LIMIT_SEGMENT_SIZE_DEFAULT (64 * MIB)
 #define LIMIT_SEGMENT_SIZE_MIN (1 * MIB)

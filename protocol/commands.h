@@ -17,7 +17,7 @@
  * READ(OPERATION, number, traits, flags, arguments, function)
  *
  *     number     stands in the log and in messages between nodes, and so belongs to it for ever;
- *                the next free ones are 37 for a write and 95 for a read
+ *                the next free ones are 38 for a write and 97 for a read
  *     traits     enum operation_trait in node/machine/command.c. SINCE_LEVEL(n): cluster members of
  *                an older release do not know it, so it is refused below that feature level
  *     flags      enum command_flags that it may have
@@ -451,6 +451,22 @@ COMMAND("pttl", 2, VERB_READONLY | VERB_FAST, ONE_KEY, GENERIC, "key",
         "Returns a key's time to live in milliseconds", SUBMITS(PTTL, 0))
 /* key : milliseconds left, -1 without expiry, -2 when missing */
 READ(PTTL, 66, IN_MEMORY, COMMAND_FLAG_ROUND_S, "k", read_time)
+COMMAND("publish", 3, VERB_WRITE | VERB_FAST | VERB_QUEUED | VERB_NO_KEYSPACE, NO_KEYS, PUBSUB,
+        "channel message",
+        "Sends a message to the channel's subscribers on all nodes", RUNS(verb_publish))
+/* number of subscriptions on the node that accepted it, channel, message : that number */
+WRITE(PUBLISH, 37, GROWS | SINCE_LEVEL(4), 0, "nvv", apply_publish)
+COMMAND("pubsub", -2, VERB_CONTAINER, NO_KEYS, PUBSUB, "subcommand",
+        "Commands that inspect the project's subscriptions", NEEDS_SUBCOMMAND)
+COMMAND("pubsub|channels", -2, VERB_READONLY | VERB_SETTLED, NO_KEYS, PUBSUB, "[pattern]",
+        "Lists the channels that have subscribers on any node", RUNS(verb_pubsub_channels))
+COMMAND("pubsub|help", 2, VERB_FAST, NO_KEYS, PUBSUB, "", "Lists the subcommands", RUNS(verb_help))
+COMMAND("pubsub|numpat", 2, VERB_READONLY | VERB_SETTLED, NO_KEYS, PUBSUB, "",
+        "Counts the distinct patterns that have subscribers on any node", RUNS(verb_pubsub_numpat))
+COMMAND("pubsub|numsub", -2, VERB_READONLY | VERB_SETTLED, NO_KEYS, PUBSUB, "[channel ...]",
+        "Counts each channel's subscribers on all nodes", RUNS(verb_pubsub_numsub))
+/* a query of node/feed/channel_query.h, which goes to all nodes instead of a shard : its result */
+READ(CHANNEL_QUERY, 96, ALONE | SINCE_LEVEL(4), 0, "v", read_channel_query)
 COMMAND("punsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
         "[pattern ...]", "Unsubscribes from the given patterns, or from all",
         RUNS(verb_punsubscribe))
@@ -527,6 +543,10 @@ COMMAND("subscribe", -2, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KE
         RUNS(verb_subscribe))
 COMMAND("substr", 4, VERB_READONLY, ONE_KEY, STRING, "key start end", "Alias of GETRANGE",
         SUBMITS(GETRANGE, 0))
+COMMAND("time", 1, VERB_READONLY | VERB_FAST | VERB_QUEUED | VERB_NO_KEYSPACE, NO_KEYS, SERVER, "",
+        "Returns the cluster time as Unix seconds and microseconds", SUBMITS(CLOCK, 0))
+/* array of two decimal strings: seconds and microseconds */
+READ(CLOCK, 95, IN_MEMORY | SINCE_LEVEL(4), 0, "", read_clock)
 COMMAND("token", 1, VERB_FAST | VERB_SETTLED | VERB_OWN | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
         "Returns this connection's session token, for CONSISTENCY SESSION on another connection",
         RUNS(verb_token))

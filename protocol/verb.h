@@ -21,6 +21,9 @@ enum verb_flag {
      * its handler must do no more than write a reply or call call_submit(). What may be queued and
      * writes may stand behind ONCE. */
     VERB_QUEUED = 1 << 8,
+    /* Goes to the shard but touches no key. As in Redis, any node accepts it without a redirect,
+     * scripts may call it, and COMMAND reports it as neither a read nor a write. */
+    VERB_NO_KEYSPACE = 1 << 19,
     VERB_SUBSCRIBED = 1 << 9, /* allowed on a RESP2 connection that has subscriptions */
     VERB_CONTAINER = 1 << 14, /* has subcommands, which stand behind it */
 

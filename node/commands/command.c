@@ -24,6 +24,9 @@ static unsigned shown_flags(unsigned flags) {
         flags &=
             ~(unsigned)VERB_READONLY; /* clients may send such commands to a replica: not WATCH */
     }
+    if ((flags & VERB_NO_KEYSPACE) != 0) {
+        flags &= ~(unsigned)(VERB_WRITE | VERB_READONLY);
+    }
     if ((flags & VERB_SCRIPT) != 0) {
         flags &= ~(unsigned)VERB_WRITE; /* whether it writes is known when it runs, as in Redis */
     }

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/commands/other_types.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/subscriptions.h"
@@ -120,6 +121,11 @@ const struct verb *verb_leaf(const struct verb *verb, unsigned argc, const struc
 
 static void refuse_unknown(struct call *call) {
     enum { SHOWN = 128 };
+    struct error error;
+    if (other_types_refuse(call->argv[0], &error)) {
+        call_error(call, "ERR", "%s", error.message);
+        return;
+    }
     /* Like Redis: the arguments until 128 bytes are shown, the last of them cut. */
     char args[2 * SHOWN];
     size_t size = 0;

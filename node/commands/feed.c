@@ -1,4 +1,4 @@
-/* Subscriptions to what happens to keys; see docs/guarantees.md. */
+/* Subscriptions to messages and to changes of keys; see docs/guarantees.md. */
 #include <stdio.h>
 
 #include "base/limits.h"
@@ -39,6 +39,8 @@ struct feed_step {
     bool from_now;
     uint64_t index; /* of FROM */
     uint64_t since;
+    bool needs_barrier;
+    uint64_t barrier; /* see SUBSCRIPTIONS_NO_BARRIER */
     unsigned n;
     struct buffer names; /* n channels or patterns, or the prefix, each as u32+ */
 };
@@ -47,7 +49,7 @@ static void subscribe(struct session *session, const struct feed_step *step, str
     struct reader reader = reader_make(buffer_slice(&step->names));
     for (unsigned i = 0; i < step->n; i++) {
         struct slice name = reader_bytes(&reader);
-        if (!subscriptions_add(session, step->is_pattern, name, step->since)) {
+        if (!subscriptions_add(session, step->is_pattern, name, step->since, step->barrier)) {
             resp_write_error(
                 out, "BUSY",
                 "the change feed discarded events while the subscription was starting; try again");
@@ -104,7 +106,9 @@ static bool has_token(const struct session *session) {
 static void prepare_question(const struct session *session, struct feed_step *step) {
     const struct command command = {.kind = COMMAND_DBSIZE,
                                     .project = session_project(session),
-                                    .token = session_access_token(&session->access)};
+                                    .token = has_token(session) || step->base.needs_feed
+                                                 ? session_access_token(&session->access)
+                                                 : COMMAND_TOKEN_OPEN};
     step->base.is_local = step->base.needs_feed;
     step->since = has_token(session) ? subscriptions_index(session) : SUBSCRIPTIONS_NOW;
     call_step_prepare(&step->base, session, &command, NULL, 0);
@@ -112,16 +116,24 @@ static void prepare_question(const struct session *session, struct feed_step *st
 
 static bool allowed(struct call_step *base, struct session *session, const struct result *result,
                     struct buffer *out) {
-    if (result->kind == RESULT_ERROR) {
+    struct feed_step *step = (struct feed_step *)base;
+    bool has_failed = result->kind == RESULT_ERROR;
+    /* A missing barrier is not an error, because clients that resubscribe by themselves after a
+     * reconnect do not retry. */
+    if (has_failed && (base->needs_feed || has_token(session))) {
         return false;
     }
-    if (base->needs_feed && has_token(session) && subscriptions_are_served(session)) {
-        base->needs_feed = false; /* now there is an index to note before the token is checked */
-        base->again = true;
-        prepare_question(session, (struct feed_step *)base);
+    /* The leader is asked once the feed is here. A split or a move can take it away meanwhile. */
+    base->again = base->needs_feed ? (has_token(session) || step->needs_barrier) &&
+                                         subscriptions_are_served(session)
+                                   : subscriptions_are_far(session);
+    if (base->again) {
+        base->needs_feed = !base->needs_feed;
+        prepare_question(session, step);
         return false;
     }
-    begin(session, (struct feed_step *)base, out);
+    step->barrier = has_failed ? SUBSCRIPTIONS_NO_BARRIER : base->seen_index;
+    begin(session, step, out);
     return true;
 }
 
@@ -141,8 +153,12 @@ static void ask_or_begin(struct call *call, const struct feed_step *wanted, unsi
     step->n = n;
     for (unsigned i = 0; i < n; i++) {
         buffer_put_bytes(&step->names, call->argv[1 + i]);
+        step->needs_barrier =
+            step->needs_barrier ||
+            (!step->is_watch && subscriptions_need_barrier(call->session, call->argv[1 + i]));
     }
-    if (has_token(call->session) || subscriptions_are_far(call->session)) {
+    if (has_token(call->session) || subscriptions_are_far(call->session) ||
+        (step->needs_barrier && subscriptions_are_served(call->session))) {
         ask(call, step);
         return;
     }

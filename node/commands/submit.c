@@ -58,7 +58,8 @@ void call_submit(struct call *call, const struct command *command, const struct 
         return;
     }
     bool is_write = rule->is_write;
-    if (call_redirect(call, is_write || call->session->consistency == READ_LINEARIZABLE)) {
+    if (call_redirect(call, (is_write || call->session->consistency == READ_LINEARIZABLE) &&
+                                (call->verb->flags & VERB_NO_KEYSPACE) == 0)) {
         return;
     }
     if (call->once != NULL && !once_accepts(call, command->kind)) {

@@ -271,6 +271,9 @@ void session_sent(struct session *session, size_t size) {
     session->unsent -= size;
     session_count_replies(session);
     session->host->stats.bytes_out += size;
+    if (session->subscriptions != NULL) {
+        subscriptions_on_sent(session);
+    }
 }
 
 void session_drain(struct session *session) {

@@ -66,6 +66,10 @@ bool feed_is_on(const struct feed *feed) {
     return feed != NULL && feed->history_bytes > 0;
 }
 
+size_t feed_capacity(const struct feed *feed) {
+    return feed->history_bytes;
+}
+
 /* --- readers ---------------------------------------------------------------------------------- */
 
 static struct feed_shard *shard_of(const struct feed_reader *reader) {

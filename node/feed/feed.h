@@ -66,6 +66,8 @@ void feed_add_shard(struct feed *feed, size_t history_bytes);
 /* All readers must be closed. */
 void feed_free(struct feed *feed);
 bool feed_is_on(const struct feed *feed);
+/* The size of each shard's history. Splits can reduce it. */
+size_t feed_capacity(const struct feed *feed);
 
 /* Events behind `index`, which the shard has applied, will follow. Again when some were missed;
  * does nothing when the feed has reached that index. */

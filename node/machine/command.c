@@ -184,6 +184,11 @@ bool command_may_copy(struct slice bytes) {
                : bytes.size > 0 && command_rules[bytes.data[0]].copies;
 }
 
+bool command_publishes(struct slice bytes) {
+    return command_is(bytes, COMMAND_SCRIPT) ? transaction_has(bytes, command_publishes)
+                                             : command_is(bytes, COMMAND_PUBLISH);
+}
+
 struct slice command_project(struct slice bytes) {
     struct reader reader = reader_make(bytes);
     unsigned kind, mode;
@@ -209,7 +214,7 @@ bool command_may_nest(enum command_kind outer, enum command_kind kind) {
     }
     if (outer == COMMAND_SCRIPT) {
         return kind == COMMAND_SET || kind == COMMAND_DELETE || kind == COMMAND_EXPIRE ||
-               kind == COMMAND_PERSIST;
+               kind == COMMAND_PERSIST || kind == COMMAND_PUBLISH;
     }
     if (outer == COMMAND_TRANSACTION) {
         return (rule->traits & UNSTEADY) == 0;

@@ -59,9 +59,9 @@ enum command_kind {
  * entries, and this one would lie within one. */
 
 /* Arguments of SCRIPT: the reply in RESP, then those of a TRANSACTION, whose commands may be SET,
- * DELETE, EXPIRE and PERSIST, each key once; there may be none. Either all of it takes effect or
- * nothing: when a watched key has another version, and when a SCRIPT before it in the same entry
- * had no effect, since scripts of one entry saw what those before them had done. */
+ * DELETE, EXPIRE and PERSIST, each key once, and PUBLISH; there may be none. Either all of it takes
+ * effect or nothing: when a watched key has another version, and when a SCRIPT before it in the
+ * same entry had no effect, since scripts of one entry saw what those before them had done. */
 
 /* Arguments of ATOMIC: its parts, which are nested commands: GET_VERSION, CHECK, SET, DELETE of one
  * key, INCREMENT, EXPIRE and PERSIST, with no other flags than SET's KEEPTTL and CHECK's condition.
@@ -172,6 +172,8 @@ bool command_has_project(enum command_kind kind);
 bool command_may_grow(struct slice bytes);
 /* Whether an encoded write copies a stored value, which may be far larger than the write. */
 bool command_may_copy(struct slice bytes);
+/* Whether a valid encoded write is a PUBLISH, or a SCRIPT that contains one. */
+bool command_publishes(struct slice bytes);
 /* Whether an encoded write has to be the last one of its entry, see ATOMIC above. */
 bool command_ends_entry(struct slice bytes);
 /* Whether an encoded command is of that kind. */

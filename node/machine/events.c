@@ -146,6 +146,29 @@ bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
     return false;
 }
 
+bool machine_message_decode(struct slice key, struct slice *channel, struct slice *message) {
+    struct reader reader = reader_make(key);
+    *channel = reader_bytes(&reader);
+    *message = reader_bytes(&reader);
+    return reader_done(&reader);
+}
+
+bool machine_channel_is_reserved(struct slice name) {
+    return slice_has_prefix(name, "__keyspace@") || slice_has_prefix(name, "__keyevent@");
+}
+
+static bool is_valid_event(uint8_t kind, struct slice key) {
+    struct slice channel, message;
+    switch (kind) {
+    case MACHINE_EVENT_REVOKED:
+        return key.size == sizeof(uint64_t);
+    case MACHINE_EVENT_MESSAGE:
+        return machine_message_decode(key, &channel, &message);
+    default:
+        return kind >= MACHINE_EVENT_SET && kind <= MACHINE_EVENT_SET_TIMED;
+    }
+}
+
 bool machine_events_are_sound(struct slice bytes, uint64_t last) {
     struct reader reader = reader_make(bytes);
     uint64_t index = 0;
@@ -160,9 +183,8 @@ bool machine_events_are_sound(struct slice bytes, uint64_t last) {
             has_project = reader_take(&reader, reader_u16(&reader)).size <= LIMIT_PROJECT_NAME;
             continue;
         }
-        size_t size = reader_bytes(&reader).size;
-        if (kind < MACHINE_EVENT_SET || kind > MACHINE_EVENT_SET_TIMED || !has_project ||
-            index == 0 || index > last || (kind == MACHINE_EVENT_REVOKED && size != sizeof index)) {
+        if (!is_valid_event(kind, reader_bytes(&reader)) || !has_project || index == 0 ||
+            index > last) {
             return false;
         }
     }

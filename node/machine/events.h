@@ -34,7 +34,9 @@ enum machine_event_kind {
      * empty. */
     MACHINE_EVENT_UNKNOWN = 8,
     /* MACHINE_EVENT_SET of a command that gave the key an expiry, too. */
-    MACHINE_EVENT_SET_TIMED = 9
+    MACHINE_EVENT_SET_TIMED = 9,
+    /* PUBLISH, from feature level 4 on. The key holds u32+ channel and u32+ message. */
+    MACHINE_EVENT_MESSAGE = 10
 };
 
 /* Where a machine records. A zeroed struct with `limit_bytes` set is empty and ready. Projects
@@ -67,6 +69,12 @@ struct machine_event {
     struct slice project; /* point into the bytes */
     struct slice key;
 };
+
+/* Splits the key of a MACHINE_EVENT_MESSAGE. Returns false if it is malformed. */
+bool machine_message_decode(struct slice key, struct slice *channel, struct slice *message);
+/* Whether a channel, or every channel that matches a pattern, is reserved for keyspace
+ * notifications. Clients cannot publish there, so subscribers can trust those notifications. */
+bool machine_channel_is_reserved(struct slice name);
 
 /* A place among records, zeroed at their beginning. It holds offsets only, so the bytes may grow
  * and move meanwhile. */

@@ -107,6 +107,9 @@ static bool command_changes_memory_only(const struct machine *machine,
         (machine->listings.n > 0 && listings_have_project(&machine->listings, project))) {
         return false;
     }
+    if (command->kind == COMMAND_PUBLISH) {
+        return command->args.size <= THRESHOLD(VALUE_BYTES_MAX);
+    }
     if (command->kind == COMMAND_SCRIPT) {
         return script_changes_memory_only(machine, project, command);
     }

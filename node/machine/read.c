@@ -1,4 +1,6 @@
 /* Commands that only read. */
+#include <stdio.h>
+
 #include "base/limits.h"
 #include "base/number.h"
 #include "base/threshold.h"
@@ -274,6 +276,34 @@ enum error_code read_eval(struct machine *machine, const struct project *project
     (void)command;
     (void)error;
     result_set_error(result, ERROR_INVALID, "a script is run by a node, not read");
+    return ERROR_NONE;
+}
+
+enum error_code read_channel_query(struct machine *machine, const struct project *project,
+                                   const struct command *command, struct result *result,
+                                   struct error *error) {
+    (void)machine;
+    (void)project;
+    (void)command;
+    (void)error;
+    result_set_error(result, ERROR_INVALID, "internal error: a PUBSUB query was sent to a shard");
+    return ERROR_NONE;
+}
+
+enum error_code read_clock(struct machine *machine, const struct project *project,
+                           const struct command *command, struct result *result,
+                           struct error *error) {
+    (void)project;
+    (void)command;
+    (void)error;
+    uint64_t now_ms = read_now_ms(machine);
+    const uint64_t parts[] = {now_ms / 1000, now_ms % 1000 * 1000};
+    result_begin_array(result, 2);
+    for (unsigned i = 0; i < 2; i++) {
+        char text[24];
+        snprintf(text, sizeof text, "%llu", (unsigned long long)parts[i]);
+        result_add_bulk(result, slice_of(text));
+    }
     return ERROR_NONE;
 }
 

@@ -32,6 +32,8 @@ enum {
     PEER_MESSAGE_FOLLOW = 25,
     PEER_MESSAGE_EVENTS = 26,
     PEER_MESSAGE_SPLITS = 27,
+    PEER_MESSAGE_CENSUS = 29, /* this and its reply need feature level 4: see census.c */
+    PEER_MESSAGE_CENSUS_REPLY = 30,
     PEER_MESSAGE_REBUILD = 31, /* to nodes that support feature level 4: see healer.c */
     PEER_MESSAGE_RESTORE = 28  /* only between nodes that were restored from the same backup */
 };

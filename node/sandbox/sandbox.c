@@ -15,6 +15,7 @@
 #include <sys/time.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
 #include "node/sandbox/interpreter.h"
@@ -142,24 +143,41 @@ static void read_frame(struct buffer *frame) {
     read_all(frame->data, frame->size);
 }
 
-static void ask(void *data, struct slice key, struct script_row *row) {
-    struct buffer question = {0};
+/* Sends the question and frees it. The node's answer is valid until the next call. */
+static struct slice ask_node(struct buffer *question) {
     sigset_t alarm, before;
-    (void)data;
     (void)sigemptyset(&alarm);
     (void)sigaddset(&alarm, SIGPROF);
     (void)sigaddset(&alarm, SIGTERM);
-    (void)sigprocmask(SIG_BLOCK, &alarm, &before); /* their message may not stand in this one */
+    (void)sigprocmask(SIG_BLOCK, &alarm, &before); /* their handler also writes a frame */
+    script_frame_end(question);
+    write_all(question->data, question->size);
+    buffer_free(question);
+    read_frame(&asked);
+    (void)sigprocmask(SIG_SETMASK, &before, NULL);
+    return buffer_slice(&asked);
+}
+
+static void ask(void *data, struct slice key, struct script_row *row) {
+    struct buffer question = {0};
+    (void)data;
     script_frame_begin(&question);
     buffer_put_u8(&question, SCRIPT_ASKS);
     buffer_put_bytes(&question, key);
-    script_frame_end(&question);
-    write_all(question.data, question.size);
-    buffer_free(&question);
-    read_frame(&asked);
-    (void)sigprocmask(SIG_SETMASK, &before, NULL);
-    struct reader reader = reader_make(buffer_slice(&asked));
+    struct reader reader = reader_make(ask_node(&question));
     *row = script_row_read(&reader);
+}
+
+static void admit(struct slice channel, uint64_t size_bytes, struct result *result) {
+    struct buffer question = {0};
+    /* One byte too many is enough for the node to refuse the channel. */
+    channel.size = channel.size > LIMIT_KEY_SIZE ? LIMIT_KEY_SIZE + 1 : channel.size;
+    script_frame_begin(&question);
+    buffer_put_u8(&question, SCRIPT_PUBLISHES);
+    buffer_put_bytes(&question, channel);
+    buffer_put_u64(&question, size_bytes);
+    enum error_code code = result_decode(ask_node(&question), result, NULL);
+    ASSERT(code == ERROR_NONE);
 }
 
 /* ---- limits ---- */
@@ -315,7 +333,7 @@ int sandbox_main(void) {
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)close_range(3, ~0U, 0);
     offer_itself();
-    struct stage *stage = stage_new(ask, NULL);
+    struct stage *stage = stage_new(ask, admit, NULL);
     struct interpreter *interpreter = interpreter_new(stage, LUA_MEMORY);
     struct buffer batch = {0};
     struct buffer answer = {0};

@@ -1,10 +1,9 @@
 #include "node/sandbox/stage.h"
 
-#include <stdio.h>
-
 #include "base/limits.h"
 #include "base/mem.h"
 #include "node/commands/commands.h"
+#include "node/commands/other_types.h"
 #include "node/connections/dispatch.h"
 #include "node/machine/machine.h"
 #include "node/sandbox/keys.h"
@@ -24,6 +23,7 @@ enum {
 struct stage {
     stage_ask ask;
     void *ask_data;
+    stage_admit admit;
     struct machine *machine;
     uint64_t index; /* of the last entry */
     uint64_t time_ms;
@@ -31,6 +31,9 @@ struct stage {
     struct sandbox_keys keys;
     bool is_read_only;
     bool must_rerun; /* the script has read the pending version of an earlier script's write */
+    struct buffer messages; /* the arguments of each COMMAND_PUBLISH of the script */
+    unsigned n_messages;
+    uint64_t published_bytes;
 
     struct session_host host;
     struct session *session;
@@ -237,7 +240,7 @@ static struct slice refuse(struct stage *stage, const char *text) {
 /* Without keys these mean something here. */
 static bool is_keyless(const struct verb *verb) {
     return strcmp(verb->name, "echo") == 0 || strcmp(verb->name, "ping") == 0 ||
-           strcmp(verb->name, "select") == 0;
+           strcmp(verb->name, "select") == 0 || (verb->flags & VERB_NO_KEYSPACE) != 0;
 }
 
 /* These would see the few keys that are here, not those of the project. */
@@ -245,14 +248,27 @@ static bool walks(const struct verb *verb) {
     return verb->first_key == 0 && (verb->flags & VERB_QUEUED) != 0 && !is_keyless(verb);
 }
 
-static struct slice tell_time(struct stage *stage) {
-    char text[32];
+/* The message takes effect together with the script's writes, so a discarded run sends nothing. */
+static struct slice publish(struct stage *stage, struct slice channel, struct slice message) {
+    uint64_t size_bytes = stage->published_bytes + channel.size + message.size;
+    struct result result = {0};
+    if (stage->n_messages == LIMIT_SCRIPT_MESSAGES) {
+        result_set_error(&result, ERROR_TOOBIG, "a script may publish at most %d messages",
+                         LIMIT_SCRIPT_MESSAGES);
+    } else {
+        stage->admit(channel, size_bytes, &result);
+    }
+    if (result.kind != RESULT_ERROR) {
+        buffer_put_bytes(&stage->messages, SLICE_U64((uint64_t)result.integer));
+        buffer_put_bytes(&stage->messages, channel);
+        buffer_put_bytes(&stage->messages, message);
+        stage->n_messages++;
+        stage->published_bytes = size_bytes;
+    }
+    const struct result_view view = result_view_of(&result);
     stage->reply.size = 0;
-    resp_write_array(&stage->reply, 2);
-    snprintf(text, sizeof text, "%llu", (unsigned long long)(stage->time_ms / 1000));
-    resp_write_bulk(&stage->reply, slice_of(text));
-    snprintf(text, sizeof text, "%llu", (unsigned long long)(stage->time_ms % 1000 * 1000));
-    resp_write_bulk(&stage->reply, slice_of(text));
+    render_result(&stage->reply, &view, 2);
+    result_free(&result);
     return buffer_slice(&stage->reply);
 }
 
@@ -287,24 +303,20 @@ static bool may_read_version(struct stage *stage, struct slice name) {
     return !key->is_written;
 }
 
-static bool is_time(struct slice name) {
-    return slice_equal_nocase(name, "TIME");
-}
-
 bool stage_allows(const struct stage *stage, const struct slice *argv, unsigned argc, bool *known) {
     const struct verb *leaf = verb_leaf(verb_find(argv[0]), argc, argv);
-    *known = is_time(argv[0]) || leaf != NULL;
-    return is_time(argv[0]) || (leaf != NULL && refusal_of(stage, leaf) == NULL);
+    *known = leaf != NULL;
+    return leaf != NULL && refusal_of(stage, leaf) == NULL;
 }
 
 struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned argc, int version) {
-    if (is_time(argv[0]) && argc == 1) {
-        return tell_time(stage);
-    }
     const struct verb *verb = verb_find(argv[0]);
     const struct verb *leaf = verb_leaf(verb, argc, argv);
     if (verb == NULL) {
-        return refuse(stage, "Unknown Redis command called from script");
+        struct error error;
+        return refuse(stage, other_types_refuse(argv[0], &error)
+                                 ? error.message
+                                 : "Unknown Redis command called from script");
     }
     if (!verb_accepts(verb, argc) || !verb_accepts(leaf, argc)) {
         return refuse(stage, "Wrong number of args calling Redis command from script");
@@ -312,6 +324,9 @@ struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned 
     const char *refusal = refusal_of(stage, leaf);
     if (refusal != NULL) {
         return refuse(stage, refusal);
+    }
+    if (leaf->handler == verb_publish) {
+        return publish(stage, argv[1], argv[2]);
     }
     if (machine_state(stage->machine).used_bytes > HELD_BYTES) {
         return refuse(stage, "the keys accessed by this script and by others in the same batch "
@@ -333,6 +348,30 @@ struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned 
 static void add_word(struct buffer *args, uint32_t *n_args, struct slice word) {
     buffer_put_bytes(args, word);
     ++*n_args;
+}
+
+static void add_command(struct buffer *args, uint32_t *n_args, const struct command *command,
+                        const struct slice *words, uint32_t n_words) {
+    size_t size_at = args->size;
+    buffer_put_u32(args, 0);
+    command_encode(args, command, words, n_words);
+    bytes_put_u32(args->data + size_at, (uint32_t)(args->size - size_at - sizeof(uint32_t)));
+    ++*n_args;
+}
+
+static void add_messages(const struct stage *stage, const struct command *script,
+                         struct buffer *args, uint32_t *n_args) {
+    enum { WORDS = 3 };
+    const struct command command = {
+        .kind = COMMAND_PUBLISH, .project = script->project, .token = script->token};
+    struct reader messages = reader_make(buffer_slice(&stage->messages));
+    while (messages.rest.size > 0) {
+        struct slice words[WORDS];
+        for (unsigned i = 0; i < WORDS; i++) {
+            words[i] = reader_bytes(&messages);
+        }
+        add_command(args, n_args, &command, words, WORDS);
+    }
 }
 
 /* Those that a script before it wrote are as that one left them, or it does not take effect. */
@@ -377,11 +416,7 @@ static void add_write(struct stage *stage, struct sandbox_key *key, const struct
         command.expiry_ms = row.expires_at_ms;
     }
     if (row.exists || key->exists) {
-        size_t size_at = args->size;
-        buffer_put_u32(args, 0);
-        command_encode(args, &command, words, command.kind == COMMAND_SET ? 2 : 1);
-        bytes_put_u32(args->data + size_at, (uint32_t)(args->size - size_at - sizeof(uint32_t)));
-        ++*n_args;
+        add_command(args, n_args, &command, words, command.kind == COMMAND_SET ? 2 : 1);
         key->is_written = true;
     }
     key->exists = row.exists;
@@ -404,6 +439,7 @@ void stage_end_script(struct stage *stage, struct slice project, uint64_t token,
             add_write(stage, key, &command, &args, &n_args);
         }
     }
+    add_messages(stage, &command, &args, &n_args);
     command_encode(out, &command, NULL, 0);
     bytes_put_u32(out->data + out->size - sizeof(uint32_t), n_args);
     buffer_append_slice(out, buffer_slice(&args));
@@ -415,6 +451,9 @@ void stage_end_script(struct stage *stage, struct slice project, uint64_t token,
 void stage_begin_script(struct stage *stage, bool is_read_only) {
     stage->is_read_only = is_read_only;
     stage->must_rerun = false;
+    buffer_free(&stage->messages);
+    stage->n_messages = 0;
+    stage->published_bytes = 0;
     sandbox_keys_untouch(&stage->keys);
 }
 
@@ -443,7 +482,7 @@ void stage_bring(struct stage *stage, struct slice key, const struct script_row 
     take_row(stage, sandbox_keys_get(&stage->keys, key), row);
 }
 
-struct stage *stage_new(stage_ask ask, void *data) {
+struct stage *stage_new(stage_ask ask, stage_admit admit, void *data) {
     struct stage *stage = mem_zalloc(1, sizeof *stage);
     const struct session_limits limits = {.cluster = "",
                                           .n_shards = 1,
@@ -453,6 +492,7 @@ struct stage *stage_new(stage_ask ask, void *data) {
                                           .max_input = UINT64_MAX};
     const struct session_port port = {.data = stage, .submit = submit, .now_ms = now_ms};
     stage->ask = ask;
+    stage->admit = admit;
     stage->ask_data = data;
     list_init(&stage->ops);
     forget_events(stage);

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "base/bytes.h"
+#include "node/machine/command.h"
 #include "node/scripts/messages.h"
 
 struct stage;
@@ -16,7 +17,10 @@ struct stage;
  * call. */
 typedef void (*stage_ask)(void *data, struct slice key, struct script_row *row);
 
-struct stage *stage_new(stage_ask ask, void *data);
+/* Asks the node for the result of a PUBLISH: see publish_admit(). */
+typedef void (*stage_admit)(struct slice channel, uint64_t size_bytes, struct result *result);
+
+struct stage *stage_new(stage_ask ask, stage_admit admit, void *data);
 
 /* Forgets all keys. */
 void stage_begin_batch(struct stage *stage, uint64_t time_ms, uint64_t max_value);

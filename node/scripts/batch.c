@@ -492,7 +492,8 @@ static bool check_all(struct line *line, struct reader done, uint32_t count) {
     struct list_node *at = line->batch.next;
     for (uint32_t i = 0; i < count; i++, at = at->next) {
         struct run *run = LIST_ENTRY(at, struct run, link);
-        if (at == &line->batch || !note_effects(run, reader_bytes(&done))) {
+        if (at == &line->batch || !note_effects(run, reader_bytes(&done)) ||
+            (!line->may_publish && command_publishes(run->effects))) {
             return false;
         }
         note_text(line, run);

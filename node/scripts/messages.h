@@ -16,6 +16,7 @@
  *
  *   u8 'r'                             once: it is ready for batches
  *   u8 'a', u32+ key                   asks for a row, which is the next frame
+ *   u8 'p', u32+ channel, u64 size     asks for the result of a PUBLISH, which is the next frame
  *   u8 'd', u32 count, u32+ each       what the first scripts did: SCRIPT commands
  *   u8 'k', u32 number                 that script took too long; the process has ended */
 #pragma once
@@ -73,6 +74,7 @@ void script_frame_end(struct buffer *out);
 enum script_answer {
     SCRIPT_READY = 'r',
     SCRIPT_ASKS = 'a',
+    SCRIPT_PUBLISHES = 'p',
     SCRIPT_DONE = 'd',
     SCRIPT_KILLED = 'k'
 };

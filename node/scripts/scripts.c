@@ -464,11 +464,35 @@ static bool take_question(struct line *line, struct slice key) {
     return true;
 }
 
+/* Nothing is published yet: the message becomes one of the script's effects. Returns false if the
+ * question is malformed. */
+static bool answer_publish(struct line *line, struct reader *question) {
+    const struct scripts_options *options = &line->scripts->options;
+    struct slice channel = reader_bytes(question);
+    uint64_t size_bytes = reader_u64(question);
+    struct result result = {0};
+    struct buffer frame = {0};
+    if (line->is_asked || !reader_done(question)) {
+        return false;
+    }
+    options->admit_message(options->data, line_name(line), channel, size_bytes, &result);
+    line->may_publish = line->may_publish || result.kind != RESULT_ERROR;
+    script_frame_begin(&frame);
+    result_encode(&frame, &result);
+    script_frame_end(&frame);
+    result_free(&result);
+    sandboxes_tell(options->sandboxes, line, &frame);
+    return true;
+}
+
 /* Returns whether the batch has ended. */
 static bool take_frame(struct line *line, struct slice frame) {
     struct reader reader = reader_make(frame);
     uint8_t kind = reader_u8(&reader);
     if (kind == SCRIPT_ASKS && take_question(line, reader_bytes(&reader))) {
+        return false;
+    }
+    if (kind == SCRIPT_PUBLISHES && answer_publish(line, &reader)) {
         return false;
     }
     if (kind == SCRIPT_KILLED) {

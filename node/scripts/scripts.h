@@ -26,6 +26,9 @@ struct scripts_options {
     struct sandboxes *sandboxes; /* outlives the scripts */
     uint64_t max_value;
     uint64_t default_quota;
+    /* See publish_admit(). */
+    void (*admit_message)(void *data, struct slice project, struct slice channel,
+                          uint64_t size_bytes, struct result *result);
     uint64_t (*now_ms)(void *data);
     void *data;
 };

@@ -90,11 +90,12 @@ struct line {
     struct result rows_read;
     struct result texts_read;
     struct result row_read;
-    unsigned n_alone;               /* so many of the next run alone: one of them did harm */
-    bool is_asked;                  /* the sandbox waits for a key */
-    bool has_begun;                 /* it has the batch, and is no longer being started */
-    bool is_told;                   /* ... was told to end, since the batch takes too long */
-    bool is_killed;                 /* by SCRIPT KILL */
+    unsigned n_alone; /* so many of the next run alone: one of them did harm */
+    bool may_publish; /* the node has admitted a message, so the feature level allows them */
+    bool is_asked;    /* the sandbox waits for a key */
+    bool has_begun;   /* it has the batch, and is no longer being started */
+    bool is_told;     /* ... was told to end, since the batch takes too long */
+    bool is_killed;   /* by SCRIPT KILL */
     struct batch_text *batch_texts; /* of its scripts, each once */
     uint32_t n_texts;
     uint64_t texts_used; /* bytes of those that the shard has */

@@ -7,11 +7,11 @@ static enum error_code refuse(struct error *error, const char *what, struct slic
                      (int)(word.size < SHOWN ? word.size : SHOWN), (const char *)word.data);
 }
 
-/* Those that are about memory, replicas and slots mean nothing here: a script may always run. */
+/* The flags for memory, replicas, slots and Upstash's key locks are accepted and have no effect. */
 static enum error_code read_flags(struct slice flags, struct shebang *shebang,
                                   struct error *error) {
     static const char *const others[] = {"allow-oom", "allow-stale", "no-cluster",
-                                         "allow-cross-slot-keys"};
+                                         "allow-cross-slot-keys", "allow-key-locking"};
     bool goes_on = flags.size > 0;
     while (goes_on) {
         size_t before = flags.size;

@@ -3,6 +3,7 @@
  * the shards that have work. */
 #include <inttypes.h>
 
+#include "node/cluster/relay/census.h"
 #include "node/connections/loop_phase_uv.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/keyring.h"
@@ -158,6 +159,7 @@ static uint64_t settle(struct server *server, uint64_t now_ms) {
     do {
         workers_flush(shards_workers(server->shards), round++ < ROUNDS_HERE);
         take_shard_events(server);
+        census_hand_out(server->census);
         router_hand_out(server->router);
         scripts_run(server->scripts);
         if (server->local.is_started) {

@@ -1,6 +1,7 @@
 /* The tasks that run on every tick, and those that run twice a second. */
 #include <inttypes.h>
 
+#include "node/cluster/relay/census.h"
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/keyring.h"
@@ -117,6 +118,7 @@ void server_on_tick(struct server *server) {
         scrubber_update(server->scrubber, now_ms);
     }
     expire_credentials(server);
+    census_tick(server->census, now_ms);
     router_tick(server->router, now_ms);
     if (server->local.is_started) {
         relay_update(server->relay, now_ms);

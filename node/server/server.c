@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "node/cluster/join/restore_file.h"
+#include "node/cluster/relay/census.h"
 #include "node/connections/loop_phase_uv.h"
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
@@ -12,6 +13,7 @@
 #include "node/server/server_internal.h"
 #include "node/sessions/keyring.h"
 #include "node/sessions/project_limits.h"
+#include "node/sessions/publish.h"
 
 enum {
     STOP_TRANSFER_MS = 3000, /* how long a stop waits for leaderships to be taken over */
@@ -71,11 +73,17 @@ static void make_router(struct server *server) {
     server->router = router_new(&options);
 }
 
+static void admit_message(void *data, struct slice project, struct slice channel,
+                          uint64_t size_bytes, struct result *result) {
+    publish_admit(&((struct server *)data)->sessions, project, channel, size_bytes, result);
+}
+
 static void make_scripts(struct server *server) {
     const struct config *config = server->local.config;
     server->sandboxes = sandboxes_new(server->local.loop);
     const struct scripts_options options = {.router = server->router,
                                             .sandboxes = server->sandboxes,
+                                            .admit_message = admit_message,
                                             .max_value = config->max_value,
                                             .default_quota = config->default_quota,
                                             .now_ms = server_now,
@@ -115,6 +123,7 @@ static enum error_code open_cluster(struct server *server, struct error *error) 
     archive_open(server->archive);
     server->relay = relay_new(&server->local, server->shards, server->registry, server->locator,
                               server->splitter, server->router, server->feed);
+    server->census = census_new(&server->local, server->registry, &server->sessions.channels);
     server->placer = placer_new(&server->local, server->shards, server->locator, server->observer,
                                 server->archive, server->router, server->relay);
     server->membership = membership_new(&server->local, server->shards, server->locator,
@@ -284,6 +293,7 @@ static void start_loop_handles(struct server *server) {
 static void free_server(struct local_node *local) {
     struct server *server = LIST_ENTRY(local, struct server, local);
     router_free(server->router); /* completes the remaining operations, so it goes first */
+    census_free(server->census);
     scripts_free(server->scripts);
     sandboxes_close(server->sandboxes);
     feed_free(server->feed);

@@ -51,6 +51,7 @@ struct server {
     struct upgrade *upgrade;
     struct splitter *splitter;
     struct relay *relay;
+    struct census *census;
     struct placer *placer;
     struct membership *membership;
     struct admission *admission;

@@ -3,6 +3,7 @@
 #include <sys/random.h>
 
 #include "node/cluster/placement/plan.h"
+#include "node/cluster/relay/census.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/audit.h"
 #include "os/clock.h"
@@ -16,6 +17,8 @@ static void submit_op(void *data, struct op *op) {
     struct server *server = data;
     if (command_is(buffer_slice(&op->command), COMMAND_EVAL_RO)) {
         scripts_submit(server->scripts, op);
+    } else if (command_is(buffer_slice(&op->command), COMMAND_CHANNEL_QUERY)) {
+        census_submit(server->census, op);
     } else if (op->needs_feed) {
         relay_submit(server->relay, op);
     } else {

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "node/backup/unarchived.h"
+#include "node/cluster/relay/census.h"
 #include "node/disk/removal.h"
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
@@ -225,6 +226,9 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
         return restore_receive(server->restore, from, message->header);
     case PEER_MESSAGE_REBUILD:
         return healer_receive(server->healer, from, message->header);
+    case PEER_MESSAGE_CENSUS:
+    case PEER_MESSAGE_CENSUS_REPLY:
+        return census_receive(server->census, from, message);
     case PEER_MESSAGE_FOLLOW:
     case PEER_MESSAGE_EVENTS:
         return relay_receive(server->relay, from, message);

@@ -12,7 +12,6 @@
 #include "node/sessions/project_limits.h"
 #include "node/sessions/requests.h"
 #include "node/sessions/status.h"
-#include "protocol/reason.h"
 #include "protocol/resp.h"
 
 /* The place of a reply that cannot be sent yet: that of an operation, or of local replies behind
@@ -289,6 +288,7 @@ static void place_take_step(struct reply_place *place) {
     struct call_step *step = place->step;
     struct buffer reply = {0};
     step->again = false;
+    step->seen_index = place->op.seen_index;
     bool replies = step->done != NULL && step->done(step, session, &place->result, &reply);
     if (step->again) {
         ASSERT(step->blocks && session->again == NULL);
@@ -666,18 +666,12 @@ bool call_check_project(struct call *call, struct slice name) {
 }
 
 bool call_check_level(struct call *call, unsigned level) {
-    if (level == 0 || call->session->host->port.status == NULL ||
-        session_has_level(call->session, level)) {
+    struct error error;
+    if (level == 0 || session_host_require_level(call->session->host, level, call->verb->name,
+                                                 &error) == ERROR_NONE) {
         return true;
     }
-    if (session_status(call->session)->is_level_unsure) {
-        call_error(call, "NOLEADER",
-                   "this node does not know the cluster's feature level yet; try again");
-    } else {
-        struct error error;
-        (void)REFUSE(&error, REASON_LEVEL_REQUIRED, .name = call->verb->name, .level = level);
-        call_error(call, "ERR", "%s", error.message);
-    }
+    call_error(call, error_prefix(error.code), "%s", error.message);
     return false;
 }
 

@@ -9,6 +9,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/list.h"
+#include "node/feed/channel_index.h"
 #include "node/process/memory_ceiling.h"
 #include "node/sessions/bounds.h"
 #include "node/sessions/logins.h"
@@ -243,6 +244,8 @@ struct session_host {
     unsigned level;            /* see session_has_level() */
     struct list_node sessions; /* of struct session */
     struct list_node watches;  /* for node/sessions/subscriptions.c */
+    struct channel_index channels;
+    bool subscribers_need_tick; /* see subscriptions_tick() */
     unsigned n_sessions;
     unsigned n_operations; /* operations of live and of dead sessions that are not completed */
     struct reply_place *spare_places; /* see call.c */

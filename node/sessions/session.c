@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "node/sessions/credentials.h"
 #include "node/sessions/status.h"
+#include "protocol/reason.h"
 #include "protocol/slot.h"
 
 uint64_t session_host_now_ms(const struct session_host *host) {
@@ -21,12 +22,27 @@ const struct status *session_status(const struct session *session) {
 }
 
 /* A level is never taken back, and a status takes the longer the more shards there are. */
-bool session_has_level(const struct session *session, unsigned level) {
-    struct session_host *host = session->host;
+static bool host_has_level(struct session_host *host, unsigned level) {
     if (host->level < level) {
-        host->level = session_status(session)->level;
+        host->level = host->port.status(host->port.data)->level;
     }
     return host->level >= level;
+}
+
+bool session_has_level(const struct session *session, unsigned level) {
+    return host_has_level(session->host, level);
+}
+
+enum error_code session_host_require_level(struct session_host *host, unsigned level,
+                                           const char *name, struct error *error) {
+    if (host->port.status == NULL || host_has_level(host, level)) {
+        return ERROR_NONE;
+    }
+    if (host->port.status(host->port.data)->is_level_unsure) {
+        return error_set(error, ERROR_NOLEADER,
+                         "this node does not know the cluster's feature level yet; try again");
+    }
+    return REFUSE(error, REASON_LEVEL_REQUIRED, .name = name, .level = level);
 }
 
 const struct slot_map *session_slots(const struct session *session) {

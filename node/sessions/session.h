@@ -90,6 +90,9 @@ uint64_t session_host_now_us(const struct session_host *host);
 const struct status *session_status(const struct session *session);
 /* The cluster uses this feature level, or a later one. Cheap once it does. */
 bool session_has_level(const struct session *session, unsigned level);
+/* Fails unless the cluster uses the feature level that the command `name` requires. */
+enum error_code session_host_require_level(struct session_host *host, unsigned level,
+                                           const char *name, struct error *error);
 /* The shard of the connection's project. */
 unsigned session_shard(const struct session *session);
 const struct slot_map *session_slots(const struct session *session);

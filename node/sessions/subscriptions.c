@@ -4,70 +4,56 @@
 #include "base/glob.h"
 #include "base/mem.h"
 #include "base/search.h"
+#include "node/machine/project_name.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/project_limits.h"
 #include "node/sessions/subscriptions_internal.h"
 
 /* --- names ------------------------------------------------------------------------------------ */
 
-/* Names in their order, each with memory of its own. A zeroed struct is empty. */
+struct name {
+    struct channel *channel;
+    uint64_t barrier; /* see SUBSCRIPTIONS_NO_BARRIER */
+};
 
+/* The read that will provide the barrier is in flight. */
+#define BARRIER_REQUESTED (SUBSCRIPTIONS_NO_BARRIER - 1)
+
+/* Sorted by name. A zero-initialized struct is empty. */
 struct names {
-    struct slice *list;
+    struct name *list;
     unsigned count;
     unsigned capacity;
 };
 
-/* The place of a name, or where it would stand. */
-static unsigned place_of(const struct names *names, struct slice name, bool *found) {
+/* Returns NULL if the name is missing. *place is its position, or where it would be inserted. */
+static const struct name *names_find(const struct names *names, struct slice name,
+                                     unsigned *place) {
     unsigned low = 0;
-    LOWER_BOUND(low, names->count, i, slice_compare(names->list[i], name) < 0);
-    *found = low < names->count && slice_equal(names->list[low], name);
-    return low;
+    LOWER_BOUND(low, names->count, i, slice_compare(names->list[i].channel->name, name) < 0);
+    *place = low;
+    return low < names->count && slice_equal(names->list[low].channel->name, name)
+               ? &names->list[low]
+               : NULL;
 }
 
-static bool names_has(const struct names *names, struct slice name) {
-    bool found;
-    (void)place_of(names, name, &found);
-    return found;
-}
-
-/* False when it is there already. *place is where it stands in the list. */
-static bool names_add(struct names *names, struct slice name, unsigned *at_place) {
-    bool found;
-    unsigned at = place_of(names, name, &found);
-    *at_place = at;
-    if (found) {
-        return false;
-    }
+static void names_insert(struct names *names, unsigned at, struct name name) {
     ARRAY_GROW(names->list, names->count, names->capacity, 4);
     memmove(names->list + at + 1, names->list + at, (names->count - at) * sizeof names->list[0]);
-    names->list[at] = slice_make(mem_dup(name.data, name.size), name.size);
+    names->list[at] = name;
     names->count++;
-    return true;
 }
 
-static void free_name(struct slice name) {
-    mem_free((void *)(uintptr_t)name.data);
-}
-
-/* False when it is not there. *place is where it stood. */
-static bool names_remove(struct names *names, struct slice name, unsigned *at_place) {
-    bool found;
-    unsigned at = place_of(names, name, &found);
-    *at_place = at;
-    if (!found) {
-        return false;
-    }
-    free_name(names->list[at]);
+static void names_remove(struct names *names, unsigned at, struct channel_index *index) {
+    channel_index_leave(index, names->list[at].channel);
     names->count--;
     memmove(names->list + at, names->list + at + 1, (names->count - at) * sizeof names->list[0]);
-    return true;
 }
 
-static void names_free(struct names *names) {
+static void names_free(struct names *names, struct channel_index *index) {
     for (unsigned i = 0; i < names->count; i++) {
-        free_name(names->list[i]);
+        channel_index_leave(index, names->list[i].channel);
     }
     mem_free(names->list);
 }
@@ -78,7 +64,7 @@ static void names_free(struct names *names) {
 enum { RUNS_MAX = 8 };
 
 /* Memory of a name besides its bytes. */
-enum { NAME_OVERHEAD = 64 };
+enum { NAME_OVERHEAD = 128 };
 
 /* Subscriptions made in one project. */
 struct subscriber {
@@ -95,6 +81,10 @@ struct subscriber {
      * and of the next one to so many names: its channel, then patterns. */
     unsigned told;
     unsigned told_names;
+    bool has_messages;       /* it has received a published message */
+    bool is_throttled;       /* a large message waits for memory until the next tick */
+    bool lacks_barrier;      /* some name has SUBSCRIPTIONS_NO_BARRIER */
+    struct op *barrier_read; /* in flight, or NULL */
 };
 
 struct subscriptions *subscriptions_of(struct session *session) {
@@ -115,7 +105,7 @@ bool subscriptions_have_room(const struct session *session) {
 
 /* Delivery costs the product of events, subscribers and patterns. Once all sessions together have
  * used TURN_WORK, each gets only SESSION_WORK. The unit is that of glob_match_counted(). */
-enum { COMPARISON_WORK = 32, TURN_WORK = 4 << 20, SESSION_WORK = 1024 };
+enum { BYTES_PER_WORK = 4, TURN_WORK = 4 << 20, SESSION_WORK = 1024 };
 
 static void count_work(struct session *session, uint64_t work) {
     session->subscriptions->work += work;
@@ -132,7 +122,7 @@ bool subscriptions_may_work(struct session *session) {
         session_notify(session);
         return false;
     }
-    count_work(session, COMPARISON_WORK);
+    count_work(session, CHANNEL_COMPARISON_WORK);
     return true;
 }
 
@@ -153,6 +143,7 @@ const char *subscriptions_kind(enum machine_event_kind kind) {
         return "clear";
     case MACHINE_EVENT_REVOKED:
     case MACHINE_EVENT_UNKNOWN:
+    case MACHINE_EVENT_MESSAGE:
         break;
     }
     assert_fatal("unknown event type %d", (int)kind);
@@ -208,6 +199,12 @@ enum { MESSAGES_MAX = 4 };
  * value that comes with an expiry is two kinds. */
 static unsigned messages_of(const struct machine_event *event,
                             struct message messages[MESSAGES_MAX]) {
+    if (event->kind == MACHINE_EVENT_MESSAGE) {
+        messages[0].view = "";
+        bool is_valid = machine_message_decode(event->key, &messages[0].rest, &messages[0].text);
+        ASSERT(is_valid);
+        return 1;
+    }
     const enum machine_event_kind kinds[] = {event->kind, MACHINE_EVENT_EXPIRE};
     unsigned n_kinds = event->kind == MACHINE_EVENT_SET_TIMED ? 2 : 1;
     unsigned n = 0;
@@ -221,30 +218,73 @@ static unsigned messages_of(const struct machine_event *event,
     return n;
 }
 
-/* False when there is no room for all of them. */
-static bool tell_message(struct subscriber *subscriber, const struct message *message) {
+static void release_charge(struct session *session) {
+    struct subscriptions *subscriptions = session->subscriptions;
+    session_limits_subscribe(session, subscriptions->charged_key,
+                             -(int64_t)subscriptions->charged_bytes);
+    subscriptions->charged_key = 0;
+    subscriptions->charged_bytes = 0;
+}
+
+/* Every subscriber gets its own copy of a message, so the copies of a large one count toward the
+ * project's share of memory. Such a copy fills the output, so a session has at most one. */
+static bool charge_message(struct subscriber *subscriber, size_t size) {
     struct session *session = subscriber->session;
-    const struct names *patterns = &subscriber->names[true];
-    struct buffer *name = &session->subscriptions->channel;
-    buffer_assign(name, slice_of(message->view));
-    buffer_append_slice(name, message->rest);
-    struct slice channel = buffer_slice(name);
-    for (; subscriber->told_names <= patterns->count; subscriber->told_names++) {
+    if (size < SUBSCRIPTIONS_OUTPUT || subscriber->project_key == 0) {
+        return true;
+    }
+    release_charge(session);
+    if (!project_limits_may_subscribe(session->host->projects, subscriber->project_key)) {
+        subscriber->is_throttled = true;
+        session->host->subscribers_need_tick = true;
+        return false;
+    }
+    session->subscriptions->charged_key = subscriber->project_key;
+    session->subscriptions->charged_bytes = size;
+    session_limits_subscribe(session, subscriber->project_key, (int64_t)size);
+    return true;
+}
+
+/* Compares the channel with the subscriber's channels, or with its next pattern. */
+static const struct name *next_match(const struct subscriber *subscriber, struct slice channel) {
+    if (subscriber->told_names == 0) {
+        unsigned place;
+        return names_find(&subscriber->names[false], channel, &place);
+    }
+    const struct name *pattern = &subscriber->names[true].list[subscriber->told_names - 1];
+    uint64_t steps = 0;
+    bool matches = glob_match_counted(pattern->channel->name, channel, &steps);
+    count_work(subscriber->session, steps);
+    return matches ? pattern : NULL;
+}
+
+/* Pushes the message once for each matching subscription. Returns false if some have to wait. */
+static bool tell_message(struct subscriber *subscriber, const struct machine_event *event,
+                         const struct message *message) {
+    struct session *session = subscriber->session;
+    bool is_published = event->kind == MACHINE_EVENT_MESSAGE;
+    struct slice channel = message->rest;
+    if (!is_published) {
+        struct buffer *joined = &session->subscriptions->channel;
+        buffer_assign(joined, slice_of(message->view));
+        buffer_append_slice(joined, message->rest);
+        channel = buffer_slice(joined);
+    }
+    for (; subscriber->told_names <= subscriber->names[true].count; subscriber->told_names++) {
         if (!subscriptions_have_room(session) || !subscriptions_may_work(session)) {
             return false;
         }
-        if (subscriber->told_names == 0) {
-            if (names_has(&subscriber->names[false], channel)) {
-                push_message(session, NULL, channel, message->text);
-            }
+        const struct name *name = next_match(subscriber, channel);
+        if (name == NULL || (is_published && event->index <= name->barrier)) {
             continue;
         }
-        const struct slice *pattern = &patterns->list[subscriber->told_names - 1];
-        uint64_t steps = 0;
-        if (glob_match_counted(*pattern, channel, &steps)) {
-            push_message(session, pattern, channel, message->text);
+        if (!charge_message(subscriber, message->text.size)) {
+            return false;
         }
-        count_work(session, steps);
+        push_message(session, name->channel->is_pattern ? &name->channel->name : NULL, channel,
+                     message->text);
+        count_work(session, message->text.size / BYTES_PER_WORK);
+        subscriber->has_messages = subscriber->has_messages || is_published;
     }
     subscriber->told_names = 0;
     return true;
@@ -263,7 +303,7 @@ static bool subscriber_on_event(void *data, const struct machine_event *event) {
     struct message messages[MESSAGES_MAX];
     unsigned n = messages_of(event, messages);
     for (; subscriber->told < n; subscriber->told++) {
-        if (!tell_message(subscriber, &messages[subscriber->told])) {
+        if (!tell_message(subscriber, event, &messages[subscriber->told])) {
             return false;
         }
     }
@@ -289,6 +329,10 @@ static void subscriber_on_lost(void *data, enum feed_loss loss, uint64_t index) 
         end_access(subscriber->session,
                    "the subscription ended because this replica skipped log entries and cannot "
                    "tell whether the token was revoked; connect again");
+    } else if (subscriber->has_messages) {
+        /* Redis clients expect to lose messages only together with their connection. */
+        session_drop(subscriber->session, "the subscriber may have missed messages, because this "
+                                          "node's change feed skipped log entries");
     }
 }
 
@@ -354,8 +398,11 @@ static void free_subscriber(struct subscriber *subscriber) {
     feed_reader_close(&subscriber->reader);
     list_remove(&subscriber->link);
     buffer_free(&subscriber->project);
-    names_free(&subscriber->names[false]);
-    names_free(&subscriber->names[true]);
+    if (subscriber->barrier_read != NULL) {
+        subscriber->barrier_read->data = NULL;
+    }
+    names_free(&subscriber->names[false], &subscriber->session->host->channels);
+    names_free(&subscriber->names[true], &subscriber->session->host->channels);
     mem_free(subscriber);
 }
 
@@ -388,8 +435,58 @@ uint64_t subscriptions_index(const struct session *session) {
     return feed_is_on(feed) ? feed_index(feed, session_shard(session)) : 0;
 }
 
-bool subscriptions_add(struct session *session, bool is_pattern, struct slice name,
-                       uint64_t since) {
+bool subscriptions_need_barrier(const struct session *session, struct slice name) {
+    return feed_is_on(session->host->port.feed) && !machine_channel_is_reserved(name);
+}
+
+static void schedule_barrier(struct subscriber *subscriber) {
+    subscriber->lacks_barrier = true;
+    subscriber->session->host->subscribers_need_tick = true;
+}
+
+static void replace_barriers(struct subscriber *subscriber, uint64_t from, uint64_t to) {
+    for (struct names *names = subscriber->names; names < subscriber->names + 2; names++) {
+        for (unsigned i = 0; i < names->count; i++) {
+            names->list[i].barrier = names->list[i].barrier == from ? to : names->list[i].barrier;
+        }
+    }
+}
+
+static void on_barrier_read(struct op *op, struct result *result) {
+    struct subscriber *subscriber = op->data;
+    if (subscriber != NULL) {
+        subscriber->barrier_read = NULL;
+        if (result->kind == RESULT_ERROR) {
+            schedule_barrier(subscriber);
+        } else {
+            replace_barriers(subscriber, BARRIER_REQUESTED, op->seen_index);
+        }
+    }
+    op_free_command(op);
+    mem_free(op);
+}
+
+/* The read serves only the names that exist now: its index may be too early for later ones. */
+static void request_barrier(struct subscriber *subscriber) {
+    const struct session *session = subscriber->session;
+    const struct command command = {.kind = COMMAND_DBSIZE,
+                                    .project = buffer_slice(&subscriber->project)};
+    struct op *op = mem_alloc(sizeof *op);
+    *op =
+        (struct op){.shard = slot_map_owner(session_slots(session), project_slot(command.project)),
+                    .level = READ_LINEARIZABLE,
+                    .client = (uintptr_t)op,
+                    .done = on_barrier_read,
+                    .data = subscriber};
+    command_encode(&op->command, &command, NULL, 0);
+    replace_barriers(subscriber, SUBSCRIPTIONS_NO_BARRIER, BARRIER_REQUESTED);
+    subscriber->lacks_barrier = false;
+    subscriber->barrier_read = op;
+    session->host->port.submit(session->host->port.data, op);
+}
+
+bool subscriptions_add(struct session *session, bool is_pattern, struct slice name, uint64_t since,
+                       uint64_t barrier) {
     struct subscriptions *subscriptions = subscriptions_of(session);
     struct subscriber *subscriber = find_subscriber(subscriptions, session_project(session));
     if (subscriber == NULL) {
@@ -400,7 +497,13 @@ bool subscriptions_add(struct session *session, bool is_pattern, struct slice na
         }
     }
     unsigned place;
-    if (names_add(&subscriber->names[is_pattern], name, &place)) {
+    if (names_find(&subscriber->names[is_pattern], name, &place) == NULL) {
+        struct channel *channel = channel_index_join(&session->host->channels,
+                                                     session_project(session), is_pattern, name);
+        names_insert(&subscriber->names[is_pattern], place, (struct name){channel, barrier});
+        if (barrier == SUBSCRIPTIONS_NO_BARRIER) {
+            schedule_barrier(subscriber);
+        }
         subscriber->told_names += is_pattern && place + 1 < subscriber->told_names;
         subscriptions->count[is_pattern]++;
         subscriptions->bytes += name.size;
@@ -416,9 +519,10 @@ void subscriptions_remove(struct session *session, bool is_pattern, struct slice
     }
     LIST_EACH_SAFE(struct subscriber, subscriber, &subscriptions->subscribers, link) {
         unsigned place;
-        if (!names_remove(&subscriber->names[is_pattern], name, &place)) {
+        if (names_find(&subscriber->names[is_pattern], name, &place) == NULL) {
             continue;
         }
+        names_remove(&subscriber->names[is_pattern], place, &session->host->channels);
         subscriber->told_names -= is_pattern && place + 1 < subscriber->told_names;
         subscriptions->count[is_pattern]--;
         subscriptions->bytes -= name.size;
@@ -437,7 +541,7 @@ bool subscriptions_any(const struct session *session, bool is_pattern, struct sl
     }
     LIST_EACH(const struct subscriber, subscriber, &subscriptions->subscribers, link) {
         if (subscriber->names[is_pattern].count > 0) {
-            *name = subscriber->names[is_pattern].list[0];
+            *name = subscriber->names[is_pattern].list[0].channel->name;
             return true;
         }
     }
@@ -464,7 +568,7 @@ bool subscriptions_are_due(const struct session *session) {
         return true;
     }
     LIST_EACH(const struct subscriber, subscriber, &subscriptions->subscribers, link) {
-        if (feed_reader_is_behind(&subscriber->reader)) {
+        if (feed_reader_is_behind(&subscriber->reader) && !subscriber->is_throttled) {
             return true;
         }
     }
@@ -497,6 +601,39 @@ void subscriptions_run(struct session *session) {
     }
 }
 
+void subscriptions_on_sent(struct session *session) {
+    if (subscriptions_have_room(session)) {
+        release_charge(session);
+    }
+}
+
+static void tick_subscribers(struct session *session) {
+    LIST_EACH(struct subscriber, subscriber, &session->subscriptions->subscribers, link) {
+        if (subscriber->lacks_barrier && subscriber->barrier_read == NULL) {
+            request_barrier(subscriber);
+        } else if (subscriber->lacks_barrier) {
+            schedule_barrier(subscriber);
+        }
+        if (subscriber->is_throttled) {
+            subscriber->is_throttled = false;
+            session_notify(session);
+        }
+    }
+}
+
+void subscriptions_tick(struct session_host *host, uint64_t now_ms) {
+    watches_tick(host, now_ms);
+    if (!host->subscribers_need_tick) {
+        return;
+    }
+    host->subscribers_need_tick = false;
+    LIST_EACH(struct session, session, &host->sessions, link) {
+        if (session->subscriptions != NULL && !session->closing) {
+            tick_subscribers(session);
+        }
+    }
+}
+
 void subscriptions_free(struct session *session) {
     struct subscriptions *subscriptions = session->subscriptions;
     if (subscriptions == NULL) {
@@ -509,6 +646,7 @@ void subscriptions_free(struct session *session) {
     if (subscriptions->watch != NULL) {
         watch_free(subscriptions->watch);
     }
+    release_charge(session);
     buffer_free(&subscriptions->channel);
     mem_free(subscriptions);
     session->subscriptions = NULL;

@@ -1,5 +1,5 @@
-/* What a connection is subscribed to: channels and patterns of events of keys, as Redis has them,
- * and at most one WATCHKEYS. Pushes go to the session's output between its replies.
+/* What a connection is subscribed to: channels and patterns, for messages and keyspace
+ * notifications, and at most one WATCHKEYS. Pushes go to the session's output between its replies.
  *
  * Each subscription belongs to the project that was current when it was made. While the client does
  * not read, at most SUBSCRIPTIONS_OUTPUT bytes of pushes wait; the rest waits in the feed's history
@@ -40,10 +40,18 @@ bool subscriptions_are_served(const struct session *session);
 /* It will, behind an operation with `needs_feed`. */
 bool subscriptions_are_far(const struct session *session);
 
+/* A replica that lags, or replays its log after a restart, applies messages that a reconnecting
+ * client has already received elsewhere. A subscription therefore gets only the messages after its
+ * barrier, the index of a linearizable read. With SUBSCRIPTIONS_NO_BARRIER, it gets no messages
+ * until such a read has succeeded in the background. Keyspace notifications are not affected. */
+#define SUBSCRIPTIONS_NO_BARRIER UINT64_MAX
+bool subscriptions_need_barrier(const struct session *session, struct slice name);
+
 /* Whether `n` more of these names fit within the bounds. */
 bool subscriptions_fit(const struct session *session, const struct slice *names, unsigned n);
 /* Subscribing again is harmless. False when what happened since `since` is not known any more. */
-bool subscriptions_add(struct session *session, bool is_pattern, struct slice name, uint64_t since);
+bool subscriptions_add(struct session *session, bool is_pattern, struct slice name, uint64_t since,
+                       uint64_t barrier);
 void subscriptions_remove(struct session *session, bool is_pattern, struct slice name);
 /* Some name; false when there is none. Valid until names are added or removed. */
 bool subscriptions_any(const struct session *session, bool is_pattern, struct slice *name);
@@ -66,7 +74,9 @@ bool subscriptions_exist(const struct session *session);
 /* There are events to deliver, and room for them. */
 bool subscriptions_are_due(const struct session *session);
 void subscriptions_run(struct session *session);
+/* Some output was sent. Only for a session whose `subscriptions` is set. */
+void subscriptions_on_sent(struct session *session);
 /* Ends all of them. */
 void subscriptions_free(struct session *session);
-/* Time passed: watches tell their progress. */
+/* Reports the progress of watches, retries barriers and resumes throttled subscribers. */
 void subscriptions_tick(struct session_host *host, uint64_t now_ms);

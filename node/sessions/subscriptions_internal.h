@@ -26,6 +26,9 @@ struct subscriptions {
     struct buffer channel; /* of the event being told */
     uint64_t turn;         /* of the host, in which ... */
     uint64_t work;         /* ... this much was done */
+    /* A large message counts toward its project's memory while it is in the output. */
+    uint64_t charged_key;
+    size_t charged_bytes;
 };
 
 /* subscriptions.c */
@@ -46,3 +49,5 @@ void subscriptions_revoke(struct session *session, uint64_t token,
 /* watches.c */
 
 void watch_free(struct watch *watch);
+/* Idle watches report their progress. */
+void watches_tick(struct session_host *host, uint64_t now_ms);

@@ -41,7 +41,8 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
         subscriptions_revoke(watch->session, watch->token, event);
         return true;
     }
-    if (watch->session->closing || event->index <= watch->start) {
+    if (watch->session->closing || event->index <= watch->start ||
+        event->kind == MACHINE_EVENT_MESSAGE) {
         return true;
     }
     if (!subscriptions_may_work(watch->session)) {
@@ -175,7 +176,7 @@ uint64_t subscriptions_unwatch(struct session *session) {
     return index;
 }
 
-void subscriptions_tick(struct session_host *host, uint64_t now_ms) {
+void watches_tick(struct session_host *host, uint64_t now_ms) {
     LIST_EACH(struct watch, watch, &host->watches, link) {
         const struct feed_reader *reader = &watch->reader;
         if (now_ms >= watch->told_ms + SUBSCRIPTIONS_PROGRESS_MS &&

@@ -216,8 +216,14 @@ class UpgradeTest(ClusterTest):
         cluster.start()
         self.wait_for_level(cluster, 3)
         self.restart(cluster, node, None)
+        # The previous release could not apply these, so they must stay out of its log.
+        script = ("EVAL", "redis.call('TIME') return redis.call('PUBLISH', 'c', 'm')", 0)
+        for command in (("PUBLISH", "c", "m"), script):
+            with self.assertRaisesRegex(ReplyError, "'publish' needs feature level 4"):
+                node.call(*command)
         node.call("CLUSTER", "LEVEL", "RAISE", "4")
         self.wait_for_level(cluster, 4)
+        self.assertEqual(node.call(*script), 0)
         node.kill()
         status, _, err = run_server("downgrade", "--config", node.config_path)
         self.assertEqual((status, "uses feature level 4" in err), (1, True), err)

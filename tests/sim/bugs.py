@@ -491,6 +491,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a node that gets a shard tells events again that it had from another one",
         "unit/feed", "node/feed/feed.c",
         "        if (event.index <= had) {\n", "        if (event.index <= had && had == 0) {\n"),
+    "messages-replayed": (
+        "a new subscription on a lagging replica receives messages that were published before it",
+        "scenario/pubsub_a_lagging", "node/sessions/subscriptions.c",
+        "event->index <= name->barrier", "event->index == 0"),
     "reserve-stays-lent": (
         "blocks that were lent to a snapshot are not held again when that is lost",
         "unit/disk", "node/disk/disk.c",

@@ -261,6 +261,8 @@ void workloads_start(const struct workload_options *wanted) {
     add(&worker_scan, options.scan ? 1 : 0);
     add(&worker_feed_writer, options.feed ? 1 : 0);
     add(&worker_feed_reader, options.feed ? 2 : 0);
+    add(&worker_publisher, options.feed ? 2 : 0);
+    add(&worker_subscriber, options.feed ? 2 : 0);
     add(&worker_projects, options.tokens ? 1 : 0);
     add(&worker_tokens, options.tokens ? 3 : 0);
 }

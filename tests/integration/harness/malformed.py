@@ -38,6 +38,7 @@ def _commands(generator):
         ("PROJECT", "TOKEN", "ADD", "bad-2", "READONLY"), ("PROJECT", "DELETE", "bad-3"), ("CLIENT", "LIST"),
         ("CLIENT", "SETNAME", value[:20]), ("COMMAND", "DOCS", "get"), ("COMMAND",), ("CONFIG", "GET", "*"),
         ("INFO",), ("SUBSCRIBE", key), ("PSUBSCRIBE", "*"), ("UNSUBSCRIBE",), ("WATCHKEYS", "k"),
+        ("PUBLISH", key, value), ("PUBSUB", "NUMSUB", key, value), ("PUBSUB", "CHANNELS", key), ("TIME",),
         ("UNWATCHKEYS",), ("ONCE", "OPEN"), ("ONCE", "f" * 32, number, "SET", key, value),
         ("CONSISTENCY", "SESSION", value), ("CONSISTENCY", "EVENTUAL", "MAXSTALE", number), ("TOKEN",),
         ("READONLY",), ("CLUSTER", "TOPOLOGY"), ("CLUSTER", "KEYSLOT", value), ("OBJECT", "ENCODING", key),

@@ -8,6 +8,7 @@
 #include "node/feed/feed.h"
 #include "node/machine/projects.h"
 #include "node/router/op.h"
+#include "node/sessions/project_limits.h"
 #include "node/sessions/session.h"
 #include "node/sessions/status.h"
 #include "node/sessions/subscriptions.h"
@@ -100,6 +101,15 @@ static int teardown(void **state) {
     return t.host.reply_bytes == 0 && t.host.input_bytes == 0 ? 0 : -1;
 }
 
+/* Answers the reads with which new subscriptions get their barrier, except those with a token. */
+static void complete_barriers(void) {
+    while (t.op != NULL && command_is(buffer_slice(&t.op->command), COMMAND_DBSIZE) &&
+           t.session->access.role != ROLE_TOKEN) {
+        complete_nil();
+        session_resume(t.session);
+    }
+}
+
 static void feed_text(const char *text) {
     size_t size = strlen(text);
     while (size > 0) {
@@ -110,6 +120,7 @@ static void feed_text(const char *text) {
         size_t taken = space < size ? space : size;
         memcpy(data, text, taken);
         session_input_filled(t.session, taken);
+        complete_barriers();
         text += taken;
         size -= taken;
     }
@@ -164,6 +175,7 @@ TEST_WITH(subscribe, setup, teardown) {
                  "*3 $9 subscribe $16 __keyspace@0__:a :1 *3 $9 subscribe $4 news :2 ");
     assert_reply("SUBSCRIBE news\r\n", "*3 $9 subscribe $4 news :2 ");
     assert_reply("PSUBSCRIBE __keyspace@0__:*\r\n", "*3 $10 psubscribe $16 __keyspace@0__:* :3 ");
+    t.wakes = 0;
     happen(MACHINE_EVENT_SET, "a");
     assert_int_equal(t.wakes, 2);
     assert_string_equal(sent(), "*3 $7 message $16 __keyspace@0__:a $3 set "
@@ -188,8 +200,6 @@ TEST_WITH(subscribe, setup, teardown) {
     assert_string_equal(sent(), "");
     assert_reply("PING\r\n", "+PONG ");
     assert_reply("PUNSUBSCRIBE\r\n", "*3 $12 punsubscribe $-1 :0 ");
-    assert_reply("PUBLISH c m\r\n",
-                 "-ERR unknown command 'PUBLISH', with args beginning with: 'c' 'm'  ");
 }
 
 /* Each change on the channel of its key, then on that of its kind. */
@@ -282,6 +292,7 @@ TEST_WITH(resp3, setup, teardown) {
     complete_nil();
     assert_true(session_needs_resume(t.session));
     session_resume(t.session);
+    complete_barriers();
     assert_string_equal(sent(), "_ >3 $9 subscribe $1 b :2 ");
     assert_reply("UNSUBSCRIBE a b __keyspace@0__:a\r\nUNSUBSCRIBE\r\n",
                  ">3 $11 unsubscribe $1 a :2 >3 $11 unsubscribe $1 b :1 "
@@ -439,6 +450,42 @@ TEST_WITH(slow_subscriber, setup, teardown) {
     assert_true(session_is_finished(t.session));
     assert_false(session_needs_resume(t.session));
     sent();
+}
+
+TEST_WITH(copies_of_a_large_message_wait_for_memory, setup, teardown) {
+    static const uint8_t text[SUBSCRIPTIONS_OUTPUT];
+    struct session *sessions[2];
+    struct buffer key = {0};
+    session_free(t.session);
+    feed_free(t.feed);
+    t.host.port.feed = t.feed = feed_new(1, MIB);
+    t.host.projects = project_limits_new(0, 0, 7);
+    project_limits_share(t.host.projects, &(struct project_shares){.names = 2 * sizeof text});
+    for (unsigned i = 0; i < 2; i++) {
+        t.session = sessions[i] = session_new(&t.host, "client", "node", on_wake, NULL);
+        assert_reply("SUBSCRIBE c\r\n", "*3 $9 subscribe $1 c :1 ");
+    }
+    buffer_put_bytes(&key, slice_of("c"));
+    buffer_put_bytes(&key, slice_make(text, sizeof text));
+    t.events.index = ++t.index;
+    machine_event_record(&t.events, projects_add(&t.projects, slice_of("default"), 1),
+                         MACHINE_EVENT_MESSAGE, buffer_slice(&key));
+    hand_over();
+    assert_string_equal(sent(), "");
+    assert_false(session_needs_resume(sessions[1]));
+    for (unsigned i = 0; i < 2; i++) {
+        t.session = sessions[i];
+        subscriptions_tick(&t.host, t.now_ms);
+        assert_int_equal(session_needs_resume(t.session), i == 1);
+        session_resume(t.session);
+        assert_string_equal(sent(), "*3 $7 message $1 c $131072 ");
+    }
+    session_free(sessions[0]);
+    session_free(sessions[1]);
+    project_limits_free(t.host.projects);
+    t.host.projects = NULL;
+    t.session = session_new(&t.host, "client", "node", on_wake, NULL);
+    buffer_free(&key);
 }
 
 /* Counts the messages for patterns of `stars` stars and an x in `seen`. */

@@ -1,0 +1,185 @@
+#include "node/cluster/relay/census.h"
+
+#include "node/feed/channel_query.h"
+#include "node/router/forward.h"
+#include "os/clock.h"
+
+/* CENSUS and CENSUS_REPLY: u64 boot number of the asking node, u64 sequence, and then a query or an
+ * answer of channel_query.h, as an attachment if it is large. */
+
+/* Unlike NUMSUB, a listing can need far more memory and time than its request suggests. */
+enum { LISTINGS_MAX = 32, PROJECT_LISTINGS_MAX = 8 };
+
+struct request {
+    struct list_node link;    /* in census->waiting or census->finished */
+    struct list_node listing; /* in census->listings, unless it is a NUMSUB */
+    struct op *op;
+    struct channel_query query; /* points into the operation */
+    struct channel_tally tally;
+    bool is_refused;
+    uint64_t sequence;
+    unsigned n_awaited;
+    uint64_t awaited[]; /* node ids */
+};
+
+struct census {
+    const struct local_node *local;
+    const struct registry *registry;
+    const struct channel_index *index;
+    uint64_t sequence;
+    struct list_node waiting;
+    struct list_node finished;
+    struct list_node listings;
+};
+
+struct census *census_new(const struct local_node *local, const struct registry *registry,
+                          const struct channel_index *index) {
+    struct census *census = mem_alloc(sizeof *census);
+    *census = (struct census){.local = local, .registry = registry, .index = index};
+    list_init(&census->waiting);
+    list_init(&census->finished);
+    list_init(&census->listings);
+    return census;
+}
+
+void census_free(struct census *census) {
+    if (census != NULL) {
+        list_take(&census->finished, &census->waiting);
+        census_hand_out(census);
+        mem_free(census);
+    }
+}
+
+static bool send_body(const struct census *census, uint64_t to, uint8_t type, uint64_t boot,
+                      uint64_t sequence, struct slice body) {
+    struct buffer header = {0};
+    struct payload *attachment = NULL;
+    struct peer_message message;
+    buffer_put_u64(&header, boot);
+    buffer_put_u64(&header, sequence);
+    enum peer_priority priority = forward_put_body(type, 0, body, &header, &attachment, &message);
+    bool is_sent = peers_send(registry_peers(census->registry), to, priority, &message);
+    payload_unref(attachment);
+    buffer_free(&header);
+    return is_sent;
+}
+
+static void ask_peers(struct census *census, struct request *request, struct slice query) {
+    const struct config *config = census->local->config;
+    request->sequence = ++census->sequence;
+    for (unsigned i = 0; i < config->n_nodes && !census->local->is_closing; i++) {
+        uint64_t id = config->nodes[i].id;
+        if (id != config->node_id &&
+            registry_get(census->registry, id)->handshake.level >= MACHINE_LEVEL_4 &&
+            send_body(census, id, PEER_MESSAGE_CENSUS, peers_boot(registry_peers(census->registry)),
+                      request->sequence, query)) {
+            request->awaited[request->n_awaited++] = id;
+        }
+    }
+}
+
+static bool admit_listing(struct census *census, struct request *request) {
+    unsigned of_project = 0;
+    LIST_EACH(const struct request, other, &census->listings, listing) {
+        of_project += slice_equal(other->query.project, request->query.project) ? 1 : 0;
+    }
+    if (of_project >= PROJECT_LISTINGS_MAX || list_count(&census->listings) >= LISTINGS_MAX) {
+        return false;
+    }
+    list_push(&census->listings, &request->listing);
+    return true;
+}
+
+void census_submit(struct census *census, struct op *op) {
+    const struct config *config = census->local->config;
+    struct request *request =
+        mem_zalloc(1, sizeof *request + config->n_nodes * sizeof request->awaited[0]);
+    struct reader args = reader_make(command_view(buffer_slice(&op->command)).args);
+    struct slice query = command_next_arg(&args);
+    bool is_valid = channel_query_decode(query, &request->query);
+    ASSERT(is_valid);
+    op->deadline_ms = clock_monotonic_ms() + config->request_timeout_ms;
+    request->op = op;
+    list_init(&request->listing);
+    request->is_refused =
+        request->query.kind != CHANNEL_QUERY_NUMSUB && !admit_listing(census, request);
+    if (!request->is_refused) {
+        request->tally = channel_query_answer(&request->query, census->index);
+        ask_peers(census, request, query);
+    }
+    list_push(request->n_awaited > 0 ? &census->waiting : &census->finished, &request->link);
+}
+
+static void stop_awaiting(struct census *census, struct request *request, unsigned at) {
+    request->awaited[at] = request->awaited[--request->n_awaited];
+    if (request->n_awaited == 0) {
+        list_move(&census->finished, &request->link);
+    }
+}
+
+static bool receive_answer(struct census *census, uint64_t from, uint64_t sequence,
+                           struct slice answer) {
+    LIST_EACH(struct request, request, &census->waiting, link) {
+        for (unsigned i = 0; request->sequence == sequence && i < request->n_awaited; i++) {
+            if (request->awaited[i] == from) {
+                stop_awaiting(census, request, i);
+                return channel_tally_add(&request->tally, &request->query, answer);
+            }
+        }
+    }
+    return true; /* The answer came too late. */
+}
+
+bool census_receive(struct census *census, uint64_t from, const struct peer_message *message) {
+    struct reader reader = reader_make(message->header);
+    uint64_t boot = reader_u64(&reader);
+    uint64_t sequence = reader_u64(&reader);
+    struct slice body;
+    struct channel_query query;
+    if (reader.failed || !forward_take_body(message, &reader, &body)) {
+        return false;
+    }
+    if (message->type == PEER_MESSAGE_CENSUS_REPLY) {
+        return boot != peers_boot(registry_peers(census->registry)) ||
+               receive_answer(census, from, sequence, body);
+    }
+    if (!channel_query_decode(body, &query)) {
+        return false;
+    }
+    struct channel_tally tally = channel_query_answer(&query, census->index);
+    (void)send_body(census, from, PEER_MESSAGE_CENSUS_REPLY, boot, sequence,
+                    buffer_slice(&tally.answer));
+    buffer_free(&tally.answer);
+    return true;
+}
+
+void census_tick(struct census *census, uint64_t now_ms) {
+    LIST_EACH_SAFE(struct request, request, &census->waiting, link) {
+        for (unsigned i = request->n_awaited; i-- > 0;) {
+            if (now_ms >= request->op->deadline_ms ||
+                !registry_is_connected(census->registry, request->awaited[i])) {
+                stop_awaiting(census, request, i);
+            }
+        }
+    }
+}
+
+void census_hand_out(struct census *census) {
+    LIST_DRAIN(struct request, request, &census->finished, link) {
+        struct result result = {0};
+        list_remove(&request->link);
+        list_remove(&request->listing);
+        if (request->is_refused) {
+            result_set_error(&result, ERROR_BUSY,
+                             "this node runs at most %d PUBSUB CHANNELS or NUMPAT commands at a "
+                             "time, and %d per project; try again",
+                             LISTINGS_MAX, PROJECT_LISTINGS_MAX);
+        } else {
+            channel_tally_result(&request->tally, &request->query, &result);
+        }
+        request->op->done(request->op, &result);
+        result_free(&result);
+        buffer_free(&request->tally.answer);
+        mem_free(request);
+    }
+}

@@ -1,0 +1,23 @@
+/* Runs PUBSUB queries. Subscriptions exist only on their clients' nodes, so a query goes to every
+ * connected node. A node that disconnects, or does not answer within request_timeout_ms, is left
+ * out of the result. Event loop only. */
+#pragma once
+
+#include "node/cluster/state/registry.h"
+#include "node/feed/channel_index.h"
+#include "node/router/op.h"
+
+struct census;
+
+struct census *census_new(const struct local_node *local, const struct registry *registry,
+                          const struct channel_index *index);
+/* Completes the remaining operations. Accepts NULL. */
+void census_free(struct census *census);
+/* Takes a COMMAND_CHANNEL_QUERY until its `done`. */
+void census_submit(struct census *census, struct op *op);
+/* Handles CENSUS and CENSUS_REPLY. Returns false if the message is malformed. */
+bool census_receive(struct census *census, uint64_t from, const struct peer_message *message);
+/* Stops waiting for nodes that are disconnected or late. */
+void census_tick(struct census *census, uint64_t now_ms);
+/* Calls `done` for the finished operations, at the end of a loop iteration. */
+void census_hand_out(struct census *census);

@@ -1,0 +1,44 @@
+/* The queries of PUBSUB, one node's answer to them, and the total of all answers. No I/O.
+ *
+ *   query   u8 kind, u32+ project, then u32+ for each channel (NUMSUB) or for the optional
+ *           pattern (CHANNELS)
+ *   answer  u8 1 if a limit was exceeded. Otherwise u8 0, then u64 for each channel (NUMSUB) or
+ *           u32+ for each name */
+#pragma once
+
+#include "node/feed/channel_index.h"
+#include "node/machine/command.h"
+
+enum channel_query_kind {
+    CHANNEL_QUERY_NUMSUB = 1,
+    CHANNEL_QUERY_CHANNELS = 2,
+    CHANNEL_QUERY_NUMPAT = 3
+};
+
+struct channel_query {
+    enum channel_query_kind kind;
+    struct slice project;
+    uint32_t n_args;
+    struct slice args; /* u32+ each */
+};
+
+void channel_query_encode(struct buffer *out, enum channel_query_kind kind, struct slice project,
+                          const struct slice *args, unsigned n_args);
+/* Returns false if the query is malformed. The slices point into `bytes`. */
+bool channel_query_decode(struct slice bytes, struct channel_query *query);
+
+/* An answer that further answers can be added to. */
+struct channel_tally {
+    struct buffer answer; /* owned by the caller */
+    uint32_t n_names;
+};
+
+/* Returns this node's answer. */
+struct channel_tally channel_query_answer(const struct channel_query *query,
+                                          const struct channel_index *index);
+/* Adds another node's answer. Returns false, and changes nothing, if the answer is malformed. */
+bool channel_tally_add(struct channel_tally *tally, const struct channel_query *query,
+                       struct slice answer);
+/* Fills an empty result with the reply for the client. */
+void channel_tally_result(const struct channel_tally *tally, const struct channel_query *query,
+                          struct result *result);

@@ -1,0 +1,44 @@
+/* What other nodes send for PUBLISH and PUBSUB: feed events, or u32+ query and an answer. */
+#include <stdlib.h>
+
+#include "node/feed/channel_query.h"
+#include "node/machine/events.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void read_events(struct slice bytes) {
+    struct machine_event_cursor cursor = {0};
+    struct machine_event event;
+    struct slice channel, message;
+    while (machine_event_next(bytes, &cursor, &event)) {
+        if (event.kind == MACHINE_EVENT_MESSAGE &&
+            !machine_message_decode(event.key, &channel, &message)) {
+            abort();
+        }
+    }
+}
+
+static void run_query(const struct channel_query *query, struct slice answer) {
+    struct channel_index index = {0};
+    struct result result = {0};
+    struct channel *channel = channel_index_join(&index, query->project, false, slice_of("a"));
+    struct channel_tally tally = channel_query_answer(query, &index);
+    (void)channel_tally_add(&tally, query, answer);
+    (void)channel_tally_add(&tally, query, answer);
+    channel_tally_result(&tally, query, &result);
+    result_free(&result);
+    buffer_free(&tally.answer);
+    channel_index_leave(&index, channel);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+    struct reader reader = reader_make(slice_make(data, size));
+    struct channel_query query;
+    if (machine_events_are_sound(reader.rest, UINT64_MAX)) {
+        read_events(reader.rest);
+    }
+    if (channel_query_decode(reader_bytes(&reader), &query)) {
+        run_query(&query, reader.rest);
+    }
+    return 0;
+}

@@ -1,0 +1,146 @@
+/* PUBLISH and PUBSUB while nodes lag, restart and fail, and while shards split and move. */
+#include <stdio.h>
+
+#include "node/server/server_internal.h"
+#include "tests/sim/places.h"
+#include "tests/sim/scenario.h"
+
+static void start(struct cluster_options options) {
+    found_cluster(options);
+    settle_levels();
+}
+
+static struct talk *subscribe(unsigned node) {
+    struct talk *talk = talk_to(node);
+    EXPECT_OF("[subscribe, c, 1]", talk, "SUBSCRIBE c");
+    return talk;
+}
+
+SCENARIO_SEEDS(pubsub_a_lagging_replica_does_not_repeat_messages, 4) {
+    start((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(0);
+    struct node *lagging = other_node(leader->id, 0);
+    struct talk *earlier = subscribe(lagging->id);
+    part_network(bit(lagging));
+    EXPECT_ANSWER("0", leader->id, "PUBLISH c old");
+    struct talk *later = talk_to(lagging->id);
+    talk_send(later, "SUBSCRIBE c");
+    /* A long partition makes the first barrier fail, and also its first retry. */
+    run_for_ms(scenario_seed() % 2 == 0 ? 100 : 3 * cluster_options()->request_timeout_ms);
+    part_network(0);
+    EXPECT_NEXT("[subscribe, c, 1]", later);
+    EXPECT_NEXT("[message, c, old]", earlier);
+    run_for_ms(2000);
+    EXPECT_ANSWER("2", lagging->id, "PUBLISH c new");
+    EXPECT_NEXT("[message, c, new]", later);
+}
+
+SCENARIO_SEEDS(pubsub_log_replay_does_not_repeat_messages, 2) {
+    start((struct cluster_options){.n_nodes = 3});
+    run_for_ms(60000); /* Each replica flushes a state from before the message. */
+    EXPECT_ANSWER("0", 1, "PUBLISH c old");
+    for (unsigned i = 1; i <= 3; i++) {
+        node_kill(cluster_node(i), true);
+    }
+    node_start(cluster_node(1));
+    run_for_ms(1000);
+    struct talk *talk = subscribe(1);
+    node_start(cluster_node(2));
+    (void)leader_of(0);
+    run_for_ms(2000);
+    EXPECT_ANSWER("0", 2, "PUBLISH c new");
+    EXPECT_NEXT("[message, c, new]", talk);
+}
+
+SCENARIO(pubsub_a_snapshot_disconnects_the_subscriber) {
+    static const uint8_t value[40000];
+    start((struct cluster_options){
+        .n_nodes = 3, .snapshot_log_bytes = 64 * KIB, .trailing_entries = 1});
+    struct node *lagging = other_node(leader_of(0)->id, 0);
+    struct talk *publisher = talk_to(leader_of(0)->id);
+    struct talk *talk = subscribe(lagging->id);
+    EXPECT_OF("0", publisher, "PUBLISH c first");
+    EXPECT_NEXT("[message, c, first]", talk);
+    part_network(bit(lagging));
+    run_for_ms(15000);
+    for (unsigned i = 0; i < 20; i++) { /* Messages alone must get the log truncated. */
+        talk_send_value(publisher, slice_make(value, sizeof value), "PUBLISH other");
+        EXPECT_NEXT("0", publisher);
+        run_for_ms(100);
+    }
+    part_network(0);
+    settle_cluster();
+    run_for_ms(100);
+    EXPECT_OF("gone", talk, "PING");
+}
+
+SCENARIO(pubsub_counts_leave_out_unreachable_nodes) {
+    start((struct cluster_options){.n_nodes = 3});
+    for (unsigned i = 1; i <= 3; i++) {
+        (void)subscribe(i);
+    }
+    EXPECT_ANSWER("[c, 3]", 1, "PUBSUB NUMSUB c");
+    node_kill(cluster_node(3), false);
+    EXPECT_ANSWER("[c, 2]", 1, "PUBSUB NUMSUB c");
+    part_network(bit(cluster_node(2)));
+    for (unsigned i = 0; i < 8; i++) {
+        talk_send(talk_to(1), "PUBSUB CHANNELS");
+    }
+    run_for_ms(50);
+    EXPECT(begins(ask(1, "PUBSUB NUMPAT"), "BUSY"));
+    EXPECT_ANSWER("[c, 1]", 1, "PUBSUB NUMSUB c");
+    EXPECT_ANSWER("[c]", 1, "PUBSUB CHANNELS");
+}
+
+SCENARIO(pubsub_a_full_disk_refuses_messages) {
+    start((struct cluster_options){.n_nodes = 1});
+    struct disk *disk = cluster_node(1)->host->disk;
+    disk->capacity = disk->used;
+    run_for_ms(1000);
+    struct talk *talk = subscribe(1);
+    EXPECT(begins(ask(1, "PUBLISH c refused"), "NOSPACE"));
+    disk->capacity = 8 * GIB;
+    run_for_ms(2000);
+    EXPECT_ANSWER("1", 1, "PUBLISH c accepted");
+    EXPECT_NEXT("[message, c, accepted]", talk);
+}
+
+enum { PLACED_NODES = 5 };
+static struct talk *publishers[PLACED_NODES];
+static struct talk *subscribers[PLACED_NODES];
+
+/* Every node publishes a message, and every node must deliver it. */
+static bool exchange_messages(void) {
+    static unsigned number;
+    for (unsigned from = 0; from < PLACED_NODES; from++) {
+        char expected[40];
+        EXPECT_OF("1", publishers[from], "PUBLISH c %u", ++number);
+        snprintf(expected, sizeof expected, "[message, c, %u]", number);
+        for (unsigned to = 0; to < PLACED_NODES; to++) {
+            EXPECT_NEXT(expected, subscribers[to]);
+        }
+        run_for_ms(20);
+    }
+    return true;
+}
+
+SCENARIO_SEEDS(pubsub_loses_nothing_in_a_split_and_a_move, 2) {
+    enum { CHILD = 2 };
+    found_cluster(
+        (struct cluster_options){.n_nodes = PLACED_NODES, .n_shards = CHILD, .replicas = 3});
+    UNTIL(places_are_done());
+    for (unsigned i = 0; i < PLACED_NODES; i++) {
+        UNTIL(locator_level(cluster_node(i + 1)->server->locator) == MACHINE_LEVEL_MAX);
+        publishers[i] = talk_to(i + 1);
+        subscribers[i] = subscribe(i + 1);
+    }
+    EXPECT_ANSWER("2", 1, "CLUSTER ISOLATE default");
+    UNTIL(exchange_messages() && cluster_shards() > CHILD && cluster_leader(CHILD) != 0 &&
+          places_are_done());
+    const struct node *drained = leader_of(CHILD);
+    EXPECT_ANSWER("OK", other_node(drained->id, 0)->id, "CLUSTER DRAIN %u", drained->id);
+    UNTIL(exchange_messages() && locator_is_remote(drained->server->locator, CHILD) &&
+          places_are_done());
+    EXPECT(exchange_messages());
+    EXPECT_ANSWER("[c, 5]", drained->id, "PUBSUB NUMSUB c");
+}
