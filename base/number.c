@@ -145,3 +145,18 @@ int number_compare(const void *a, const void *b) {
     uint64_t y = *(const uint64_t *)b;
     return (x > y) - (x < y);
 }
+
+static bool is_unreserved(char c) {
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
+           c == '.' || c == '_' || c == '~';
+}
+
+void percent_encode(const char *text, bool keeps_slashes, struct buffer *out) {
+    for (; *text != '\0'; text++) {
+        if (is_unreserved(*text) || (keeps_slashes && *text == '/')) {
+            buffer_append(out, text, 1);
+        } else {
+            buffer_printf(out, "%%%02X", (unsigned)(uint8_t)*text);
+        }
+    }
+}

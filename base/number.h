@@ -34,6 +34,8 @@ bool number_parse_hex(struct slice digits, uint64_t *number);
 void hex_encode(const uint8_t *bytes, size_t size, char *text);
 /* Returns false unless `text` consists of exactly 2 * size digits. */
 bool hex_decode(struct slice text, uint8_t *bytes, size_t size);
+/* Appends `text`, and escapes everything except letters, digits, -._~ and optionally slashes. */
+void percent_encode(const char *text, bool keeps_slashes, struct buffer *out);
 /* Decodes the %XX escapes of a URL into a string of `size` bytes. Returns false if an escape is
  * malformed, or if the result contains a NUL or does not fit. */
 bool percent_decode(struct slice text, char *out, size_t size);

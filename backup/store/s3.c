@@ -1,6 +1,7 @@
 /* An S3-compatible store. A file of up to 16 MiB is one request. */
 #include "backup/store/s3_internal.h"
 #include "base/mem.h"
+#include "base/number.h"
 
 enum { WHOLE_MAX = 16 << 20 /* larger files go in parts */ };
 
@@ -22,8 +23,8 @@ static enum error_code copy(struct store *store, const char *from, const char *t
                             struct error *error) {
     struct buffer source = {0};
     buffer_printf(&source, "/%s/", store->place.bucket);
-    s3_encode(store->place.path, true, &source);
-    s3_encode(from, true, &source);
+    percent_encode(store->place.path, true, &source);
+    percent_encode(from, true, &source);
     buffer_append(&source, "", 1);
     /* It may fail behind its status 200. */
     struct s3_call call = {.method = "PUT",

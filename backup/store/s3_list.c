@@ -10,6 +10,7 @@
 #include "backup/store/s3_internal.h"
 #include "backup/store/xml.h"
 #include "base/mem.h"
+#include "base/number.h"
 
 enum {
     IDLE_PAGES_MAX = 1000, /* consecutive pages with nothing new; deleted keys can cause some */
@@ -74,15 +75,15 @@ static void put_parameter(struct buffer *query, const char *name, struct buffer 
         buffer_append(value, "", 1);
         value->size--;
         buffer_printf(query, "%s=", name);
-        s3_encode((const char *)value->data, false, query);
+        percent_encode((const char *)value->data, false, query);
         buffer_append(query, "&", 1);
     }
 }
 
 static void put_prefix(struct buffer *query, const struct store *store, const char *prefix) {
     buffer_printf(query, "prefix=");
-    s3_encode(store->place.path, false, query);
-    s3_encode(prefix, false, query);
+    percent_encode(store->place.path, false, query);
+    percent_encode(prefix, false, query);
     buffer_append(query, "&", 1);
 }
 

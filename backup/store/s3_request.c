@@ -6,6 +6,7 @@
 #include "backup/store/s3_internal.h"
 #include "backup/store/xml.h"
 #include "base/json.h"
+#include "base/number.h"
 #include "os/clock.h"
 
 enum {
@@ -22,8 +23,8 @@ static void put_path(const struct store *store, const struct s3_call *call, stru
     buffer_printf(out, "%s/%s", s3->host + s3->host_size, store->place.bucket);
     if (call->name != NULL) {
         buffer_append(out, "/", 1);
-        s3_encode(store->place.path, true, out);
-        s3_encode(call->name, true, out);
+        percent_encode(store->place.path, true, out);
+        percent_encode(call->name, true, out);
     }
     buffer_append(out, "", 1);
 }

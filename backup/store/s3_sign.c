@@ -9,21 +9,6 @@
 
 enum { HASH = 32 };
 
-static bool is_plain(char c) {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
-           c == '.' || c == '_' || c == '~';
-}
-
-void s3_encode(const char *text, bool keeps_slashes, struct buffer *out) {
-    for (; *text != '\0'; text++) {
-        if (is_plain(*text) || (keeps_slashes && *text == '/')) {
-            buffer_append(out, text, 1);
-        } else {
-            buffer_printf(out, "%%%02X", (unsigned)(uint8_t)*text);
-        }
-    }
-}
-
 void s3_hash(struct slice body, char hash[S3_HASH_SIZE]) {
     uint8_t bytes[HASH];
     ASSERT(EVP_Digest(body.data, body.size, bytes, NULL, EVP_sha256(), NULL) == 1);

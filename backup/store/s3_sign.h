@@ -26,8 +26,6 @@ struct s3_request {
     char body_hash[S3_HASH_SIZE];
 };
 
-/* Appends `text` with %XX for all but letters, digits, -._~ and, if told so, slashes. */
-void s3_encode(const char *text, bool keeps_slashes, struct buffer *out);
 void s3_hash(struct slice body, char hash[S3_HASH_SIZE]);
 /* Appends the value of the header Authorization. */
 void s3_sign(const struct s3_request *request, const struct s3_keys *keys, struct buffer *out);

@@ -45,7 +45,7 @@ static enum error_code begin_upload(struct upload *upload, struct error *error) 
     }
     bool good = xml_find(buffer_slice(&answer.answer), "UploadId", &id) && id.size > 0;
     buffer_append(&id, "", 1);
-    s3_encode((const char *)id.data, false, &upload->id);
+    percent_encode((const char *)id.data, false, &upload->id);
     buffer_append(&upload->id, "", 1);
     buffer_free(&id);
     buffer_free(&answer.answer);
@@ -204,7 +204,7 @@ enum error_code s3_drop_uploads(struct store *store, const char *prefix, struct 
         s3_list_pages(store, S3_UPLOADS, prefix, collect_abandoned, &abandoned, error);
     while (code == ERROR_NONE && s3_ids_next(&abandoned.uploads, &name, &id)) {
         struct upload upload = {.store = store, .name = name};
-        s3_encode(id, false, &upload.id);
+        percent_encode(id, false, &upload.id);
         buffer_append(&upload.id, "", 1);
         code = drop(&upload, error);
         code = code == ERROR_MISSING ? ERROR_NONE : code;

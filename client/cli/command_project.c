@@ -5,11 +5,12 @@
 #include <time.h>
 
 #include "base/json.h"
+#include "base/number.h"
 #include "client/cli/commands.h"
 #include "client/cli/units.h"
 #include "os/clock.h"
 
-enum { WORDS_MAX = 10, NUMBER_SIZE = 24 };
+enum { WORDS_MAX = 10, NUMBER_SIZE = 24, URL_SIZE = 512 };
 
 struct words {
     ikv_bytes argv[WORDS_MAX];
@@ -60,12 +61,52 @@ static int read_quota(const struct cli *cli, const char *text, char *number) {
     return EXIT_OK;
 }
 
-static void print_token(struct cli *cli, const char *project, struct slice token) {
+/* Leaves `url` empty without --env. It runs first, so that a failure does not lose a new token. */
+static int fetch_rest_url(struct cli *cli, const struct arguments *arguments, char url[URL_SIZE]) {
+    const ikv_bytes words[] = {ikv_text("CONFIG"), ikv_text("GET"), ikv_text("http-url")};
+    ikv_reply *reply = NULL;
+    if (argument_option(arguments, "env") == NULL) {
+        return EXIT_OK;
+    }
+    int code = cli_call_node(cli, 3, words, &reply);
+    if (code == EXIT_OK && ikv_reply_value(reply)->size == 2) {
+        slice_to_text(cli_slice(&ikv_reply_value(reply)->elements[1]), url, URL_SIZE);
+    }
+    ikv_reply_free(reply);
+    return code != EXIT_OK || url[0] != '\0' ? code
+                                             : cli_fail(cli, EXIT_USAGE,
+                                                        "--env: this node does not support the "
+                                                        "Upstash REST protocol; upgrade it first");
+}
+
+static void print_rest_settings(struct cli *cli, const char *project, struct slice token,
+                                const char *url) {
+    struct buffer bearer = {0};
+    percent_encode(project, false, &bearer);
+    buffer_printf(&bearer, ":%.*s", (int)token.size, (const char *)token.data);
+    if (cli->json) {
+        json_put_text(&cli->out, "rest_url", url);
+        json_put_bytes(&cli->out, "rest_token", buffer_slice(&bearer));
+    } else {
+        buffer_printf(&cli->out, "UPSTASH_REDIS_REST_URL=%s\nUPSTASH_REDIS_REST_TOKEN=%s\n", url,
+                      (const char *)bearer.data);
+        buffer_printf(&cli->out, "KV_REST_API_URL=%s\nKV_REST_API_TOKEN=%s\n", url,
+                      (const char *)bearer.data);
+    }
+    buffer_wipe(&bearer);
+}
+
+static void print_token(struct cli *cli, const char *project, struct slice token, const char *url) {
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_text(&cli->out, "project", project);
         json_put_bytes(&cli->out, "token", token);
+        if (url[0] != '\0') {
+            print_rest_settings(cli, project, token, url);
+        }
         cli_json_close(cli);
+    } else if (url[0] != '\0') {
+        print_rest_settings(cli, project, token, url);
     } else {
         cli_put(cli, token.data, token.size);
         cli_put(cli, "\n", 1);
@@ -102,6 +143,9 @@ int run_project_create(struct cli *cli, const struct arguments *arguments) {
     if (code == EXIT_OK && access == NULL && argument_option(arguments, "expires") != NULL) {
         code = cli_fail(cli, EXIT_USAGE, "--expires requires --access");
     }
+    if (code == EXIT_OK && access == NULL && argument_option(arguments, "env") != NULL) {
+        code = cli_fail(cli, EXIT_USAGE, "--env requires --access");
+    }
     if (code == EXIT_OK && access != NULL) {
         const char *word = access_word(cli, access);
         if (word == NULL) {
@@ -111,9 +155,11 @@ int run_project_create(struct cli *cli, const struct arguments *arguments) {
         add(&words, word);
         code = add_expires(cli, arguments, &words, expires_text);
     }
+    char url[URL_SIZE] = "";
+    code = code == EXIT_OK ? fetch_rest_url(cli, arguments, url) : code;
     code = code == EXIT_OK ? cli_call_node(cli, words.argc, words.argv, &reply) : code;
     if (code == EXIT_OK && access != NULL) {
-        print_token(cli, name, cli_slice(ikv_reply_value(reply)));
+        print_token(cli, name, cli_slice(ikv_reply_value(reply)), url);
     } else if (code == EXIT_OK) {
         print_done(cli, name, "created", true);
     }
@@ -308,9 +354,11 @@ int run_token_add(struct cli *cli, const struct arguments *arguments) {
     add(&words, name);
     add(&words, access);
     int code = add_expires(cli, arguments, &words, expires);
+    char url[URL_SIZE] = "";
+    code = code == EXIT_OK ? fetch_rest_url(cli, arguments, url) : code;
     code = code == EXIT_OK ? cli_call_node(cli, words.argc, words.argv, &reply) : code;
     if (code == EXIT_OK) {
-        print_token(cli, name, cli_slice(ikv_reply_value(reply)));
+        print_token(cli, name, cli_slice(ikv_reply_value(reply)), url);
     }
     ikv_reply_free(reply);
     return code;

@@ -35,7 +35,7 @@ const struct verb *verb_table(unsigned *count) {
     return verbs;
 }
 
-/* Made at the first use. Loop thread only. */
+/* Built on first use, which must precede the start of the HTTP thread. */
 static const struct verb *first_words[VERBS];
 static unsigned n_first_words;
 

@@ -12,6 +12,7 @@
 #include "protocol/resp.h"
 
 #define EVENTS "notify-keyspace-events"
+#define HTTP_URL "http-url"
 #define SLOWER_THAN "slowlog-log-slower-than"
 
 /* The flags of the events that are told: of keys (K) and of kinds (E), of commands on any key (g)
@@ -30,7 +31,7 @@ static const struct {
     {"maxmemory", "0"},    {"maxmemory-policy", "noeviction"},
     {EVENTS, NULL},        {"save", ""},
     {SLOWER_THAN, NULL},   {"slowlog-max-len", "64"},
-    {"timeout", "0"},
+    {"timeout", "0"},      {HTTP_URL, NULL},
 };
 static_assert(SLOW_KEPT == 64, "as slowlog-max-len says");
 
@@ -52,6 +53,10 @@ static const char *value_of(const struct call *call, unsigned setting, char text
     }
     if (strcmp(settings[setting].name, SLOWER_THAN) == 0) {
         return slower_than(call, text);
+    }
+    if (strcmp(settings[setting].name, HTTP_URL) == 0) {
+        const char *url = call->session->host->limits.http_url;
+        return url != NULL ? url : "";
     }
     return has_events(call) ? told_events : "";
 }

@@ -19,6 +19,8 @@ enum value_kind {
     VALUE_NAME,
     VALUE_PATH,
     VALUE_ADDRESS,
+    VALUE_URL,
+    VALUE_IPS,
     VALUE_NODES,
     VALUE_NUMBER,   /* unsigned */
     VALUE_NUMBER64, /* uint64_t */
@@ -165,6 +167,12 @@ static void format_range(const struct key_spec *spec, char *text, size_t size) {
         break;
     case VALUE_PATH:
         snprintf(text, size, "a path of at most %d bytes", CONFIG_PATH_SIZE - 1);
+        break;
+    case VALUE_URL:
+        snprintf(text, size, "http[s]://HOST[:PORT][/PATH], at most %d bytes", CONFIG_URL_SIZE - 1);
+        break;
+    case VALUE_IPS:
+        snprintf(text, size, "1 to %d IP addresses, separated by spaces", CONFIG_IPS_MAX);
         break;
     case VALUE_ADDRESS:
         snprintf(text, size, "HOST:PORT with a port of 1 to 65535");
@@ -352,6 +360,10 @@ static bool set_field(struct config *config, const struct key_spec *spec, struct
         return config_parse_name(value, field);
     case VALUE_PATH:
         return parse_path(value, field);
+    case VALUE_URL:
+        return config_parse_url(value, field);
+    case VALUE_IPS:
+        return config_parse_ips(value, field);
     case VALUE_ADDRESS:
         return parse_address(value, field);
     case VALUE_BOOL:
@@ -562,6 +574,10 @@ static bool is_same(const struct key_spec *spec, const struct config *a, const s
     case VALUE_NAME:
     case VALUE_PATH:
         return strcmp(first, second) == 0;
+    case VALUE_URL:
+        return memcmp(first, second, sizeof(struct config_url)) == 0;
+    case VALUE_IPS:
+        return memcmp(first, second, sizeof(struct config_ips)) == 0;
     case VALUE_ADDRESS:
         return config_address_equal(first, second);
     case VALUE_NODES:

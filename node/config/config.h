@@ -28,6 +28,25 @@ struct config_address {
     uint16_t port;
 };
 
+enum { CONFIG_IP_SIZE = 46, CONFIG_IPS_MAX = 16, CONFIG_URL_SIZE = 200 };
+
+/* All strings are empty if the URL is not set. */
+struct config_url {
+    char origin[CONFIG_URL_SIZE]; /* as browsers send it, without a default port */
+    char host[CONFIG_URL_SIZE];
+    char path[CONFIG_URL_SIZE]; /* without a trailing slash */
+};
+
+struct config_ips {
+    unsigned n;
+    char list[CONFIG_IPS_MAX][CONFIG_IP_SIZE];
+};
+
+/* Writes the canonical form of an IP address. An IPv4-mapped address becomes an IPv4 address. */
+bool config_parse_ip(struct slice text, char ip[CONFIG_IP_SIZE]);
+/* `ip` must be canonical. */
+bool config_ips_contain(const struct config_ips *ips, const char *ip);
+
 /* Whether a node takes part in majorities. A reader waits to be added to a cluster that is there,
  * holds copies of all shards, and answers reads that may be a little old. */
 enum config_role { CONFIG_ROLE_VOTER, CONFIG_ROLE_READER };
@@ -62,6 +81,8 @@ enum config_key {
 #define CONFIG_FIELD_NAME(name) char name[CONFIG_NAME_SIZE];
 #define CONFIG_FIELD_PATH(name) char name[CONFIG_PATH_SIZE]; /* empty: none */
 #define CONFIG_FIELD_ADDRESS(name) struct config_address name;
+#define CONFIG_FIELD_URL(name) struct config_url name;
+#define CONFIG_FIELD_IPS(name) struct config_ips name;
 #define CONFIG_FIELD_NUMBER(name) unsigned name;
 #define CONFIG_FIELD_NUMBER64(name) uint64_t name;
 #define CONFIG_FIELD_SIZE(name) uint64_t name;

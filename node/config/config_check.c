@@ -259,6 +259,22 @@ static enum error_code check_replicas(const struct config *config, struct error 
     return ERROR_NONE;
 }
 
+/* A proxy on the node's own host would make every client look local. */
+static enum error_code check_public_url(const struct config *config, struct error *error) {
+    const struct config_url *url = &config->http_public_url;
+    struct config_address address = {.port = 1};
+    snprintf(address.host, sizeof address.host, "%s", url->host);
+    if (url->host[0] == '\0' || config->auth == CONFIG_AUTH_REQUIRED || config->insecure_listen ||
+        config_is_loopback(&address)) {
+        return ERROR_NONE;
+    }
+    error_set(error, ERROR_INVALID,
+              "http_public_url = '%s%s': anybody who reaches this URL could read and write "
+              "everything; set auth = required, or insecure_listen = yes",
+              url->origin, url->path);
+    return wrap_place(config, CONFIG_KEY_http_public_url, error);
+}
+
 enum error_code config_finish(struct config *config, struct error *error) {
     enum error_code code = check_required(config, error);
     if (code != ERROR_NONE) {
@@ -293,6 +309,7 @@ enum error_code config_finish(struct config *config, struct error *error) {
     checked = checked == ERROR_NONE ? check_replicas(config, error) : checked;
     checked = checked == ERROR_NONE ? check_auth(config, error) : checked;
     checked = checked == ERROR_NONE ? check_memory(config, error) : checked;
+    checked = checked == ERROR_NONE ? check_public_url(config, error) : checked;
     checked = checked == ERROR_NONE ? check_tls(config, error) : checked;
     return checked == ERROR_NONE ? check_listens(config, self, error) : checked;
 }

@@ -10,3 +10,7 @@ enum error_code config_assign(struct config *config, struct slice name, struct s
 /* What is allowed there, in words. */
 void config_key_range(enum config_key key, char *text, size_t size);
 bool config_address_equal(const struct config_address *a, const struct config_address *b);
+
+/* config_proxy.c. These zero all unused bytes, so that memcmp() can compare the results. */
+bool config_parse_url(struct slice text, struct config_url *url);
+bool config_parse_ips(struct slice text, struct config_ips *ips);

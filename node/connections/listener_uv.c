@@ -1,7 +1,6 @@
 #include "node/connections/listener_uv.h"
 
 #include <stdio.h>
-#include <unistd.h>
 #include <uv.h>
 
 #include "base/assert.h"
@@ -152,6 +151,12 @@ static void refusal_on_closed(uv_handle_t *handle) {
     listener_maybe_closed(listener);
 }
 
+static void count_refusal(struct listener *listener, const char *peer) {
+    listener->sessions->stats.rejected++;
+    session_limits_reached(listener->sessions, BOUND_CONNECTIONS, peer, slice_make(NULL, 0),
+                           "refused: too many clients");
+}
+
 static void connection_refuse(struct connection *connection) {
     static char text[] = "-ERR max number of clients reached\r\n";
     struct listener *listener = connection->listener;
@@ -159,9 +164,7 @@ static void connection_refuse(struct connection *connection) {
     uv_try_write((uv_stream_t *)&connection->tcp, &buf, 1);
     char peer[SESSION_ADDRESS_SIZE];
     read_address(&connection->tcp, uv_tcp_getpeername, peer, sizeof peer);
-    listener->sessions->stats.rejected++;
-    session_limits_reached(listener->sessions, BOUND_CONNECTIONS, peer, slice_make(NULL, 0),
-                           "refused: too many clients");
+    count_refusal(listener, peer);
     uv_close((uv_handle_t *)&connection->tcp, refusal_on_closed);
 }
 
@@ -216,21 +219,20 @@ static void listener_on_connection(void *data) {
     }
 }
 
-struct session *listener_adopt(struct listener *listener, int fd, const char *peer) {
-    if (listener->closing || listener->n_connections >= listener->options.max_connections) {
-        (void)close(fd);
-        return NULL;
+bool listener_reserve(struct listener *listener, const char *peer) {
+    ASSERT(!listener->closing);
+    if (listener->n_connections >= listener->options.max_connections) {
+        count_refusal(listener, peer);
+        return false;
     }
-    struct connection *connection = connection_new(listener);
-    if (uv_tcp_open(&connection->tcp, fd) != 0) {
-        (void)close(fd);
-        uv_close((uv_handle_t *)&connection->tcp, refusal_on_closed);
-        return NULL;
-    }
-    connection->is_known = true; /* plaintext, whatever clients must speak */
-    connection_start(connection, peer, "http");
-    connection_update_reading(connection);
-    return connection->session;
+    listener->n_connections++;
+    return true;
+}
+
+void listener_release(struct listener *listener) {
+    ASSERT(listener->n_connections > 0);
+    listener->n_connections--;
+    listener_maybe_closed(listener);
 }
 
 /* They wait until the next look at all connections. */

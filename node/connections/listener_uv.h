@@ -57,10 +57,10 @@ enum error_code listener_open(struct listener **listener, struct uv_loop_s *loop
  * were keys before. */
 void listener_set_tls(struct listener *listener, const struct tls_keys *keys);
 
-/* A session for somebody in this process, who has the other end of the socket `fd`: served like a
- * client's, which `peer` names. NULL, with `fd` closed: the node has no more connections to give,
- * or stops. */
-struct session *listener_adopt(struct listener *listener, int fd, const char *peer);
+/* Counts a session without a socket against max_connections. Returns false at the limit. The
+ * listener does not finish closing until every reservation has been released. */
+bool listener_reserve(struct listener *listener, const char *peer);
+void listener_release(struct listener *listener);
 
 /* The port it listens on. */
 uint16_t listener_port(const struct listener *listener);

@@ -5,12 +5,12 @@
 
 #include "base/threshold.h"
 #include "node/connections/acceptor_uv.h"
-#include "node/http/server/http.h"
 #include "node/process/logging.h"
 
 enum {
     OF_PROCESS = 64, /* standard streams, the loop's own, data directory, log and its spares */
-    OF_HTTP = HTTP_CONNECTIONS - HTTP_STREAMS + 16, /* many streams take some of the clients' */
+    HTTP_CONNECTIONS_MIN = 128,
+    OF_HTTP = HTTP_CONNECTIONS_MIN + 16,
     OF_SHARD = 16,        /* small database, first files with rows, a snapshot */
     OF_FURTHER_SHARD = 8, /* of many, few have a snapshot or a merge at a time */
     OF_NODE = 16,         /* links, queues and handshakes in both directions */
@@ -68,11 +68,27 @@ void descriptors_raise(void) {
     (void)raise_limit(0);
 }
 
+/* HTTP connections beyond the minimum share the spare descriptors with the file cache. Returns how
+ * many they take. */
+static uint64_t provide_for_http(struct config *config, uint64_t spare) {
+    if (config->http_max_connections <= HTTP_CONNECTIONS_MIN) {
+        return 0;
+    }
+    uint64_t fits = HTTP_CONNECTIONS_MIN + spare / 3 * 2;
+    if (config->http_max_connections > fits) {
+        config->http_max_connections = (unsigned)fits;
+        say_info("HTTP connection limit lowered to fit the open file limit", "limit=%" PRIu64,
+                 fits);
+    }
+    return config->http_max_connections - HTTP_CONNECTIONS_MIN;
+}
+
 enum error_code descriptors_provide(struct config *config, struct error *error) {
     uint64_t reserve = descriptors_reserve(config);
     uint64_t needed = config->max_connections + reserve;
     uint64_t given = raise_limit(needed);
-    available_to_shards = reserve_of_shards(config) + (given > needed ? given - needed : 0);
+    uint64_t spare = given > needed ? given - needed : 0;
+    available_to_shards = reserve_of_shards(config) + spare - provide_for_http(config, spare);
     if (given >= needed) {
         return ERROR_NONE;
     }

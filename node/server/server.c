@@ -187,7 +187,9 @@ static unsigned max_handshakes(const struct config *config) {
 
 static enum error_code open_clients(struct server *server, struct error *error) {
     const struct config *config = server->local.config;
+    health_client_url(config, server->http_url);
     struct session_limits limits = {.cluster = config->cluster,
+                                    .http_url = server->http_url,
                                     .n_shards = config->shards,
                                     .slots = shards_slots(server->shards),
                                     .max_value = config->max_value,
@@ -239,6 +241,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
     const struct http_options http = {.config = config,
                                       .loop = server->local.loop,
                                       .listener = server->listener,
+                                      .sessions = &server->sessions,
                                       .credentials = &server->credentials,
                                       .audit = server->sessions.audit,
                                       .tls = server->tls.clients};
@@ -379,6 +382,7 @@ static void begin_closing(struct server *server) {
     server->local.is_stopping = true;
     server->stop_deadline_ms = UINT64_MAX;
     uv_timer_start(&server->tick, on_tick, SERVER_TICK_MS, 0);
+    http_drain(server->http, STOP_GRACE_MS);
     listener_close(server->listener, STOP_GRACE_MS, listener_closed, server);
 }
 

@@ -69,6 +69,7 @@ struct server {
     struct collector *collector;
     struct listener *listener;
     struct http *http;
+    char http_url[STATUS_CONSOLE_SIZE];
 
     int lock_fd;
     struct credentials credentials;

@@ -117,6 +117,7 @@ struct level_request {
 
 struct session_limits {
     const char *cluster;          /* its name */
+    const char *http_url;         /* where clients reach HTTP; may be NULL */
     unsigned n_shards;            /* of the founding */
     const struct slot_map *slots; /* changes with splits; NULL: there are none */
     uint64_t max_value;           /* bytes */

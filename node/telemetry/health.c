@@ -176,6 +176,26 @@ void health_console_url(const struct config *config, char text[STATUS_CONSOLE_SI
     snprintf(text, STATUS_CONSOLE_SIZE, "%s://%s", is_local ? "http" : "https", place);
 }
 
+void health_client_url(const struct config *config, char text[STATUS_CONSOLE_SIZE]) {
+    struct config_address address = config->http_listen;
+    struct buffer url = {0};
+    health_console_url(config, text);
+    if (config->http_public_url.origin[0] != '\0') {
+        buffer_printf(&url, "%s%s", config->http_public_url.origin, config->http_public_url.path);
+    } else if (text[0] == '\0' && address.port != 0) {
+        char authority[CONFIG_HOST_SIZE + 8];
+        if (is_any(address.host)) {
+            snprintf(address.host, sizeof address.host, "127.0.0.1");
+        }
+        config_format_address(&address, authority, sizeof authority);
+        buffer_printf(&url, "http://%s", authority);
+    } else {
+        return;
+    }
+    slice_to_text(buffer_slice(&url), text, STATUS_CONSOLE_SIZE);
+    buffer_free(&url);
+}
+
 void health_write_report(const struct health *health, const struct status *status,
                          struct slice sections, struct buffer *out) {
     static const char *const info_sections[] = {"Server", "Clients", "Memory", "Persistence",

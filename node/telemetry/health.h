@@ -26,3 +26,5 @@ void health_write_all(const struct health *health, struct slice own, struct buff
                       int version);
 /* The URL of this node's console, or an empty string if other nodes should not link to it. */
 void health_console_url(const struct config *config, char text[STATUS_CONSOLE_SIZE]);
+/* The URL for applications: http_public_url, the console URL, or one for this host only. */
+void health_client_url(const struct config *config, char text[STATUS_CONSOLE_SIZE]);

@@ -8,11 +8,16 @@ LOCAL_DIR="$ROOT/.local"
 # shellcheck disable=SC2034
 LOCAL_NODES="1 2 3"
 
-# Debian's packages that a build needs, but for libraft-dev. packaging/container/Containerfile has them too.
+# Debian's packages that a build needs, except libraft-dev and llhttp. packaging/container/Containerfile has them too.
 # shellcheck disable=SC2034
 BUILD_PACKAGES="build-essential pkg-config cmake ninja-build libuv1-dev libsqlite3-dev
     libssl-dev libhiredis-dev libcurl4-openssl-dev zlib1g-dev file
     liblua5.1-0-dev lua-cjson-dev lua-bitop-dev libexpat1-dev libxxhash-dev"
+
+# Prints the package that provides llhttp in the Debian release with this code name.
+llhttp_package() {
+    if [ "$1" = bookworm ]; then echo node-llhttp; else echo libllhttp-dev; fi
+}
 
 say() {
     printf '%s\n' "$*"

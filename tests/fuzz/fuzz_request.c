@@ -1,22 +1,19 @@
-/* A request over HTTP as anybody may send it: head, query, pass; and the same bytes as a reply of a
- * session. Whatever they are, what is found lies within them. */
+/* Treats the input as an HTTP request, as a session token and as a RESP reply. The request must be
+ * parsed the same way however the network splits it. */
 #include <stdlib.h>
 
 #include "base/mem.h"
 #include "node/http/api/tags.h"
 #include "node/http/server/doors.h"
+#include "node/http/server/parser.h"
 #include "node/http/server/pass.h"
+#include "node/http/server/proxy.h"
 #include "node/http/server/reply.h"
 
 static void expect(bool holds) {
     if (!holds) {
         abort();
     }
-}
-
-static void expect_within(struct slice part, struct slice whole) {
-    expect(part.size == 0 ||
-           (part.data >= whole.data && part.data + part.size <= whole.data + whole.size));
 }
 
 static void try_query(struct slice query) {
@@ -44,32 +41,58 @@ static void try_doors(const struct http_request *request) {
     expect(door != DOOR_OPEN || request->host.size > 0);
 }
 
-static void try_head(struct slice input) {
-    struct http_request request;
-    const char *reason = NULL;
-    size_t size = http_head_size(input, 0);
-    expect(size <= input.size);
-    if (size == 0) {
-        return;
+struct parsed {
+    struct http_parser *parser;
+    struct buffer body;
+    size_t used;
+};
+
+static struct parsed parse(struct slice input, size_t step) {
+    struct parsed out = {.parser = http_parser_new()};
+    for (size_t end = 0; end < input.size;) {
+        end = input.size - end > step ? end + step : input.size;
+        out.used +=
+            http_parser_read_head(out.parser, slice_make(input.data + out.used, end - out.used));
+        out.used += http_parser_read_body(
+            out.parser, slice_make(input.data + out.used, end - out.used), &out.body);
+        expect(out.used <= end);
     }
-    struct slice head = slice_make(input.data, size);
-    unsigned status = http_request_parse(head, &request, &reason);
-    if (status != 0) {
-        expect(status >= 400 && status < 600 && reason != NULL);
-        return;
+    return out;
+}
+
+static void try_headers(struct http_request *request) {
+    char peer[SESSION_ADDRESS_SIZE];
+    expect(request->method.size > 0 && slice_has_prefix(request->path, "/"));
+    expect(!slice_contains(request->origin, "\r") && !slice_contains(request->origin, "\n"));
+    expect(!proxy_read_peer(request, peer) || strchr(peer, ' ') == NULL);
+    proxy_strip_prefix(request, "/kv");
+    try_query(request->query);
+    try_doors(request);
+    (void)http_accepts_gzip(request->accept_encoding);
+    expect(tags_read(request->if_none_match) != TAGS_ANY || !tags_name(request->if_none_match, 1));
+}
+
+static void try_request(struct slice input) {
+    struct parsed whole = parse(input, SIZE_MAX);
+    struct parsed split = parse(input, 1 + input.size % 7);
+    struct http_request *request = http_parser_request(whole.parser);
+    enum http_parser_state state = http_parser_state(whole.parser);
+    const char *reason;
+    bool is_same = state == http_parser_state(split.parser);
+    expect(is_same || input.size > 16 * 1024); /* the limit on trailers is approximate */
+    if (state == PARSER_FAILED) {
+        expect(http_parser_error(whole.parser, &reason) >= 400 && reason != NULL);
+    } else if (state == PARSER_DONE && is_same) {
+        expect(whole.used == split.used &&
+               slice_equal(buffer_slice(&whole.body), buffer_slice(&split.body)));
+        expect(!request->is_chunked || !request->has_length);
+        expect(request->is_chunked || whole.body.size == request->length || !request->keeps_alive);
+        try_headers(request);
     }
-    const struct slice parts[] = {
-        request.method,      request.path,          request.query,         request.host,
-        request.origin,      request.authorization, request.if_none_match, request.accept_encoding,
-        request.content_type};
-    for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++) {
-        expect_within(parts[i], head);
-    }
-    expect(request.method.size > 0 && request.path.size > 0 && request.path.data[0] == '/');
-    try_query(request.query);
-    try_doors(&request);
-    bool is_any = tags_read(request.if_none_match) == TAGS_ANY;
-    expect(!is_any || !tags_name(request.if_none_match, 1, false));
+    http_parser_free(whole.parser);
+    http_parser_free(split.parser);
+    buffer_free(&whole.body);
+    buffer_free(&split.body);
 }
 
 static void try_reply(struct slice input) {
@@ -89,7 +112,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     static const uint8_t key[PASS_KEY_SIZE] = {1};
     struct pass pass;
     struct slice input = slice_make(data, size);
-    try_head(input);
+    try_request(input);
     try_reply(input);
     expect(!pass_read(key, input, 1, &pass));
     return 0;

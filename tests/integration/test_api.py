@@ -732,7 +732,9 @@ class ClusterViewTest(ClusterTest):
     @quick
     def test_event_streams_leave_the_rest_alone(self):
         """Behind a proxy all clients have one address."""
-        node = self.start_cluster(1, shards=1)[1]
+        node = self.start_cluster(
+            1, shards=1, max_connections_per_project=64, http_max_connections=16
+        )[1]
 
         def follow(project, **headers):
             connection = http.client.HTTPConnection("127.0.0.1", node.http_port, timeout=30)
@@ -748,7 +750,7 @@ class ClusterViewTest(ClusterTest):
             self.assertEqual(Api(node).raw("GET", path)[0], 200, path)
         status, answer, _ = follow("p")
         self.assertEqual((status, answer.headers["Retry-After"]), (429, "1"))
-        self.assertIn("another node", json.load(answer)["error"]["message"])
+        self.assertIn("max_connections_per_project", json.load(answer)["error"]["message"])
         self.assertEqual(follow("another")[0], 200)
         # Who was listening already is told to come back, not to go away.
         _, answer, _ = follow("p", **{"Last-Event-ID": "5"})
@@ -760,10 +762,11 @@ class ClusterViewTest(ClusterTest):
 
     @quick
     def test_idle_connections_make_room(self):
-        node = self.start_cluster(1, shards=1)[1]
+        node = self.start_cluster(1, shards=1, http_max_connections=256)[1]
         address = ("127.0.0.1", node.http_port)
         idle = [socket.create_connection(address, 30) for _ in range(300)]
         for path in ("/livez", "/api/v1/session"):
             self.assertEqual(Api(node).raw("GET", path)[0], 200, path)
+        self.assertEqual(idle[0].recv(1), b"")
         for connection in idle:
             connection.close()

@@ -349,7 +349,7 @@ class TagsTest(ClusterTest):
             self.assertEqual(put("If-None-Match: *", path=path), 412)
             old = tag()
             self.assertEqual(put(f"If-Match: {old}", "second", path), 200)
-            for condition in (f"If-Match: {old}", f"If-Match: W/{tag()}", 'If-Match: "x"'):
+            for condition in (f"If-Match: {old}", f"If-Match: W/{old}", 'If-Match: "x"'):
                 self.assertEqual(put(condition, path=path), 412, condition)
             self.assertEqual(put(f'If-Match: "x", {tag()}', "third", path), 200)
             self.assertEqual(put("If-Match: *", "fourth", path), 200)

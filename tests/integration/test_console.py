@@ -11,6 +11,7 @@ from harness.case import long
 from harness.cli import program
 from harness.cluster import ROOT
 from harness.hosts import OtherHost
+from harness.nginx import start_nginx
 from harness.nodejs import NodeTest, Package, failures_in
 
 SOURCE = Package(os.path.join(ROOT, "console"), node_minimum=20)
@@ -100,6 +101,28 @@ def spread_with_authentication(cluster):
     secret = os.urandom(16).hex()
     cluster.require_authentication(secret, secret[::-1])
     cluster.write_configs()
+
+
+class BehindProxy(NodeTest):
+    package = TESTS
+
+    @long
+    def test_behind_nginx(self):
+        prepare()
+        environment = {}
+
+        def add_proxy(cluster):
+            cluster.require_authentication()
+            port = start_nginx(self, cluster, "127.0.0.1")
+            authority = cluster.certificate("ca.pem")
+            trust(authority, cluster.directory)
+            environment.update(
+                HOME=cluster.directory,
+                NODE_EXTRA_CA_CERTS=authority,
+                IKV_PROXY=f"https://127.0.0.1:{port}/kv",
+            )
+
+        self.run_file("proxy.test.mjs", prepare=add_proxy, environment=environment, n=1)
 
 
 class OtherHosts(NodeTest):

@@ -1,9 +1,14 @@
 """HTTP/1 as clients of any kind speak it: what a connection is answered, byte by byte."""
 
 import base64
+import ctypes
+import os
+import select
 import socket
 
-from harness.case import ClusterTest, asan, quick
+from harness.case import ClusterTest, asan, quick, sanitizer
+from harness.wait import wait_for
+from test_api import Api
 
 HOST = b"Host: localhost\r\n"
 MARK = b"X-Invoke-KV: 1\r\n"
@@ -102,3 +107,95 @@ class HttpTest(ClusterTest):
         self.assertTrue(answer.startswith(b"HTTP/1.1 200 "), answer)
         for stranger in strangers:
             stranger.close()
+
+    def connect(self, node, text):
+        client = socket.create_connection(("127.0.0.1", node.http_port), 30)
+        self.addCleanup(client.close)
+        client.sendall(text)
+        return client
+
+    @asan
+    @quick
+    def test_chunked_bodies(self):
+        node = self.start_cluster(1, shards=1, max_value=2**20)[1]
+        rest = b" HTTP/1.1\r\n" + HOST + MARK + b"Transfer-Encoding: chunked\r\n\r\n"
+        put = b"PUT /api/v1/value?project=p&key=k" + rest
+        answer = self.ask(node, put + b"2;x=y\r\nab\r\n1\r\nc\r\n0\r\nTrailer: 1\r\n\r\n" + NEXT)
+        self.assertEqual(answer.count(b"HTTP/1.1 200 "), 2, answer)
+        too_large = (b"10000\r\n" + b"v" * 65536 + b"\r\n") * 17 + b"0\r\n\r\n"
+        for body, status in (
+            (b"1\r\nx\r\n", 400),
+            (b"1\r\nxyz0\r\n\r\n", 400),
+            (b"z\r\n", 400),
+            (too_large, 413),
+        ):
+            self.assertRegex(self.ask(node, put + body), rb"^HTTP/1.1 %d " % status)
+        replace = (
+            b"POST /api/v1/import?project=p&strategy=replace" + rest + b'5\r\n{"i":\r\n2\r\n1}\r\n'
+        )
+        self.assertRegex(self.ask(node, replace), rb"^HTTP/1.1 400 ")
+        self.assertEqual(node.call("GET", "k", project="p"), b"abc")
+        self.assertRegex(self.ask(node, replace + b"0\r\n\r\n"), rb"^HTTP/1.1 200 ")
+        self.assertEqual(node.call("KEYS", "*", project="p"), [b"i"])
+        # Java's client and `curl --http2` offer an upgrade, which the server ignores.
+        upgrade = b"Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: 1\r\n\r\nu"
+        answer = self.ask(node, put.partition(b"Transfer")[0] + upgrade + NEXT)
+        self.assertEqual(answer.count(b"HTTP/1.1 200 "), 2, answer)
+
+    @asan
+    @quick
+    def test_a_burst_of_requests_is_queued_instead_of_refused(self):
+        node = self.start_cluster(1, shards=1, max_connections=100)[1]
+        node.call("SET", "k", "v", project="p")
+        paths = [b"keys?project=p", b"key?project=p&key=k"] * 150
+        node.pause()
+        clients = [
+            self.connect(node, b"GET /api/v1/%s HTTP/1.1\r\n%s\r\n" % (path, HOST))
+            for path in paths
+        ]
+        node.resume()
+        self.assertEqual({client.recv(1000).split()[1] for client in clients}, {b"200"})
+
+    @sanitizer
+    def test_stalled_clients_block_neither_others_nor_a_shutdown(self):
+        node = self.start_cluster(1, shards=1, http_max_connections=32)[1]
+        node.call("SET", "k", b"v" * 2**23, project="p")
+        value = b" /api/v1/value?project=p&key=k HTTP/1.1\r\n" + HOST + MARK
+        self.assertEqual(self.connect(node, b"GET" + value + b"\r\n").recv(12), b"HTTP/1.1 200")
+        upload = b"PUT" + value + b"Expect: 100-continue\r\nContent-Length: 9\r\n\r\n"
+        self.assertEqual(
+            {self.connect(node, upload).recv(1000).split()[1] for _ in range(40)}, {b"100", b"429"}
+        )
+        self.assertRegex(self.ask(node, b"GET /metrics HTTP/1.1\r\n\r\n")[:20], rb"^HTTP/1.1 200 ")
+        self.assertEqual(node.call("SET", "other", "v", project="p"), "OK")
+        node.stop()
+
+    @quick
+    def test_health_and_metrics_do_not_need_the_main_loop(self):
+        node = self.start_cluster(1, shards=1)[1]
+        wait_for(lambda: Api(node).raw("GET", "/readyz")[0] == 200, "the node to be ready")
+        # Unlike SIGSTOP, ptrace stops a single thread.
+        ptrace, pid = ctypes.CDLL(None).ptrace, node.process.pid
+        seize, step_to_syscall, interrupt, detach = 0x4206, 24, 0x4207, 17
+        if ptrace(seize, pid, None, None) != 0:
+            self.skipTest("ptrace is not permitted")
+        try:
+            for request in (interrupt, step_to_syscall):  # The second one leaves any short lock.
+                self.assertEqual(ptrace(request, pid, None, None), 0)
+                os.waitpid(pid, 0)
+            ping = b"GET /ping HTTP/1.1\r\n" + HOST + b"Authorization: Bearer any\r\n\r\n"
+            waiting = self.connect(node, ping)
+            for path in ("/livez", "/readyz", "/metrics"):
+                self.assertEqual(Api(node).raw("GET", path)[0], 200, path)
+            self.assertEqual(select.select([waiting], [], [], 0)[0], [])
+        finally:
+            ptrace(detach, pid, None, None)
+        self.assertIn(b"PONG", waiting.recv(1000))
+
+    @asan
+    def test_a_large_value_over_tls(self):
+        cluster = self.make_cluster(1, shards=1).use_tls(clients="required").start()
+        api = Api(cluster[1], context=cluster.tls)
+        path, value = "/api/v1/value?project=p&key=k", os.urandom(2**23)
+        self.assertEqual(api.raw("PUT", path, value)[0], 200)
+        self.assertTrue(api.raw("GET", path)[2] == value)

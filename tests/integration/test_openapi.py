@@ -53,7 +53,9 @@ def misfit(schema, value, where="the answer"):
     if value not in schema.get("enum", [value]):
         return f"{where} is not among {schema['enum']}: {value}"
     known = schema.get("properties")
-    rules = schema.get("allOf", [])[1:] if isinstance(value, dict) else []
+    rules = schema.get("allOf", []) if isinstance(value, dict) else []
+    if isinstance(value, dict) and not value.keys() >= set(schema.get("required", [])):
+        return f"{where} lacks one of {schema['required']}: {value}"
     for rule in rules:
         if not any(value.keys() >= set(way["required"]) for way in rule["anyOf"]):
             return f"{where} lacks {rule['anyOf']}: {value}"
@@ -64,15 +66,15 @@ def misfit(schema, value, where="the answer"):
         others = schema.get("additionalProperties")
         if value.keys() - known.keys() and not others:
             return f"{where} has more than {list(known)}: {value}"
-        parts = [
-            (known.get(name, others), each, f"{where}.{name}") for name, each in value.items()
-        ]
+        parts = [(known.get(name, others), each, f"{where}.{name}") for name, each in value.items()]
     return next(filter(None, (misfit(*part) for part in parts)), None)
 
 
 def needed(schema):
     """Names of members that have to be there."""
-    return [rule["anyOf"][0]["required"][0] for rule in schema["allOf"][1:]]
+    return schema["required"] + [
+        rule["anyOf"][0]["required"][0] for rule in schema.get("allOf", [])
+    ]
 
 
 class DescriptionTest(ClusterTest):

@@ -105,6 +105,11 @@ void http_hear_sign_outs(struct http *http, struct slice report) {
     (void)report;
 }
 
+void http_drain(struct http *http, uint64_t grace_ms) {
+    (void)http;
+    (void)grace_ms;
+}
+
 void http_close(struct http *http) {
     (void)http;
 }

@@ -135,7 +135,8 @@ function checkLibraries(platform, system) {
  */
 function archivesOf({ triplet }, system) {
   const names = ['libssl.a', 'libhiredis.a', 'liblua5.1.a', 'liblua5.1-cjson.a', 'liblua5.1-bitop.a', 'libxxhash.a'];
-  return names.map((name) => path.join(system, 'usr/lib', triplet, name));
+  const llhttp = path.join(system, 'usr/share/llhttp/llhttp.c');
+  return [...names.map((name) => path.join(system, 'usr/lib', triplet, name)), llhttp];
 }
 
 /**

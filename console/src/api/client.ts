@@ -27,10 +27,13 @@ export interface Options {
 const TIMEOUT_MS = 8000;
 const SLOW_MS = 2500;
 const RENEW_MS = 4 * 60 * 1000;
+/** A reverse proxy may serve the page under a path. */
+const PAGE_URL = new URL(".", location.href).href.replace(/\/$/, "");
 const STORED = "invoke-kv-session";
 
 /** Where nodes are; "" is the one that served the page. The first one is asked first. */
 let nodes: string[] = [""];
+let public_url: string | undefined;
 let secret = sessionStorage.getItem(STORED);
 let renewed_at = Date.now();
 const signed_out = new Set<() => void>();
@@ -75,7 +78,15 @@ function beginWaiting(): () => void {
     };
 }
 
+/** The base URL for applications. */
+export function restUrl(): string {
+    return public_url ?? PAGE_URL;
+}
+
 export function learnNodes(urls: (string | null)[]): void {
+    if (public_url !== undefined && new URL(public_url).origin === location.origin) {
+        return; // The proxy does the failover. The nodes' own addresses may mean other hosts here.
+    }
     for (const url of urls) {
         const base = url === null ? location.origin : new URL(url).origin;
         if (base !== location.origin && !nodes.includes(base)) {
@@ -85,6 +96,7 @@ export function learnNodes(urls: (string | null)[]): void {
 }
 
 function keep(session: Session): Session {
+    public_url = session.public_url;
     learnNodes(session.nodes ?? []);
     if (session.session !== undefined) {
         secret = session.session;
@@ -125,7 +137,7 @@ function ask(base: string, path: string, options: Options, timeout_ms: number | 
                 : "application/json";
     }
     const signals = [options.signal, timeout_ms === undefined ? undefined : AbortSignal.timeout(timeout_ms)];
-    return fetch(`${base}/api/v1/${path}${queryOf(options.query)}`, {
+    return fetch(`${base === "" ? PAGE_URL : base}/api/v1/${path}${queryOf(options.query)}`, {
         method,
         headers,
         body: bodyOf(options.body),

@@ -22,6 +22,7 @@ export interface Session {
     version: string;
     may: May;
     nodes?: string[];
+    public_url?: string;
     session?: string;
 }
 

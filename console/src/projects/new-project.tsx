@@ -59,7 +59,7 @@ export function NewProject({ onClose }: { onClose: () => void }): JSX.Element {
     if (token !== null) {
         return (
             <Dialog title={`${name} was created`} onClose={open}>
-                <NewToken token={token} />
+                <NewToken project={name} token={token} />
                 <div class="buttons">
                     <button type="button" class="primary" onClick={open}>
                         I have copied it

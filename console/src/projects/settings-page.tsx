@@ -92,7 +92,7 @@ function Tokens({ project }: { project: string }): JSX.Element {
         });
     return (
         <>
-            {made !== null && <NewToken token={made} />}
+            {made !== null && <NewToken project={project} token={made} />}
             {error !== null && <Failure error={error} retry={reload} />}
             {data === null && error === null && <Waiting />}
             {data !== null && data.tokens.length === 0 && <p class="hint">This project has no tokens yet.</p>}

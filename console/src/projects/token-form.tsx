@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
 
+import { restUrl } from "../api/client";
 import { ExpiryField } from "../keys/expiry";
 import { Copy, Notice } from "../ui/parts";
 
@@ -40,10 +41,21 @@ export function TokenFields(props: {
 }
 
 /** The cluster keeps a digest only: this is the one moment to take the token along. */
-export function NewToken({ token }: { token: string }): JSX.Element {
+export function NewToken({ project, token }: { project: string; token: string }): JSX.Element {
+    const bearer = `${encodeURIComponent(project)}:${token}`;
+    const lines = ["UPSTASH_REDIS_REST", "KV_REST_API"].flatMap((name) => [`${name}_URL="${restUrl()}"`, `${name}_TOKEN="${bearer}"`]);
     return (
         <Notice tone="warning" role="status" title="Copy the token now: it is shown only once" actions={<Copy text={token} />}>
             <p class="code wraps secret">{token}</p>
+            <details>
+                <summary>Settings for @upstash/redis and @vercel/kv</summary>
+                {lines.map((line) => (
+                    <p key={line} class="code wraps">
+                        {line}
+                    </p>
+                ))}
+                <Copy text={lines.join("\n")} />
+            </details>
         </Notice>
     );
 }

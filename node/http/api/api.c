@@ -4,6 +4,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "node/http/api/login_cache.h"
+#include "node/http/api/rest_codec.h"
 #include "os/clock.h"
 #include "protocol/reason.h"
 
@@ -42,7 +44,7 @@ void api_audit(const struct exchange *exchange, struct audit_record *record) {
         snprintf(record->credential, sizeof record->credential, "%.*s", (int)name.size,
                  (const char *)name.data);
     }
-    snprintf(record->peer, sizeof record->peer, "%s", exchange->connection->peer);
+    snprintf(record->peer, sizeof record->peer, "%s", exchange->peer);
     audit_log_write(exchange->http->audit, record);
 }
 
@@ -52,6 +54,8 @@ static void audit_refusal(const struct exchange *exchange, const char *code) {
     struct audit_record record = {.action = "http.request", .outcome = AUDIT_DENIED, .error = code};
     if (route != NULL) {
         snprintf(record.target, sizeof record.target, "%s /api/v1%s", route->method, route->path);
+    } else if (exchange->is_rest) {
+        snprintf(record.target, sizeof record.target, "REST command");
     } else if (slice_equal(exchange->request->path, slice_of("/metrics"))) {
         snprintf(record.target, sizeof record.target, "GET /metrics");
     }
@@ -69,9 +73,16 @@ void api_refuse(struct exchange *exchange, unsigned status, const char *code, co
     exchange->reply.status = status;
     exchange->reply.type = "application/json";
     out->size = 0;
-    json_open(out, NULL, '{');
-    put_error(out, code, slice_of(words));
-    json_end_line(out);
+    if (exchange->is_rest) {
+        struct buffer text = {0};
+        buffer_printf(&text, "%s %s", code, words);
+        rest_put_error(out, buffer_slice(&text));
+        buffer_free(&text);
+    } else {
+        json_open(out, NULL, '{');
+        put_error(out, code, slice_of(words));
+        json_end_line(out);
+    }
     if (status == 429) {
         buffer_append_slice(&exchange->reply.headers, slice_of("Retry-After: 1\r\n"));
     }
@@ -128,20 +139,32 @@ bool api_fail_reply(struct exchange *exchange, struct slice text) {
     if (reason_of(line) == REASON_PROJECT_EXISTS) {
         return api_fail(exchange, 409, "EXISTS", "a project with this name already exists");
     }
+    if (slice_has_prefix(text, "ERR max number of clients reached")) { /* Redis defines this text */
+        snprintf(code, sizeof code, "BUSY");
+    }
     return api_fail(exchange, status_of(code), code, "%.*s", (int)words.size,
                     words.size > 0 ? (const char *)words.data : "");
+}
+
+bool api_fail_link(struct exchange *exchange) {
+    if (exchange->link.state == TUNNEL_REFUSED) {
+        return api_fail(exchange, 503, "BUSY",
+                        "this node is stopping or has reached max_connections; no command was run");
+    }
+    return api_fail(exchange, 503, exchange->is_rest ? "UNCERTAIN" : "BUSY", API_INTERRUPTED);
 }
 
 /* --- who asks --------------------------------------------------------------------------------- */
 
 void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]) {
-    pthread_mutex_lock(&http->key_mutex);
-    if (!http->has_key) {
-        pass_make_key(&http->credentials, http->cluster, http->key);
-        http->has_key = true;
+    if (http->key_generation != atomic_load(&http->generation)) {
+        pthread_mutex_lock(&http->mutex);
+        struct credentials credentials = http->credentials;
+        http->key_generation = atomic_load(&http->generation);
+        pthread_mutex_unlock(&http->mutex);
+        pass_make_key(&credentials, http->cluster, http->key);
     }
     memcpy(key, http->key, PASS_KEY_SIZE);
-    pthread_mutex_unlock(&http->key_mutex);
 }
 
 /* *may_learn: what this node does not know yet, others may tell it. */
@@ -159,17 +182,6 @@ bool api_is_over(const struct exchange *exchange) {
     bool may_learn;
     return pass->until_s > 0 && (clock_wall_ms() / 1000 >= pass->until_s ||
                                  ask_sign_outs(exchange->http, pass, &may_learn) != SESSION_LASTS);
-}
-
-/* What follows the name of a scheme, such as "Bearer ". */
-static bool take_scheme(struct slice text, const char *scheme, struct slice *rest) {
-    size_t size = strlen(scheme);
-    if (text.size <= size || text.data[size] != ' ' ||
-        !slice_equal_nocase(slice_make(text.data, size), scheme)) {
-        return false;
-    }
-    *rest = slice_make(text.data + size + 1, text.size - size - 1);
-    return true;
 }
 
 static bool take_basic(struct exchange *exchange, struct slice text) {
@@ -215,19 +227,19 @@ static bool know(struct exchange *exchange) {
     if (!http->doors.has_auth || authorization.size == 0) {
         return true;
     }
-    if (take_scheme(authorization, "Basic", &text)) {
+    if (http_request_credential(exchange->request, "Basic", &text)) {
         return take_basic(exchange, text);
     }
-    return take_pass(exchange, take_scheme(authorization, "Bearer", &text) ? text : slice_of(""));
+    return take_pass(exchange, http_request_credential(exchange->request, "Bearer", &text)
+                                   ? text
+                                   : slice_of(""));
 }
 
 /* --- commands --------------------------------------------------------------------------------- */
 
 bool api_take(struct exchange *exchange, struct slice *reply) {
     if (!link_receive(&exchange->link, LINK_WAIT_MS, reply)) {
-        return api_fail(exchange, 503, "BUSY",
-                        "this node is stopping or at its connection limit; the change may or may "
-                        "not have been applied");
+        return api_fail_link(exchange);
     }
     if (reply->data[0] == '-') {
         struct reply error = reply_next(reply);
@@ -276,12 +288,19 @@ static void learn_role(struct exchange *exchange, struct slice line, struct slic
     }
 }
 
-/* AUTH, and who that makes of the session. */
-static bool authenticate(struct exchange *exchange) {
+static struct login_attempt attempt_of(const struct exchange *exchange) {
     struct slice login = buffer_slice(&exchange->login);
-    struct slice user = slice_make(login.data, exchange->user_size);
-    struct slice secret = slice_make(login.data + user.size + 1, login.size - user.size - 1);
-    const struct slice argv[] = {slice_of("AUTH"), user, secret};
+    size_t secret_at = exchange->user_size + 1;
+    return (struct login_attempt){.peer = exchange->peer,
+                                  .user = slice_make(login.data, exchange->user_size),
+                                  .secret =
+                                      slice_make(login.data + secret_at, login.size - secret_at),
+                                  .generation = atomic_load(&exchange->http->generation),
+                                  .now_ms = clock_coarse_ms()};
+}
+
+static bool authenticate(struct exchange *exchange, const struct login_attempt *attempt) {
+    const struct slice argv[] = {slice_of("AUTH"), attempt->user, attempt->secret};
     struct slice reply;
     if (!api_ask(exchange, 3, argv, &reply)) {
         return false;
@@ -290,25 +309,59 @@ static bool authenticate(struct exchange *exchange) {
     if (!api_take(exchange, &reply)) {
         return false;
     }
-    learn_role(exchange, reply_next(&reply).text, user, secret);
+    learn_role(exchange, reply_next(&reply).text, attempt->user, attempt->secret);
+    login_cache_add(exchange->http->logins, attempt, &exchange->pass.who);
     return true;
 }
 
 bool api_connect(struct exchange *exchange) {
+    struct identity *who = &exchange->pass.who;
+    http_close_link(exchange);
+    if (exchange->login.size == 0) {
+        return http_open_link(exchange);
+    }
+    const struct login_attempt attempt = attempt_of(exchange);
+    *who = (struct identity){.role = ROLE_NONE};
+    exchange->is_login_cached =
+        exchange->may_cache_login && login_cache_find(exchange->http->logins, &attempt, who);
+    return http_open_link(exchange) &&
+           (exchange->is_login_cached || authenticate(exchange, &attempt));
+}
+
+bool api_check_login_early(struct exchange *exchange) {
+    const struct http_request *request = exchange->request;
+    if (exchange->login.size == 0 || (request->length <= HTTP_SMALL && !request->is_chunked)) {
+        return true;
+    }
+    bool is_valid = api_connect(exchange);
+    http_close_link(exchange);
+    return is_valid;
+}
+
+void api_recheck_login(struct exchange *exchange) {
+    if (exchange->is_login_cached && exchange->reply.status == 401) {
+        const struct login_attempt attempt = attempt_of(exchange);
+        login_cache_remove(exchange->http->logins, &attempt);
+        (void)api_connect(exchange);
+    }
+}
+
+bool api_use_project(struct exchange *exchange, struct slice name) {
     const struct identity *who = &exchange->pass.who;
-    exchange->link.fd = bridge_connect(exchange->http->bridge, who, exchange->connection->peer);
-    return exchange->login.size == 0 || authenticate(exchange);
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("USE"), name};
+    struct slice reply;
+    bool is_current =
+        who->role == ROLE_TOKEN && slice_equal(name, slice_make(who->project, who->project_size));
+    return is_current || api_ask(exchange, 3, argv, &reply);
 }
 
 bool api_enter(struct exchange *exchange) {
-    const struct slice argv[] = {slice_of("PROJECT"), slice_of("USE"),
-                                 api_asked(exchange, "project")->text};
-    struct slice reply;
+    struct slice name = api_asked(exchange, "project")->text;
     if (!api_connect(exchange)) {
         return false;
     }
-    if (argv[2].size > 0) {
-        return api_ask(exchange, 3, argv, &reply);
+    if (name.size > 0) {
+        return api_use_project(exchange, name);
     }
     return exchange->pass.who.role == ROLE_TOKEN ||
            api_fail(exchange, 400, "ERR", "the parameter project is missing");
@@ -438,22 +491,6 @@ struct slice api_number(struct api_word *word, uint64_t number) {
     return slice_make(word->text, (size_t)size);
 }
 
-static void forget(struct exchange *exchange) {
-    link_close(&exchange->link);
-    buffer_wipe(&exchange->login);
-}
-
-/* Nobody sends a large body, and has it held here, with a wrong secret. Whoever has shown the right
- * one is known from then on. */
-static bool prove(struct exchange *exchange) {
-    if (exchange->login.size == 0 || exchange->request->length <= API_SMALL_BODY) {
-        return true;
-    }
-    bool is_good = api_connect(exchange);
-    forget(exchange);
-    return is_good;
-}
-
 /* CLUSTER SPLITS needs the same role as metrics, is cheap, and works without a quorum. */
 bool api_may_monitor(struct exchange *exchange) {
     const struct slice argv[] = {slice_of("CLUSTER"), slice_of("SPLITS")};
@@ -463,13 +500,12 @@ bool api_may_monitor(struct exchange *exchange) {
                 api_fail(exchange, 401, "NOAUTH",
                          "metrics require a credential, such as one with the monitor role")) &&
                api_connect(exchange) && api_ask(exchange, 2, argv, &reply);
-    forget(exchange);
+    http_close_link(exchange);
     return may;
 }
 
 void api_answer(struct exchange *exchange) {
-    buffer_append_slice(&exchange->reply.headers,
-                        slice_of("Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"));
+    buffer_put_text(&exchange->reply.headers, API_HEADERS);
     if (doors_is_foreign(exchange->request)) {
         allow_origin(exchange);
     }
@@ -487,11 +523,13 @@ void api_answer(struct exchange *exchange) {
             is_open || exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
             api_fail(exchange, 401, "NOAUTH",
                      "authentication required: sign in first, or send an Authorization header");
-        if (may && prove(exchange) && api_take_asked(exchange)) {
+        exchange->may_cache_login = route->is_data_path;
+        if (may && api_check_login_early(exchange) && api_take_asked(exchange) &&
+            (route->is_data_path || http_take_permit(exchange, &exchange->http->bulk_requests))) {
             begin_answer(exchange);
             (void)route->handle(exchange);
         }
         api_forget_asked(exchange);
     }
-    forget(exchange);
+    api_recheck_login(exchange);
 }

@@ -13,6 +13,11 @@
 
 enum { API_SMALL_BODY = 64 * 1024, API_NAME_SHOWN = 64 };
 
+#define API_HEADERS "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"
+#define API_INTERRUPTED                                                                            \
+    "the request was interrupted, for example because this node is stopping; "                     \
+    "the change may or may not have been applied"
+
 /* --- routes --- */
 
 enum api_type {
@@ -73,7 +78,10 @@ struct api_route {
     bool takes_bytes;   /* the body is no JSON: the handler receives it */
     bool takes_secrets; /* the body is not looked at while auth = off, and wiped afterwards */
     bool knows_tags;    /* If-Match or If-None-Match say something here */
-    unsigned status;    /* of a good answer, 0: 200 */
+    /* The route always runs an operation on a few keys. It uses the login cache, and is exempt from
+     * the limit on bulk requests. */
+    bool is_data_path;
+    unsigned status;                /* of a good answer, 0: 200 */
     const struct api_field *answer; /* members of its JSON; NULL: it is none */
     const char *answer_type;        /* then; NULL: it is empty */
 };
@@ -149,6 +157,8 @@ bool api_fail(struct exchange *exchange, unsigned status, const char *code, cons
     __attribute__((format(printf, 4, 5)));
 /* The same with an error in RESP, "NOPERM ...". */
 bool api_fail_reply(struct exchange *exchange, struct slice text);
+/* The same after link_receive() has failed. */
+bool api_fail_link(struct exchange *exchange);
 /* One of several outcomes, as the member `error`. */
 void api_put_error(struct buffer *out, struct slice text);
 
@@ -167,6 +177,12 @@ bool api_is_over(const struct exchange *exchange);
 bool api_enter(struct exchange *exchange);
 /* The session without a project. */
 bool api_connect(struct exchange *exchange);
+bool api_use_project(struct exchange *exchange, struct slice name);
+/* Verifies the secret before the node accepts a large body. */
+bool api_check_login_early(struct exchange *exchange);
+/* Call this after the handler. If a cached login has been revoked, it repeats the login, so that
+ * the response and the audit log report a wrong secret. */
+void api_recheck_login(struct exchange *exchange);
 /* Takes the next reply, whole. False, with the reply written: it is an error. */
 bool api_take(struct exchange *exchange, struct slice *reply);
 /* A number as a word of a command. */

@@ -59,41 +59,47 @@ static bool is_among(struct slice name, const struct names *names) {
 /* A parameter or member that the route does not know there: perhaps it belongs to the other place.
  */
 static bool check_name(struct exchange *exchange, bool is_member, struct slice name,
-                       const struct names *names, const struct names *others) {
+                       const struct api_field *fields) {
+    for (const struct api_field *field = fields; field->name != NULL; field++) {
+        if (slice_equal(name, slice_of(field->name))) {
+            return true;
+        }
+    }
+    const struct api_route *route = exchange->route;
+    const struct names names = names_of(fields, is_member);
+    const struct names others = names_of(is_member ? route->query : route->members, !is_member);
     const char *what = is_member ? "member" : "parameter";
-    if (is_among(name, names)) {
+    if (is_among(name, &names)) {
         return true;
     }
-    if (is_among(name, others)) {
+    if (is_among(name, &others)) {
         return refuse(exchange, "'%.*s' belongs in the %s of this request, not in the %s",
                       (int)name.size, (const char *)name.data, is_member ? "query" : "body",
                       is_member ? "body" : "query");
     }
     struct nearest nearest = {.word = name};
-    const char *rest = names->text;
+    const char *rest = names.text;
     struct slice known;
     int size = name.size < API_NAME_SHOWN ? (int)name.size : API_NAME_SHOWN;
     while ((known = next_word(&rest)).size > 0) {
         nearest_try(&nearest, known);
     }
     const char *hint = nearest_hint(&nearest);
-    if (hint[0] != '\0' || names->text[0] == '\0') {
+    if (hint[0] != '\0' || names.text[0] == '\0') {
         return refuse(exchange, "unknown %s '%.*s'%s", what, size, (const char *)name.data,
                       hint[0] != '\0' ? hint : "; this request accepts none");
     }
     return refuse(exchange, "unknown %s '%.*s'; expected one of: %s", what, size,
-                  (const char *)name.data, names->text);
+                  (const char *)name.data, names.text);
 }
 
 static bool check_parameters(struct exchange *exchange) {
-    const struct names query = names_of(exchange->route->query, false);
-    const struct names members = names_of(exchange->route->members, true);
     struct slice rest = exchange->request->query;
     struct slice name, value;
     bool is_good = true;
     while (is_good && http_query_next(&rest, &name, &value)) {
         bool is_against_caches = slice_equal(name, slice_of("_"));
-        is_good = is_against_caches || check_name(exchange, false, name, &query, &members);
+        is_good = is_against_caches || check_name(exchange, false, name, exchange->route->query);
     }
     return is_good;
 }
@@ -102,19 +108,18 @@ static bool check_parameters(struct exchange *exchange) {
 static bool next_member(struct json_cursor *cursor, struct buffer *name, struct slice *value) {
     struct slice raw;
     name->size = 0;
+    fiber_yield_if_due();
     return json_next_member(cursor, &raw, value) && (json_decode_string(raw, name), true);
 }
 
 static bool check_members(struct exchange *exchange, struct slice object,
                           const struct api_field *fields) {
-    const struct names members = names_of(fields, true);
-    const struct names query = names_of(exchange->route->query, false);
     struct json_cursor cursor = json_cursor_make(object, true);
     struct buffer name = {0};
     struct slice value;
     bool is_good = true;
     while (is_good && next_member(&cursor, &name, &value)) {
-        is_good = check_name(exchange, true, buffer_slice(&name), &members, &query);
+        is_good = check_name(exchange, true, buffer_slice(&name), fields);
     }
     buffer_free(&name);
     return is_good;
@@ -428,7 +433,7 @@ void api_list_end(struct api_list *list) {
 
 /* Clients send {} where nothing is asked for; whoever names something there counts on it. */
 static bool take_idle_body(struct exchange *exchange) {
-    return exchange->request->length == 0 ||
+    return !http_request_has_body(exchange->request) ||
            (http_take_body(exchange, API_SMALL_BODY) &&
             (!json_is_value(exchange->body) ||
              check_members(exchange, exchange->body, exchange->route->members)));

@@ -216,7 +216,7 @@ static const struct api_field atomic_answer[] = {
 static const struct api_route routes[] = {
     {"POST", "/atomic", write_atomic, API_WRITER,
      .help = "Checks and writes several keys atomically", .answer = atomic_answer,
-     .query = {API_PROJECT},
+     .query = {API_PROJECT}, .is_data_path = true,
      .members = {API_FIELD("checks", LIST, "conditions that must all be met", .members = check,
                            .most = LIMIT_ATOMIC_PARTS),
                  API_FIELD("writes", LIST, "writes to apply if the checks pass",

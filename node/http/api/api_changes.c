@@ -6,6 +6,7 @@
 #include "base/json.h"
 #include "base/number.h"
 #include "node/http/api/api.h"
+#include "os/clock.h"
 
 enum { SILENCE_MS = 15000 /* a watch tells its progress every few seconds */ };
 
@@ -76,35 +77,11 @@ static bool tell(struct exchange *exchange, struct slice reply, struct buffer *o
     return http_stream(exchange, buffer_slice(out)) && first.kind != REPLY_ERROR;
 }
 
-/* That of a token needs no name. */
-static bool become_stream(struct exchange *exchange) {
-    const struct identity *who = &exchange->pass.who;
-    struct slice name = api_asked(exchange, "project")->text;
-    name = name.size > 0 ? name : slice_make(who->project, who->project_size);
-    return http_become_stream(exchange->connection, name) ||
-           api_fail(
-               exchange, 429, "BUSY",
-               "this project has reached its limit of change streams on this node; try again later "
-               "or use another node");
-}
-
-/* The next event. A client that sends no more may still listen: what it is sent then tells. */
-static bool receive(struct exchange *exchange, struct slice *reply) {
-    struct link *link = &exchange->link;
-    if (link_receive(link, SILENCE_MS, reply)) {
-        return true;
-    }
-    bool may_listen = link->client_events != 0;
-    link->client_events = 0;
-    return may_listen && http_stream(exchange, slice_of(":\n\n")) &&
-           link_receive(link, SILENCE_MS, reply);
-}
-
 static bool follow_changes(struct exchange *exchange) {
     struct buffer out = {0};
     struct slice reply;
     bool is_gone = false;
-    if (!begin(exchange, &reply, &is_gone) || !become_stream(exchange)) {
+    if (!begin(exchange, &reply, &is_gone) || !http_begin_events(exchange)) {
         return false;
     }
     (void)reply_next(&reply);
@@ -114,15 +91,10 @@ static bool follow_changes(struct exchange *exchange) {
     if (is_gone) {
         put_end(&out, slice_of("GONE some changes were missed: reload the keys"));
     }
-    exchange->reply.status = 200;
-    exchange->reply.type = "text/event-stream";
-    http_begin_stream(exchange);
-    exchange->link.client_fd = exchange->connection->wire.fd;
-    exchange->link.client_events = POLLRDHUP;
     bool goes_on = http_stream(exchange, buffer_slice(&out));
     while (goes_on) {
-        goes_on =
-            receive(exchange, &reply) && !api_is_over(exchange) && tell(exchange, reply, &out);
+        goes_on = http_await_event(exchange, clock_coarse_ms() + SILENCE_MS, &reply) &&
+                  !api_is_over(exchange) && tell(exchange, reply, &out);
     }
     buffer_free(&out);
     return true;

@@ -110,12 +110,54 @@ static void put_bytes_schema(struct buffer *out, const char *name, const struct 
     json_close(out, '}');
 }
 
-static void put_required(struct buffer *out, const char *name) {
+/* Only keys and values can be binary. Other text never needs the NAME_base64 form. */
+static bool has_alternative(const struct api_field *field) {
+    static const char *const names[] = {"key", "keys", "prefix", "value"};
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (strcmp(field->name, names[i]) == 0) {
+            return may_be_bytes(field);
+        }
+    }
+    return false;
+}
+
+/* Client generators ignore `required` unless the same schema declares the property. */
+static void put_alternative(struct buffer *out, const struct api_field *field, bool is_base64) {
+    char name[64];
+    snprintf(name, sizeof name, "%s%s", field->name, is_base64 ? "_base64" : "");
     json_open(out, NULL, '{');
+    json_put_text(out, "type", "object");
+    json_open(out, "properties", '{');
+    (is_base64 ? put_bytes_schema : put_schema)(out, name, field);
+    json_close(out, '}');
     json_open(out, "required", '[');
     json_put_text(out, NULL, name);
     json_close(out, ']');
     json_close(out, '}');
+}
+
+static void put_required(struct buffer *out, const struct api_field *fields) {
+    struct buffer choices = {0};
+    json_open(out, "required", '[');
+    for (const struct api_field *field = fields; field->name != NULL; field++) {
+        if (field->is_needed && has_alternative(field)) {
+            json_open(&choices, NULL, '{');
+            json_open(&choices, "anyOf", '[');
+            put_alternative(&choices, field, false);
+            put_alternative(&choices, field, true);
+            json_close(&choices, ']');
+            json_close(&choices, '}');
+        } else if (field->is_needed) {
+            json_put_text(out, NULL, field->name);
+        }
+    }
+    json_close(out, ']');
+    if (choices.size > 0) {
+        json_open(out, "allOf", '[');
+        buffer_append_slice(out, buffer_slice(&choices));
+        json_close(out, ']');
+    }
+    buffer_free(&choices);
 }
 
 /* Of an object. Texts that are no UTF-8 stand as NAME_base64. */
@@ -138,22 +180,7 @@ static void put_members(struct buffer *out, const struct api_field *fields) {
     if (others != NULL) {
         put_schema(out, "additionalProperties", others);
     }
-    json_open(out, "allOf", '[');
-    buffer_put_text(out, "true");
-    for (const struct api_field *field = fields; field->name != NULL; field++) {
-        if (field->is_needed) {
-            json_open(out, NULL, '{');
-            json_open(out, "anyOf", '[');
-            put_required(out, field->name);
-            if (may_be_bytes(field)) {
-                snprintf(other, sizeof other, "%s_base64", field->name);
-                put_required(out, other);
-            }
-            json_close(out, ']');
-            json_close(out, '}');
-        }
-    }
-    json_close(out, ']');
+    put_required(out, fields);
 }
 
 /* Opens what holds `type`; the schema follows. */
@@ -370,7 +397,9 @@ static bool describe(struct exchange *exchange) {
     json_close(out, '}');
     json_open(out, "servers", '[');
     json_open(out, NULL, '{');
-    json_put_text(out, "url", "/api/v1");
+    char url[CONFIG_URL_SIZE + 8];
+    snprintf(url, sizeof url, "%s/api/v1", exchange->http->doors.public_url.path);
+    json_put_text(out, "url", url);
     json_close(out, '}');
     json_close(out, ']');
     put_security(out);

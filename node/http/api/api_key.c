@@ -50,7 +50,7 @@ static bool is_known(struct exchange *exchange, const struct key_facts *facts) {
     struct slice tags = exchange->request->if_none_match;
     exchange->reply.version = (uint64_t)facts->version;
     if (tags.size == 0 ||
-        (tags_read(tags) != TAGS_ANY && !tags_name(tags, (uint64_t)facts->version, false))) {
+        (tags_read(tags) != TAGS_ANY && !tags_name(tags, (uint64_t)facts->version))) {
         return false;
     }
     exchange->reply.status = 304;
@@ -103,10 +103,19 @@ static void answer_key(struct exchange *exchange, struct slice key, const struct
     json_end_line(out);
 }
 
+static bool hold_value(struct exchange *exchange, struct slice value) {
+    return value.size <= HTTP_SMALL || http_hold(exchange->connection, 2 * (uint64_t)value.size) ||
+           api_fail(exchange, 429, "BUSY",
+                    "memory limit for large values reached; try again later");
+}
+
 static bool tell_key(struct exchange *exchange, struct slice key, struct key_facts *facts) {
     struct slice value = {0};
+    if (!read_key(exchange, key, &value, facts)) {
+        return false;
+    }
     bool is_shown = facts->size <= KEYS_SHOWN_MAX;
-    if (is_shown && !read_key(exchange, key, &value, facts)) {
+    if (is_shown && !hold_value(exchange, value)) {
         return false;
     }
     answer_key(exchange, key, is_shown ? &value : NULL, facts);
@@ -114,12 +123,17 @@ static bool tell_key(struct exchange *exchange, struct slice key, struct key_fac
 }
 
 static bool tell_value(struct exchange *exchange, struct slice key, struct key_facts *facts) {
-    struct slice value = {0};
-    if (!http_hold(exchange->connection, 2 * (uint64_t)facts->size)) {
-        return api_fail(exchange, 429, "BUSY",
-                        "memory limit for large values reached; try again later");
+    const struct slice argv[] = {slice_of("GETVER"), key};
+    struct slice reply;
+    if (!api_ask(exchange, 2, argv, &reply)) {
+        return false;
     }
-    if (!read_key(exchange, key, &value, facts)) {
+    if (reply_next(&reply).kind != REPLY_ARRAY) {
+        return refuse_missing(exchange);
+    }
+    struct slice value = reply_next(&reply).text;
+    facts->version = reply_next(&reply).integer;
+    if (!hold_value(exchange, value)) {
         return false;
     }
     struct buffer *headers = &exchange->reply.headers;
@@ -136,7 +150,8 @@ static bool get(struct exchange *exchange, bool (*tell)(struct exchange *exchang
                                                         struct key_facts *facts)) {
     struct slice key = api_asked(exchange, "key")->text;
     struct key_facts facts = {0};
-    if (!api_enter(exchange) || !look_at(exchange, key, &facts)) {
+    bool is_conditional = exchange->request->if_none_match.size > 0;
+    if (!api_enter(exchange) || (is_conditional && !look_at(exchange, key, &facts))) {
         return false;
     }
     if (is_known(exchange, &facts)) {
@@ -160,17 +175,14 @@ static bool get_value(struct exchange *exchange) {
 /* The version that a write made, as long as the value is still the one written: whoever goes on
  * from there overwrites nobody's change unseen. */
 static bool answer_version(struct exchange *exchange, const struct key_change *change) {
-    const struct slice argv[] = {slice_of("GETVER"), change->key};
     struct slice reply;
     int64_t version = 0;
-    if (change->value.size <= KEYS_SHOWN_MAX) {
-        if (!api_ask(exchange, 2, argv, &reply)) {
-            return false;
-        }
-        if (reply_next(&reply).kind == REPLY_ARRAY &&
-            slice_equal(reply_next(&reply).text, change->value)) {
-            version = reply_next(&reply).integer;
-        }
+    /* The write has succeeded, so a failed read only leaves the version unknown. */
+    if (change->value.size <= KEYS_SHOWN_MAX &&
+        link_receive(&exchange->link, LINK_WAIT_MS, &reply) &&
+        reply_next(&reply).kind == REPLY_ARRAY &&
+        slice_equal(reply_next(&reply).text, change->value)) {
+        version = reply_next(&reply).integer;
     }
     struct buffer *out = api_json(exchange);
     json_open(out, NULL, '{');
@@ -233,19 +245,22 @@ static bool take_tags(struct exchange *exchange, struct key_change *change) {
     }
     change->has_version = true;
     change->version = (uint64_t)facts.version;
-    return (facts.version > 0 && tags_name(match, change->version, true)) ||
-           api_fail(exchange, 412, "CHANGED", "the key's version does not match the precondition%s",
-                    memmem(match.data, match.size, "W/", 2) != NULL
-                        ? "; weak tags (W/) never match for a write"
-                        : "");
+    return (facts.version > 0 && tags_name(match, change->version)) ||
+           api_fail(exchange, 412, "CHANGED", "the key's version does not match the precondition");
 }
 
 static bool set_key(struct exchange *exchange, struct key_change *change) {
     struct slice words[KEY_SET_WORDS];
     struct api_word numbers[2];
     struct slice reply;
-    if (!api_enter(exchange) || !take_tags(exchange, change) ||
-        !api_ask(exchange, key_set_words(change, words, numbers), words, &reply)) {
+    if (!api_enter(exchange) || !take_tags(exchange, change)) {
+        return false;
+    }
+    link_send(&exchange->link, key_set_words(change, words, numbers), words);
+    if (change->value.size <= KEYS_SHOWN_MAX) {
+        link_send(&exchange->link, 2, (const struct slice[]){slice_of("GETVER"), change->key});
+    }
+    if (!api_take(exchange, &reply)) {
         return false;
     }
     return reply_next(&reply).kind == REPLY_NIL ? refuse_changed(exchange, change)
@@ -351,30 +366,31 @@ static const struct api_field version_answer[] = {API_OR_NULL("version", API_NUM
 static const struct api_route routes[] = {
     {"GET", "/key", get_key, API_READER,
      .help = "Returns a key's value, size, version and time to live; omits values over 1 MiB",
-     .answer = key_answer, .query = {API_PROJECT, KEY}, .knows_tags = true},
+     .answer = key_answer, .query = {API_PROJECT, KEY}, .knows_tags = true, .is_data_path = true},
     {"PUT", "/key", put_key_object, API_WRITER, .help = "Sets a key's value",
      .answer = version_answer, .query = {API_PROJECT, KEY},
      .members = {API_FIELD("value", TEXT, "the new value", .is_needed = true),
                  KEYS_TTL("time to live; omitted: keep the current expiry; null: no expiry",
                           .least = 1, .may_be_null = true),
                  API_IF_VERSION},
-     .knows_tags = true, .body_max = KEYS_OBJECT_MAX},
+     .knows_tags = true, .is_data_path = true, .body_max = KEYS_OBJECT_MAX},
     {"PATCH", "/key", patch_key, API_WRITER, .help = "Changes a key's time to live",
      .answer = key_answer, .query = {API_PROJECT, KEY},
      .members = {KEYS_TTL("time to live; null: no expiry", .least = 1, .is_needed = true,
                           .may_be_null = true),
                  API_IF_VERSION},
-     .knows_tags = true},
+     .knows_tags = true, .is_data_path = true},
     {"DELETE", "/key", delete_key, API_WRITER, .help = "Deletes a key", .status = 204,
-     .query = {API_PROJECT, KEY, API_IF_VERSION}, .knows_tags = true},
+     .query = {API_PROJECT, KEY, API_IF_VERSION}, .knows_tags = true, .is_data_path = true},
     {"GET", "/value", get_value, API_READER, .help = "Returns a key's raw value",
-     .answer_type = "application/octet-stream", .query = {API_PROJECT, KEY}, .knows_tags = true},
+     .answer_type = "application/octet-stream", .query = {API_PROJECT, KEY}, .knows_tags = true,
+     .is_data_path = true},
     {"PUT", "/value", put_value, API_WRITER, .help = "Sets a key's value to the bytes of the body",
      .answer = version_answer,
      .query = {API_PROJECT, KEY,
                KEYS_TTL("time to live; omitted: keep the current expiry; 0: no expiry"),
                API_IF_VERSION},
-     .knows_tags = true, .takes_bytes = true},
+     .knows_tags = true, .is_data_path = true, .takes_bytes = true},
 };
 
 const struct api_theme api_key = API_THEME(routes);

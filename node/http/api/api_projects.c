@@ -128,9 +128,11 @@ static bool walk_all(struct exchange *exchange, struct search *search) {
 
 /* However many pages are open, clients' commands find one short walk before them at most. */
 static bool walk(struct exchange *exchange, struct search *search) {
-    pthread_mutex_lock(&exchange->http->search_mutex);
+    if (!semaphore_acquire(&exchange->http->searches, LINK_WAIT_MS)) {
+        return api_fail(exchange, 429, "BUSY", "too many concurrent project searches; try again");
+    }
     bool is_good = walk_all(exchange, search);
-    pthread_mutex_unlock(&exchange->http->search_mutex);
+    semaphore_release(&exchange->http->searches);
     return is_good;
 }
 

@@ -1,5 +1,6 @@
 /* /session: signing in and out, and who asks. */
 #include <openssl/rand.h>
+#include <stdio.h>
 
 #include "base/json.h"
 #include "node/http/api/api.h"
@@ -40,6 +41,13 @@ static void put_nodes(struct buffer *out, struct http *http) {
     json_close(out, ']');
 }
 
+static void put_public_url(struct buffer *out, const struct config_url *url) {
+    char text[2 * CONFIG_URL_SIZE];
+    if (snprintf(text, sizeof text, "%s%s", url->origin, url->path) > 0) {
+        json_put_text(out, "public_url", text);
+    }
+}
+
 static bool answer(struct exchange *exchange, bool with_session) {
     const struct http *http = exchange->http;
     const struct pass *pass = &exchange->pass;
@@ -58,6 +66,7 @@ static bool answer(struct exchange *exchange, bool with_session) {
     json_put_text(out, "version", release_name());
     put_rights(out, &pass->who);
     put_nodes(out, exchange->http);
+    put_public_url(out, &http->doors.public_url);
     if (with_session) {
         uint8_t key[PASS_KEY_SIZE];
         api_pass_key(exchange->http, key);
@@ -168,6 +177,7 @@ static const struct api_field session_answer[] = {
     API_ALWAYS("version", API_TEXT),
     API_FIELD("may", OBJECT, NULL, .members = rights, .is_needed = true),
     API_ALWAYS("nodes", API_LIST),
+    API_FIELD("public_url", TEXT, "the node's http_public_url, if it is set"),
     API_FIELD("session", TEXT, "session token for Authorization: Bearer, returned on sign-in"),
     {.name = NULL}};
 

@@ -4,11 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-struct tag {
-    bool is_weak;
-    struct slice text; /* between the quotes */
-};
-
 static void skip(struct slice *rest, size_t size) {
     *rest = slice_make(rest->data + size, rest->size - size);
 }
@@ -20,11 +15,10 @@ static void skip_any(struct slice *rest, const char *bytes) {
 }
 
 /* Cuts the next one off. False: *rest is empty, which is the end, or no tag follows. */
-static bool next_tag(struct slice *rest, struct tag *tag) {
+static bool next_tag(struct slice *rest, struct slice *tag) {
     skip_any(rest, " \t,");
     struct slice text = *rest;
-    tag->is_weak = text.size > 2 && memcmp(text.data, "W/", 2) == 0;
-    if (tag->is_weak) {
+    if (slice_has_prefix(text, "W/")) {
         skip(&text, 2);
     }
     const uint8_t *end =
@@ -32,8 +26,8 @@ static bool next_tag(struct slice *rest, struct tag *tag) {
     if (end == NULL) {
         return false;
     }
-    tag->text = slice_make(text.data + 1, (size_t)(end - text.data) - 1);
-    skip(&text, tag->text.size + 2);
+    *tag = slice_make(text.data + 1, (size_t)(end - text.data) - 1);
+    skip(&text, tag->size + 2);
     skip_any(&text, " \t");
     if (text.size > 0 && text.data[0] != ',') {
         return false;
@@ -43,7 +37,7 @@ static bool next_tag(struct slice *rest, struct tag *tag) {
 }
 
 enum tags tags_read(struct slice text) {
-    struct tag tag;
+    struct slice tag;
     bool has_any = false;
     if (slice_equal(text, slice_of("*"))) {
         return TAGS_ANY;
@@ -54,15 +48,13 @@ enum tags tags_read(struct slice text) {
     return has_any && text.size == 0 ? TAGS_LIST : TAGS_BAD;
 }
 
-bool tags_name(struct slice list, uint64_t version, bool is_write) {
+bool tags_name(struct slice list, uint64_t version) {
     char plain[32], compressed[32];
-    struct tag tag;
+    struct slice tag;
     snprintf(plain, sizeof plain, "%" PRIu64, version);
     snprintf(compressed, sizeof compressed, "%" PRIu64 "-gzip", version);
     while (next_tag(&list, &tag)) {
-        bool is_this =
-            slice_equal(tag.text, slice_of(plain)) || slice_equal(tag.text, slice_of(compressed));
-        if (is_this && !(is_write && tag.is_weak)) {
+        if (slice_equal(tag, slice_of(plain)) || slice_equal(tag, slice_of(compressed))) {
             return true;
         }
     }

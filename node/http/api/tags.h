@@ -16,6 +16,6 @@ enum tags {
 
 /* What the value of If-Match or If-None-Match is. */
 enum tags tags_read(struct slice text);
-/* Whether a list names this version. Weak tags, W/"412", as proxies make them, say enough for a
- * read, and too little for a write. */
-bool tags_name(struct slice list, uint64_t version, bool is_write);
+/* Whether a list names this version. A proxy that compresses a response weakens its tag to W/"412".
+ * That still identifies the value exactly, so it also matches in If-Match, unlike in RFC 9110. */
+bool tags_name(struct slice list, uint64_t version);

@@ -1,16 +1,33 @@
-/* What connections over HTTP may take of the node, all together and each project.
- *
- * Connections that only wait, or are told of health and figures, make room for new ones. So nobody
- * who keeps many open shuts others out, behind a proxy where all have one address either. */
-
+/* The limits on concurrent HTTP requests and their memory. Per-project limits are not here, because
+ * each request's session enforces them. */
+#include "base/crc32c.h"
 #include "node/http/server/http_internal.h"
 
-/* Those that were ended and still have their thread. */
-enum { LEAVING_MAX = 64 };
+enum {
+    /* A fiber takes two of the 65,530 memory mappings that Linux allows by default. */
+    REQUESTS_MAX = 10000,
+    STREAMS_MAX = 10000,
+    BULK_REQUESTS = 64, /* each may use several megabytes */
+    SCRAPES = 64,
+    CALLER_SESSIONS = 1024,
+    HELD_MIN = 16 * 1024 * 1024
+};
+
+void http_bounds_init(struct http *http, const struct config *config) {
+    http->max_connections = config->http_max_connections;
+    http->held_max = HELD_MIN + 6 * config->max_value;
+    semaphore_init(&http->bulk_requests, BULK_REQUESTS);
+    semaphore_init(&http->scrapes, SCRAPES);
+    semaphore_init(&http->searches, 1);
+    /* A burst from one caller queues here, before it exceeds its fair share of max_connections. */
+    unsigned share = (config->max_connections + 3) / 4;
+    for (unsigned i = 0; i < HTTP_CALLER_QUEUES; i++) {
+        semaphore_init(&http->callers[i], share < CALLER_SESSIONS ? share : CALLER_SESSIONS);
+    }
+}
 
 bool http_hold(struct http_connection *connection, uint64_t size) {
     struct http *http = connection->http;
-    pthread_mutex_lock(&http->mutex);
     bool fits = size <= http->held_max && http->held <= http->held_max - size;
     if (fits) {
         http->held += size;
@@ -19,67 +36,90 @@ bool http_hold(struct http_connection *connection, uint64_t size) {
         http->held -= connection->held;
         connection->held = 0;
     }
-    pthread_mutex_unlock(&http->mutex);
     return fits;
 }
 
 void http_release(struct http_connection *connection) {
     struct http *http = connection->http;
-    pthread_mutex_lock(&http->mutex);
     http->held -= connection->held;
     connection->held = 0;
-    http->n_requests -= connection->work == HTTP_REQUEST;
-    http->n_streams -= connection->work == HTTP_STREAM;
-    connection->work = HTTP_NOTHING;
-    list_move(&http->connections, &connection->link);
-    pthread_mutex_unlock(&http->mutex);
+    http->n_requests -= connection->work == HTTP_WORK_REQUEST;
+    http->n_streams -= connection->work == HTTP_WORK_STREAM;
+    connection->work = HTTP_WORK_NONE;
 }
 
-bool http_begin_request(struct http_connection *connection) {
-    struct http *http = connection->http;
-    pthread_mutex_lock(&http->mutex);
-    bool fits = http->n_requests < HTTP_REQUESTS && !connection->has_ended;
-    if (fits) {
-        connection->work = HTTP_REQUEST;
-        http->n_requests++;
-    }
-    pthread_mutex_unlock(&http->mutex);
-    return fits;
-}
-
-/* Under mutex. */
-static unsigned streams_of(const struct http *http, struct slice project) {
-    unsigned count = 0;
-    LIST_EACH(const struct http_connection, other, &http->connections, link) {
-        count += other->work == HTTP_STREAM && slice_equal(buffer_slice(&other->project), project);
-    }
-    return count;
-}
-
-bool http_become_stream(struct http_connection *connection, struct slice project) {
-    struct http *http = connection->http;
-    pthread_mutex_lock(&http->mutex);
-    bool fits = streams_of(http, project) < HTTP_STREAMS - http->n_streams;
-    if (fits) {
-        connection->work = HTTP_STREAM;
-        buffer_assign(&connection->project, project);
-        http->n_requests--;
-        http->n_streams++;
-    }
-    pthread_mutex_unlock(&http->mutex);
-    return fits;
-}
-
-bool http_make_room(struct http *http) {
-    if (http->n_connections < HTTP_CONNECTIONS) {
-        return true;
-    }
-    LIST_EACH(struct http_connection, other, &http->connections, link) {
-        if (other->work == HTTP_NOTHING && !other->has_ended) {
-            other->has_ended = true;
-            (void)shutdown(other->wire.fd, SHUT_RDWR);
-            return http->n_connections < HTTP_CONNECTIONS + LEAVING_MAX;
-        }
-    }
+static bool refuse_busy(struct exchange *exchange, const char *text) {
+    exchange->http->api.refuse(exchange, 429, "BUSY", text);
     return false;
+}
+
+bool http_begin_request(struct exchange *exchange) {
+    struct http *http = exchange->http;
+    unsigned for_health_checks = http->max_connections / 16;
+    if (http->n_requests >= REQUESTS_MAX ||
+        http->n_requests >= http->max_connections - for_health_checks) {
+        return refuse_busy(exchange,
+                           "too many concurrent requests (http_max_connections); try again");
+    }
+    exchange->connection->work = HTTP_WORK_REQUEST;
+    http->n_requests++;
+    return true;
+}
+
+static bool acquire(struct exchange *exchange, struct semaphore *from, struct semaphore **permit) {
+    ASSERT(*permit == NULL);
+    if (!semaphore_acquire(from, HTTP_QUEUE_MS)) {
+        return refuse_busy(exchange,
+                           "too many concurrent requests: this one was queued for 10 s; try again");
+    }
+    *permit = from;
+    return true;
+}
+
+static void release(struct semaphore **permit) {
+    if (*permit != NULL) {
+        semaphore_release(*permit);
+        *permit = NULL;
+    }
+}
+
+bool http_take_permit(struct exchange *exchange, struct semaphore *semaphore) {
+    return acquire(exchange, semaphore, &exchange->permit);
+}
+
+bool http_open_link(struct exchange *exchange) {
+    struct http *http = exchange->http;
+    struct slice caller = exchange->login.size > 0 ? buffer_slice(&exchange->login)
+                                                   : exchange->request->authorization;
+    uint32_t queue = caller.size > 0 ? crc32c(0, caller.data, caller.size) % HTTP_CALLER_QUEUES : 0;
+    if (!acquire(exchange, &http->callers[queue], &exchange->caller_permit)) {
+        return false;
+    }
+    exchange->link.tunnel = tunnel_open(http->bridge, &exchange->pass.who, exchange->peer);
+    return true;
+}
+
+void http_close_link(struct exchange *exchange) {
+    link_close(&exchange->link);
+    release(&exchange->caller_permit);
+}
+
+bool http_become_stream(struct exchange *exchange) {
+    struct http *http = exchange->http;
+    if (http->n_streams >= STREAMS_MAX) {
+        return refuse_busy(
+            exchange, "this node has reached its limit of 10000 event streams; use another node");
+    }
+    release(&exchange->permit);
+    release(&exchange->caller_permit);
+    exchange->connection->work = HTTP_WORK_STREAM;
+    http->n_requests--;
+    http->n_streams++;
+    return true;
+}
+
+void http_end_request(struct exchange *exchange) {
+    http_close_link(exchange);
+    release(&exchange->permit);
+    http_release(exchange->connection);
 }

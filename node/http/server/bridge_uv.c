@@ -1,34 +1,71 @@
-/* Brings the ends of socket pairs from threads that serve HTTP to the loop, which makes sessions of
- * them. */
-#include <pthread.h>
-#include <stdio.h>
-#include <sys/socket.h>
-#include <unistd.h>
-#include <uv.h>
+#include "node/http/server/bridge_uv.h"
 
-#include "base/list.h"
-#include "base/mem.h"
+#include <pthread.h>
+
 #include "node/connections/listener_uv.h"
-#include "node/http/server/link.h"
+#include "node/connections/loop_phase_uv.h"
+#include "node/http/server/fiber.h"
 #include "node/sessions/keyring.h"
 
-struct bridge {
-    uv_async_t async;
-    struct listener *listener;
-    pthread_mutex_t mutex;
-    struct list_node arrivals; /* under mutex */
-    bool is_closed;            /* under mutex */
+enum {
+    /* Large values are fed in parts, so that heartbeats leave between them. A session gets FEED_MAX
+     * bytes per iteration, or FEED_MIN once all sessions together have had TURN_BYTES. */
+    FEED_MAX = 256 * 1024,
+    FEED_MIN = 4 * 1024,
+    TURN_BYTES = 512 * 1024
 };
 
-struct arrival {
-    struct list_node link;
-    int fd;
-    bool is_known;
+struct bridge {
+    /* Main loop. */
+    struct listener *listener;
+    struct session_host *sessions;
+    uv_async_t wakeup;
+    uv_check_t check;
+    uv_prepare_t prepare;
+    uv_idle_t idle; /* keeps the loop from sleeping while tunnels are marked */
+    uv_timer_t grace;
+    unsigned n_handles;
+    struct list_node live;   /* tunnels with a session */
+    struct list_node marked; /* tunnels with commands to run or replies to return */
+    bool is_draining;
+    uv_async_t *http_wakeup;
+
+    bool needs_flush; /* HTTP thread */
+
+    pthread_mutex_t mutex;
+    struct list_node to_main;
+    struct list_node to_http;
+};
+
+struct tunnel {
+    /* Immutable. */
+    struct bridge *bridge;
+    struct fiber *fiber;
     struct identity who;
     char peer[SESSION_ADDRESS_SIZE];
+
+    size_t received; /* HTTP thread: bytes to acknowledge */
+
+    /* Protected by the mutex. */
+    struct list_node to_main;
+    struct list_node to_http;
+    struct output commands;
+    struct output replies;
+    size_t acknowledged;
+    enum tunnel_state shared_state;
+    bool is_closed;
+
+    /* Main loop. */
+    struct list_node live;
+    struct list_node mark;
+    struct session *session;
+    enum tunnel_state state;
+    struct output input;
+    size_t unacknowledged;
+    bool is_abandoned;
 };
 
-/* --- loop thread ------------------------------------------------------------------------------ */
+/* --- main loop --- */
 
 /* If the credential was revoked, the session stays unauthenticated. */
 static void introduce_named(struct session *session, uint64_t id) {
@@ -52,91 +89,290 @@ static void introduce(struct session *session, const struct identity *who) {
     }
 }
 
-static struct arrival *take_arrival(struct bridge *bridge) {
+static void on_idle(uv_idle_t *idle) {
+    (void)idle;
+}
+
+static void mark(void *data) {
+    struct tunnel *tunnel = data;
+    if (list_empty(&tunnel->mark)) {
+        list_push(&tunnel->bridge->marked, &tunnel->mark);
+        uv_idle_start(&tunnel->bridge->idle, on_idle);
+    }
+}
+
+static void start_session(struct tunnel *tunnel) {
+    struct bridge *bridge = tunnel->bridge;
+    if (bridge->is_draining || !listener_reserve(bridge->listener, tunnel->peer)) {
+        tunnel->state = TUNNEL_REFUSED;
+        return;
+    }
+    list_push(&bridge->live, &tunnel->live);
+    tunnel->session = session_new(bridge->sessions, tunnel->peer, "http", mark, tunnel);
+    tunnel->session->is_http = true;
+    tunnel->session->redirect = false; /* HTTP clients cannot follow -MOVED */
+    introduce(tunnel->session, &tunnel->who);
+}
+
+static void end_session(struct tunnel *tunnel) {
+    if (tunnel->session != NULL) {
+        session_free(tunnel->session);
+        tunnel->session = NULL;
+        tunnel->state = TUNNEL_ENDED;
+        list_remove(&tunnel->live);
+        listener_release(tunnel->bridge->listener);
+    }
+}
+
+static void tunnel_free(struct tunnel *tunnel) {
+    end_session(tunnel);
+    list_remove(&tunnel->mark);
+    output_free(&tunnel->input);
+    output_free(&tunnel->replies);
+    mem_free(tunnel);
+}
+
+static void acknowledge(struct tunnel *tunnel, size_t size) {
+    size = size < tunnel->unacknowledged ? size : tunnel->unacknowledged;
+    if (tunnel->session != NULL && size > 0) {
+        tunnel->unacknowledged -= size;
+        session_sent(tunnel->session, size);
+    }
+}
+
+static void on_wakeup(uv_async_t *wakeup) {
+    struct bridge *bridge = wakeup->data;
     pthread_mutex_lock(&bridge->mutex);
-    struct list_node *node = list_first(&bridge->arrivals);
-    if (node != NULL) {
-        list_remove(node);
+    LIST_DRAIN(struct tunnel, tunnel, &bridge->to_main, to_main) {
+        list_remove(&tunnel->to_main);
+        output_append(&tunnel->input, &tunnel->commands);
+        acknowledge(tunnel, tunnel->acknowledged);
+        tunnel->acknowledged = 0;
+        tunnel->is_abandoned = tunnel->is_closed;
+        mark(tunnel);
     }
     pthread_mutex_unlock(&bridge->mutex);
-    return node != NULL ? LIST_ENTRY(node, struct arrival, link) : NULL;
-}
-
-static void on_arrivals(uv_async_t *async) {
-    struct bridge *bridge = async->data;
-    struct arrival *arrival;
-    while ((arrival = take_arrival(bridge)) != NULL) {
-        struct session *session = listener_adopt(bridge->listener, arrival->fd, arrival->peer);
-        if (session != NULL) {
-            session->is_http = true;
-            session->redirect = false; /* the API cannot follow -MOVED */
+    LIST_EACH_SAFE(struct tunnel, tunnel, &bridge->marked, mark) {
+        if (tunnel->is_abandoned) {
+            tunnel_free(tunnel);
         }
-        if (session != NULL && arrival->is_known) {
-            introduce(session, &arrival->who);
-        }
-        mem_free(arrival);
     }
 }
 
-struct bridge *bridge_open(struct uv_loop_s *loop, struct listener *listener) {
+static bool can_feed(const struct tunnel *tunnel, struct slice *next) {
+    return session_wants_read(tunnel->session) && output_peek(&tunnel->input, next, 1) == 1;
+}
+
+/* Returns the number of bytes fed to the session. */
+static size_t run_commands(struct tunnel *tunnel, size_t limit) {
+    struct slice next;
+    if (session_needs_resume(tunnel->session)) {
+        session_resume(tunnel->session);
+    }
+    if (!can_feed(tunnel, &next)) {
+        return 0;
+    }
+    uint8_t *space;
+    size_t size;
+    session_input_space(tunnel->session, &space, &size);
+    size = size < limit ? size : limit;
+    size = size < next.size ? size : next.size;
+    memcpy(space, next.data, size);
+    output_consume(&tunnel->input, size);
+    session_input_filled(tunnel->session, size);
+    return size;
+}
+
+static void on_check(uv_check_t *check) {
+    struct bridge *bridge = check->data;
+    size_t fed = 0;
+    if (list_empty(&bridge->marked)) {
+        return;
+    }
+    LIST_EACH(struct tunnel, tunnel, &bridge->marked, mark) {
+        if (tunnel->session == NULL && tunnel->state == TUNNEL_OPEN) {
+            start_session(tunnel);
+        }
+        if (tunnel->session != NULL) {
+            fed += run_commands(tunnel, fed < TURN_BYTES ? FEED_MAX : FEED_MIN);
+        }
+    }
+    loop_phase_end(check->loop, "running the commands of HTTP requests");
+}
+
+/* Returns true if the HTTP thread has to be woken. */
+static bool return_replies(struct tunnel *tunnel) {
+    struct bridge *bridge = tunnel->bridge;
+    struct output replies = {0};
+    if (tunnel->session != NULL) {
+        output_append(&replies, session_output(tunnel->session));
+        tunnel->unacknowledged += output_size(&replies);
+        if (tunnel->session->closing) {
+            acknowledge(tunnel, SIZE_MAX);
+        }
+        if (session_is_finished(tunnel->session)) {
+            end_session(tunnel);
+        }
+    }
+    if (replies.first == NULL && tunnel->state == TUNNEL_OPEN) {
+        return false;
+    }
+    pthread_mutex_lock(&bridge->mutex);
+    output_append(&tunnel->replies, &replies);
+    tunnel->shared_state = tunnel->state;
+    if (!tunnel->is_closed) {
+        list_move(&bridge->to_http, &tunnel->to_http);
+    }
+    pthread_mutex_unlock(&bridge->mutex);
+    return true;
+}
+
+static void on_prepare(uv_prepare_t *prepare) {
+    struct bridge *bridge = prepare->data;
+    bool has_replies = false;
+    LIST_EACH_SAFE(struct tunnel, tunnel, &bridge->marked, mark) {
+        struct slice next;
+        has_replies = return_replies(tunnel) || has_replies;
+        if (tunnel->session == NULL ||
+            !(session_needs_resume(tunnel->session) || can_feed(tunnel, &next))) {
+            list_remove(&tunnel->mark);
+        }
+    }
+    if (list_empty(&bridge->marked)) {
+        uv_idle_stop(&bridge->idle);
+    }
+    if (has_replies) {
+        uv_async_send(bridge->http_wakeup);
+    }
+}
+
+struct bridge *bridge_open(uv_loop_t *loop, struct listener *listener,
+                           struct session_host *sessions, uv_async_t *http_wakeup) {
     struct bridge *bridge = mem_zalloc(1, sizeof *bridge);
     bridge->listener = listener;
-    list_init(&bridge->arrivals);
+    bridge->sessions = sessions;
+    bridge->http_wakeup = http_wakeup;
+    list_init(&bridge->live);
+    list_init(&bridge->marked);
+    list_init(&bridge->to_main);
+    list_init(&bridge->to_http);
     pthread_mutex_init(&bridge->mutex, NULL);
-    int result = uv_async_init(loop, &bridge->async, on_arrivals);
+    int result = uv_async_init(loop, &bridge->wakeup, on_wakeup);
     ASSERT(result == 0);
-    bridge->async.data = bridge;
-    uv_unref((uv_handle_t *)&bridge->async);
+    uv_check_init(loop, &bridge->check);
+    uv_prepare_init(loop, &bridge->prepare);
+    uv_idle_init(loop, &bridge->idle);
+    uv_timer_init(loop, &bridge->grace);
+    bridge->wakeup.data = bridge->check.data = bridge->prepare.data = bridge;
+    bridge->idle.data = bridge->grace.data = bridge;
+    uv_check_start(&bridge->check, on_check);
+    uv_prepare_start(&bridge->prepare, on_prepare);
     return bridge;
+}
+
+static void on_grace_over(uv_timer_t *timer) {
+    struct bridge *bridge = timer->data;
+    LIST_EACH(struct tunnel, tunnel, &bridge->live, live) {
+        session_drop(tunnel->session, "the node is stopping");
+    }
+}
+
+void bridge_drain(struct bridge *bridge, uint64_t grace_ms) {
+    bridge->is_draining = true;
+    LIST_EACH(struct tunnel, tunnel, &bridge->live, live) {
+        session_drain(tunnel->session);
+        mark(tunnel);
+    }
+    uv_timer_start(&bridge->grace, on_grace_over, grace_ms, 0);
 }
 
 static void on_closed(uv_handle_t *handle) {
     struct bridge *bridge = handle->data;
-    pthread_mutex_destroy(&bridge->mutex);
-    mem_free(bridge);
-}
-
-void bridge_stop(struct bridge *bridge) {
-    struct arrival *arrival;
-    pthread_mutex_lock(&bridge->mutex);
-    bridge->is_closed = true;
-    pthread_mutex_unlock(&bridge->mutex);
-    while ((arrival = take_arrival(bridge)) != NULL) {
-        (void)close(arrival->fd);
-        mem_free(arrival);
+    if (--bridge->n_handles == 0) {
+        pthread_mutex_destroy(&bridge->mutex);
+        mem_free(bridge);
     }
 }
 
 void bridge_close(struct bridge *bridge) {
-    uv_close((uv_handle_t *)&bridge->async, on_closed);
+    void *const handles[] = {&bridge->wakeup, &bridge->check, &bridge->prepare, &bridge->idle,
+                             &bridge->grace};
+    ASSERT(list_empty(&bridge->live));
+    on_wakeup(&bridge->wakeup); /* frees the last tunnels */
+    bridge->n_handles = sizeof handles / sizeof handles[0];
+    for (unsigned i = 0; i < bridge->n_handles; i++) {
+        uv_close(handles[i], on_closed);
+    }
 }
 
-/* --- any thread ------------------------------------------------------------------------------- */
+/* --- HTTP thread --- */
 
-int bridge_connect(struct bridge *bridge, const struct identity *who, const char *peer) {
-    int ends[2];
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0) {
-        return -1;
+void bridge_flush(struct bridge *bridge) {
+    if (bridge->needs_flush) {
+        bridge->needs_flush = false;
+        uv_async_send(&bridge->wakeup);
     }
-    struct arrival *arrival = mem_zalloc(1, sizeof *arrival);
-    arrival->fd = ends[1];
-    arrival->is_known = who != NULL;
-    if (who != NULL) {
-        arrival->who = *who;
-    }
-    snprintf(arrival->peer, sizeof arrival->peer, "%s", peer);
+}
+
+void bridge_deliver(struct bridge *bridge) {
     pthread_mutex_lock(&bridge->mutex);
-    bool is_closed = bridge->is_closed;
-    if (!is_closed) {
-        list_push(&bridge->arrivals, &arrival->link);
-        uv_async_send(&bridge->async);
+    LIST_DRAIN(struct tunnel, tunnel, &bridge->to_http, to_http) {
+        list_remove(&tunnel->to_http);
+        fiber_wake(tunnel->fiber);
     }
     pthread_mutex_unlock(&bridge->mutex);
-    if (is_closed) {
-        (void)close(ends[0]);
-        (void)close(ends[1]);
-        mem_free(arrival);
-        return -1;
+}
+
+struct tunnel *tunnel_open(struct bridge *bridge, const struct identity *who, const char *peer) {
+    struct tunnel *tunnel = mem_alloc(sizeof *tunnel);
+    *tunnel = (struct tunnel){.bridge = bridge, .fiber = fiber_current(), .who = *who};
+    slice_to_text(slice_of(peer), tunnel->peer, sizeof tunnel->peer);
+    list_init(&tunnel->to_main);
+    list_init(&tunnel->to_http);
+    list_init(&tunnel->live);
+    list_init(&tunnel->mark);
+    return tunnel;
+}
+
+void tunnel_send(struct tunnel *tunnel, struct buffer *commands) {
+    struct bridge *bridge = tunnel->bridge;
+    struct output output = {0};
+    if (commands->size > 0) {
+        output_move(&output, commands);
+    } else if (tunnel->received == 0) {
+        return;
     }
-    return ends[0];
+    pthread_mutex_lock(&bridge->mutex);
+    output_append(&tunnel->commands, &output);
+    tunnel->acknowledged += tunnel->received;
+    list_move(&bridge->to_main, &tunnel->to_main);
+    pthread_mutex_unlock(&bridge->mutex);
+    tunnel->received = 0;
+    bridge->needs_flush = true;
+}
+
+enum tunnel_state tunnel_receive(struct tunnel *tunnel, struct buffer *replies) {
+    struct output output = {0};
+    struct slice next;
+    pthread_mutex_lock(&tunnel->bridge->mutex);
+    output_append(&output, &tunnel->replies);
+    enum tunnel_state state = tunnel->shared_state;
+    pthread_mutex_unlock(&tunnel->bridge->mutex);
+    while (output_peek(&output, &next, 1) == 1) {
+        buffer_append_slice(replies, next);
+        tunnel->received += next.size;
+        output_consume(&output, next.size);
+    }
+    output_free(&output);
+    return state;
+}
+
+void tunnel_close(struct tunnel *tunnel) {
+    struct bridge *bridge = tunnel->bridge;
+    pthread_mutex_lock(&bridge->mutex);
+    tunnel->is_closed = true;
+    list_remove(&tunnel->to_http);
+    list_move(&bridge->to_main, &tunnel->to_main);
+    pthread_mutex_unlock(&bridge->mutex);
+    bridge->needs_flush = true;
 }

@@ -88,8 +88,8 @@ static bool is_ours(const struct doors *doors, const char *host) {
 
 static bool knows_host(const struct doors *doors, struct slice host) {
     char text[CONFIG_HOST_SIZE];
-    return copy(host, text) &&
-           (is_address(text) || doors_is_loopback(host) || is_ours(doors, text));
+    return copy(host, text) && (is_address(text) || doors_is_loopback(host) ||
+                                is_ours(doors, text) || is_same(text, doors->public_url.host));
 }
 
 /* --- origins ---------------------------------------------------------------------------------- */
@@ -116,7 +116,8 @@ static bool knows_origin(const struct doors *doors, const struct http_request *r
     struct slice place = place_of(request->origin);
     struct slice port, own_port;
     char text[CONFIG_HOST_SIZE];
-    if (place.size == 0 || slice_equal(place, request->host)) {
+    if (place.size == 0 || slice_equal(place, request->host) ||
+        slice_equal_nocase(request->origin, doors->public_url.origin)) {
         return place.size > 0;
     }
     struct slice host = host_of(place, &port);
@@ -154,13 +155,13 @@ enum door doors_try(const struct doors *doors, const struct visitor *visitor,
                     const struct http_request *request, char words[DOOR_WORDS]) {
     struct slice port;
     words[0] = '\0';
-    if (!visitor->is_local && (!visitor->has_tls || !doors->has_auth)) {
+    if (!visitor->is_local && !doors->allows_plaintext && (!visitor->has_tls || !doors->has_auth)) {
         return refuse_insecure(doors, words);
     }
     if (!knows_host(doors, host_of(request->host, &port))) {
         snprintf(words, DOOR_WORDS,
                  "unrecognized Host header: use the node's address, or a name from its `node` line "
-                 "or its certificate");
+                 "or its certificate, or set http_public_url");
         return DOOR_HOST;
     }
     if (request->origin.data != NULL && !knows_origin(doors, request)) {

@@ -20,6 +20,8 @@ struct doors {
     bool has_auth;              /* clients must authenticate */
     const struct tls_keys *tls; /* NULL: no TLS */
     char listen[CONFIG_HOST_SIZE];
+    struct config_url public_url;
+    bool allows_plaintext; /* from other hosts, even without authentication */
     unsigned n_nodes;
     struct door_node {
         char client[CONFIG_HOST_SIZE];

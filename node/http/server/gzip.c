@@ -6,7 +6,6 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/http/server/wire.h"
 #include "os/clock.h"
 
 enum {
@@ -26,25 +25,20 @@ struct gzip {
 
 void gzip_time_init(struct gzip_time *time) {
     *time = (struct gzip_time){.left_us = GZIP_US_MOST, .since_ms = clock_monotonic_ms()};
-    pthread_mutex_init(&time->mutex, NULL);
 }
 
 bool gzip_time_is_left(struct gzip_time *time, uint64_t now_ms) {
-    pthread_mutex_lock(&time->mutex);
     uint64_t passed_ms = now_ms > time->since_ms ? now_ms - time->since_ms : 0;
     uint64_t most_ms = 10 * GZIP_US_MOST / GZIP_US_EACH_MS;
     time->left_us += (int64_t)((passed_ms < most_ms ? passed_ms : most_ms) * GZIP_US_EACH_MS);
     time->left_us = time->left_us < GZIP_US_MOST ? time->left_us : GZIP_US_MOST;
     time->since_ms += passed_ms;
     bool is_left = time->left_us > 0;
-    pthread_mutex_unlock(&time->mutex);
     return is_left;
 }
 
 void gzip_time_use(struct gzip_time *time, uint64_t used_us) {
-    pthread_mutex_lock(&time->mutex);
     time->left_us -= (int64_t)used_us;
-    pthread_mutex_unlock(&time->mutex);
 }
 
 static uint64_t used_us(void) {

@@ -2,10 +2,9 @@
  * that is used up, answers leave as they are, and the rest of a long one in blocks that gzip only
  * wraps.
  *
- * Threads: that of the connection; struct gzip_time belongs to all of them. */
+ * Threads: the HTTP thread. */
 #pragma once
 
-#include <pthread.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -18,8 +17,7 @@ enum {
 };
 
 struct gzip_time {
-    pthread_mutex_t mutex;
-    int64_t left_us; /* under mutex, as what follows */
+    int64_t left_us;
     uint64_t since_ms;
 };
 

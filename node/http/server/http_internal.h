@@ -1,29 +1,37 @@
-/* Shared by the files that serve HTTP: http.c (life, connections), serve.c (requests), api*.c.
- *
- * Threads: each connection's own, but where it says under mutex. */
+/* The state that the files of the HTTP server and the API share. It belongs to the HTTP thread,
+ * except where a comment says otherwise. */
 #pragma once
 
-#include <arpa/inet.h>
 #include <pthread.h>
-#include <sys/socket.h>
+#include <stdatomic.h>
 
-#include "base/list.h"
 #include "node/http/server/doors.h"
+#include "node/http/server/fiber.h"
 #include "node/http/server/gzip.h"
 #include "node/http/server/http.h"
 #include "node/http/server/link.h"
 #include "node/http/server/page.h"
+#include "node/http/server/parser.h"
 #include "node/http/server/pass.h"
-#include "node/http/server/request.h"
 #include "node/http/server/sign_outs.h"
-#include "node/http/server/wire.h"
+#include "node/http/server/socket_uv.h"
 #include "node/sessions/metrics.h"
+
+enum {
+    HTTP_SMALL = 16 * 1024,  /* headers and bodies up to this size need no http_hold() */
+    HTTP_RECEIVE_MS = 10000, /* for the headers to arrive, and for a pause within a body */
+    HTTP_QUEUE_MS = 10000,   /* for a request to wait for a permit */
+    HTTP_CALLER_QUEUES = 256
+};
 
 struct exchange;
 
 /* The server reaches the API only through these functions, because the API is built on it. */
 struct http_api {
     void (*answer)(struct exchange *exchange);
+    /* Returns whether a request outside /api/ is meant for the Upstash REST protocol. */
+    bool (*is_rest)(const struct http_request *request);
+    void (*answer_rest)(struct exchange *exchange);
     /* Returns whether the caller may read metrics, and refuses it otherwise. */
     bool (*may_monitor)(struct exchange *exchange);
     void (*refuse)(struct exchange *exchange, unsigned status, const char *code, const char *words);
@@ -32,110 +40,164 @@ struct http_api {
 struct http {
     /* Immutable. */
     struct http_api api;
-    int fd;
-    pthread_t acceptor;
+    struct http_loop *loop;
     struct bridge *bridge;
     struct audit_log *audit;
     char cluster[CONFIG_NAME_SIZE];
     uint32_t node_id;
     uint64_t max_value;
     uint64_t held_max;
-    bool is_insecure; /* insecure_listen: whoever reaches the port sees health and figures */
+    unsigned max_connections; /* without event streams, which count as RESP connections */
+    struct config_ips trusted_proxies;
+    bool is_insecure; /* insecure_listen: health and metrics need no credential */
 
-    pthread_mutex_t mutex;
-    /* Under mutex. */
-    pthread_cond_t is_quiet;      /* the last connection has gone */
-    struct list_node connections; /* the one that has had no request for longest first */
-    unsigned n_connections;
+    /* Limits: see bounds.c. */
     unsigned n_requests;
     unsigned n_streams;
-    uint64_t held;     /* bytes of bodies and long heads */
-    uint64_t start_ms; /* start of the process, since the Unix epoch; 0: not known */
+    uint64_t held;
+    struct semaphore bulk_requests;
+    struct semaphore scrapes;
+    struct semaphore searches;
+    struct semaphore callers[HTTP_CALLER_QUEUES];
+
+    struct gzip_time gzip_time;
+    struct login_cache *logins;
+    int64_t date_s;
+    char date[64];           /* the Date header for date_s */
+    unsigned key_generation; /* of the credentials from which `key` was derived */
+    uint8_t key[PASS_KEY_SIZE];
+
+    /* Shared with the main loop. */
+    atomic_uint generation; /* starts at 1, and grows when `credentials` changes */
+    pthread_mutex_t mutex;  /* protects the rest */
+    struct credentials credentials;
+    uint64_t start_ms; /* of the process, since the Unix epoch; 0 if unknown */
     struct doors doors;
     struct status published;
     struct sign_outs sign_outs;
-    bool has_sign_out; /* that other nodes were not told yet */
-
-    struct gzip_time gzip_time;
-
-    pthread_mutex_t search_mutex; /* one search through all projects at a time, whoever asks */
-    pthread_mutex_t key_mutex;    /* held for as long as making the key takes */
-    /* Under key_mutex. */
-    struct credentials credentials;
-    bool has_key; /* made of these */
-    uint8_t key[PASS_KEY_SIZE];
+    bool has_sign_out; /* which has not been sent to the other nodes yet */
 };
 
-/* What a connection has of those things that http.h bounds. */
-enum http_work { HTTP_NOTHING = 0, HTTP_REQUEST, HTTP_STREAM };
+enum http_work { HTTP_WORK_NONE, HTTP_WORK_REQUEST, HTTP_WORK_STREAM };
 
 struct http_connection {
+    struct http_socket socket;
     struct list_node link;
     struct http *http;
-    struct wire wire;
     struct visitor visitor;
-    struct sockaddr_storage address;
+    bool is_trusted_proxy;
     char peer[SESSION_ADDRESS_SIZE];
-    struct buffer head;    /* of the present request */
-    enum http_work work;   /* counted in n_requests or n_streams; under mutex */
-    struct buffer project; /* of HTTP_STREAM; under mutex */
-    bool has_ended;        /* http_make_room() ended it; under mutex */
-    uint64_t held;         /* counted in http->held */
+    struct http_parser *parser; /* NULL between requests */
+    struct fiber *fiber;        /* NULL until the headers are complete */
+    uint64_t until_ms;          /* when to close a connection that has no fiber */
+    enum http_work work;
+    uint64_t held; /* its part of http->held */
 };
 
-/* A request, and its answer. */
+/* A request and its response. */
 struct exchange {
     struct http_connection *connection;
     struct http *http;
     const struct http_request *request;
-    const struct api_route *route; /* of the API; NULL: another one */
-    struct api_value *asked;       /* what it says for the fields of its route */
+    char peer[SESSION_ADDRESS_SIZE]; /* the client, which may be behind a trusted proxy */
+    bool is_forwarded;
+    bool is_rest;
+    struct semaphore *permit;
+    struct semaphore *caller_permit;
+
+    const struct api_route *route; /* NULL outside /api/ */
+    struct api_value *asked;       /* the values of the route's fields */
     unsigned n_asked;
-    unsigned element;  /* of a list in the body, from 1, that is looked at: errors name it */
-    struct slice body; /* by http_take_body() */
+    unsigned element; /* the list element that is being read, from 1, for error messages */
+
+    struct buffer received; /* the decoded body, or its current part */
+    size_t received_at;     /* how much of that part http_read_body() has returned */
+    struct slice body;      /* set by http_take_body() */
     bool has_body;
-    uint64_t body_read; /* by http_read_body() */
+
     struct http_reply reply;
     bool keeps_alive;
-    bool streams;          /* the head of the answer has left; chunks follow */
-    bool has_chunks;       /* else what is sent ends with the connection */
-    struct gzip *gzip;     /* of a stream; NULL: what is sent stays as it is */
-    bool is_cut;           /* something is missing: the client must not take it for whole */
+    bool streams;          /* the response headers have been sent */
+    struct gzip *gzip;     /* NULL unless a stream is compressed */
+    bool is_cut;           /* the stream is incomplete, and the client must notice that */
     bool is_command_error; /* the error comes from the session, which has audited it */
+
     struct pass pass;
-    struct buffer login; /* Basic: user, colon, secret */
+    struct buffer login; /* the user, a colon and the secret */
     size_t user_size;
+    bool may_cache_login;
+    bool is_login_cached;
     struct link link;
 };
 
-/* bounds.c */
-/* Room for so many bytes more, until the request is answered. False: others hold too many, and the
- * request must be refused. What it held is theirs at once: else all that grow together could fail.
+/* --- loop_uv.c; the main loop calls these --- */
+
+enum error_code http_loop_start(struct http *http, const struct http_options *options,
+                                struct error *error);
+/* Sends the responses that are ready, closes all connections and joins the thread. */
+void http_loop_stop(struct http *http);
+
+/* --- serve.c --- */
+
+/* Answers the request whose headers have been parsed. Returns false to close the connection. */
+bool http_serve(struct http_connection *connection);
+
+/* --- bounds.c; the functions for an exchange write the refusal if they return false --- */
+
+void http_bounds_init(struct http *http, const struct config *config);
+/* Reserves memory until the response has been sent. On failure, the request must be refused. Its
+ * earlier reservations are released at once, so that requests that grow together do not all fail.
  */
 bool http_hold(struct http_connection *connection, uint64_t size);
-/* After the request: gives back all that it took. */
+/* Releases the memory and the place of the connection's request. */
 void http_release(struct http_connection *connection);
-/* A request for more than health and figures begins. False: as many are under way as may be. */
-bool http_begin_request(struct http_connection *connection);
-/* That request will last, for the events of a project. False: no more streams for this one now. */
-bool http_become_stream(struct http_connection *connection, struct slice project);
-/* Under mutex: whether there is room for another connection, for which an idle one may end. */
-bool http_make_room(struct http *http);
+/* Admits a request other than a health check or a scrape. */
+bool http_begin_request(struct exchange *exchange);
+/* Waits for a permit, which the request keeps until http_end_request(). */
+bool http_take_permit(struct exchange *exchange, struct semaphore *semaphore);
+/* Opens exchange->link as exchange->pass.who. */
+bool http_open_link(struct exchange *exchange);
+void http_close_link(struct exchange *exchange);
+/* Exempts a long-lived event stream from the limits on requests. */
+bool http_become_stream(struct exchange *exchange);
+void http_end_request(struct exchange *exchange);
 
-/* serve.c */
-/* Answers one request after the other until the connection ends. */
-void http_serve(struct http_connection *connection);
-/* Receives the body, `max` bytes at most. False: the reply says why, or the connection ended. */
+/* --- body.c; these write the refusal if they return false --- */
+
+/* Receives the whole body, which may have `max` bytes. */
 bool http_take_body(struct exchange *exchange, uint64_t max);
-/* A body of any length, read as it comes. False: the reply says why not. */
+/* Prepares to read a body of any length in parts. */
 bool http_begin_body(struct exchange *exchange);
-/* The next bytes of it: how many, 0 at its end, negative when it ended too early. */
+/* Returns the number of bytes, 0 at the end, or -1 if the body is malformed or truncated. */
 ssize_t http_read_body(struct exchange *exchange, void *bytes, size_t size);
-/* Begins an answer that comes in pieces; status, type and headers are those of the reply. */
-void http_begin_stream(struct exchange *exchange);
-/* False: the client has gone. */
-bool http_stream(struct exchange *exchange, struct slice bytes);
 
-/* figures.c: what /metrics tells of the process, which needs no help of the loop thread. */
-/* `start_ms`: since the Unix epoch; `taken_ms`: when the status was, monotonic. */
+/* --- response.c; these return false if the client has gone --- */
+
+void http_reply_text(struct exchange *exchange, unsigned status, const char *text);
+/* Sends the status and headers of exchange->reply. http_stream() sends the body in parts. */
+void http_begin_stream(struct exchange *exchange);
+bool http_stream(struct exchange *exchange, struct slice bytes);
+/* Sends the reply, or the end of the stream. */
+bool http_finish_response(struct exchange *exchange);
+
+/* --- events.c --- */
+
+/* Starts a response of server-sent events. Returns false, with the refusal written, at the limit.
+ */
+bool http_begin_events(struct exchange *exchange);
+/* Waits for the session's next push. Returns false if the client or the session has gone, or at
+ * `until_ms` of clock_coarse_ms(). */
+bool http_await_event(struct exchange *exchange, uint64_t until_ms, struct slice *push);
+
+/* --- assets.c --- */
+
+struct asset_entry;
+/* Returns the console's file at a path such as /app.js, or NULL. */
+const struct asset_entry *asset_find(struct slice path);
+void asset_answer(struct exchange *exchange, const struct asset_entry *asset);
+
+/* --- figures.c --- */
+
+/* Measures the process without the main loop. `start_ms` is wall time, and `taken_ms` is the
+ * monotonic time of the published status. */
 void figures_gather(struct metrics_process *process, uint64_t start_ms, uint64_t taken_ms);

@@ -1,6 +1,4 @@
-/* The head of a request over HTTP/1, and its query: what anybody who reaches the port may send.
- * Strict where readers could disagree: line ends are all CR LF, or all LF as scripts write them; no
- * folded lines, no second Host or length. Source: RFC 9112. Pure. */
+/* A parsed request, and functions that interpret its query and headers. Pure. */
 #pragma once
 
 #include <stdbool.h>
@@ -8,7 +6,7 @@
 
 #include "base/bytes.h"
 
-/* Slices point into the head. */
+/* The slices point into the parser's memory. */
 struct http_request {
     struct slice method;
     struct slice path;  /* with its percents */
@@ -21,28 +19,38 @@ struct http_request {
     struct slice accept_encoding;
     struct slice content_type;
     struct slice last_event_id;
+    struct slice transfer_encoding;
+    struct slice forwarded_for;
+    struct slice project; /* X-Invoke-KV-Project */
+    struct slice upstash_encoding;
+    struct slice upstash_format;
     bool has_mark; /* X-Invoke-KV: other sites cannot send it */
     bool keeps_alive;
     bool is_old;  /* HTTP/1.0: knows no chunks */
     bool is_bare; /* its lines end in LF alone */
     bool expects_continue;
+    bool is_chunked;
     bool has_length;
     uint64_t length; /* of the body */
 };
 
-/* Bytes of the head that `input` begins with, up to and with the empty line; 0: there is more to
- * come. `from`: so many bytes were searched before. */
-size_t http_head_size(struct slice input, size_t from);
+/* Removes spaces and tabs from both ends. */
+struct slice http_trim(struct slice text);
+/* Appends the decoded bytes, or nothing if an escape is invalid. In a query, + is a space. */
+bool http_percent_decode(struct slice text, bool is_query, struct buffer *out);
 
-/* 0, or the status to refuse it with; *reason then says why. */
-unsigned http_request_parse(struct slice head, struct http_request *request, const char **reason);
-
+/* Returns false unless the Authorization header has this scheme, such as "Bearer". */
+bool http_request_credential(const struct http_request *request, const char *scheme,
+                             struct slice *credential);
+bool http_request_has_body(const struct http_request *request);
 bool http_request_is(const struct http_request *request, const char *method);
 /* Whether an Accept-Encoding takes gzip. */
 bool http_accepts_gzip(struct slice accept_encoding);
 
 /* Cuts the next parameter off, as it stands there; false at the end. */
 bool http_query_next(struct slice *rest, struct slice *name, struct slice *value);
+/* Finds the first parameter with this name, and does not decode its value. */
+bool http_query_find(struct slice query, const char *name, struct slice *value);
 /* Appends the decoded value of the first parameter of that name. False, with nothing appended, when
  * there is none, or its percents are no bytes. */
 bool http_query_get(struct slice query, const char *name, struct buffer *out);

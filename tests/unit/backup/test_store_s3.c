@@ -5,6 +5,7 @@
 #include "backup/store/s3_sign.h"
 #include "backup/store/store.h"
 #include "base/mem.h"
+#include "base/number.h"
 #include "tests/unit/test.h"
 
 static void assert_text(struct buffer *text, const char *expected) {
@@ -44,9 +45,9 @@ TEST(requests_are_signed_as_in_the_examples) {
 
 TEST(names_are_encoded_for_urls) {
     struct buffer text = {0};
-    s3_encode("a/b c+d%\xC3\xA9~", true, &text);
+    percent_encode("a/b c+d%\xC3\xA9~", true, &text);
     assert_text(&text, "a/b%20c%2Bd%25%C3%A9~");
-    s3_encode("a/b=&", false, &text);
+    percent_encode("a/b=&", false, &text);
     assert_text(&text, "a%2Fb%3D%26");
 }
 

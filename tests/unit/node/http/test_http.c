@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "node/http/api/api.h"
+#include "node/http/api/login_cache.h"
 #include "node/http/api/tags.h"
 #include "node/http/server/doors.h"
 #include "node/http/server/http_internal.h"
@@ -24,11 +25,15 @@ static void assert_slice(struct slice slice, const char *text) {
 
 /* ---- heads ---- */
 
+/* The request is valid until the next call. */
 static unsigned parse(const char *text, struct http_request *request) {
+    static struct http_parser *parser;
     const char *reason = NULL;
-    struct slice head = slice_of(text);
-    assert_int_equal(http_head_size(head, 0), head.size);
-    return http_request_parse(head, request, &reason);
+    http_parser_free(parser);
+    parser = http_parser_new();
+    (void)http_parser_read_head(parser, slice_of(text));
+    *request = *http_parser_request(parser);
+    return http_parser_state(parser) == PARSER_HEAD ? 1 : http_parser_error(parser, &reason);
 }
 
 TEST(a_head_is_read) {
@@ -73,27 +78,31 @@ TEST(bad_heads_are_refused) {
     static const struct {
         const char *text;
         unsigned status;
-    } cases[] = {{"\r\n\r\n", 400},
-                 {"GET\r\n\r\n", 400},
-                 {"GET /\r\n\r\n", 400},
-                 {"GET / HTTP/2.0\r\n\r\n", 505},
-                 {"GET / http/1.1\r\n\r\n", 505},
-                 {"GET http://x/ HTTP/1.1\r\n\r\n", 400},
-                 {"G T / HTTP/1.1\r\n\r\n", 400},
-                 {"GET /\x01 HTTP/1.1\r\n\r\n", 400},
-                 {"GET / HTTP/1.1\nHost: x\r\n\r\n", 400},
-                 {"GET / HTTP/1.1\r\nHost: x\nOrigin: y\r\n\r\n", 400},
-                 {"GET / HTTP/1.1\r\nHost: x\n\n", 400},
+    } cases[] = {
+        {"GET\r\n\r\n", 400},
+        {"GET /\r\n\r\n", 505},
+        {"GET / HTTP/2.0\r\n\r\n", 505},
+        {"GET / http/1.1\r\n\r\n", 400},
+        {"GET http://x/ HTTP/1.1\r\n\r\n", 400},
+        {"G T / HTTP/1.1\r\n\r\n", 400},
+        {"GET /\x01 HTTP/1.1\r\n\r\n", 400},
+        {"GET / HTTP/1.1\nHost: x\r\n\r\n", 400},
+        {"GET / HTTP/1.1\r\nHost: x\nOrigin: y\r\n\r\n", 400},
+        {"GET / HTTP/1.1\r\nHost: x\n\n", 400},
 
-                 {"GET / HTTP/1.1\r\nHost x\r\n\r\n", 400},
-                 {"GET / HTTP/1.1\r\nHost : x\r\n\r\n", 400},
-                 {"GET / HTTP/1.1\r\nHost: x\r\n y\r\n\r\n", 400},
-                 {"GET / HTTP/1.1\r\nHost: x\r\nhost: y\r\n\r\n", 400},
-                 {"PUT / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 1\r\n\r\n", 400},
-                 {"PUT / HTTP/1.1\r\nContent-Length: -1\r\n\r\n", 400},
-                 {"PUT / HTTP/1.1\r\nContent-Length: +1\r\n\r\n", 400},
-                 {"PUT / HTTP/1.1\r\nContent-Length: 99999999999999999999\r\n\r\n", 400},
-                 {"PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", 411}};
+        {"GET / HTTP/1.1\r\nHost x\r\n\r\n", 400},
+        {"GET / HTTP/1.1\r\nHost : x\r\n\r\n", 400},
+        {"GET / HTTP/1.1\r\nHost: x\r\n y\r\n\r\n", 400},
+        {"GET / HTTP/1.1\r\nHost: x\r\nhost: y\r\n\r\n", 400},
+        {"PUT / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 1\r\n\r\n", 400},
+        {"PUT / HTTP/1.1\r\nContent-Length: -1\r\n\r\n", 400},
+        {"PUT / HTTP/1.1\r\nContent-Length: +1\r\n\r\n", 400},
+        {"PUT / HTTP/1.1\r\nContent-Length: 99999999999999999999\r\n\r\n", 400},
+        {"PUT / HTTP/1.1\r\nTransfer-Encoding: gzip, chunked\r\n\r\n", 400},
+        {"PUT / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n", 400},
+        {"PUT / HTTP/1.1\r\nContent-Length : 1\r\n\r\n", 400},
+        {"PUT / HTTP/1.1\r\nX:\rxContent-Length: 1\r\n\r\n", 400},
+        {"PUT / HTTP/1.1\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n", 400}};
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct http_request request;
         unsigned status = parse(cases[i].text, &request);
@@ -103,14 +112,23 @@ TEST(bad_heads_are_refused) {
     }
 }
 
-TEST(the_end_of_a_head_is_found_in_pieces) {
-    static const char text[] = "GET / HTTP/1.1\r\n\r\nbody";
-    size_t searched = 0;
-    for (size_t size = 0; size < sizeof text; size++) {
-        size_t head = http_head_size(slice_make(text, size), searched);
-        assert_int_equal(head, size >= 18 ? 18 : 0);
-        searched = head == 0 ? size : searched;
+TEST(a_chunked_request_is_parsed_byte_by_byte) {
+    static const char text[] =
+        "PUT / HTTP/1.1\r\nEmpty:\r\nHost: x\r\nTransfer-Encoding: chunked\r\n"
+        "\r\n2;a=b\r\nab\r\n1\r\nc\r\n0\r\nHost: trailer\r\n\r\nnext";
+    struct http_parser *parser = http_parser_new();
+    struct buffer body = {0};
+    size_t used = 0;
+    for (size_t end = 0; end < sizeof text; end++) {
+        used += http_parser_read_head(parser, slice_make(text + used, end - used));
+        used += http_parser_read_body(parser, slice_make(text + used, end - used), &body);
     }
+    assert_int_equal(http_parser_state(parser), PARSER_DONE);
+    assert_slice(http_parser_request(parser)->host, "x");
+    assert_slice(buffer_slice(&body), "abc");
+    assert_string_equal(text + used, "next");
+    buffer_free(&body);
+    http_parser_free(parser);
 }
 
 TEST(queries) {
@@ -204,21 +222,19 @@ TEST(a_stream_stays_whole_without_time) {
 TEST(tags_name_versions) {
     static const struct {
         const char *list;
-        bool for_reads;
-        bool for_writes;
-    } cases[] = {{"\"12\"", true, true},
-                 {"\"12-gzip\"", true, true},
-                 {"W/\"12\"", true, false},
-                 {"\"1\", \"12\"", true, true},
-                 {"\"a,b\" ,W/\"\",, \"12\"", true, true},
-                 {"\"1\"", false, false},
-                 {"\"012\"", false, false},
-                 {"\"12\" \"13\"", false, false},
-                 {"12", false, false}};
+        bool matches;
+    } cases[] = {{"\"12\"", true},
+                 {"\"12-gzip\"", true},
+                 {"W/\"12\"", true},
+                 {"\"1\", \"12\"", true},
+                 {"\"a,b\" ,W/\"\",, \"12\"", true},
+                 {"\"1\"", false},
+                 {"\"012\"", false},
+                 {"\"12\" \"13\"", false},
+                 {"12", false}};
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct slice list = slice_of(cases[i].list);
-        assert_int_equal(tags_name(list, 12, false), cases[i].for_reads);
-        assert_int_equal(tags_name(list, 12, true), cases[i].for_writes);
+        assert_int_equal(tags_name(list, 12), cases[i].matches);
     }
 }
 
@@ -236,20 +252,11 @@ TEST(lists_of_tags_are_checked) {
 
 /* ---- bounds ---- */
 
-static void arrive(struct http *http, struct http_connection *connection) {
-    *connection = (struct http_connection){.http = http, .wire = {.fd = -1}};
-    list_push(&http->connections, &connection->link);
-    http->n_connections++;
-}
-
 /* Bodies that grow together until nothing fits: one of them gives way, and the others get on. */
 TEST(who_finds_no_room_makes_some) {
-    struct http http = {.held_max = 100, .mutex = PTHREAD_MUTEX_INITIALIZER};
-    struct http_connection one;
-    struct http_connection other;
-    list_init(&http.connections);
-    arrive(&http, &one);
-    arrive(&http, &other);
+    struct http http = {.held_max = 100};
+    struct http_connection one = {.http = &http};
+    struct http_connection other = {.http = &http};
     assert_true(http_hold(&one, 50));
     assert_true(http_hold(&other, 50));
     assert_false(http_hold(&one, 1));
@@ -260,45 +267,57 @@ TEST(who_finds_no_room_makes_some) {
     assert_int_equal(http.held, 0);
 }
 
-/* Whoever is at work stays; of the others the one that has been silent for longest goes. */
-TEST(idle_connections_make_room) {
-    static struct http_connection connections[HTTP_CONNECTIONS];
-    struct http http = {.mutex = PTHREAD_MUTEX_INITIALIZER};
-    list_init(&http.connections);
-    for (unsigned i = 0; i < HTTP_CONNECTIONS; i++) {
-        assert_true(http_make_room(&http));
-        arrive(&http, &connections[i]);
-    }
-    assert_true(http_begin_request(&connections[0]));
-    http_release(&connections[1]); /* has just been answered */
-    assert_true(http_make_room(&http));
-    assert_false(connections[0].has_ended || connections[1].has_ended || connections[3].has_ended);
-    assert_true(connections[2].has_ended);
-    assert_false(http_begin_request(&connections[2])); /* its request came too late */
+struct contender {
+    struct semaphore *semaphore;
+    enum { QUEUED, ADMITTED, REFUSED } state;
+};
+
+static void contend(void *data) {
+    struct contender *contender = data;
+    contender->state = semaphore_acquire(contender->semaphore, 3600000) ? ADMITTED : REFUSED;
 }
 
-TEST(a_project_leaves_streams_to_others) {
-    static struct http_connection connections[HTTP_STREAMS];
-    struct http http = {.mutex = PTHREAD_MUTEX_INITIALIZER};
-    unsigned n_of_shop = 0;
-    list_init(&http.connections);
-    for (unsigned i = 0; i < HTTP_STREAMS; i++) {
-        arrive(&http, &connections[i]);
-        assert_true(http_begin_request(&connections[i]));
-        bool is_stream = http_become_stream(&connections[i], slice_of("shop"));
-        n_of_shop += is_stream;
-        if (!is_stream) {
-            http_release(&connections[i]);
-        }
+TEST(fibers_get_permits_in_order_until_they_are_canceled) {
+    struct scheduler *scheduler = scheduler_new();
+    struct semaphore semaphore;
+    struct contender contenders[3];
+    struct fiber *last = NULL;
+    semaphore_init(&semaphore, 1);
+    for (unsigned i = 0; i < 3; i++) {
+        contenders[i] = (struct contender){.semaphore = &semaphore};
+        last = fiber_start(scheduler, contend, &contenders[i]);
     }
-    assert_int_equal(n_of_shop, HTTP_STREAMS / 2);
-    assert_true(http_begin_request(&connections[HTTP_STREAMS - 1]));
-    assert_true(http_become_stream(&connections[HTTP_STREAMS - 1], slice_of("other")));
-    for (unsigned i = 0; i < HTTP_STREAMS; i++) {
-        http_release(&connections[i]);
-        buffer_free(&connections[i].project);
+    assert_false(scheduler_run(scheduler));
+    assert_true(contenders[0].state == ADMITTED && contenders[1].state == QUEUED);
+    fiber_wake(last); /* an unrelated event must not let it overtake */
+    semaphore_release(&semaphore);
+    assert_false(scheduler_run(scheduler));
+    assert_true(contenders[1].state == ADMITTED && contenders[2].state == QUEUED);
+    scheduler_cancel(scheduler);
+    assert_false(scheduler_run(scheduler));
+    assert_int_equal(contenders[2].state, REFUSED);
+    semaphore_release(&semaphore);
+    assert_int_equal(semaphore.available, 1);
+    scheduler_free(scheduler);
+}
+
+TEST(a_cached_login_matches_only_the_same_attempt) {
+    struct login_cache *cache = login_cache_new();
+    const struct login_attempt good = {"10.0.0.1:1", slice_of("admin"), slice_of("secret"), 1, 5};
+    struct login_attempt others[] = {good, good, good, good, good};
+    struct identity who = {.role = ROLE_ADMIN};
+    others[0].peer = "10.0.0.2:1";
+    others[1].user = slice_of("service");
+    others[2].generation++;
+    others[3].now_ms += LOGIN_CACHE_MS;
+    others[4].secret = slice_of("guess");
+    login_cache_add(cache, &good, &who);
+    for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
+        assert_true(login_cache_find(cache, &good, &who));
+        assert_false(login_cache_find(cache, &others[i], &who));
     }
-    assert_int_equal(http.n_requests + http.n_streams, 0);
+    assert_false(login_cache_find(cache, &good, &who)); /* the guess has evicted it */
+    mem_free(cache);
 }
 
 /* ---- doors ---- */
@@ -338,6 +357,16 @@ TEST_WITH(other_hosts_need_tls_and_authentication, setup_doors, NULL) {
     doors.has_auth = false;
     assert_int_equal(try_door("GET", "10.0.0.1", NULL, false, &far_away), DOOR_INSECURE);
     assert_int_equal(try_door("GET", "127.0.0.1", NULL, false, &local), DOOR_OPEN);
+}
+
+TEST_WITH(a_closed_network_may_use_plaintext_at_the_public_name, setup_doors, NULL) {
+    const struct visitor plain = {.is_local = false};
+    doors.public_url = (struct config_url){.origin = "http://kv:7301", .host = "kv"};
+    assert_int_equal(try_door("GET", "kv:7301", NULL, false, &plain), DOOR_INSECURE);
+    doors.allows_plaintext = true;
+    assert_int_equal(try_door("GET", "kv:7301", NULL, false, &plain), DOOR_OPEN);
+    assert_int_equal(try_door("GET", "other:7301", NULL, false, &plain), DOOR_HOST);
+    assert_int_equal(try_door("GET", "kv:7301", "http://kv", false, &plain), DOOR_ORIGIN);
 }
 
 TEST_WITH(names_that_are_not_the_clusters_are_refused, setup_doors, NULL) {

@@ -1,0 +1,250 @@
+#include "node/http/api/rest.h"
+
+#include "node/http/api/api.h"
+#include "node/http/api/rest_codec.h"
+
+enum { BUFFERED_MAX = 1024 * 1024 /* a longer response to a pipeline is streamed */ };
+
+struct rest {
+    struct exchange *exchange;
+    struct rest_commands commands;
+    struct buffer project; /* empty if the login selects it */
+    bool is_base64;
+    bool is_resp;
+};
+
+/* --- the request --- */
+
+static bool check_method(struct exchange *exchange) {
+    const struct http_request *request = exchange->request;
+    if (http_request_is(request, "POST") || http_request_is(request, "GET") ||
+        http_request_is(request, "PUT") || http_request_is(request, "HEAD")) {
+        return true;
+    }
+    exchange->reply.allow = "GET, HEAD, POST, PUT";
+    return api_fail(exchange, 405, "METHOD", "commands accept only GET, HEAD, POST and PUT");
+}
+
+/* The token is USER:SECRET with a percent-encoded user, or a secret of the project `default`. */
+static bool use_token(struct rest *rest, struct slice secret) {
+    struct exchange *exchange = rest->exchange;
+    bool has_auth = exchange->http->doors.has_auth;
+    struct slice user = {0};
+    bool names_user = slice_try_cut(&secret, ':', &user) && user.size > 0;
+    if (names_user &&
+        !http_percent_decode(user, false, has_auth ? &exchange->login : &rest->project)) {
+        return api_fail(exchange, 401, "NOAUTH", "the token has an invalid percent escape");
+    }
+    if (!has_auth) {
+        exchange->pass.who.role = ROLE_OPEN;
+        return true;
+    }
+    if (secret.size == 0) {
+        return api_fail(exchange, 401, "NOAUTH", "the bearer token has no secret after its colon");
+    }
+    buffer_put_text(&exchange->login, names_user ? "" : "default");
+    exchange->user_size = exchange->login.size;
+    buffer_put_u8(&exchange->login, ':');
+    buffer_append_slice(&exchange->login, secret);
+    return true;
+}
+
+/* With auth = off, only the header keeps web pages out: an image or a link can request any URL
+ * without an Origin header. A token in the query is therefore accepted only if it is a secret. */
+static bool read_token(struct rest *rest) {
+    struct exchange *exchange = rest->exchange;
+    struct slice token;
+    struct buffer decoded = {0};
+    if (http_request_credential(exchange->request, "Bearer", &token)) {
+        return use_token(rest, token);
+    }
+    bool is_valid =
+        exchange->http->doors.has_auth &&
+                http_query_get(exchange->request->query, "_token", &decoded)
+            ? use_token(rest, buffer_slice(&decoded))
+            : api_fail(exchange, 401, "NOAUTH",
+                       "commands require the header Authorization: Bearer PROJECT:TOKEN");
+    buffer_wipe(&decoded);
+    return is_valid;
+}
+
+static bool read_options(struct rest *rest) {
+    struct exchange *exchange = rest->exchange;
+    const struct http_request *request = exchange->request;
+    rest->is_base64 = slice_equal_nocase(request->upstash_encoding, "base64");
+    rest->is_resp = slice_equal_nocase(request->upstash_format, "resp2");
+    if (!rest->is_base64 && request->upstash_encoding.size > 0) {
+        return api_fail(exchange, 400, "ERR", "Upstash-Encoding must be base64");
+    }
+    if (!rest->is_resp && request->upstash_format.size > 0 &&
+        !slice_equal_nocase(request->upstash_format, "json")) {
+        return api_fail(exchange, 400, "ERR", "Upstash-Response-Format must be json or resp2");
+    }
+    if (rest->is_resp && rest->is_base64) {
+        return api_fail(exchange, 400, "ERR", "Upstash-Encoding cannot be combined with resp2");
+    }
+    if (request->project.data == NULL) {
+        return true;
+    }
+    rest->project.size = 0;
+    return (request->project.size > 0 &&
+            http_percent_decode(request->project, false, &rest->project)) ||
+           api_fail(exchange, 400, "ERR", "X-Invoke-KV-Project must be a percent-encoded name");
+}
+
+static bool read_commands(struct rest *rest) {
+    struct exchange *exchange = rest->exchange;
+    const struct http_request *request = exchange->request;
+    struct error error;
+    /* Escaping can double the size of a value that is JSON itself. */
+    if (http_request_has_body(request) &&
+        !http_take_body(exchange, 2 * exchange->http->max_value + MIB)) {
+        return false;
+    }
+    enum error_code code =
+        rest_decode(request->path, request->query, exchange->body, &rest->commands, &error);
+    exchange->body = (struct slice){0};
+    buffer_free(&exchange->received);
+    return code == ERROR_NONE || api_fail(exchange, code == ERROR_TOOBIG ? 413 : 400,
+                                          error_prefix(code), "%s", error.message);
+}
+
+static bool send_commands(struct rest *rest) {
+    struct exchange *exchange = rest->exchange;
+    exchange->may_cache_login = !rest->commands.has_local;
+    if (!api_connect(exchange) ||
+        (rest->project.size > 0 && !api_use_project(exchange, buffer_slice(&rest->project)))) {
+        return false;
+    }
+    buffer_free(&exchange->link.output);
+    exchange->link.output = rest->commands.resp;
+    rest->commands.resp = (struct buffer){0};
+    return true;
+}
+
+/* --- the response --- */
+
+static bool receive(struct exchange *exchange, struct slice *reply) {
+    return link_receive(&exchange->link, LINK_WAIT_MS, reply) || api_fail_link(exchange);
+}
+
+static void put_reply(struct rest *rest, struct slice reply) {
+    struct buffer *out = &rest->exchange->reply.body;
+    if (rest->is_resp) {
+        buffer_append_slice(out, reply);
+    } else {
+        rest_put_reply(out, &reply, rest->is_base64);
+    }
+}
+
+static void put_punctuation(struct rest *rest, char c) {
+    if (!rest->is_resp) {
+        buffer_put_u8(&rest->exchange->reply.body, (uint8_t)c);
+    }
+}
+
+static void answer_with(struct rest *rest, struct slice reply) {
+    if (slice_has_prefix(reply, "-NOAUTH ")) {
+        (void)api_fail_reply(rest->exchange, reply_next(&reply).text);
+        return;
+    }
+    rest->exchange->reply.status = reply.data[0] == '-' ? 400 : 200;
+    put_reply(rest, reply);
+}
+
+static bool stream_body(struct exchange *exchange) {
+    if (!exchange->streams) {
+        http_begin_stream(exchange);
+    }
+    bool is_sent = http_stream(exchange, buffer_slice(&exchange->reply.body));
+    buffer_free(&exchange->reply.body);
+    return is_sent;
+}
+
+/* Each of the following functions gets the first reply. */
+
+static void answer_pipeline(struct rest *rest, struct slice reply) {
+    struct exchange *exchange = rest->exchange;
+    bool is_connected = true;
+    put_punctuation(rest, '[');
+    put_reply(rest, reply);
+    for (unsigned i = 1; i < rest->commands.count; i++) {
+        if (exchange->reply.body.size > BUFFERED_MAX && !stream_body(exchange)) {
+            return;
+        }
+        is_connected = is_connected && link_receive(&exchange->link, LINK_WAIT_MS, &reply);
+        put_punctuation(rest, ',');
+        put_reply(rest, is_connected ? reply : slice_of("-UNCERTAIN " API_INTERRUPTED "\r\n"));
+    }
+    put_punctuation(rest, ']');
+    if (exchange->streams) {
+        (void)stream_body(exchange);
+    }
+}
+
+/* The first error explains why a transaction was discarded, which EXECABORT does not. */
+static void answer_transaction(struct rest *rest, struct slice reply) {
+    for (unsigned i = 0; i <= rest->commands.count && reply.data[0] != '-'; i++) {
+        if (!receive(rest->exchange, &reply)) {
+            return;
+        }
+    }
+    if (reply.data[0] == '-') {
+        answer_with(rest, reply);
+        return;
+    }
+    struct buffer *out = &rest->exchange->reply.body;
+    json_open(out, NULL, '[');
+    for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
+        json_put_name(out, NULL);
+        rest_put_reply(out, &reply, rest->is_base64);
+    }
+    json_close(out, ']');
+}
+
+static void answer_subscription(struct exchange *exchange, struct slice push) {
+    bool continues = http_begin_events(exchange);
+    while (continues) {
+        rest_put_event(&exchange->reply.body, push);
+        continues = stream_body(exchange) && push.data[0] != '-' &&
+                    http_await_event(exchange, UINT64_MAX, &push);
+    }
+}
+
+static void answer(struct rest *rest, struct slice first) {
+    struct exchange *exchange = rest->exchange;
+    enum rest_kind kind = rest->commands.kind;
+    rest->is_resp = rest->is_resp && kind != REST_TRANSACTION;
+    exchange->reply.status = 200;
+    exchange->reply.type = rest->is_resp ? "application/octet-stream" : "application/json";
+    if (kind == REST_PIPELINE && !slice_has_prefix(first, "-NOAUTH ")) {
+        answer_pipeline(rest, first);
+    } else if (kind == REST_TRANSACTION) {
+        answer_transaction(rest, first);
+    } else if (kind == REST_SUBSCRIPTION && first.data[0] != '-') {
+        answer_subscription(exchange, first);
+    } else {
+        answer_with(rest, first);
+    }
+}
+
+bool rest_claims(const struct http_request *request) {
+    struct slice token;
+    return http_request_credential(request, "Bearer", &token) ||
+           http_query_has(request->query, "_token") || rest_knows_path(request->path);
+}
+
+void rest_answer(struct exchange *exchange) {
+    struct rest rest = {.exchange = exchange};
+    struct slice first;
+    buffer_put_text(&exchange->reply.headers, API_HEADERS);
+    exchange->may_cache_login = true;
+    if (check_method(exchange) && read_token(&rest) && read_options(&rest) &&
+        api_check_login_early(exchange) && read_commands(&rest) && send_commands(&rest) &&
+        receive(exchange, &first)) {
+        answer(&rest, first);
+    }
+    api_recheck_login(exchange);
+    buffer_free(&rest.commands.resp);
+    buffer_free(&rest.project);
+}

@@ -1,0 +1,8 @@
+/* Serves the Upstash REST protocol, which docs/upstash.md describes. */
+#pragma once
+
+#include "node/http/server/http_internal.h"
+
+/* These implement is_rest and answer_rest of struct http_api. */
+bool rest_claims(const struct http_request *request);
+void rest_answer(struct exchange *exchange);

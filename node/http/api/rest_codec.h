@@ -1,0 +1,28 @@
+/* Translates requests of the Upstash REST protocol to RESP, and RESP2 replies to JSON. No I/O. */
+#pragma once
+
+#include "base/bytes.h"
+#include "base/error.h"
+
+enum { REST_ARGUMENTS_MAX = 1000000 /* of all commands of a request */ };
+
+enum rest_kind { REST_COMMAND, REST_PIPELINE, REST_TRANSACTION, REST_SUBSCRIPTION };
+
+struct rest_commands {
+    enum rest_kind kind;
+    struct buffer resp; /* the caller frees it, also after an error */
+    unsigned count;     /* without the MULTI and EXEC of a transaction */
+    bool has_local;     /* the node may answer some command without asking a shard */
+};
+
+/* Returns true if the first segment of the path is an endpoint or the name of a command. */
+bool rest_knows_path(struct slice path);
+/* Fills a zeroed `commands`. Returns ERROR_INVALID or ERROR_TOOBIG if none of them may run. */
+enum error_code rest_decode(struct slice path, struct slice query, struct slice body,
+                            struct rest_commands *commands, struct error *error);
+
+/* Consumes one reply, and appends {"result": ...} or {"error": ...}. */
+void rest_put_reply(struct buffer *out, struct slice *replies, bool is_base64);
+void rest_put_error(struct buffer *out, struct slice text);
+/* Appends a subscription's push, or an error, as a server-sent event. */
+void rest_put_event(struct buffer *out, struct slice push);

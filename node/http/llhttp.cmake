@@ -1,0 +1,20 @@
+# llhttp is a library from Debian 13 on. Debian 12 has only its C sources, in the package node-llhttp.
+pkg_check_modules(LLHTTP QUIET IMPORTED_TARGET libllhttp>=8.1)
+if(LLHTTP_FOUND)
+  target_link_libraries(node PRIVATE PkgConfig::LLHTTP)
+  return()
+endif()
+
+find_path(LLHTTP_SOURCE_DIR llhttp.c PATHS /usr/share/llhttp)
+find_path(LLHTTP_HEADER_DIR llhttp.h HINTS /usr/share/include/llhttp)
+if(NOT LLHTTP_SOURCE_DIR OR NOT LLHTTP_HEADER_DIR)
+  message(FATAL_ERROR "llhttp 8.1 or later is missing: install libllhttp-dev, or node-llhttp on Debian 12")
+endif()
+add_library(llhttp STATIC ${LLHTTP_SOURCE_DIR}/llhttp.c ${LLHTTP_SOURCE_DIR}/api.c ${LLHTTP_SOURCE_DIR}/http.c)
+target_include_directories(llhttp SYSTEM PUBLIC ${LLHTTP_HEADER_DIR})
+# Version 8 checks the framing of chunks only in strict mode.
+target_compile_definitions(llhttp PUBLIC LLHTTP_STRICT_MODE=1)
+target_compile_options(llhttp PRIVATE -w)
+target_link_libraries(llhttp PRIVATE ikv_flags)
+set_target_properties(llhttp PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
+target_link_libraries(node PRIVATE llhttp)

@@ -1,0 +1,41 @@
+/* A non-blocking client socket of the HTTP thread. Its first byte selects plaintext or TLS. */
+#pragma once
+
+#include <uv.h>
+
+#include "base/bytes.h"
+#include "base/tls_stream.h"
+
+struct http_socket;
+
+/* Shared by all sockets of a loop. */
+struct http_socket_owner {
+    /* Input has arrived or ended, a write has completed, or the socket has failed. */
+    void (*on_event)(struct http_socket *socket);
+    /* Returns NULL if TLS is off. */
+    struct tls_stream *(*accept_tls)(struct http_socket *socket);
+    uint8_t scratch[TLS_FEED_MAX];
+};
+
+struct http_socket {
+    uv_tcp_t tcp; /* the owner initializes and closes it */
+    struct http_socket_owner *owner;
+    struct tls_stream *tls;
+    struct buffer input; /* plaintext that has not been consumed */
+    unsigned n_writes;   /* that the kernel has not accepted yet */
+    bool has_first_byte;
+    bool is_reading;
+    bool has_ended; /* the client sends no more, but may still read */
+    bool is_shut_down;
+    bool is_broken;
+};
+
+/* Starts or resumes reading, which pauses whenever `input` is large. */
+void http_socket_read(struct http_socket *socket);
+void http_socket_consume(struct http_socket *socket, size_t size);
+/* Copies what the kernel does not accept at once. Wait for n_writes == 0 before writing more. */
+void http_socket_write(struct http_socket *socket, struct slice bytes);
+/* Ends the output, and discards all further input. */
+void http_socket_shut_down(struct http_socket *socket);
+/* Call this after the handle has been closed. */
+void http_socket_free(struct http_socket *socket);
