@@ -134,6 +134,7 @@ def serving(
     settings: Sequence[str] = (),
     binary: str | None = None,
     has_tls: bool = False,
+    has_auth: bool = False,
 ) -> Iterator[Cluster]:
     """A cluster that serves, with its data below `directory`. `settings` are lines of its
     configuration, `binary` another invoke-kvd than that of this tree."""
@@ -143,6 +144,8 @@ def serving(
     values = {"shards": str(SHARDS)} | {key.strip(): value.strip() for key, _, value in lines}
     cluster = Cluster(nodes, "bench", **values)
     try:
+        if has_auth:
+            cluster.require_authentication()
         if has_tls:
             cluster.use_tls(clients="required", peers="required")
         for node in cluster.nodes:

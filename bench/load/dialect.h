@@ -12,6 +12,7 @@
 enum { KEY_SIZE = 16 };
 
 struct request {
+    const char *token; /* of the project `default`, or empty */
     bool is_get;
     const char *key; /* KEY_SIZE characters */
     struct slice value;
@@ -20,8 +21,8 @@ struct request {
 };
 
 struct dialect {
-    /* What a new connection says first; no answer is counted for it. */
-    void (*greet)(struct buffer *out);
+    /* Writes what a new connection sends first. Returns the number of replies to wait for. */
+    unsigned (*greet)(struct buffer *out, const char *token);
     void (*ask)(struct buffer *out, const struct request *request);
     /* Takes what is whole at the front of `in`: its size goes to *used, the number of its answers
      * is added to *n. `out` gets what the protocol wants said in return. */
@@ -31,3 +32,5 @@ struct dialect {
 
 extern const struct dialect dialect_redis; /* RESP2 */
 extern const struct dialect dialect_etcd;  /* gRPC over HTTP/2; no TTL */
+extern const struct dialect dialect_rest;  /* Upstash REST; no TTL */
+extern const struct dialect dialect_api;   /* /api/v1/value; no TTL */

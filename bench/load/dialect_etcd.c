@@ -40,11 +40,13 @@ static void put_frame_head(struct buffer *out, size_t size, uint8_t type, uint8_
     put_big(out, stream, 4);
 }
 
-static void greet(struct buffer *out) {
+static unsigned greet(struct buffer *out, const char *token) {
+    (void)token;
     buffer_append_slice(out, slice_of("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"));
     put_frame_head(out, 0, FRAME_SETTINGS, 0, 0);
     put_frame_head(out, 4, FRAME_WINDOW, 0, 0);
     put_big(out, WINDOW_GRANTED, 4);
+    return 0;
 }
 
 /* A field whose name is number `index` of HPACK's static table. */

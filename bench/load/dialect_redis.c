@@ -5,8 +5,14 @@
 #include "bench/load/dialect.h"
 #include "protocol/resp.h"
 
-static void greet(struct buffer *out) {
-    (void)out;
+static unsigned greet(struct buffer *out, const char *token) {
+    if (token[0] == '\0') {
+        return 0;
+    }
+    resp_write_array(out, 2);
+    resp_write_bulk(out, slice_of("AUTH"));
+    resp_write_bulk(out, slice_of(token));
+    return 1;
 }
 
 static void ask(struct buffer *out, const struct request *request) {

@@ -93,7 +93,8 @@ static void put_batch(struct load *load, struct connection *connection) {
     for (uint32_t i = 0; i < options->pipeline && has_keys_left(load); i++) {
         char key[KEY_SIZE];
         write_key(load, key);
-        struct request request = {.is_get = options->is_get,
+        struct request request = {.token = options->token,
+                                  .is_get = options->is_get,
                                   .key = key,
                                   .value = slice_make(load->value, options->value_size),
                                   .ttl_s = options->ttl_s,
@@ -141,7 +142,7 @@ static enum error_code connect_one(struct load *load, struct connection *connect
     if (epoll_ctl(load->epoll, EPOLL_CTL_ADD, connection->fd, &event) != 0) {
         return error_set_errno(error, errno, "epoll_ctl");
     }
-    load->options->dialect->greet(&connection->out);
+    connection->n_due = load->options->dialect->greet(&connection->out, load->options->token);
     load->idle[load->n_idle++] = connection;
     return send_all(connection, error);
 }

@@ -19,6 +19,7 @@ struct load_options {
     uint32_t pipeline; /* requests in a batch */
     enum keys keys;
     uint64_t n_keys;
+    const char *token;
     bool is_get;
     size_t value_size;
     int64_t ttl_s;

@@ -16,6 +16,9 @@ static const char usage[] =
     "Sends SETs or GETs to a server on 127.0.0.1 and prints rate and latencies as JSON.\n"
     "\n"
     "  --etcd            speaks gRPC to etcd, not RESP\n"
+    "  --rest            uses the Upstash REST protocol\n"
+    "  --api             uses /api/v1/value\n"
+    "  --token TOKEN     authenticates for the project `default`\n"
     "  --connections N   (50)\n"
     "  --pipeline N      requests that a connection sends at once (1)\n"
     "  --get             GETs; else SETs\n"
@@ -60,6 +63,15 @@ static void set_option(struct load_options *options, struct buffer *behind, int 
         break;
     case 'e':
         options->dialect = &dialect_etcd;
+        break;
+    case 'R':
+        options->dialect = &dialect_rest;
+        break;
+    case 'A':
+        options->dialect = &dialect_api;
+        break;
+    case 'T':
+        options->token = optarg;
         break;
     case 'c':
         options->connections = (uint32_t)parse_number("--connections", optarg, 10000);
@@ -113,6 +125,9 @@ static void set_option(struct load_options *options, struct buffer *behind, int 
 static const struct option options_known[] = {
     {"port", required_argument, NULL, 'p'},
     {"etcd", no_argument, NULL, 'e'},
+    {"rest", no_argument, NULL, 'R'},
+    {"api", no_argument, NULL, 'A'},
+    {"token", required_argument, NULL, 'T'},
     {"connections", required_argument, NULL, 'c'},
     {"pipeline", required_argument, NULL, 'P'},
     {"get", no_argument, NULL, 'g'},
@@ -153,6 +168,7 @@ int main(int argc, char **argv) {
     struct buffer behind = {0};
     struct error error = {0};
     struct load_options options = {.dialect = &dialect_redis,
+                                   .token = "",
                                    .connections = 50,
                                    .pipeline = 1,
                                    .n_keys = 100000,
