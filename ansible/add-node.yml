@@ -14,7 +14,7 @@
         name: invoke_kv
         tasks_from: reach.yml
 
-- name: Validate the request
+- name: Validate the playbook arguments
   hosts: invoke_kv:&invoke_kv_up
   become: true
   gather_facts: false
@@ -26,7 +26,9 @@
           - node is defined
           - node in groups.invoke_kv
           - groups.invoke_kv | difference(ansible_play_hosts_all + groups.invoke_kv_down | default([])) | length == 0
-        fail_msg: "give -e node=HOST, a host of the group invoke_kv, and no --limit"
+        fail_msg: >-
+          Cannot add a node with these arguments. Pass -e node=HOST, where HOST is in the inventory group invoke_kv,
+          and do not use --limit.
         quiet: true
       run_once: true # noqa run-once
 
@@ -51,10 +53,11 @@
         that: node in ansible_play_hosts_all and running | difference(readers) | length >= voters | int > 0
         fail_msg: >-
           {% if node not in ansible_play_hosts_all %}
-          {{ node }} did not answer: {{ hostvars[node].invoke_kv_reached.msg | default('') | trim }}.
+          Cannot add {{ node }} because it is unreachable: {{ hostvars[node].invoke_kv_reached.msg | default('') | trim }}.
           {% else %}
-          {{ groups.invoke_kv | difference(running + readers + [node]) | join(', ') or 'none' }}: the node is not running, and the cluster needs
-          {{ voters }}. Repair the others first.
+          Cannot add {{ node }}: every voter of the existing cluster must be running and listed in the inventory.
+          Hosts without a running member: {{ groups.invoke_kv | difference(running + readers + [node]) | join(', ') or 'none' }}.
+          Repair the existing nodes or complete the inventory first.
           {% endif %}
           Nothing was changed
         quiet: true
@@ -74,7 +77,7 @@
           | unique | reject('equalto', hostvars[node].invoke_kv_node_id | int) | list | length }}
         voters: "{{ known if invoke_kv_replicas | default(0) | int > 0 else of_a_shard }}"
 
-    - name: Group the hosts
+    - name: Select the running members and the new host for configuration
       ansible.builtin.add_host:
         name: "{{ item }}"
         groups: "{{ 'invoke_kv_now' if item in running + [node] else 'invoke_kv_away' if item in readers else 'invoke_kv_later' }}"
@@ -105,7 +108,7 @@
         name: invoke_kv
         tasks_from: firewall.yml
 
-    - name: Reload the node
+    - name: Reload the node's configuration
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reread.yml
@@ -128,7 +131,7 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Run cluster add
+    - name: Add the member with invoke-kv cluster add
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: member_command.yml

@@ -24,7 +24,7 @@
       {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('invoke_kv_is_running')
       | map(attribute='inventory_hostname') | list }}
   tasks:
-    - name: Query the node
+    - name: Find out whether the node is running
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: state.yml
@@ -32,7 +32,8 @@
     - name: Check that at least one node is running
       ansible.builtin.assert:
         that: running | length > 0
-        fail_msg: no node is running on {{ ansible_play_hosts_all | join(', ') }}
+        fail_msg: >-
+          Cannot create a backup: no node is running on {{ ansible_play_hosts_all | join(', ') }}. Start the cluster first.
         quiet: true
       run_once: true # noqa run-once
 

@@ -9,7 +9,7 @@
 #
 # Pass -e dead=true to remove a dead host without connecting to it. The cluster refuses to remove a working node
 # while another one is down, which protects against naming the wrong host.
-- name: Validate the request
+- name: Validate the playbook arguments
   hosts: "invoke_kv:!{{ node | default('no_node_given') }}"
   become: true
   gather_facts: false
@@ -22,8 +22,9 @@
           - groups.invoke_kv | difference(ansible_play_hosts_all) | difference([node | default('')]) | length == 0
           - node in readers or left | length >= (1 if fewer_than_three | default(false) | bool else 3)
         fail_msg: >-
-          Give -e node=HOST, a host of the group invoke_kv, and no --limit. A cluster where fewer than three nodes
-          vote loses quorum if one fails. To proceed anyway, pass -e fewer_than_three=true
+          Cannot remove a node with these arguments. Pass -e node=HOST, where HOST is in the inventory group invoke_kv,
+          and do not use --limit. At least three voters must remain, because a smaller cluster loses quorum if one node
+          fails. To accept that risk, pass -e fewer_than_three=true.
         quiet: true
       run_once: true # noqa run-once
       vars:
@@ -58,7 +59,7 @@
         tasks_from: look.yml
       when: not dead | default(false) | bool
 
-    - name: Check that the data can be moved aside
+    - name: Check that the old data can be preserved on the same disk
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: can_set_aside.yml
@@ -85,7 +86,7 @@
       run_once: true # noqa run-once
       when: invoke_kv_is_placed and not dead | default(false) | bool and hostvars[node].invoke_kv_role | default('voter') == 'voter'
 
-    - name: Run cluster remove
+    - name: Remove the member with invoke-kv cluster remove
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: member_command.yml
@@ -134,7 +135,7 @@
       vars:
         invoke_kv_without: "{{ node }}"
 
-    - name: Reload the node
+    - name: Reload the node's configuration
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reread.yml

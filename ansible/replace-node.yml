@@ -17,7 +17,7 @@
       vars:
         invoke_kv_needs_all: true
 
-- name: Validate the request
+- name: Validate the playbook arguments
   hosts: invoke_kv
   become: true
   gather_facts: false
@@ -29,7 +29,9 @@
           - node is defined and node in groups.invoke_kv
           - node in readers or groups.invoke_kv | difference(readers) | length >= 3
           - groups.invoke_kv | difference(ansible_play_hosts_all) | length == 0
-        fail_msg: "pass -e node=HOST with a host of the group invoke_kv, without --limit; replacing a voter requires three voters"
+        fail_msg: >-
+          Cannot replace a node with these arguments. Pass -e node=HOST, where HOST is in the inventory group invoke_kv,
+          and do not use --limit. A voter can be replaced only in a cluster of at least three voters.
         quiet: true
       run_once: true # noqa run-once
       vars:
@@ -54,7 +56,7 @@
         tasks_from: can_replace.yml
       when: groups.invoke_kv_failed is defined and inventory_hostname == (groups.invoke_kv_working | default([node])) | first
 
-    - name: Check that the data can be moved aside
+    - name: Check that the old data can be preserved on the same disk
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: can_set_aside.yml
@@ -84,7 +86,7 @@
       vars:
         invoke_kv_aside: replaced
 
-- name: Retire the lost node's identity
+- name: Remove the lost node's membership so that its replacement can join
   hosts: invoke_kv_working
   become: true
   gather_facts: false
@@ -106,7 +108,7 @@
   roles:
     - role: invoke_kv
   post_tasks:
-    - name: Wait until the node has caught up and votes
+    - name: Wait until the node has caught up and the cluster is healthy
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: wait_healthy.yml

@@ -20,7 +20,7 @@
 #
 # CLUSTER must equal invoke_kv_cluster, as a confirmation. Hosts with data of another cluster are refused unless
 # you pass -e instead_of=ITS-NAME.
-- name: Validate the request
+- name: Validate the playbook arguments
   hosts: invoke_kv
   gather_facts: false
   any_errors_fatal: true
@@ -40,8 +40,9 @@
           - survivor == '' or survivor in groups.invoke_kv
           - survivor == '' or hostvars[survivor].invoke_kv_role | default('voter') == 'voter'
         fail_msg: >-
-          Give -e confirm={{ invoke_kv_cluster }}, no --limit, and one of -e backup=FOLDER, -e backup_on_hosts=FOLDER,
-          -e moment=TIME and -e survivor=HOST. The current data of all nodes is moved aside. The survivor must be a voter:
+          Cannot restore with these arguments. A restore stops all nodes and moves their current data aside, so confirm it
+          with -e confirm={{ invoke_kv_cluster }}, and do not use --limit. Pass exactly one source: -e backup=DIR,
+          -e backup_on_hosts=DIR, -e moment=TIME or -e survivor=HOST. The survivor must be a voter in the inventory:
           if it is a read replica, remove its invoke_kv_role.
         quiet: true
       run_once: true # noqa run-once
@@ -75,11 +76,13 @@
     - name: Check that the surviving node has data
       ansible.builtin.assert:
         that: not invoke_kv_is_blank
-        fail_msg: "{{ inventory_hostname }} has no data of the cluster {{ invoke_kv_cluster }}. Nothing was stopped"
+        fail_msg: >-
+          Cannot recover the cluster {{ invoke_kv_cluster }} from {{ inventory_hostname }}: its node is empty or has not joined
+          the cluster. Choose another host with -e survivor=HOST, or restore a backup. Nothing was stopped
         quiet: true
       when: inventory_hostname == survivor
 
-    - name: Check that the data can be moved aside
+    - name: Check that the old data can be preserved on the same disk
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: can_set_aside.yml
@@ -110,7 +113,7 @@
         tasks_from: bring_backup.yml
       when: backup != '' or backup_on_hosts != ''
 
-    - name: Restore the point in time into a staging directory
+    - name: Run point-in-time recovery into a staging directory
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: restore_beside.yml
@@ -143,7 +146,7 @@
   any_errors_fatal: true
   vars: *nothing_given
   tasks:
-    - name: Restore
+    - name: Restore the node from the backup
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: restore_node.yml
@@ -162,7 +165,7 @@
   any_errors_fatal: true
   vars: *nothing_given
   tasks:
-    - name: Recover
+    - name: Force a single-node cluster on the surviving node
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: recover_node.yml
@@ -184,7 +187,7 @@
   any_errors_fatal: true
   vars: *nothing_given
   tasks:
-    - name: Reset the service state before starting
+    - name: Clear earlier systemd failures of the service
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: reread.yml

@@ -70,7 +70,7 @@
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Retire the old certificate
+    - name: Move the old certificate aside
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: retire_certificate.yml
@@ -87,7 +87,7 @@
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Retire the old CA
+    - name: Remove the bundle that trusts the old CA from the controller
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: retire_authority.yml

@@ -16,7 +16,9 @@
         that:
           - step | default('') in ['issue', 'revoke']
           - groups.invoke_kv | difference(ansible_play_hosts_all) | length == 0
-        fail_msg: pass -e step=issue or -e step=revoke, and do not use --limit
+        fail_msg: >-
+          Cannot rotate credentials with these arguments. Pass -e step=issue to create the new secrets, or -e step=revoke
+          to revoke the old ones, and do not use --limit.
         quiet: true
       run_once: true # noqa run-once
 
@@ -33,7 +35,7 @@
       check_mode: false
       run_once: true # noqa run-once
 
-    - name: Run the step
+    - name: Issue the new secrets or revoke the old ones
       ansible.builtin.include_role:
         name: invoke_kv
         tasks_from: rotate_{{ step }}.yml

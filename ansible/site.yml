@@ -88,7 +88,7 @@
           {%- endfor -%}
           {{ waiting }}
 
-    - name: Restart an outdated archiver
+    - name: Restart the log archiver if it runs an outdated executable
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: archiver.yml

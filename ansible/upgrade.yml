@@ -47,7 +47,7 @@
         name: invoke_kv
         tasks_from: leaders.yml
 
-    - name: Sort the nodes
+    - name: Sort the nodes by the number of shards that they lead
       ansible.builtin.add_host:
         name: "{{ item.split(' ')[1] }}"
         groups: invoke_kv_in_order
@@ -83,7 +83,7 @@
   become: true
   gather_facts: false
   tasks:
-    - name: Restart an outdated archiver
+    - name: Restart the log archiver if it runs an outdated executable
       ansible.builtin.import_role:
         name: invoke_kv
         tasks_from: archiver.yml

@@ -81,7 +81,7 @@ groups:
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "Shard {{ $labels.shard }} of {{ $labels.cluster }} changes leader frequently"
-          description: "Look for slow disks, lost links or nodes that restart."
+          description: "Look for slow disks, network failures between nodes, or nodes that restart."
       - alert: InvokeKvPeerDisconnected
         expr: invokekv_peer_connected == 0
         for: 2m
@@ -110,8 +110,8 @@ groups:
         labels: {severity: page}
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
-          summary: "{{ $labels.instance }}: a replica differs from its leader"
-          description: "Keep the data directories and see docs/runbook.md, 'replicas differ'."
+          summary: "{{ $labels.instance }}: a replica's data differs from the shard leader's"
+          description: "Do not delete any data directory. See docs/runbook.md, 'replicas differ'."
       - alert: InvokeKvReplicaCorrupt
         expr: invokekv_replicas_quarantined > 0
         for: 15m
@@ -119,7 +119,7 @@ groups:
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
           summary: "{{ $labels.instance }}: a corrupt replica has not been rebuilt"
-          description: "Keep the data directories and see docs/corruption.md."
+          description: "Do not delete any data directory. See docs/corruption.md."
       - alert: InvokeKvDiskSuspect
         expr: invokekv_recent_corruptions >= 3
         labels: {severity: ticket}
@@ -133,7 +133,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
-          summary: "{{ $labels.instance }}: shard {{ $labels.shard }} is {{ $value }} s behind"
+          summary: "{{ $labels.instance }}: the replica of shard {{ $labels.shard }} is {{ $value }} s behind its leader"
       - alert: InvokeKvFollowerBehind
         expr: |
           invokekv_raft_follower_lag_entries > 100000 unless on (job, instance, shard, node) (
@@ -143,7 +143,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
-          summary: "Node {{ $labels.node }} is lagging in shard {{ $labels.shard }}"
+          summary: "Node {{ $labels.node }} is {{ $value }} log entries behind the leader of shard {{ $labels.shard }}"
       # Half an hour covers `repair_after` and most repairs. A partitioned node sees all peers as down, and is
       # not ready.
       - alert: InvokeKvShardsShort
@@ -164,14 +164,14 @@ groups:
         labels: {severity: ticket}
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#membership-and-placement
-          summary: "A split in {{ $labels.cluster }} is stuck: see `invoke-kv cluster status`"
+          summary: "A shard split in {{ $labels.cluster }} is stuck: see `invoke-kv cluster status`"
       - alert: InvokeKvApplyBehind
         expr: invokekv_raft_apply_lag_entries > 10000
         for: 5m
         labels: {severity: ticket}
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
-          summary: "{{ $labels.instance }}: shard {{ $labels.shard }} applies more slowly than it commits"
+          summary: "{{ $labels.instance }}: shard {{ $labels.shard }} has a backlog of {{ $value }} committed log entries to apply"
       # Each node reports the last backup status that it received, which may be stale if the node was down.
       # Also fires while the backup target contains a backup that is marked as corrupt.
       - alert: InvokeKvBackupFails
@@ -338,4 +338,4 @@ groups:
         labels: {severity: ticket}
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups
-          summary: "The archive of {{ $labels.cluster }} has a gap: point-in-time recovery cannot reach times within it"
+          summary: "The log archive of {{ $labels.cluster }} has a gap: point-in-time recovery cannot reach times within it"

@@ -144,7 +144,7 @@ def step_remove(context):
     assert all(shard["voters"] == 3 for shard in status["shards"]), status
     context.lab.remove_host(4)
     output = context.play("remove-node.yml", "-e", "node=kv3", fails=True)
-    assert "loses quorum if one fails" in output, output
+    assert "At least three voters must remain" in output, output
     context.wait_healthy()
 
 

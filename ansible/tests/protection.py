@@ -46,7 +46,7 @@ def step_certificates(context):
     os.rename(key, key + ".elsewhere")
     before = sorted(os.listdir(os.path.dirname(key)))
     output = context.play("rotate-certs.yml", fails=True)
-    assert "nothing can be signed here" in output, output
+    assert "cannot sign certificates" in output, output
     assert sorted(os.listdir(os.path.dirname(key))) == before
     os.rename(key + ".elsewhere", key)
 

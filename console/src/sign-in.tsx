@@ -48,7 +48,7 @@ export function SignIn(props: {
             {props.over_at_ms !== null && error === null && (
                 <Notice tone="plain" title="Your session has ended" role="status">
                     <p>
-                        At {clock(props.over_at_ms)}. Sessions end ten minutes after the page is closed, after twelve hours, or when a secret changes. Applications are unaffected.
+                        It ended at {clock(props.over_at_ms)}. Sessions end ten minutes after the page is closed, after twelve hours, or when a secret changes. Applications are unaffected.
                         {props.has_sealed && " Your unsaved changes are kept: sign in as the same user to continue."}
                     </p>
                 </Notice>

@@ -34,7 +34,7 @@ chaos() {
     if [ "$(id -u)" -ne 0 ]; then
         say "SKIPPED network, disk and clock faults: they need root"
     elif ! unshare --net true 2>/dev/null; then
-        say "SKIPPED chaos/run: as root, it needs network namespaces"
+        say "SKIPPED chaos/run: it needs network namespaces when run as root, and they are unavailable"
         return 0
     elif [ ! -c /dev/fuse ] || ! true 2>/dev/null <>/dev/fuse; then
         say "SKIPPED disk faults: they need access to /dev/fuse"

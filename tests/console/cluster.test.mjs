@@ -112,7 +112,7 @@ test("a save does not overwrite what somebody else wrote, unless told to", async
     await button(page, "Save").click();
     await sees(page, "Another client changed this key");
     assert.equal((await ask("GET", "key", { project: "race", key: "k" })).value, "theirs");
-    await button(page, "Overwrite it with mine").click();
+    await button(page, "Overwrite with my edit").click();
     await page.getByRole("region", { name: "Value" }).getByText("mine").waitFor();
     await close(page);
 });

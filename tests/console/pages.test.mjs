@@ -233,11 +233,11 @@ test("what is typed for a key stays until it is saved or thrown away", async () 
         mock.set("shop", "user:000001:visits", Buffer.from("theirs"), null);
         await sees(page, "Another client changed this key");
         assert.equal(await button(page, "Save").count(), 0);
-        await button(page, "Show theirs").click();
+        await button(page, "Show the current value").click();
         await sees(page, "theirs");
         await button(page, "Continue editing").click();
         await typed();
-        await button(page, "Overwrite it with mine").click();
+        await button(page, "Overwrite with my edit").click();
         await button(page, "Edit").click();
         await typed();
 

@@ -38,7 +38,7 @@ export const SITUATIONS = {
     },
     "full-disk": {
         options: { trouble: "disk" },
-        answers: ["All shards are read-only", "All writers", /1 min 35 s ago/, "nodes 1 and 2 are low on disk space", "Free disk space"],
+        answers: ["All shards are read-only", "All clients that write", /1 min 35 s ago/, "nodes 1 and 2 are low on disk space", "Free disk space"],
     },
     "no-backup": {
         options: { trouble: "backup" },
@@ -48,12 +48,12 @@ export const SITUATIONS = {
     conflict: {
         hash: KEY,
         act: edit,
-        answers: ["Your edit is not saved", "review the new value", /detected at (\S+ )?\d\d:\d\d/, "Another client changed", "Overwrite it with mine"],
+        answers: ["Your edit is not saved", "review the new value", /detected at (\S+ )?\d\d:\d\d/, "Another client changed", "Overwrite with my edit"],
     },
     "signed-out": {
         options: { auth: "required" },
         act: end,
-        answers: ["Your session has ended", "Applications are unaffected", /At (\S+ )?\d\d:\d\d/, "ten minutes after", "Sign in"],
+        answers: ["Your session has ended", "Applications are unaffected", /ended at (\S+ )?\d\d:\d\d/, "ten minutes after", "Sign in"],
     },
     phone: {
         options: { trouble: "majority" },

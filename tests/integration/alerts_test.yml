@@ -112,8 +112,8 @@ tests:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
-              summary: "a: a replica differs from its leader"
-              description: "Keep the data directories and see docs/runbook.md, 'replicas differ'."
+              summary: "a: a replica's data differs from the shard leader's"
+              description: "Do not delete any data directory. See docs/runbook.md, 'replicas differ'."
       - eval_time: 3m
         alertname: InvokeKvDiskFull
         exp_alerts:
@@ -187,7 +187,7 @@ tests:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups
-              summary: "The archive of shop has a gap: point-in-time recovery cannot reach times within it"
+              summary: "The log archive of shop has a gap: point-in-time recovery cannot reach times within it"
 
   - name: readers that are down take no majority away, nor make one
     interval: 15s
@@ -381,14 +381,14 @@ tests:
           - exp_labels: {severity: ticket, job: kv, instance: a, shard: "0", node: "2"}
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
-              summary: "Node 2 is lagging in shard 0"
+              summary: "Node 2 is 500000 log entries behind the leader of shard 0"
       - eval_time: 15m
         alertname: InvokeKvReplicaStale
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, instance: b, shard: "0"}
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
-              summary: "b: shard 0 is 90 s behind"
+              summary: "b: the replica of shard 0 is 90 s behind its leader"
       - eval_time: 15m
         alertname: InvokeKvWallClocksDiffer
         exp_alerts:
@@ -471,7 +471,7 @@ tests:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#membership-and-placement
-              summary: "A split in shop is stuck: see `invoke-kv cluster status`"
+              summary: "A shard split in shop is stuck: see `invoke-kv cluster status`"
 
   - name: of many shards, one is named by a node that is cut off, and later has no leader
     interval: 15s
@@ -529,4 +529,4 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
               summary: "a: a corrupt replica has not been rebuilt"
-              description: "Keep the data directories and see docs/corruption.md."
+              description: "Do not delete any data directory. See docs/corruption.md."

@@ -140,7 +140,7 @@ async function errorOf(response: Response): Promise<ApiError> {
         const { error } = (await response.json()) as { error: { code: string; message: string } };
         return new ApiError(response.status, error.code, error.message);
     } catch {
-        return new ApiError(response.status, "ERR", `the node answered with status ${response.status}`);
+        return new ApiError(response.status, "ERR", `the node returned an unexpected response with HTTP status ${response.status}`);
     }
 }
 

@@ -41,7 +41,7 @@ function wordsOf({ kind, node, shards, text }: Mark): string {
         started: `node ${node} started`,
         down: `node ${node} went down`,
         up: `node ${node} came back up`,
-        leads: `node ${node} leads ${led}`,
+        leads: `node ${node} became the leader of ${led}`,
         disk_full: `the disk of node ${node} was nearly full`,
         disk_has_room: `the disk of node ${node} had free space again`,
         backup_failed: `a backup failed on ${text}`,

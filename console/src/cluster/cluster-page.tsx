@@ -50,8 +50,8 @@ function whoOf(cluster: Cluster): string {
     const full = cluster.nodes.filter((node) => isDiskFull(node)).map((node) => node.id);
     if (full.length > 0) {
         return cluster.shards.every((shard) => areMostVotersAmong(shard, full))
-            ? "All writers; reads and deletes still work"
-            : "Writers to shards led by a full node; other shards are unaffected";
+            ? "All clients that write; reads and deletes still work"
+            : "Clients that write to shards whose leader has a nearly full disk; other shards are unaffected";
     }
     return "No impact: every key is served";
 }

@@ -31,7 +31,7 @@ function toneOf(cluster: Cluster, replica: Replica): string {
 }
 
 function wordsOf(cluster: Cluster, replica: Replica): string {
-    const pace = replica.lag === null || replica.lag < LAG_USUAL ? "in sync" : `${number(replica.lag)} behind`;
+    const pace = replica.lag === null || replica.lag < LAG_USUAL ? "in sync" : `${plural(replica.lag, "entry", "entries")} behind`;
     switch (replica.role) {
         case "leader":
             return "leader";
@@ -45,7 +45,7 @@ function wordsOf(cluster: Cluster, replica: Replica): string {
             if (isPlaced(cluster)) {
                 return isArriving(cluster, replica) ? "moving here" : `learner, ${pace}`;
             }
-            return replica.lag === null ? "joining" : `joining, ${number(replica.lag)} behind`;
+            return replica.lag === null ? "joining" : `joining, ${plural(replica.lag, "entry", "entries")} behind`;
         case "reader":
         case "follower":
             return pace;

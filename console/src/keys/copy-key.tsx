@@ -25,7 +25,7 @@ async function copy(from: Source, project: string, key: string, is_move: boolean
             await send("DELETE", "key", query);
         } catch (error) {
             if (error instanceof ApiError && error.code === "CHANGED") {
-                throw new ApiError(409, "LEFT", "Another client changed the key. Compare the two keys.");
+                throw new ApiError(409, "LEFT", "Another client changed the old key after it was copied. Compare both keys, then delete the one you do not need.");
             }
             throw error;
         }

@@ -102,10 +102,10 @@ export function Editor(props: {
                     actions={
                         <>
                             <button type="button" onClick={leave}>
-                                Show theirs
+                                Show the current value
                             </button>
                             <button type="button" class="danger" disabled={busy} onClick={() => void save(null)}>
-                                Overwrite it with mine
+                                Overwrite with my edit
                             </button>
                         </>
                     }

@@ -20,7 +20,7 @@ export function ExpiryField(props: { label: string; text: string; onText: (text:
     return (
         <TextField
             {...props}
-            hint="such as 30s, 5m, 1h30m or 7d; empty: never"
+            hint="such as 30s, 5m, 1h30m or 7d; leave empty for no expiry"
             error={is_wrong ? "Enter a duration such as 30s, 5m, 1h30m or 7d" : null}
         />
     );

@@ -15,7 +15,7 @@ interface Counted {
 }
 
 const FORMATS = [
-    ["lines", "Lines", "One line for each key; keeps every byte and expiry", "jsonl"],
+    ["lines", "Lines", "JSON Lines, one key per line; preserves binary values and expiries", "jsonl"],
     ["object", "Object", "One JSON object; for values that are JSON, without expiries", "json"],
     ["csv", "Table", "CSV for spreadsheets; for values that are text", "csv"],
 ] as const;
@@ -52,7 +52,7 @@ export function Export({ project, onClose }: { project: string; onClose: () => v
                 </fieldset>
                 <TextField
                     label="Only keys that begin with"
-                    hint="empty: all keys"
+                    hint="leave empty to export all keys"
                     text={prefix}
                     onText={setPrefix}
                     input={{ class: "code", spellcheck: false }}
@@ -120,7 +120,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                     void start();
                 }}
             >
-                <Field label="File" hint="an export, or a table: CSV, a dump of PostgreSQL, MySQL or SQLite">
+                <Field label="File" hint="an invoke-kv export, a CSV file, or a PostgreSQL, MySQL or SQLite table dump">
                     {(attributes) => (
                         <input
                             {...attributes}
@@ -152,7 +152,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                             {plural(checked.keys, "key")}, {bytes(checked.bytes)}
                         </p>
                         {checked.left_out_columns !== undefined && (
-                            <p>Skipped: {checked.left_out_columns.join(", ")}</p>
+                            <p>Skipped columns: {checked.left_out_columns.join(", ")}</p>
                         )}
                     </Notice>
                 )}

@@ -84,7 +84,7 @@ export function NewProject({ onClose }: { onClose: () => void }): JSX.Element {
                     onText={setName}
                     input={{ required: true, spellcheck: false }}
                 />
-                <QuotaField text={quota} hint="such as 512 MiB; empty: the default quota" onText={setQuota} />
+                <QuotaField text={quota} hint="such as 512 MiB; leave empty for the default quota" onText={setQuota} />
                 <label class="check">
                     <input
                         type="checkbox"

@@ -31,7 +31,7 @@ function Quota({ project, onDone }: { project: Project; onDone: () => void }): J
         >
             <QuotaField label="Maximum size of keys and values" text={text} hint={`in use: ${bytes(project.used_bytes)}`} onText={setText} />
             {is_changed && quota_bytes < project.used_bytes && (
-                <Notice tone="warning" title="This is below the current usage">
+                <Notice tone="warning" title="This quota is below the current usage">
                     <p>Existing keys are kept, but the project cannot grow until its usage is below the quota.</p>
                 </Notice>
             )}

@@ -64,7 +64,7 @@ export function Failure({ error, retry }: { error: ApiError; retry?: () => void 
         NOSPACE: ["A disk is nearly full", error.message],
         BUSY: ["The node is busy", error.message],
         STALE: ["The node is catching up", error.message],
-        UNCERTAIN: ["The outcome is unknown", error.message],
+        UNCERTAIN: ["The change may or may not have been applied", error.message],
         CHANGED: ["Another client changed the key", error.message],
     };
     const [title, text] = words[error.code] ?? ["The request failed", error.message];
@@ -213,7 +213,7 @@ export function Copy({ text, label = "Copy" }: { text: string; label?: string })
             await navigator.clipboard.writeText(text);
             setSaid("Copied");
         } catch {
-            setSaid("Select and copy it by hand");
+            setSaid("Copy failed: copy the text manually");
         }
         setTimeout(() => setSaid(""), 2500);
     };

@@ -77,7 +77,7 @@ argument_specs:
         default: 8
       invoke_kv_replicas:
         description:
-          - Nodes that vote in each shard, 3 to 9, the same for all hosts. With 0 every node has every shard.
+          - Replication factor (voters per shard), 3 to 9, the same for all hosts. With 0, every node stores every shard.
           - Required for more than 16 voting nodes. Releases without replica placement accept only 0.
         type: int
         default: 0

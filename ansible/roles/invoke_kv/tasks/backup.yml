@@ -44,7 +44,7 @@
 
     - name: Report the failure
       ansible.builtin.fail:
-        msg: The backup failed; earlier backups are intact. The reason is above.
+        msg: The backup failed; earlier backups are intact. See the failed task above for the cause.
 
 - name: Copy the backup to the controller
   when: invoke_kv_backup_fetch_dir | length > 0 and not ansible_check_mode

@@ -6,17 +6,18 @@
     fail_msg: >-
       {% if not has_its_data %}
       {{ inventory_hostname }} is node {{ invoke_kv_there.node }} of the cluster {{ invoke_kv_there.cluster }}, with
-      {{ invoke_kv_there.shards }} shards. This inventory ({{ inventory_dir }}) calls it node {{ invoke_kv_node_id }} of
+      {{ invoke_kv_there.shards }} shards. This inventory ({{ inventory_dir }}) defines it as node {{ invoke_kv_node_id }} of
       {{ invoke_kv_cluster }}, with {{ invoke_kv_shards }} shards; these values cannot be changed.
-      {{ 'To reassign the host to ' ~ invoke_kv_cluster ~ ': -e instead_of=' ~ invoke_kv_there.cluster ~ '.' if takes_data_away else
+      {{ 'To reassign the host to ' ~ invoke_kv_cluster ~ ', pass -e instead_of=' ~ invoke_kv_there.cluster ~ '.' if takes_data_away else
       'The node has no data yet: to start over, stop invoke-kv there and remove ' ~ invoke_kv_data_dir ~ '.' if invoke_kv_is_blank else '' }}
       {% elif not knows_its_authority %}
       {{ inventory_hostname }} is a node of the cluster {{ invoke_kv_cluster }}, but trusts a CA that
       {{ invoke_kv_pki_dir }} does not have: this is not the inventory that set the cluster up, or its folders pki and
-      secrets are missing. Copy them here. To rotate the CA, keep the old certificate there as ca.pem.old.
+      secrets are missing. Copy them from the original inventory. If you are replacing the CA, keep the old certificate
+      as {{ invoke_kv_pki_dir }}/ca.pem.old.
       {% else %}
       {{ inventory_hostname }} is a node of the cluster {{ invoke_kv_cluster }}, whose secrets this inventory does not
-      have: copy the directory {{ invoke_kv_secrets_dir }} here, or set invoke_kv_admin_secret and
+      have: copy the directory {{ invoke_kv_secrets_dir }} from the original inventory, or set invoke_kv_admin_secret and
       invoke_kv_service_secret.
       {% endif %}
       Nothing was changed

@@ -1,5 +1,5 @@
 # Puts the backup where the node's user can read it, on the disk that the data is on: invoke_kv_beside ~ 'restore'
-- name: Measure the backup
+- name: Measure the size of the backup
   ansible.builtin.command:
     argv: [du, -sk, "{{ backup or backup_on_hosts }}"]
   register: invoke_kv_backup_size
@@ -17,7 +17,7 @@
         rm -rf "$1"
         free=$(df --output=avail -k "$(dirname "$1")" | tail -n 1)
         [ "$free" -ge $(($2 * 2 + 65536)) ] || {
-          echo "$(dirname "$1") has $((free / 1024)) MiB left; the backup needs twice its $(($2 / 1024)) MiB. Nothing was stopped" >&2
+          echo "Cannot restore: $(dirname "$1") has $((free / 1024)) MiB free, but needs $(($2 / 512 + 64)) MiB. Free disk space first. Nothing was stopped" >&2
           exit 1
         }
       - sh

@@ -14,6 +14,7 @@
       - not hostvars[node].invoke_kv_is_running or hostvars[node].invoke_kv_is_blank
       - invoke_kv_status.rc in [0, 1]
     fail_msg: >-
-      Other nodes have failed: {{ groups.invoke_kv_failed | join(', ') }}. {{ node }} can be replaced only if it is not
-      working either, and if every shard has a quorum without it. Nothing was changed
+      Cannot replace {{ node }}: it is still a running member, or a shard has no quorum without it.
+      Other nodes have failed: {{ groups.invoke_kv_failed | join(', ') }}. Repair or replace those first. If quorum is
+      permanently lost, use restore.yml. Nothing was changed
     quiet: true

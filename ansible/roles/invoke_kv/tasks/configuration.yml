@@ -26,7 +26,7 @@
   vars:
     checked: /run/invoke-kv-checked.conf
 
-- name: Give the backup jobs the same node list
+- name: Update the node list in the backup configuration
   ansible.builtin.import_tasks: backup_login.yml
   vars:
     invoke_kv_login_mode: configure

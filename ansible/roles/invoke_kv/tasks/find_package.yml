@@ -33,8 +33,8 @@
   ansible.builtin.assert:
     that: invoke_kv_package.rc == 0
     fail_msg: >-
-      {{ inventory_hostname }} finds no package invoke-kv {{ invoke_kv_find }}: neither in /var/cache/invoke-kv, where it
-      keeps earlier packages, nor through apt. List the file in invoke_kv_package_files. Nothing was changed
+      Cannot find the package invoke-kv {{ invoke_kv_find }} on {{ inventory_hostname }}, either in the package cache
+      /var/cache/invoke-kv or through apt. Add the package file to invoke_kv_package_files. Nothing was changed
     quiet: true
 
 - name: Record the package path

@@ -24,7 +24,7 @@
         for address in $found; do echo "$name $address"; done
       done
 
-- name: Write the rules, and the unit that loads them
+- name: Write the firewall rules and the systemd unit that loads them
   invoke_kv_files:
     files:
       - path: /etc/nftables.d
@@ -36,7 +36,7 @@
         content: "{{ lookup('ansible.builtin.file', 'invoke-kv-firewall.service', rstrip=false) }}"
   register: invoke_kv_firewall_files
 
-- name: Load the rules now and at boot
+- name: Load the firewall rules now and at boot
   ansible.builtin.systemd_service:
     name: invoke-kv-firewall.service
     daemon_reload: true
@@ -46,7 +46,7 @@
   when: not (ansible_check_mode and invoke_kv_firewall_files is changed)
 
 # A line that keeps the host's own rules from being loaded when the file is missing.
-- name: Remove the include from the host's firewall rules
+- name: Remove the obsolete invoke-kv include line from /etc/nftables.conf
   ansible.builtin.lineinfile:
     path: /etc/nftables.conf
     line: include "/etc/nftables.d/invoke-kv.nft"

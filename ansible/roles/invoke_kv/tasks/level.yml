@@ -1,5 +1,5 @@
 # When the cluster uses the feature level of a new release, which no node can go back from.
-- name: Set the delay for automatic finalization, if configured
+- name: Set the delay before upgrades finalize automatically, if configured
   ansible.builtin.command:
     argv:
       - sh

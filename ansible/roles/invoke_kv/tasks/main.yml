@@ -1,7 +1,7 @@
 - name: Install and configure the node
   ansible.builtin.import_tasks: prepare.yml
 
-- name: Reload the node
+- name: Reload the node's configuration
   ansible.builtin.import_tasks: reread.yml
 
 # It does not wait: a new node starts only when all the others have.

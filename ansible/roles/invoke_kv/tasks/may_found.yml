@@ -4,12 +4,13 @@
     that: [are_all_blank, others | length == 0, missing | length == 0, are_enough]
     fail_msg: >-
       {% if not are_all_blank %}
-      {{ blank | join(', ') }} {{ 'has' if blank | length == 1 else 'have' }} no data of the cluster {{ invoke_kv_cluster }}.
+      {{ blank | join(', ') }} {{ 'has' if blank | length == 1 else 'have' }} an empty data directory or never joined
+      the cluster {{ invoke_kv_cluster }}, and this run cannot bootstrap a new cluster.
       Bootstrapping requires all hosts, with empty data directories and without --limit{{ '; ' ~
       groups.invoke_kv_down | join(', ') ~ ' did not answer' if groups.invoke_kv_down is defined else '' }}. If the cluster
       already exists, use add-node.yml for a new host, replace-node.yml for one that lost its disk.
       {% elif others | length > 0 %}
-      {{ invoke_kv_pki_dir }} has certificates of a cluster {{ invoke_kv_cluster }} with other nodes
+      {{ invoke_kv_pki_dir }} already has certificates for nodes of {{ invoke_kv_cluster }} that are not in this inventory
       ({{ others | join(', ') }}). Put {{ blank | join(', ') }} into the inventory of that cluster and run add-node.yml; or,
       if that cluster no longer exists, move the directory away.
       {% elif missing | length > 0 %}

@@ -1,5 +1,5 @@
 # Gives a command about members, invoke_kv_member_command, which waits until it is carried out.
-- name: Run the membership command
+- name: Change the cluster membership
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + invoke_kv_member_command }}"
   register: invoke_kv_command

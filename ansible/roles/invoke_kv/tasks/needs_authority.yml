@@ -17,6 +17,6 @@
   ansible.builtin.assert:
     that: invoke_kv_authority_begun.stat.exists or (invoke_kv_authority_key.stat.exists and invoke_kv_authority_key.stat.size > 0)
     fail_msg: >-
-      {{ invoke_kv_pki_dir }} has no ca.key, so nothing can be signed here. If you use an external CA, replace
+      {{ invoke_kv_pki_dir }} has no ca.key, so this playbook cannot sign certificates. If you use an external CA, replace
       the old files with the ones that it issued, and run site.yml
     quiet: true

@@ -16,7 +16,7 @@
   changed_when: "'Python is new' in invoke_kv_reached.stdout | default('')"
   check_mode: false
 
-- name: Group the hosts
+- name: Group the hosts by whether they are reachable
   ansible.builtin.group_by:
     key: "invoke_kv_{{ 'down' if invoke_kv_reached.unreachable | default(false) else 'up' }}"
   changed_when: false

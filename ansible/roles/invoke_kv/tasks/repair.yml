@@ -45,6 +45,6 @@
   ansible.builtin.assert:
     that: invoke_kv_started.rc == 0
     fail_msg: >-
-      {{ inventory_hostname }} does not start with {{ invoke_kv_wanted }} either; no running node was changed. The end of its
-      journal: {{ invoke_kv_started.stderr }}
+      {{ inventory_hostname }} was down before this run and still does not start with version {{ invoke_kv_wanted }};
+      no running node was changed. The end of its journal: {{ invoke_kv_started.stderr }}
     quiet: true

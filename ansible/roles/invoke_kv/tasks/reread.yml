@@ -1,6 +1,6 @@
 # Always, not only after a change: a run that was cut off may have left files that nobody has read. What has to be
 # restarted is told, and waits until the cluster can spare it; a node that holds nothing does not wait.
-- name: Reload a running member, or reset the service of a stopped or joining node
+- name: Reload the configuration, or prepare a stopped or joining node for a fresh start
   ansible.builtin.command:
     argv:
       - sh

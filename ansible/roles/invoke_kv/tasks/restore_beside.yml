@@ -1,10 +1,11 @@
 # Makes the data of the moment beside the present data, while the nodes still run: what cannot be had is known
 # before anything is stopped.
-- name: Check that the restore time is absolute
+- name: Check that all nodes are stopped if moment=latest
   ansible.builtin.assert:
     that: moment != 'latest' or ansible_play_hosts_all | map('extract', hostvars) | selectattr('invoke_kv_is_running') | length == 0
     fail_msg: >-
-      The archive keeps growing while nodes are running: specify a time, such as -e moment=2026-12-20T14:03:07, or stop all
+      Cannot restore with moment=latest while nodes are running, because the log archive keeps growing:
+      specify a time, such as -e moment=2026-12-20T14:03:07, or stop all
       nodes. Nothing was stopped
     quiet: true
   run_once: true

@@ -1,4 +1,4 @@
-- name: Retire the old CA
+- name: Remove the bundle that trusts the old CA from the controller
   ansible.builtin.file:
     path: "{{ invoke_kv_pki_dir }}/{{ item }}"
     state: absent

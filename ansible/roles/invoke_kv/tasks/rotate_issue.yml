@@ -1,4 +1,4 @@
-- name: Generate the next admin and service secrets
+- name: Generate the new admin and service secrets
   ansible.builtin.command:
     argv: [sh, -euc, 'umask 077; openssl rand -hex 32 >"$1.new"; mv "$1.new" "$1"', sh, "{{ next_file }}"]
     creates: "{{ next_file }}"
@@ -14,7 +14,7 @@
 - name: Install the secrets
   ansible.builtin.import_tasks: certificates.yml
 
-- name: Reload the node
+- name: Reload the node's configuration
   ansible.builtin.import_tasks: reread.yml
 
 - name: Rotate the credential of the backup jobs
@@ -22,7 +22,7 @@
   vars:
     invoke_kv_login_mode: rotate
 
-- name: Create the next credential of Prometheus and the next token
+- name: Create a new Prometheus credential and a new project token
   ansible.builtin.include_tasks: issue_secret.yml
   loop: "{{ invoke_kv_rotated }}"
   when: saved is exists and (saved ~ '.next') is not exists

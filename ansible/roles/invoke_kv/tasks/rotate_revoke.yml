@@ -1,5 +1,5 @@
 # A secret begins with a prefix of four characters and its public ID.
-- name: Revoke the old credential of Prometheus and the old token
+- name: Revoke the old Prometheus credential and the old project token
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + item.revoke + [old_id] }}"
   loop: "{{ invoke_kv_rotated }}"
@@ -24,5 +24,5 @@
 - name: Install the secrets
   ansible.builtin.import_tasks: certificates.yml
 
-- name: Reload the node
+- name: Reload the node's configuration
   ansible.builtin.import_tasks: reread.yml

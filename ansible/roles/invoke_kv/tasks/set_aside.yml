@@ -1,5 +1,5 @@
 # Moves the data of a node that is stopped away: never removed, it may be the last copy of something.
-- name: Move the data
+- name: Move the old data to a timestamped directory
   ansible.builtin.script: set-aside move {{ invoke_kv_data_dir }} {{ invoke_kv_beside }} {{ invoke_kv_aside }}
   register: invoke_kv_moved
   changed_when: "'set aside' in invoke_kv_moved.stdout | default('')"

@@ -1,6 +1,6 @@
 # What the host has, as facts: invoke_kv_is_running, invoke_kv_is_blank, invoke_kv_beside, and invoke_kv_there with
 # `cluster`, `node` and `shards` of its data, the `authorities` that it trusts, and whether it still founds.
-- name: Read the service state and the data directory's identity
+- name: Read the service state, and the cluster name and node ID stored on disk
   ansible.builtin.command:
     argv:
       - sh
@@ -32,7 +32,7 @@
   changed_when: false
   check_mode: false
 
-- name: Record the state
+- name: Record whether the node is running and has joined a cluster
   ansible.builtin.set_fact:
     # One that failed and is to start again in a moment does not run.
     invoke_kv_is_running: "{{ said is search(runs) and 'SubState=auto-restart' not in said }}"

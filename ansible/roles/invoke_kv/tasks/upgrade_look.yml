@@ -45,12 +45,12 @@
   changed_when: false
   check_mode: false
 
-- name: Check that the host has a node
+- name: Check that a node is installed on the host
   ansible.builtin.assert:
     that: "'Node=no' not in invoke_kv_query.stdout"
     fail_msg: >-
-      {{ inventory_hostname }} has no node yet: site.yml bootstraps a cluster, add-node.yml adds a host to one. Nothing was
-      changed
+      Cannot upgrade: {{ inventory_hostname }} has no node yet. Run site.yml to bootstrap a cluster, or add-node.yml to
+      add the host to an existing one. Nothing was changed
     quiet: true
 
 - name: Check the shard files
@@ -63,7 +63,7 @@
 - name: Determine the target version
   ansible.builtin.import_tasks: wanted.yml
 
-- name: Decide what to do
+- name: Determine whether the node needs an upgrade, a restart or a repair
   ansible.builtin.set_fact:
     invoke_kv_step: "{{ step }}"
     invoke_kv_story: "{{ stories[step] }}"
