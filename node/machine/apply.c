@@ -86,11 +86,12 @@ enum error_code apply_check_quota(const struct batch_context *batch, const struc
         return ERROR_NONE;
     }
     enum error_code code = ERROR_NONE;
+    bool fits = false;
     if (project != NULL) {
-        code = expiry_reclaim(batch->machine, project, wanted - quota, error);
+        code = expiry_reclaim(batch->machine, project, added - removed, &fits, error);
         wanted -= used - project->used_bytes;
     }
-    if (wanted > quota) {
+    if (!fits) {
         result_set_error(result, ERROR_QUOTA, "project %s: %" PRIu64 " of %" PRIu64 " bytes",
                          project_label(command->project).text, wanted, quota);
     }

@@ -104,22 +104,29 @@ enum error_code expiry_settle(struct machine *machine, struct error *error) {
 
 /* ---- quotas ---- */
 
+/* A project can be far above a quota that was lowered. Only purging all of its expired keys would
+ * show whether a write fits. After this many, it is enough that the write does not increase the
+ * project's usage. The number decides results, so all replicas must agree on it. */
+enum { RECLAIM_KEYS = 256 };
+
 enum error_code expiry_reclaim(struct machine *machine, const struct project *project,
-                               uint64_t bytes, struct error *error) {
+                               uint64_t growth, bool *fits, struct error *error) {
     const struct due_range range = {.purged_ms = machine->expiry.purged_ms,
                                     .until_ms = machine->state.clock_ms,
                                     .project = project->id,
                                     .epoch = project->epoch};
     uint64_t used_bytes = project->used_bytes;
     enum error_code code = ERROR_NONE;
-    while (code == ERROR_NONE && range.purged_ms < range.until_ms &&
-           used_bytes - project->used_bytes < bytes) {
+    *fits = false;
+    for (uint64_t n = 1; code == ERROR_NONE && range.purged_ms < range.until_ms && !*fits; n++) {
         struct expired_row first;
         code = lsm_first_expired(machine->lsm, range, &first, error);
         if (first.expires_at_ms == 0) {
             break;
         }
         code = remove_indexed(machine, &first, error);
+        uint64_t wanted = project->used_bytes + growth;
+        *fits = wanted <= project->quota || (n >= RECLAIM_KEYS && wanted <= used_bytes);
     }
     return code;
 }

@@ -221,6 +221,20 @@ EXPIRY_TEST(a_write_at_the_quota_purges_only_what_it_needs) {
     }
 }
 
+EXPIRY_TEST(a_write_far_above_the_quota_does_not_purge_the_whole_backlog) {
+    uint8_t quota[8];
+    load("p", MANY, 1000, 0);
+    at(10);
+    add(&f.batch, COMMAND_PROJECT_SET_QUOTA, "p", (struct slice[]){number(quota, 100)}, 1);
+    fixture_apply(&f);
+    at(1000);
+    set_numbered("p", MANY, slice_of("v"), 0);
+    apply_only();
+    assert_int_equal(f.results[0].code, ERROR_NONE);
+    assert_in_range(MANY - keys(), 1, STEP_WORK_MAX);
+    fixture_recount(&f);
+}
+
 /* The expiry time passes between the script's run on the leader and its entry. */
 EXPIRY_TEST(a_script_that_sets_an_expired_value_deletes_the_key_durably) {
     uint8_t n_watched[8];
