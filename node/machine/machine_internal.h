@@ -313,7 +313,8 @@ static inline bool expiry_has_passed(struct machine *machine, uint64_t expires_a
 enum error_code expiry_advance(struct machine *machine, uint64_t now_ms, struct error *error);
 /* Updates state.next_expiry_ms. */
 enum error_code expiry_settle(struct machine *machine, struct error *error);
-/* Purges the project's expired keys until a write that adds `growth` bytes fits, or none is left. */
+/* Purges the project's expired keys until a write that adds `growth` bytes fits, or none is left.
+ */
 enum error_code expiry_reclaim(struct machine *machine, const struct project *project,
                                uint64_t growth, bool *fits, struct error *error);
 /* Loads the watermark, after sessions and tokens; and has the next flush store it. */

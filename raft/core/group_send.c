@@ -202,7 +202,7 @@ static void entries_read(void *data, enum error_code code, uint64_t first,
     group_stir(group);
     if (code == ERROR_CORRUPT) {
         assert_fatal("shard %u: entry %llu cannot be read from the log: it is corrupt; rebuild "
-                     "this node from its peers",
+                     "this node from its peers (replace the node)",
                      group->options.number, (unsigned long long)first);
     }
     unsigned next = 0;

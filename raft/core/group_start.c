@@ -49,10 +49,10 @@ static enum error_code load_entries(struct group *group, const struct log_group_
         enum log_entry_kind kind = LOG_ENTRY_COMMAND;
         if (!log_lookup(log, number, index, &term, &kind)) {
             raft_free(batch);
-            return error_set(
-                error, ERROR_CORRUPT,
-                "shard %u: entry %llu is missing from the log; rebuild this node from its peers",
-                number, (unsigned long long)index);
+            return error_set(error, ERROR_CORRUPT,
+                             "shard %u: entry %llu is missing from the log; rebuild this node from "
+                             "its peers (replace the node)",
+                             number, (unsigned long long)index);
         }
         enum error_code code = check_entry(group, state, index, term, kind, previous_term, error);
         if (code != ERROR_NONE) {
@@ -70,10 +70,11 @@ static enum error_code load_entries(struct group *group, const struct log_group_
             if (!group_config_is_valid(payload_slice(loaded.payload))) {
                 payload_unref(loaded.payload);
                 raft_free(batch);
-                return error_set(error, ERROR_CORRUPT,
-                                 "shard %u: entry %llu of the log is not a valid Raft "
-                                 "configuration; rebuild this node from its peers",
-                                 number, (unsigned long long)index);
+                return error_set(
+                    error, ERROR_CORRUPT,
+                    "shard %u: entry %llu of the log is not a valid Raft "
+                    "configuration; rebuild this node from its peers (replace the node)",
+                    number, (unsigned long long)index);
             }
             entry->buf.len = loaded.payload->size;
             entry->buf.base = mem_dup(loaded.payload->data, loaded.payload->size);
@@ -123,7 +124,7 @@ enum error_code group_start(struct group *group, uint64_t now_ms, uint64_t appli
     if (state.first > applied_index + 1) {
         return error_set(error, ERROR_CORRUPT,
                          "shard %u: the database ends at entry %llu but the log starts at %llu; "
-                         "rebuild this node from its peers",
+                         "rebuild this node from its peers (replace the node)",
                          group->options.number, (unsigned long long)applied_index,
                          (unsigned long long)state.first);
     }
@@ -137,7 +138,7 @@ enum error_code group_start(struct group *group, uint64_t now_ms, uint64_t appli
         if (!group_config_decode(config, &metadata.configuration)) {
             return error_set(error, ERROR_CORRUPT,
                              "shard %u: the database has no valid Raft configuration; rebuild this "
-                             "node from its peers",
+                             "node from its peers (replace the node)",
                              group->options.number);
         }
         event.start.metadata = &metadata;

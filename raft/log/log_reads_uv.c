@@ -348,7 +348,7 @@ static void relocate_after(uv_work_t *work, int status) {
     if (read->code != ERROR_NONE && !log->closing && !read_was_moved(read) &&
         read_still_valid(read)) {
         assert_fatal("cannot read an entry of shard %u in the oldest log segment in %s: %s; "
-                     "rebuild this node from its peers",
+                     "rebuild this node from its peers (replace the node)",
                      read->batch.items[0].group, log->dir, error_describe(read->code));
     }
     for (unsigned k = 0; k < read->batch.n && read->code == ERROR_NONE && !log->closing; k++) {

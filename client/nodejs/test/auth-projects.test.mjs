@@ -11,7 +11,7 @@ import { createKeyv } from 'invoke-kv/keyv';
 import { AsyncFunction, examplesOf } from './lib/examples.mjs';
 import { kill, leader, open, projectName } from './lib/store.mjs';
 
-const PLATFORM = { user: 'invoke', secret: process.env.IKV_PLATFORM, timeout: 60000 };
+const PLATFORM = { user: 'invoke', secret: process.env.IKV_PLATFORM ?? '', timeout: 60000 };
 const MISSING = { code: 'AUTH', reason: 'no_project', outcome: 'not-done' };
 const platform = await open(PLATFORM);
 const anonymous = await open({ timeout: 60000 });
