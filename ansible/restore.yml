@@ -217,6 +217,15 @@
         tasks_from: wait_healthy.yml
       run_once: true # noqa run-once
 
+    - name: Warn that tokens and credentials were restored too
+      ansible.builtin.debug:
+        msg: >-
+          WARNING: Tokens and named credentials are now those of the restored data. Any that were revoked later are valid
+          again, and any that were created later are not. Review them with `invoke-kv credential list` and
+          `invoke-kv project token list PROJECT`.
+      run_once: true # noqa run-once
+      when: not ansible_check_mode
+
     - name: Create the credentials of backup jobs and Prometheus
       ansible.builtin.import_role:
         name: invoke_kv

@@ -106,6 +106,18 @@ def check_deletion_is_traceable(context, secret):
     context.say(f"    {line}")
 
 
+def check_fatal_error_is_visible(context):
+    host, path = context.host(2), "/etc/invoke-kv/invoke-kvd.conf"
+    host.execute("sed", "-i", "$a no_such_setting = 1", path)
+    host.execute("systemctl", "restart", "invoke-kv", check=False)
+    host.execute("sed", "-i", "$d", path)
+    host.execute("systemctl", "start", "invoke-kv")
+    context.wait_healthy()
+    # The journal may not learn the unit of a process that exits at once.
+    host.execute("journalctl", "--sync")
+    assert "no_such_setting" in host.execute("journalctl", "-t", "invoke-kvd", "-p", "warning")
+
+
 def check_backup(context):
     host = context.host(1)
     job = ("invoke-kv", "backup", "--scheduled", "--now", "/etc/invoke-kv/backup.conf")
@@ -148,11 +160,17 @@ def step_credentials(context):
         assert "WRONGPASS" in done.stderr, (user, done)
     assert journal(context, "action=login target=oncall", "-p", "warning")
     assert not journal(context, "level=info", "-p", "warning")
+    check_fatal_error_is_visible(context)
     check_backup(context)
     check_deletion_is_traceable(context, new["oncall"])
     texts = "".join(lab.outputs + [each.journal() for each in lab.hosts.values()])
     for secrets in (old, new, old_jobs, backup_secrets(context)):
         assert not [user for user, secret in secrets.items() if secret[-32:] in texts]
+
+    host.cli("credential", "revoke", "prometheus")
+    assert "WARNING: The secret in" in context.play("site.yml")
+    replacement = Path(lab.inventory, "secrets/lab/prometheus.secret").read_text()
+    assert id_of(replacement) in host.cli("credential", "list")
 
     context.inventory(1, 2, 3)
     context.play("site.yml")

@@ -370,7 +370,8 @@ def step_moment(context: Context) -> None:
     time.sleep(15)
     output = context.play("restore.yml", "-e", "confirm=lab", "-e", "moment=latest", fails=True)
     assert "specify a time" in output, output
-    context.play("restore.yml", "-e", "confirm=lab", "-e", f"moment={moment}")
+    output = context.play("restore.yml", "-e", "confirm=lab", "-e", f"moment={moment}")
+    assert "WARNING: Tokens and named credentials" in output, output
     context.wait_healthy()
     assert context.host(2).cli("--project", "shop", "get", "moment").strip() == "before"
     context.inventory(1, 2, 3)
