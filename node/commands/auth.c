@@ -6,6 +6,7 @@
 #include "node/sessions/keyring.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/logins.h"
+#include "node/sessions/redaction.h"
 #include "node/sessions/status.h"
 #include "node/sessions/subscriptions.h"
 #include "protocol/resp.h"
@@ -29,13 +30,11 @@ struct auth_step {
 /* Somebody may have given the secret in the place of the name. */
 static bool may_be_secret(const struct credentials *credentials, struct slice user) {
     static const char prefix[] = "ikv_";
-    uint8_t digest[SECRET_DIGEST_SIZE];
-    secret_digest(user, digest);
     bool is_token =
         user.size >= sizeof prefix - 1 && memcmp(user.data, prefix, sizeof prefix - 1) == 0;
     return is_token ||
            memmem(user.data, user.size, CREDENTIAL_PREFIX, sizeof CREDENTIAL_PREFIX - 1) != NULL ||
-           credentials_are(credentials, digest);
+           redaction_public_part(credentials, user).size < user.size;
 }
 
 static void tell_refusal(const struct session *session, enum login_kind kind, struct slice user,
@@ -109,17 +108,26 @@ static void answer(struct session *session, const struct hello_rest *hello, stru
     }
 }
 
+/* Counts the login, and logs it if it was refused. Only the first call has an effect. */
+static void conclude(struct auth_step *step, const struct session *session,
+                     enum login_outcome outcome) {
+    if (step->login_ended) {
+        return;
+    }
+    step->login_ended = true;
+    end_login(step->host, &step->login, outcome);
+    if (outcome == LOGIN_WRONG) {
+        tell_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
+    }
+}
+
 static bool done(struct call_step *base, struct session *session, const struct result *result,
                  struct buffer *out) {
     struct auth_step *step = (struct auth_step *)base;
     struct error error;
     enum login_outcome outcome = outcome_of(result);
-    end_login(step->host, &step->login, outcome);
-    step->login_ended = true;
+    conclude(step, session, outcome);
     if (outcome != LOGIN_GOOD) {
-        if (outcome == LOGIN_WRONG) {
-            tell_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
-        }
         return false;
     }
     struct slice project = buffer_slice(&step->project);
@@ -182,13 +190,11 @@ static const struct named_credential *find_named(const struct auth_step *step) {
 
 static void finish_named(struct auth_step *step, struct session *session,
                          const struct named_credential *found, struct buffer *out) {
-    end_login(step->host, &step->login, found != NULL ? LOGIN_GOOD : LOGIN_WRONG);
-    step->login_ended = true;
+    conclude(step, session, found != NULL ? LOGIN_GOOD : LOGIN_WRONG);
     if (found != NULL) {
         keyring_sign_in(session, found);
         answer(session, step->greets ? &step->hello : NULL, out);
     } else {
-        tell_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
         resp_write_error(out, error_prefix(ERROR_WRONGPASS), error_describe(ERROR_WRONGPASS));
     }
 }
@@ -256,6 +262,7 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
                    "end this connection's subscriptions before you change its credential");
         return;
     }
+    session->has_read_archive = false; /* Each login gets its own audit record. */
     bool is_reserved = credentials_is_reserved(user);
     bool is_named =
         !is_reserved && session->host->keyring != NULL && credential_text_id(secret) != 0;
@@ -277,6 +284,11 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
         return;
     }
     struct auth_step *step = new_step(session, user, token, digest, &login, hello);
+    if (is_reserved) {
+        /* The correct secret is accepted at once, so the client learns the result even if it
+         * disconnects or the shard never replies. */
+        conclude(step, session, LOGIN_WRONG);
+    }
     if (is_named) {
         authenticate_named(call, step);
     } else {

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "node/sessions/redaction.h"
 #include "node/sessions/requests.h"
 #include "node/sessions/verb.h"
 
@@ -11,29 +12,10 @@ enum { DETAIL_WORDS = 6 };
 
 /* --- fields --- */
 
-/* Returns how much of a word can be logged. An operator may paste a secret in place of a name or an
- * ID. Of a token, the prefix and the ID are public. */
-static size_t public_size(const struct session_host *host, struct slice word) {
-    enum { PREFIX = sizeof CREDENTIAL_PREFIX - 1, PUBLIC = PREFIX + TOKEN_ID_SIZE };
-    uint8_t digest[SECRET_DIGEST_SIZE];
-    uint64_t id;
-    secret_digest(word, digest);
-    if (host->credentials != NULL && credentials_are(host->credentials, digest)) {
-        return 0;
-    }
-    for (size_t i = 0; i + PUBLIC < word.size && i < LIMIT_PROJECT_NAME; i++) {
-        if (memcmp(word.data + i, "ik", 2) == 0 && word.data[i + PUBLIC] == '_' &&
-            token_id_read(slice_make(word.data + i + PREFIX, TOKEN_ID_SIZE), &id)) {
-            return i + PUBLIC;
-        }
-    }
-    return word.size;
-}
-
 static void append_word(const struct session_host *host, char *field, size_t size,
                         struct slice word) {
     size_t used = strlen(field);
-    size_t shown = public_size(host, word);
+    size_t shown = redaction_public_part(host->credentials, word).size;
     snprintf(field + used, size - used, "%s%.*s%s", used > 0 ? " " : "",
              (int)(shown < size ? shown : size), shown > 0 ? (const char *)word.data : "",
              shown < word.size ? "[redacted]" : "");
@@ -114,8 +96,9 @@ static void describe(struct audit_record *record, const struct session *session)
     const struct verb *verb = session->pending_leaf;
     const struct form *form = form_of(session);
     unsigned first = form != NULL ? 3 : 2;
-    bool names_project =
-        strcmp(verb->name, "project|use") == 0 || strcmp(verb->name, "project|info") == 0;
+    bool names_project = strcmp(verb->name, "project|use") == 0 ||
+                         strcmp(verb->name, "project|info") == 0 ||
+                         strcmp(verb->name, "project|token") == 0;
     set_actor(record, session);
     set_action(record, form != NULL && form->action != NULL ? form->action : verb->name);
     if ((is_action(session) || names_project) && first < command->argc) {
@@ -166,8 +149,8 @@ void audit_end(const struct session_host *host, struct audit_record *record,
 /* Client libraries send PING and similar commands to find out whether they have to log in. */
 static bool is_probe(const struct session *session) {
     unsigned flags = session->pending_leaf->flags;
-    return session->access.role == ROLE_NONE && (flags & (VERB_MONITOR | VERB_NO_AUTH)) != 0 &&
-           (flags & VERB_SERVICE) == 0;
+    return session->access.role == ROLE_NONE && !session->is_http &&
+           (flags & (VERB_MONITOR | VERB_NO_AUTH)) != 0 && (flags & VERB_SERVICE) == 0;
 }
 
 void audit_local_reply(struct session *session, struct slice reply) {

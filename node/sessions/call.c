@@ -10,6 +10,7 @@
 #include "node/router/op.h"
 #include "node/sessions/audit.h"
 #include "node/sessions/project_limits.h"
+#include "node/sessions/redaction.h"
 #include "node/sessions/requests.h"
 #include "node/sessions/status.h"
 #include "protocol/reason.h"
@@ -317,6 +318,7 @@ static void tell_slow(const struct reply_place *place, uint64_t took_us, bool fa
     } else if (place->session != NULL) {
         command.project = session_project(place->session);
     }
+    command.project = redaction_public_part(host->credentials, command.project);
     struct session_slow slow = {.command = host->requests->names[place->verb],
                                 .project = command.project,
                                 .shard = place->op.shard,
@@ -374,6 +376,7 @@ static void keep_slow(const struct reply_place *place, uint64_t took_us, bool fa
     }
     if (place->step != NULL) {
         command.kind = 0;
+        command.project = redaction_public_part(host->credentials, command.project);
     }
     uint32_t n_words = put_words(&words, host->requests->names[place->verb], &command);
     if (command.project.size > 0) {

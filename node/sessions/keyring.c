@@ -75,7 +75,7 @@ void keyring_sign_in(struct session *session, const struct named_credential *cre
 static void end_invalid_sessions(struct keyring *keyring) {
     LIST_EACH_SAFE(struct session, session, &keyring->host->sessions, link) {
         uint64_t id = session->access.credential_id;
-        if (id != 0 && keyring_find(keyring, id) == NULL) {
+        if (id != 0 && session->access.role != ROLE_NONE && keyring_find(keyring, id) == NULL) {
             session->closing = true;
             session_notify(session);
         }

@@ -1,13 +1,17 @@
-/* The table of named credentials, which a node can receive from the leader of shard 0. */
+/* The table of named credentials, which a node can receive from the leader of shard 0, and the
+ * search for secrets in a client's words. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/machine/credentials.h"
+#include "node/sessions/redaction.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct credential_table table;
     struct error error;
+    const struct credentials files = {.has_admin = true};
+    ASSERT(redaction_public_part(&files, slice_make(data, size)).size <= size);
     if (!credential_table_decode(slice_make(data, size), &table)) {
         return 0;
     }

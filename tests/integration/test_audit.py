@@ -3,14 +3,16 @@
 import re
 import socket
 import struct
+from pathlib import Path
 
 from harness.audit import audit_records
 from harness.case import ClusterTest, asan, quick
 from harness.cli import invoke_kv
+from harness.cluster import ROOT
 from harness.resp import Client, encode
 from harness.wait import wait_for
 from test_api import Api
-from test_credentials import create, id_of
+from test_credentials import create, id_of, try_login
 
 
 class AuditTest(ClusterTest):
@@ -47,6 +49,8 @@ class AuditTest(ClusterTest):
         self.expect("project.set-quota shop ok", detail="4096", protocol="resp", **actor)
         token = api("POST", "tokens", {"access": "readonly"}, project="shop")[1]
         self.expect("token.create shop ok", detail=f"readonly ID {token['id']}", protocol="http")
+        api("PATCH", "keys", {"ttl_ms": 3600000}, project="shop", match="private*")
+        self.expect("project.expire-keys shop ok", detail="1 keys", **actor)
         api.raw("GET", "/api/v1/export?project=shop")
         api("DELETE", "keys", project="shop", match="private*")
         self.expect("project.begin-export shop ok", "project.delete-keys shop ok", **actor)
@@ -103,6 +107,58 @@ class AuditTest(ClusterTest):
         self.assertEqual(len(audit_records(log, action="token.revoke", outcome="failed")), 10)
         for secret in ("private", self.token[21:], self.login[1][21:], cluster.admin_secret):
             self.assertNotIn(secret, log)
+
+    @quick
+    @asan
+    def test_records_name_the_actor_and_the_target(self):
+        self.start()
+        name = "ikea0123456789abcdef_prod"  # It only resembles a token.
+        self.client.call("PROJECT", "CREATE", name)
+        self.client.call("PROJECT", "DELETE", "shop")
+        try_login(self.node, ("x action=project.delete target=shop ", "wrong"))
+        pattern = re.search("--grep '(.*)'", Path(ROOT, "docs/audit.md").read_text())[1]
+        (line,) = filter(re.compile(pattern).search, self.node.log().splitlines())
+        self.assertIn(" credential=ops ", line)
+        self.assertTrue(audit_records(self.node.log(), action="project.create", target=name))
+
+        jobs = [create(self.node, job, "backup") for job in ("first", "second")]
+        with Client(self.node.port) as client:
+            for job in jobs:
+                client.call("AUTH", *job)
+                client.call("CLUSTER", "ARCHIVE", "READ", 0, self.node.shards()[0]["commit"])
+        reads = audit_records(self.node.log(), action="archive.read")
+        self.assertEqual([record["credential"] for record in reads], ["first", "second"])
+
+        answer = Api(self.node)("POST", "session", {"user": "ops", "secret": self.login[1]})[1]
+        console = Api(self.node, session=answer["session"])
+        self.node.call("CREDENTIAL", "REVOKE", "ops")
+        self.assertEqual(self.client.read_rest(), b"")
+        self.seen = len(audit_records(self.node.log()))
+        self.assertEqual(console("GET", "tokens", project="shop")[0], 401)
+        self.assertEqual(console("POST", "session/renew")[0], 401)
+        actor = {"credential": "ops", "id": id_of(self.login), "role": "none"}
+        self.expect("project.token shop denied", "client.info default denied", **actor)
+
+    @quick
+    @asan
+    def test_misplaced_secrets_are_redacted(self):
+        cluster = self.start(login_failures=0)
+        for secret in (self.token, self.login[1], cluster.admin_secret, cluster.service_secret):
+            for word in (f"user:{secret}", f"{secret}\n", f'"{secret}"', f"//u:{secret}@host"):
+                self.client.pipeline([("AUTH", word, "wrong"), ("PROJECT", "DELETE", word)])
+                self.assertNotIn(secret[-32:], self.node.log())
+
+    def test_logins_without_a_quorum(self):
+        cluster = self.start(2, login_failures=1, request_timeout_ms=1500)
+        cluster.others(self.node)[0].kill()
+        wait_for(lambda: not self.node.led_shards(), "the leader to step down")
+        self.assertEqual(try_login(self.node, (cluster.admin_secret, "admin")), "NOLEADER")
+        self.assertIn("command=auth", self.node.log())
+        logs = self.node.log() + str(self.client.call("CLUSTER", "SLOWLOG"))
+        self.assertNotIn(cluster.admin_secret, logs)
+        replies = [try_login(self.node, ("service", "wrong")) for _ in range(2)]
+        self.assertEqual(replies, ["NOLEADER", "BUSY"])
+        self.expect(*["login service denied"] * 2)
 
     @quick
     def test_only_refusals_are_rate_limited(self):

@@ -135,32 +135,34 @@ static bool delete_all(struct exchange *exchange, const struct slice *keys, unsi
     return true;
 }
 
-/* This route can empty a project, but the session sees only an ordinary DEL. */
-static bool delete_page(struct exchange *exchange, const struct slice *keys, unsigned n,
-                        int64_t *deleted) {
+/* These routes can empty a project, but the session sees only ordinary writes. */
+static void audit_page(struct exchange *exchange, const char *action, bool is_done, int64_t count) {
     const struct identity *who = &exchange->pass.who;
-    struct audit_record record = {.action = "project.delete-keys"};
+    struct audit_record record = {.id = 0};
     struct slice name = api_asked(exchange, "project")->text;
     name = name.size > 0 ? name : slice_make(who->project, who->project_size);
-    bool is_done = delete_all(exchange, keys, n, deleted);
+    snprintf(record.action, sizeof record.action, "%s", action);
     if (is_done) {
-        record.outcome = *deleted > 0 ? AUDIT_OK : AUDIT_UNCHANGED;
-        snprintf(record.detail, sizeof record.detail, "%lld keys", (long long)*deleted);
+        record.outcome = count > 0 ? AUDIT_OK : AUDIT_UNCHANGED;
+        snprintf(record.detail, sizeof record.detail, "%lld keys", (long long)count);
     } else {
         record.outcome = exchange->reply.status == 503 ? AUDIT_UNKNOWN : AUDIT_FAILED;
     }
     snprintf(record.target, sizeof record.target, "%.*s", (int)name.size, (const char *)name.data);
     api_audit(exchange, &record);
-    return is_done;
 }
 
 /* Applies `change` to the keys of a page, and responds with its count under `name`. */
-static bool change_page(struct exchange *exchange, const char *name,
+static bool change_page(struct exchange *exchange, const char *action, const char *name,
                         bool (*change)(struct exchange *, const struct slice *, unsigned,
                                        int64_t *)) {
     struct page page = {.n = 0};
-    int64_t count;
-    bool is_good = take_page(exchange, &page) && change(exchange, page.keys, page.n, &count);
+    int64_t count = 0;
+    bool is_good = take_page(exchange, &page);
+    if (is_good) {
+        is_good = change(exchange, page.keys, page.n, &count);
+        audit_page(exchange, action, is_good, count);
+    }
     if (is_good) {
         struct buffer *out = api_json(exchange);
         json_open(out, NULL, '{');
@@ -173,7 +175,7 @@ static bool change_page(struct exchange *exchange, const char *name,
 }
 
 static bool delete_keys(struct exchange *exchange) {
-    return change_page(exchange, "deleted", delete_page);
+    return change_page(exchange, "project.delete-keys", "deleted", delete_all);
 }
 
 /* As one step: within a transaction. */
@@ -206,7 +208,7 @@ static bool set_times(struct exchange *exchange, const struct slice *keys, unsig
 }
 
 static bool patch_keys(struct exchange *exchange) {
-    return change_page(exchange, "changed", set_times);
+    return change_page(exchange, "project.expire-keys", "changed", set_times);
 }
 
 /* --- keys by their names ---------------------------------------------------------------------- */

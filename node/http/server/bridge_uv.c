@@ -30,13 +30,18 @@ struct arrival {
 
 /* --- loop thread ------------------------------------------------------------------------------ */
 
-/* If the credential was revoked, the session stays unauthenticated. */
-static void introduce_named(struct session *session, uint64_t id) {
-    const struct named_credential *found = keyring_find(session->host->keyring, id);
+/* If the credential was revoked, the session stays unauthenticated. It keeps the credential's name,
+ * so that the audit log shows whose request was refused. */
+static void introduce_named(struct session *session, const struct identity *who) {
+    const struct named_credential *found = keyring_find(session->host->keyring, who->token);
     if (found != NULL) {
         keyring_sign_in(session, found);
     } else if (!keyring_is_loaded(session->host->keyring)) {
         session_drop(session, "this node has not loaded the credentials yet");
+    } else {
+        session->access.credential_id = who->token;
+        slice_to_text(slice_make(who->project, who->project_size), session->access.credential,
+                      sizeof session->access.credential);
     }
 }
 
@@ -46,7 +51,7 @@ static void introduce(struct session *session, const struct identity *who) {
         (void)session_access_add(&session->access, slice_make(who->project, who->project_size),
                                  who->token, who->may_write, &error);
     } else if (who->token != 0) {
-        introduce_named(session, who->token);
+        introduce_named(session, who);
     } else if (who->role == ROLE_ADMIN || who->role == ROLE_SERVICE) {
         session_access_become(&session->access, who->role, session_role_name(who->role, false), 0);
     }

@@ -185,6 +185,15 @@ TEST_WITH(credentials_are_bounded, setup_bounded, teardown) {
     assert_reply("AUTH service " SERVICE_SECRET "\r\n", "+OK\r\n");
 }
 
+TEST_WITH(a_wrong_admin_secret_counts_before_the_shard_replies, setup_bounded, teardown) {
+    feed("AUTH admin nonsense\r\n");
+    assert_int_equal(counted(LOGIN_ADMIN, LOGIN_WRONG), 1);
+    complete_error(0, ERROR_WRONGPASS, error_describe(ERROR_WRONGPASS));
+    assert_string_equal(sent(), WRONGPASS);
+    assert_int_equal(counted(LOGIN_ADMIN, LOGIN_WRONG), 1);
+    assert_int_equal(extra.refusals, 1);
+}
+
 /* Neither good nor wrong: nothing is counted, and nothing is used up. */
 TEST_WITH(no_answer_is_no_failure, setup_bounded, teardown) {
     for (unsigned i = 0; i < 5; i++) {
