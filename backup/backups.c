@@ -131,6 +131,7 @@ static void take_file(struct backups *backups, char *file, uint64_t size) {
         entry->size += size;
         entry->whole = entry->whole || strcmp(slash + 1, BACKUP_MANIFEST) == 0;
         entry->proved = entry->proved || strcmp(slash + 1, BACKUPS_PROOF) == 0;
+        entry->partial = entry->partial || strcmp(slash + 1, BACKUP_PARTIAL_MANIFEST) == 0;
         take_marker(entry, slash + 1);
     }
 }
@@ -155,6 +156,7 @@ enum error_code backups_list(struct store *store, const char *cluster, struct ba
     }
     for (size_t i = 0; i < backups->n; i++) {
         struct backups_entry *entry = &backups->entries[i];
+        entry->partial = entry->partial && !entry->whole;
         entry->corrupt_s = entry->whole ? entry->corrupt_s : 0;
         entry->proved = entry->proved && backups_is_usable(entry);
         entry->suspect = entry->suspect && backups_is_usable(entry);
@@ -179,10 +181,10 @@ static char *join(const char *folder_of, const char *name) {
     return (char *)path.data;
 }
 
-enum error_code backups_read_manifest(struct store *store, const char *path,
-                                      struct backup_manifest *manifest, struct error *error) {
+static enum error_code read_manifest(struct store *store, const char *path, const char *file,
+                                     struct backup_manifest *manifest, struct error *error) {
     struct buffer text = {0};
-    char *name = join(path, BACKUP_MANIFEST);
+    char *name = join(path, file);
     enum error_code code = store_get(store, name, MANIFEST_MAX, &text, error);
     if (code == ERROR_NONE) {
         code = backup_parse_manifest(buffer_slice(&text), manifest, error);
@@ -193,6 +195,19 @@ enum error_code backups_read_manifest(struct store *store, const char *path,
     mem_free(name);
     buffer_free(&text);
     return code;
+}
+
+enum error_code backups_read_manifest(struct store *store, const char *path,
+                                      struct backup_manifest *manifest, struct error *error) {
+    struct error partial;
+    enum error_code code = read_manifest(store, path, BACKUP_MANIFEST, manifest, error);
+    if (code != ERROR_MISSING) {
+        return code;
+    }
+    code = read_manifest(store, path, BACKUP_PARTIAL_MANIFEST, manifest, &partial);
+    return code == ERROR_NONE || code == ERROR_MISSING
+               ? code
+               : error_set(error, code, "%s", partial.message);
 }
 
 enum error_code backups_read_parts(struct store *store, const char *path,
@@ -266,9 +281,12 @@ enum error_code backups_fetch(struct store *store, const char *path, const char 
         return code;
     }
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
-        code = backups_fetch_shard(store, path, dir, &manifest->shards[i], error);
+        if (backup_has_shard(manifest, i)) {
+            code = backups_fetch_shard(store, path, dir, &manifest->shards[i], error);
+        }
     }
-    code = code == ERROR_NONE ? fetch_file(store, path, dir, BACKUP_MANIFEST, error) : code;
+    code = code == ERROR_NONE ? fetch_file(store, path, dir, backup_manifest_name(manifest), error)
+                              : code;
     if (code != ERROR_NONE) {
         backups_drop_fetched(dir);
     }
@@ -343,9 +361,11 @@ enum error_code backups_put(struct store *store, const char *path, const char *d
     char *prefix = join(path, "");
     enum error_code code = store_list(store, prefix, &putting.there, error);
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
-        code = put_shard(&putting, &manifest->shards[i], error);
+        if (backup_has_shard(manifest, i)) {
+            code = put_shard(&putting, &manifest->shards[i], error);
+        }
     }
-    code = code == ERROR_NONE ? put_file(&putting, BACKUP_MANIFEST, error) : code;
+    code = code == ERROR_NONE ? put_file(&putting, backup_manifest_name(manifest), error) : code;
     store_list_free(&putting.there);
     mem_free(prefix);
     return code;
@@ -355,12 +375,15 @@ enum error_code backups_remove(struct store *store, const char *path, struct err
     struct store_list list;
     char *prefix = join(path, "");
     char *manifest = join(path, BACKUP_MANIFEST);
+    char *partial = join(path, BACKUP_PARTIAL_MANIFEST);
     enum error_code code = store_list(store, prefix, &list, error);
     code = code == ERROR_NONE ? store_remove(store, manifest, error) : code;
+    code = code == ERROR_NONE ? store_remove(store, partial, error) : code;
     code = code == ERROR_NONE ? store_remove_all(store, &list, error) : code;
     store_list_free(&list);
     mem_free(prefix);
     mem_free(manifest);
+    mem_free(partial);
     return code;
 }
 

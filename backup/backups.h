@@ -26,6 +26,7 @@ struct backups_entry {
     int64_t begun_s;              /* Unix time */
     uint64_t size;                /* bytes of all files, as they lie there */
     bool whole;
+    bool partial; /* finished without some shards; never `whole` or `proved` */
     bool proved;
     bool suspect;
     int64_t corrupt_s; /* when corruption was detected; 0 if it was not */

@@ -53,12 +53,21 @@ const struct backups_entry *schedule_newest_whole(const struct backups *backups,
     return NULL;
 }
 
+const struct backups_entry *schedule_newest_partial(const struct backups *backups, int64_t now_s) {
+    for (size_t i = backups->n; i-- > 0;) {
+        if (backups->entries[i].partial && !is_future(&backups->entries[i], now_s)) {
+            return &backups->entries[i];
+        }
+    }
+    return NULL;
+}
+
 enum schedule_step schedule_next(const struct backups *backups, int64_t now_s, int64_t due_s,
                                  size_t *at) {
     enum schedule_step step = SCHEDULE_MAKE;
     for (size_t i = backups->n; i-- > 0;) {
         const struct backups_entry *backup = &backups->entries[i];
-        if (is_future(backup, now_s) || backup->corrupt_s != 0) {
+        if (is_future(backup, now_s) || backup->corrupt_s != 0 || backup->partial) {
             continue;
         }
         if (backup->proved) { /* what is older does not matter */
@@ -113,6 +122,7 @@ void schedule_retain(const struct backups *backups, const struct schedule_keep *
                      bool *keeps) {
     const struct backups_entry *newest = schedule_newest(backups, now_s);
     unsigned n_waiting = 0;
+    unsigned n_partial = 0;
     for (size_t i = backups->n; i-- > 0;) {
         const struct backups_entry *backup = &backups->entries[i];
         bool is_superseded = newest != NULL && newest->begun_s >= backup->begun_s;
@@ -123,7 +133,9 @@ void schedule_retain(const struct backups *backups, const struct schedule_keep *
         bool is_recent = !backup->proved && backup->begun_s > now_s - PATIENCE;
         bool is_waiting = backup->whole && !backup->proved && !is_superseded;
         keeps[i] = backup == newest || is_future(backup, now_s) || is_recent ||
-                   (is_waiting && n_waiting <= keep->daily);
+                   (is_waiting && n_waiting <= keep->daily) ||
+                   (backup->partial && !is_superseded && n_partial <= keep->daily);
+        n_partial += backup->partial && !is_future(backup, now_s);
         n_waiting += is_waiting;
     }
     keep_periods(backups, keep->daily, day_of, now_s, keeps);

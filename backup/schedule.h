@@ -28,7 +28,7 @@ struct schedule_keep {
 /* Sets keeps[i] for each backup. The newest proved one always stays, and one that is not proved for
  * two days, or as long as nothing newer is: of these, one more than `daily`. A corrupt backup
  * counts for no period; it is kept for a week after detection, and until a newer one is verified.
- */
+ * Partial backups are kept like unverified ones, but are counted separately. */
 void schedule_retain(const struct backups *backups, const struct schedule_keep *keep, int64_t now_s,
                      bool *keeps);
 
@@ -38,6 +38,8 @@ int64_t schedule_likely_now(const struct backups *backups, int64_t now_s);
 
 /* The newest that is whole, proved or not, and not from the future; NULL: there is none. */
 const struct backups_entry *schedule_newest_whole(const struct backups *backups, int64_t now_s);
+/* Returns the newest partial backup that is not dated in the future, or NULL. */
+const struct backups_entry *schedule_newest_partial(const struct backups *backups, int64_t now_s);
 /* The newest proved one, not from the future; NULL: there is none. */
 const struct backups_entry *schedule_newest(const struct backups *backups, int64_t now_s);
 /* The one whose parts a backup that begins now takes over: the same, if it is of this week. So

@@ -260,9 +260,10 @@ static void print_hint(const struct option *options, const char *word) {
 /* Tools that are told a directory. */
 static int run_on(const char *dir, const struct arguments *given) {
     struct owner owner = owner_of(dir);
-    int status = given->tool == &tools[TOOL_VERIFY]
-                     ? offline_verify(dir)
-                     : offline_export(dir, given->words[1], given->words[2]);
+    int status = given->tool != &tools[TOOL_VERIFY]
+                     ? offline_export(dir, given->words[1], given->words[2])
+                 : backup_is_partial(dir) ? offline_verify_partial(dir)
+                                          : offline_verify(dir);
     return owner_give(&owner, dir) || status != 0 ? status : EXIT_CANNOT_START;
 }
 

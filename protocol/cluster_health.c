@@ -526,11 +526,13 @@ static void judge_troubles(struct judging *judging) {
                 continue;
             }
             bool is_same = reason != NULL && strcmp(reason, trouble->reason) == 0;
+            bool is_partial = reason_of(trouble->reason) == REASON_BACKUP_PARTIAL;
             bool is_first = reason == NULL && cluster_backups(cluster).is_missing;
             enum reason_code code = is_first ? REASON_FIRST_BACKUP_FAILING : REASON_BACKUP_FAILING;
             FOUND(judging, HEALTH_DEGRADED,
                   strcmp(trouble->task, "archive") == 0 ? REASON_ARCHIVE_FAILING : code,
-                  .name = trouble->host, .detail = is_same ? "same reason" : trouble->reason);
+                  .cause = is_partial ? REASON_BACKUP_PARTIAL : REASON_NONE, .name = trouble->host,
+                  .detail = is_same ? "same reason" : trouble->reason);
             reason = trouble->reason;
         }
     }

@@ -14,6 +14,7 @@
 #include "base/number.h"
 
 enum { MANIFEST_SIZE_MAX = 1024 * 1024, PIECE = 1024 * 1024 };
+enum { FORMAT_PARTS = 2, FORMAT_PARTIAL = 3 };
 
 void backup_file_name(unsigned shard, char name[BACKUP_FILE_SIZE]) {
     snprintf(name, BACKUP_FILE_SIZE, "shard-%u.db", shard);
@@ -38,6 +39,10 @@ static void put_number(struct buffer *out, const char *name, uint64_t number, co
 static void put_shard(struct buffer *out, const struct backup_shard *shard, unsigned number) {
     buffer_put_text(out, number > 0 ? ",\n    {" : "\n    {");
     put_number(out, "shard", number, ", ");
+    if (shard->index == 0) {
+        buffer_put_text(out, "\"missing\": true}");
+        return;
+    }
     put_text(out, "file", shard->file, ", ");
     put_number(out, "index", shard->index, ", ");
     put_number(out, "term", shard->term, ", ");
@@ -58,9 +63,12 @@ static void put_shard(struct buffer *out, const struct backup_shard *shard, unsi
 
 /* The oldest that can say it, so that as many releases as possible read it. */
 static unsigned format_of(const struct backup_manifest *manifest) {
+    if (manifest->is_partial) {
+        return FORMAT_PARTIAL;
+    }
     for (unsigned i = 0; i < manifest->n_shards; i++) {
         if (backup_has_parts(&manifest->shards[i])) {
-            return BACKUP_FORMAT;
+            return FORMAT_PARTS;
         }
     }
     return 1;
@@ -82,6 +90,9 @@ void backup_write_manifest(const struct backup_manifest *manifest, struct buffer
     put_text(out, "cluster_id", manifest->cluster_id, ",\n  ");
     put_text(out, "created", manifest->created, ",\n  ");
     put_text(out, "release", manifest->release, ",\n  ");
+    if (manifest->is_partial) {
+        put_number(out, "initial_shards", manifest->n_initial_shards, ",\n  ");
+    }
     buffer_put_text(out, "\"shards\": [");
     for (unsigned i = 0; i < manifest->n_shards; i++) {
         put_shard(out, &manifest->shards[i], i);
@@ -158,6 +169,28 @@ static bool parse_shard(struct slice object, unsigned number, struct backup_shar
            get_text(object, "sha256", shard->sha256, sizeof shard->sha256);
 }
 
+static bool is_missing_shard(struct slice object, unsigned number) {
+    struct slice missing;
+    uint64_t own = 0;
+    return get_number(object, "shard", &own) && own == number &&
+           find_member(object, "missing", &missing) && slice_equal(missing, slice_of("true"));
+}
+
+static enum error_code parse_partial(struct slice text, struct backup_manifest *manifest,
+                                     struct error *error) {
+    uint64_t n_initial = 0;
+    unsigned n_present = 0;
+    for (unsigned i = 0; i < manifest->n_shards; i++) {
+        n_present += backup_has_shard(manifest, i);
+    }
+    if (!get_number(text, "initial_shards", &n_initial) || n_initial == 0 ||
+        n_initial > manifest->n_shards || n_present == 0 || n_present == manifest->n_shards) {
+        return bad(error, "the shard counts of a partial backup are invalid");
+    }
+    manifest->n_initial_shards = (unsigned)n_initial;
+    return ERROR_NONE;
+}
+
 static enum error_code parse_shards(struct slice list, struct backup_manifest *manifest,
                                     struct error *error) {
     struct json_cursor cursor = json_cursor_make(list, true);
@@ -168,7 +201,8 @@ static enum error_code parse_shards(struct slice list, struct backup_manifest *m
         struct slice object;
         json_skip_space(&cursor);
         if (manifest->n_shards == LIMIT_SHARDS || json_skip_value(&cursor, &object) != JSON_OK ||
-            !parse_shard(object, manifest->n_shards, &manifest->shards[manifest->n_shards])) {
+            (!(manifest->is_partial && is_missing_shard(object, manifest->n_shards)) &&
+             !parse_shard(object, manifest->n_shards, &manifest->shards[manifest->n_shards]))) {
             return bad(error, "a shard's entry is invalid");
         }
         manifest->n_shards++;
@@ -198,14 +232,28 @@ enum error_code backup_parse_manifest(struct slice text, struct backup_manifest 
         !find_member(text, "shards", &shards)) {
         return bad(error, "a required field is missing");
     }
-    return parse_shards(shards, manifest, error);
+    manifest->is_partial = format == FORMAT_PARTIAL;
+    enum error_code code = parse_shards(shards, manifest, error);
+    return code == ERROR_NONE && manifest->is_partial ? parse_partial(text, manifest, error) : code;
+}
+
+static bool has_file(const char *dir, const char *name) {
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/%s", dir, name);
+    return access(path, F_OK) == 0;
+}
+
+/* An earlier release that completes the backup leaves the partial manifest behind. */
+bool backup_is_partial(const char *dir) {
+    return !has_file(dir, BACKUP_MANIFEST) && has_file(dir, BACKUP_PARTIAL_MANIFEST);
 }
 
 enum error_code backup_read_manifest(const char *dir, struct backup_manifest *manifest,
                                      struct error *error) {
     char path[PATH_MAX];
     struct buffer text = {0};
-    snprintf(path, sizeof path, "%s/%s", dir, BACKUP_MANIFEST);
+    snprintf(path, sizeof path, "%s/%s", dir,
+             backup_is_partial(dir) ? BACKUP_PARTIAL_MANIFEST : BACKUP_MANIFEST);
     int file = open(path, O_RDONLY | O_CLOEXEC);
     if (file < 0) {
         return error_set_errno(error, errno, "cannot open %s: the backup is missing or incomplete",

@@ -2,7 +2,10 @@
  * last and says what has to be there. Made by `invoke-kv backup`, taken by `invoke-kvd restore`.
  *
  * In format 2 a shard's file may be its small database, beside the files with its rows as a node
- * has them, its *parts*. `shard-N.db.parts` has a line for each: name, bytes, salt and SHA-256. */
+ * has them, its *parts*. `shard-N.db.parts` has a line for each: name, bytes, salt and SHA-256.
+ *
+ * A partial backup lacks the shards that were unavailable. Its manifest has format 3 and is named
+ * `partial.json`, so earlier releases treat the directory as an unfinished backup. */
 #pragma once
 
 #include <stdbool.h>
@@ -12,10 +15,11 @@
 #include "base/error.h"
 #include "base/limits.h"
 
-enum { BACKUP_FORMAT = 2, BACKUP_NAME_SIZE = 129, BACKUP_HASH_SIZE = 65, BACKUP_FILE_SIZE = 64 };
+enum { BACKUP_FORMAT = 3, BACKUP_NAME_SIZE = 129, BACKUP_HASH_SIZE = 65, BACKUP_FILE_SIZE = 64 };
 enum { BACKUP_PARTS_MAX = 1 << 16, BACKUP_PARTS_TEXT_MAX = BACKUP_PARTS_MAX * 192 };
 
 #define BACKUP_MANIFEST "backup.json"
+#define BACKUP_PARTIAL_MANIFEST "partial.json"
 
 struct backup_shard {
     char file[BACKUP_FILE_SIZE]; /* within the directory */
@@ -52,6 +56,10 @@ struct backup_manifest {
     char created[32];               /* as in 2026-01-31T12:00:00Z */
     char release[32];               /* of the program that wrote it */
     unsigned n_shards;
+    bool is_partial;
+    /* The number of shards before any split. Only a partial backup records it, because it may lack
+     * every shard that knows of a split. */
+    unsigned n_initial_shards;
     struct backup_shard shards[LIMIT_SHARDS];
 };
 
@@ -62,6 +70,15 @@ struct backup_proof {
     uint64_t size;        /* bytes of the databases */
 };
 
+/* False for a shard that a partial backup lacks, and for a child that a replay has not reached. */
+static inline bool backup_has_shard(const struct backup_manifest *manifest, unsigned shard) {
+    return shard < manifest->n_shards && manifest->shards[shard].index > 0;
+}
+
+static inline const char *backup_manifest_name(const struct backup_manifest *manifest) {
+    return manifest->is_partial ? BACKUP_PARTIAL_MANIFEST : BACKUP_MANIFEST;
+}
+
 /* "shard-N.db". */
 void backup_file_name(unsigned shard, char name[BACKUP_FILE_SIZE]);
 
@@ -70,7 +87,9 @@ void backup_write_manifest(const struct backup_manifest *manifest, struct buffer
 /* ERROR_CORRUPT, or ERROR_VERSION when a newer release wrote it. */
 enum error_code backup_parse_manifest(struct slice text, struct backup_manifest *manifest,
                                       struct error *error);
-/* The same from dir/backup.json. */
+/* Whether the directory holds a partial backup. */
+bool backup_is_partial(const char *dir);
+/* Reads and parses the manifest of the complete or partial backup in `dir`. */
 enum error_code backup_read_manifest(const char *dir, struct backup_manifest *manifest,
                                      struct error *error);
 

@@ -40,9 +40,13 @@ static enum error_code read_list(const char *dir, const struct backup_manifest *
 /* The parent has given the slots away exactly when the child is there. */
 static enum error_code follow(const struct backup_manifest *manifest, const struct split *split,
                               unsigned child, struct layout *layout, struct error *error) {
-    bool has_given = layout_has_shard(manifest, split->parent) &&
+    bool has_given = backup_has_shard(manifest, split->parent) &&
                      manifest->shards[split->parent].index >= split->index;
-    if (has_given != layout_has_shard(manifest, child)) {
+    if (manifest->is_partial && !backup_has_shard(manifest, split->parent)) {
+        has_given = true;
+    }
+    bool is_omitted = manifest->is_partial && !backup_has_shard(manifest, child);
+    if (!is_omitted && has_given != backup_has_shard(manifest, child)) {
         return error_set(
             error, ERROR_CORRUPT,
             "the backup contains some slots %s: shard %u is from %s the split that made shard %u, "
@@ -58,11 +62,20 @@ static enum error_code follow(const struct backup_manifest *manifest, const stru
     return ERROR_NONE;
 }
 
+unsigned layout_last_shard(const struct backup_manifest *manifest) {
+    unsigned last = manifest->n_shards - 1;
+    while (last > 0 && !backup_has_shard(manifest, last)) {
+        last--;
+    }
+    return last;
+}
+
 static enum error_code lay_out(const struct backup_manifest *manifest, const struct slot_map *all,
                                struct layout *layout, struct error *error) {
     enum error_code code = ERROR_NONE;
-    if (manifest->n_shards < all->n_founded || manifest->n_shards > slot_map_shards(all)) {
-        return refuse_foreign(&manifest->shards[manifest->n_shards - 1], error);
+    unsigned last = layout_last_shard(manifest);
+    if (manifest->n_shards < all->n_founded || last >= slot_map_shards(all)) {
+        return refuse_foreign(&manifest->shards[last], error);
     }
     layout->knows_splits = all->n_splits > 0;
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
@@ -79,7 +92,7 @@ enum error_code layout_read(const char *dir, const struct backup_manifest *manif
     struct slot_map all = {.n_founded = manifest->n_shards};
     enum error_code code = ERROR_NONE;
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
-        code = layout_has_shard(manifest, i) ? read_list(dir, manifest, i, &all, error) : code;
+        code = backup_has_shard(manifest, i) ? read_list(dir, manifest, i, &all, error) : code;
     }
     code = code == ERROR_NONE ? lay_out(manifest, &all, layout, error) : code;
     slot_map_free(&all);
@@ -88,8 +101,9 @@ enum error_code layout_read(const char *dir, const struct backup_manifest *manif
 
 enum error_code layout_read_for(const char *dir, const struct backup_manifest *manifest,
                                 unsigned shard, struct layout *layout, struct error *error) {
-    struct slot_map all = {.n_founded = manifest->n_shards};
-    enum error_code code = read_list(dir, manifest, manifest->n_shards - 1, &all, error);
+    struct slot_map all = {.n_founded = manifest->is_partial ? manifest->n_initial_shards
+                                                             : manifest->n_shards};
+    enum error_code code = read_list(dir, manifest, layout_last_shard(manifest), &all, error);
     code = code == ERROR_NONE ? read_list(dir, manifest, shard, &all, error) : code;
     code = code == ERROR_NONE ? lay_out(manifest, &all, layout, error) : code;
     slot_map_free(&all);

@@ -10,15 +10,14 @@ struct layout {
     uint16_t owners[SLOT_COUNT];
 };
 
-/* A backup that replay() has carried on may lack a child and have a later one: its index is 0. */
-static inline bool layout_has_shard(const struct backup_manifest *manifest, unsigned shard) {
-    return shard < manifest->n_shards && manifest->shards[shard].index > 0;
-}
+/* Returns the highest shard that the backup contains. */
+unsigned layout_last_shard(const struct backup_manifest *manifest);
 
 /* From the databases in `dir`. ERROR_CORRUPT: a slot is there twice, or not at all. */
 enum error_code layout_read(const char *dir, const struct backup_manifest *manifest,
                             struct layout *layout, struct error *error);
 /* The same from two of them: the last one, which knows of all splits that made the others, and
- * `shard`, which knows of those that it has gone through. What it says of that shard is certain. */
+ * `shard`, which knows of those that it has gone through. What it says of that shard is certain.
+ * In a partial backup, the owner of a slot may be a missing shard. */
 enum error_code layout_read_for(const char *dir, const struct backup_manifest *manifest,
                                 unsigned shard, struct layout *layout, struct error *error);

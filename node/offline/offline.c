@@ -68,6 +68,25 @@ static enum error_code check_shard(const char *backup_dir, const struct backup_m
                             path);
 }
 
+int offline_verify_partial(const char *dir) {
+    struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
+    struct restore_floor floor = {0};
+    struct error error = {0};
+    enum error_code code = backup_read_manifest(dir, manifest, &error);
+    for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
+        bool is_present = backup_has_shard(manifest, i);
+        code = is_present ? check_shard(dir, manifest, i, &floor, &error) : code;
+        if (code == ERROR_NONE) {
+            printf("shard %u: %s\n", i, is_present ? "OK" : "not in this partial backup");
+        }
+    }
+    mem_free(manifest);
+    if (code != ERROR_NONE) {
+        (void)refuse(&error);
+    }
+    return code == ERROR_NONE ? DONE : code == ERROR_CORRUPT ? DAMAGED : NOT_DONE;
+}
+
 /* With `replicas` a node begins with its share of the shards. */
 static struct shard_set share_of(const struct config *config) {
     struct shard_set share = {0};
@@ -84,6 +103,12 @@ static struct shard_set share_of(const struct config *config) {
 static enum error_code check_backup(const char *backup_dir, const struct config *config,
                                     const struct backup_manifest *manifest, struct layout *layout,
                                     struct restore_floor *floor, struct error *error) {
+    if (manifest->is_partial) {
+        return error_set(error, ERROR_INVALID,
+                         "%s is a partial backup: restore the cluster from a complete backup, then "
+                         "use invoke-kv project restore for the projects in this one",
+                         backup_dir);
+    }
     enum error_code code = layout_read(backup_dir, manifest, layout, error);
     const struct shard_set needed = code == ERROR_NONE
                                         ? reshard_sources(share_of(config), config->shards, layout)

@@ -23,6 +23,8 @@ int offline_recover(const struct config *config, uint64_t versions_above);
 
 /* Checks identity, log and databases of a data directory. */
 int offline_verify(const char *dir);
+/* Checks and recounts the shards of a partial backup. */
+int offline_verify_partial(const char *dir);
 
 /* Those of the founding, and up to the last child that has a state in the directory. */
 unsigned offline_count_shards(const char *dir, unsigned n_founded);

@@ -162,6 +162,8 @@ static enum error_code export_keys(const char *dir, const struct source *source,
 int offline_restore_project(const struct source_wish *wish, const char *project,
                             const struct config *config) {
     const char *until = wish->until;
+    struct source_wish one_shard = *wish;
+    one_shard.accepts_partial = true;
     struct source *source = mem_zalloc(1, sizeof *source);
     struct error error = {0};
     uint64_t until_ms = UNTIL_LATEST;
@@ -169,7 +171,8 @@ int offline_restore_project(const struct source_wish *wish, const char *project,
     char dir[PATH_MAX / 2];
     snprintf(dir, sizeof dir, "%s/invoke-kv-XXXXXX", temporary != NULL ? temporary : "/var/tmp");
     enum error_code code = until != NULL ? until_parse(until, &until_ms, &error) : ERROR_NONE;
-    code = code == ERROR_NONE ? source_open(source, wish, config->cluster, until_ms, &error) : code;
+    code = code == ERROR_NONE ? source_open(source, &one_shard, config->cluster, until_ms, &error)
+                              : code;
     if (code == ERROR_NONE && mkdtemp(dir) == NULL) {
         code = error_set_errno(&error, errno, "cannot create %s", dir);
     }

@@ -430,6 +430,9 @@ enum error_code replay(struct store *store, const char *dir, struct backup_manif
     all->only = only;
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
         code = only == NULL || only->shard == i ? open_shard(all, i, error) : code;
+        if (!backup_has_shard(manifest, i)) {
+            before->shards[i].index = UINT64_MAX - 1; /* no archive file is needed for this shard */
+        }
     }
     code = code == ERROR_NONE ? read_files(all, store, before, error) : code;
     for (unsigned i = 0; i < manifest->n_shards; i++) {

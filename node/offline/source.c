@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/mem.h"
 #include "node/offline/layout.h"
 #include "node/offline/until.h"
 #include "os/fs.h"
@@ -30,19 +31,22 @@ static uint64_t clock_of(const struct backup_manifest *manifest) {
 }
 
 /* The cluster's name without its id: one that was restored has its name with another. Size 0: the
- * backup is not whole. */
+ * backup is unfinished. */
 static struct slice name_of(const struct backups_entry *entry) {
     enum { ID = 1 + 16 };
     struct slice cluster;
     int64_t begun_s;
-    bool good = entry->whole && backups_parse_path(entry->path, &cluster, &begun_s) &&
-                cluster.size > ID && cluster.data[cluster.size - ID] == '-';
+    bool good = (entry->whole || entry->partial) &&
+                backups_parse_path(entry->path, &cluster, &begun_s) && cluster.size > ID &&
+                cluster.data[cluster.size - ID] == '-';
     return good ? slice_make(cluster.data, cluster.size - ID) : slice_of("");
 }
 
 static bool is_candidate(const struct source *source, const struct backups_entry *entry) {
-    return (entry->proved || !source->needs_proof) &&
-           slice_equal(name_of(entry), slice_of(source->cluster));
+    bool is_eligible =
+        entry->partial ? source->accepts_partial : entry->proved || !source->needs_proof;
+    return source->is_single ||
+           (is_eligible && slice_equal(name_of(entry), slice_of(source->cluster)));
 }
 
 /* --- whose backups ---------------------------------------------------------------------------- */
@@ -120,6 +124,12 @@ static enum error_code choose(struct source *source, struct error *error) {
     while (source->at > 0) {
         const struct backups_entry *entry = &source->backups.entries[--source->at];
         if (!is_candidate(source, entry)) {
+            if (entry->partial && slice_equal(name_of(entry), slice_of(source->cluster))) {
+                fprintf(stderr,
+                        "invoke-kvd: skipping the partial backup %s; use invoke-kv project restore "
+                        "for its projects\n",
+                        entry->path);
+            }
             continue;
         }
         enum error_code code =
@@ -142,6 +152,18 @@ static enum error_code choose(struct source *source, struct error *error) {
     return refuse(source, oldest_ms, error);
 }
 
+/* Lists the place itself as the only backup, if it is one. */
+static enum error_code find_single(struct source *source, struct error *error) {
+    enum error_code code = backups_read_manifest(source->store, "", &source->manifest, error);
+    if (code == ERROR_NONE) {
+        source->is_single = true;
+        source->backups.entries = mem_zalloc(1, sizeof *source->backups.entries);
+        source->backups.n = 1;
+        memcpy(source->cluster, source->manifest.cluster, sizeof source->cluster);
+    }
+    return code == ERROR_MISSING ? ERROR_NONE : code;
+}
+
 enum error_code source_open(struct source *source, const struct source_wish *wish, const char *own,
                             uint64_t until_ms, struct error *error) {
     memset(source, 0, sizeof *source);
@@ -149,6 +171,10 @@ enum error_code source_open(struct source *source, const struct source_wish *wis
     enum error_code code = store_open(wish->place, &source->store, error);
     code = code == ERROR_NONE ? backups_list(source->store, NULL, &source->backups, error) : code;
     code = code == ERROR_NONE ? choose_cluster(source, wish->cluster, own, error) : code;
+    source->accepts_partial = wish->accepts_partial;
+    if (code == ERROR_NONE && source->backups.n == 0 && wish->accepts_partial) {
+        code = find_single(source, error);
+    }
     source->at = source->backups.n;
     for (size_t i = 0; i < source->backups.n && wish->until == NULL; i++) {
         const struct backups_entry *entry = &source->backups.entries[i];
@@ -182,21 +208,31 @@ static enum error_code fetch_all(const struct source *source, const char *dir,
     return code == ERROR_NONE ? layout_read(dir, manifest, &layout, error) : code;
 }
 
+static enum error_code find_owner(const struct backup_manifest *manifest,
+                                  const struct layout *layout, struct replay_only *only,
+                                  struct error *error) {
+    only->shard = layout->owners[only->slot];
+    return backup_has_shard(manifest, only->shard)
+               ? ERROR_NONE
+               : error_set(error, ERROR_MISSING, "the partial backup of %s lacks shard %u",
+                           manifest->created, only->shard);
+}
+
 /* The last shard's database tells which one it is, without the files with its rows. */
 static enum error_code fetch_only(const struct source *source, struct replay_only *only,
                                   const char *dir, struct error *error) {
     const struct backup_manifest *manifest = &source->manifest;
-    unsigned last = manifest->n_shards - 1;
+    unsigned last = layout_last_shard(manifest);
     struct backup_shard database = manifest->shards[last];
     struct layout layout;
     database.parts_sha256[0] = '\0';
     database.parts_size = 0;
     enum error_code code = fetch_shard(source, &database, dir, error);
     code = code == ERROR_NONE ? layout_read_for(dir, manifest, last, &layout, error) : code;
+    code = code == ERROR_NONE ? find_owner(manifest, &layout, only, error) : code;
     if (code != ERROR_NONE) {
         return code;
     }
-    only->shard = layout.owners[only->slot];
     if (only->shard == last && !backup_has_parts(&manifest->shards[last])) {
         return ERROR_NONE;
     }
@@ -206,7 +242,9 @@ static enum error_code fetch_only(const struct source *source, struct replay_onl
         (void)fs_unlink(path);
     }
     code = fetch_shard(source, &manifest->shards[only->shard], dir, error);
-    return code == ERROR_NONE ? layout_read_for(dir, manifest, only->shard, &layout, error) : code;
+    code = code == ERROR_NONE ? layout_read_for(dir, manifest, only->shard, &layout, error) : code;
+    /* Only this shard may know that it gave the slot to a child that the backup lacks. */
+    return code == ERROR_NONE ? find_owner(manifest, &layout, only, error) : code;
 }
 
 static enum error_code fetch(const struct source *source, struct replay_only *only, const char *dir,
@@ -221,7 +259,7 @@ static enum error_code fetch(const struct source *source, struct replay_only *on
 enum error_code source_fetch(struct source *source, struct replay_only *only, const char *dir,
                              struct error *error) {
     enum error_code code = fetch(source, only, dir, error);
-    while (code == ERROR_CORRUPT || code == ERROR_MISSING) {
+    while (!source->is_single && (code == ERROR_CORRUPT || code == ERROR_MISSING)) {
         fprintf(stderr, "invoke-kvd: %s; trying the previous backup\n", error->message);
         code = choose(source, error);
         if (code != ERROR_NONE) {

@@ -13,6 +13,8 @@ struct source {
     struct backups backups; /* all that the place has */
     size_t at;              /* the one that is chosen */
     bool needs_proof;
+    bool accepts_partial;
+    bool is_single; /* the place is one backup, which `backups` lists with an empty path */
     uint64_t until_ms;
     char cluster[BACKUP_NAME_SIZE];
     struct backup_manifest manifest;
@@ -27,6 +29,7 @@ struct source_wish {
     const char *until;   /* a moment (until.h); NULL: as of the newest backup */
     const char *cluster; /* whose backups; NULL: those of the node's cluster, or, if there are none,
                           * of the only one that has any */
+    bool accepts_partial; /* the caller needs only one shard */
 };
 
 /* Chooses the newest whole backup of the cluster, `own` being that of the node, all of whose shards

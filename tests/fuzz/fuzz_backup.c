@@ -30,7 +30,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     } else {
         check(manifest->n_shards > 0 && manifest->n_shards <= LIMIT_SHARDS);
         for (unsigned i = 0; i < manifest->n_shards; i++) {
-            check_shard(&manifest->shards[i], i);
+            if (!manifest->is_partial || backup_has_shard(manifest, i)) {
+                check_shard(&manifest->shards[i], i);
+            }
         }
         backup_write_manifest(manifest, &text);
         check(backup_parse_manifest(buffer_slice(&text), again, &error) == ERROR_NONE);

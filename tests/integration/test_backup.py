@@ -188,7 +188,7 @@ class BackupTest(Tools):
             with open(path, encoding="utf-8") as file:
                 text = file.read()
             with open(path, "w", encoding="utf-8") as file:
-                file.write(text.replace('"format": 1', '"format": 3', 1))
+                file.write(text.replace('"format": 1', '"format": 4', 1))
 
         for damage, words in [
             (flipped, "corrupt"),
@@ -196,7 +196,7 @@ class BackupTest(Tools):
             (short, "bytes, but the backup recorded"),
             (edited, "entry is invalid"),
             (unfinished, "missing or incomplete"),
-            (newer, "format 3"),
+            (newer, "format 4"),
         ]:
             with self.subTest(damage=damage.__name__):
                 shutil.rmtree(bad, ignore_errors=True)

@@ -9,6 +9,7 @@
 
 #include "backup/backups.h"
 #include "base/mem.h"
+#include "client/cli/backup/backup_partial.h"
 
 enum { LOOK_MS = 60000, AGAIN_MS = 600000 };
 
@@ -19,7 +20,8 @@ static bool reaches(const struct backup_manifest *backup, const struct archive_f
                     const struct source_state *state) {
     for (unsigned i = 0; i < archived->n_shards; i++) {
         uint64_t index = i < backup->n_shards ? backup->shards[i].index : state->shards[i].split;
-        if (index + 1 < archived->parts[i].since) {
+        bool is_omitted = i < backup->n_shards && !backup_has_shard(backup, i);
+        if (!is_omitted && index + 1 < archived->parts[i].since) {
             return false;
         }
     }
@@ -44,6 +46,20 @@ static enum error_code find(struct store *store, const char *cluster,
     backups_free(&backups);
     mem_free(manifest);
     return code;
+}
+
+/* Whether a partial backup is the base of every shard that could be backed up now. */
+static bool has_partial_base(struct cli *cli, struct store *store, const char *cluster,
+                             const struct archive_file *archived,
+                             const struct source_state *state) {
+    struct backups backups;
+    struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
+    bool found = backups_list(store, cluster, &backups, NULL) == ERROR_NONE &&
+                 partial_is_current(cli, store, &backups, 0, manifest) &&
+                 reaches(manifest, archived, state);
+    backups_free(&backups);
+    mem_free(manifest);
+    return found;
 }
 
 /* --- a new one -------------------------------------------------------------------------------- */
@@ -103,7 +119,7 @@ void archive_base_look(struct archive_base *base, struct cli *cli, struct store 
     base->look_after_ms = now_ms + LOOK_MS;
     if (find(store, cluster, archived, state, &base->is_there, &error) != ERROR_NONE) {
         cli_note(cli, "invoke-kv: cannot read the backups: %s", error.message);
-    } else if (!base->is_there) {
+    } else if (!base->is_there && !has_partial_base(cli, store, cluster, archived, state)) {
         begin(base, cli, place);
     }
 }

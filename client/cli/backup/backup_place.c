@@ -160,6 +160,9 @@ static const char *state_of(const struct backups_entry *backup, bool is_json) {
     if (backup->corrupt_s != 0) {
         return "corrupt";
     }
+    if (backup->partial) {
+        return "partial";
+    }
     if (backup->proved && !backup->suspect) {
         return is_json ? "proved" : "verified";
     }

@@ -29,7 +29,8 @@ struct fetch_options {
     struct earlier_backup *earlier;
 };
 
-/* `dir` must not hold a backup yet. 0, or an exit code with the reason printed. */
+/* `dir` must not hold a complete backup. Returns an exit code after printing the reason, or 0,
+ * which includes a partial backup: see manifest->is_partial. */
 int fetch_backup(struct cli *cli, const char *dir, const struct fetch_options *options,
                  struct backup_manifest *manifest);
 

@@ -11,6 +11,7 @@
 #include "backup/store/settings.h"
 #include "base/mem.h"
 #include "client/cli/backup/archive_source.h"
+#include "client/cli/backup/backup_partial.h"
 #include "client/cli/backup/backup_place.h"
 #include "client/cli/backup/backup_prune.h"
 #include "client/cli/backup/backup_verify.h"
@@ -56,13 +57,10 @@ static int put_proof(const struct job *job, const char *path, int64_t begun_s, u
 }
 
 /* One that turns out not to be good goes, so that the next look makes another. */
-static int prove(const struct job *job, const struct scratch *scratch, const char *path) {
-    struct slice cluster;
-    int64_t begun_s = 0;
-    uint64_t size;
-    ASSERT(backups_parse_path(path, &cluster, &begun_s));
+static int verify_or_remove(const struct job *job, const struct scratch *scratch, const char *path,
+                            uint64_t *size) {
     const struct verifier verifier = {job->cli, job->store, scratch, job->options->program};
-    int code = backup_verify(&verifier, path, &size);
+    int code = backup_verify(&verifier, path, size);
     if (code == EXIT_NO) {
         cli_note(job->cli, "invoke-kv: removing %s because it failed verification", path);
         (void)backups_remove(job->store, path, NULL);
@@ -71,11 +69,32 @@ static int prove(const struct job *job, const struct scratch *scratch, const cha
             return fail(job, &error);
         }
     }
+    return code;
+}
+
+static int prove(const struct job *job, const struct scratch *scratch, const char *path) {
+    struct slice cluster;
+    int64_t begun_s = 0;
+    uint64_t size;
+    ASSERT(backups_parse_path(path, &cluster, &begun_s));
+    int code = verify_or_remove(job, scratch, path, &size);
     code = code == EXIT_OK ? put_proof(job, path, begun_s, size) : code;
     if (code == EXIT_OK) {
         cli_print(job->cli, "verified: %s, %" PRIu64 " bytes\n", path, size);
     }
     return code;
+}
+
+/* A partial backup gets no proof, so that no release counts it as the backup of the day. */
+static int finish_partial(const struct job *job, const struct scratch *scratch, const char *path,
+                          const struct backup_manifest *manifest) {
+    uint64_t size;
+    int code = verify_or_remove(job, scratch, path, &size);
+    if (code != EXIT_OK) {
+        return code;
+    }
+    cli_print(job->cli, "partial: %s, %" PRIu64 " bytes\n", path, size);
+    return partial_fail(job->cli, EXIT_UNREACHABLE, manifest);
 }
 
 static int make_one(const struct job *job, const struct scratch *scratch,
@@ -84,12 +103,16 @@ static int make_one(const struct job *job, const struct scratch *scratch,
     const struct fetch_options options = {
         .progress = "never", .rate = job->settings.rate, .reserve = SCRATCH_RESERVE};
     int code = place_put(job->cli, job->store, scratch, &options, manifest, placed);
-    mem_free(manifest);
     if (code == EXIT_OK && placed->taken_bytes > 0) {
         cli_print(job->cli, "unchanged since the previous backup: %" PRIu64 " bytes\n",
                   placed->taken_bytes);
     }
-    return code == EXIT_OK ? prove(job, scratch, placed->path) : code;
+    if (code == EXIT_OK) {
+        code = manifest->is_partial ? finish_partial(job, scratch, placed->path, manifest)
+                                    : prove(job, scratch, placed->path);
+    }
+    mem_free(manifest);
+    return code;
 }
 
 static bool is_level_rising_at(const struct cli *cli, const struct node_info *node) {
@@ -141,6 +164,17 @@ static int make(const struct job *job, const struct scratch *scratch) {
     return make_one(job, scratch, &placed);
 }
 
+/* Without this check, every host would copy the same shards every hour of an outage. */
+static int fail_if_still_partial(const struct job *job, const struct backups *backups,
+                                 int64_t due_s) {
+    struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
+    int code = partial_is_current(job->cli, job->store, backups, due_s, manifest)
+                   ? partial_fail(job->cli, EXIT_UNREACHABLE, manifest)
+                   : EXIT_OK;
+    mem_free(manifest);
+    return code;
+}
+
 static int work(const struct job *job, bool is_forced) {
     struct backups backups;
     struct scratch scratch = {0};
@@ -151,11 +185,14 @@ static int work(const struct job *job, bool is_forced) {
         backups_free(&backups);
         return fail(job, &error);
     }
+    int64_t due_s = schedule_due(now_s, job->settings.at_minute);
     enum schedule_step step =
-        schedule_next(&backups, now_s, schedule_due(now_s, job->settings.at_minute), &at);
-    step = is_forced ? SCHEDULE_MAKE : step;
+        is_forced ? SCHEDULE_MAKE : schedule_next(&backups, now_s, due_s, &at);
     int code =
-        step != SCHEDULE_REST ? scratch_open(job->cli, job->settings.scratch, &scratch) : EXIT_OK;
+        step == SCHEDULE_MAKE && !is_forced ? fail_if_still_partial(job, &backups, due_s) : EXIT_OK;
+    if (step != SCHEDULE_REST && code == EXIT_OK) {
+        code = scratch_open(job->cli, job->settings.scratch, &scratch);
+    }
     if (step != SCHEDULE_REST && code == EXIT_OK) {
         code = step == SCHEDULE_MAKE ? make(job, &scratch)
                                      : prove(job, &scratch, backups.entries[at].path);

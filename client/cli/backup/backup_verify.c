@@ -73,13 +73,15 @@ static int restore(const struct cli *cli, const struct scratch *scratch, const c
     snprintf(config, sizeof config, "%s/invoke-kvd.conf", scratch->path);
     snprintf(data, sizeof data, "%s/data", scratch->path);
     int code = write_config(cli, config, data, manifest);
-    if (code == EXIT_OK) {
+    if (code == EXIT_OK && !manifest->is_partial) {
         code =
             run_server(cli, (char *const[]){server, restores, fetched, tells, takes, config, NULL});
+        scratch_remove(fetched);
     }
     if (code == EXIT_OK) {
-        scratch_remove(fetched);
-        code = run_server(cli, (char *const[]){server, verifies, data, NULL});
+        /* No node can be restored from a partial backup, so its files are verified in place. */
+        char *checked = manifest->is_partial ? fetched : data;
+        code = run_server(cli, (char *const[]){server, verifies, checked, NULL});
     }
     scratch_remove(fetched);
     scratch_remove(data);

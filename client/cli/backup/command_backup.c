@@ -6,6 +6,7 @@
 #include "backup/store/settings.h"
 #include "base/json.h"
 #include "base/mem.h"
+#include "client/cli/backup/backup_partial.h"
 #include "client/cli/backup/backup_place.h"
 #include "client/cli/backup/backup_timer.h"
 #include "client/cli/backup/backup_verify.h"
@@ -140,24 +141,39 @@ static int backup_check(struct cli *cli, const char *path) {
 
 /* --- the command ------------------------------------------------------------------------------ */
 
+static void put_missing_shards(struct buffer *out, const struct backup_manifest *manifest) {
+    json_open(out, "missing_shards", '[');
+    for (unsigned i = 0; i < manifest->n_shards; i++) {
+        if (!backup_has_shard(manifest, i)) {
+            json_put_unsigned(out, NULL, i);
+        }
+    }
+    json_close(out, ']');
+}
+
 static void report(struct cli *cli, const struct backup_manifest *manifest, const char *what) {
     uint64_t keys = 0;
+    unsigned n_shards = 0;
     uint64_t bytes = backup_bytes(manifest);
     for (unsigned i = 0; i < manifest->n_shards; i++) {
         keys += manifest->shards[i].keys;
+        n_shards += backup_has_shard(manifest, i);
     }
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_text(&cli->out, "backup", what);
         json_put_text(&cli->out, "cluster", manifest->cluster);
         json_put_text(&cli->out, "created", manifest->created);
-        json_put_unsigned(&cli->out, "shards", manifest->n_shards);
+        json_put_unsigned(&cli->out, "shards", n_shards);
+        if (manifest->is_partial) {
+            put_missing_shards(&cli->out, manifest);
+        }
         json_put_unsigned(&cli->out, "keys", keys);
         json_put_unsigned(&cli->out, "bytes", bytes);
         cli_json_close(cli);
     } else {
         cli_print(cli, "%s: cluster %s at %s, %u shards, %" PRIu64 " keys, %" PRIu64 " bytes\n",
-                  what, manifest->cluster, manifest->created, manifest->n_shards, keys, bytes);
+                  what, manifest->cluster, manifest->created, n_shards, keys, bytes);
     }
 }
 
@@ -166,7 +182,9 @@ static int verify_directory(const struct cli *cli, const char *dir,
     struct error error = {0};
     enum error_code code = backup_read_manifest(dir, manifest, &error);
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
-        code = backup_check_file(dir, &manifest->shards[i], &error);
+        if (backup_has_shard(manifest, i)) {
+            code = backup_check_file(dir, &manifest->shards[i], &error);
+        }
     }
     struct store *store;
     if (code != ERROR_NONE && manifest->n_shards > 0 &&
@@ -246,8 +264,12 @@ int run_backup(struct cli *cli, const struct arguments *arguments) {
     }
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
     int code = run(cli, arguments, manifest);
-    if (code == EXIT_OK) {
-        report(cli, manifest, argument_option(arguments, "verify") != NULL ? "good" : "complete");
+    bool verifies = argument_option(arguments, "verify") != NULL;
+    if (code == EXIT_OK && manifest->is_partial) {
+        report(cli, manifest, "partial");
+        code = partial_fail(cli, verifies ? EXIT_NO : EXIT_UNREACHABLE, manifest);
+    } else if (code == EXIT_OK) {
+        report(cli, manifest, verifies ? "good" : "complete");
     }
     mem_free(manifest);
     return code;

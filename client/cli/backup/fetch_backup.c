@@ -11,7 +11,9 @@
 #include "backup/store/stream.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/shard_set.h"
 #include "base/version.h"
+#include "client/cli/backup/backup_partial.h"
 #include "client/cli/backup/backup_place.h"
 #include "client/cli/backup/backup_verify.h"
 #include "client/cli/gather.h"
@@ -42,6 +44,8 @@ struct backing_up {
     struct slot_map slots; /* what the nodes knew that the copies are from */
     uint64_t viewed_ns;    /* that was gathered then; 0: it is not to be gone by */
     char failure[1024];    /* of the newest attempt */
+    struct shard_set omitted;
+    struct shard_set unavailable; /* when a shard was last omitted */
 };
 
 static void path_of(const struct backing_up *all, const char *name, char path[PATH_MAX]) {
@@ -83,7 +87,8 @@ static uint64_t least_index(const struct backing_up *all, unsigned shard) {
 /* The first shard from this one on that has no copy, or too old a one; n_shards: none. */
 static unsigned next_wanted(const struct backing_up *all, unsigned shard) {
     while (shard < all->manifest.n_shards &&
-           all->manifest.shards[shard].index >= least_index(all, shard)) {
+           (shard_set_has(&all->omitted, shard) ||
+            all->manifest.shards[shard].index >= least_index(all, shard))) {
         shard++;
     }
     return shard;
@@ -469,6 +474,7 @@ static bool fetch_from(struct backing_up *all, unsigned number, const struct nod
     bool good = wait_copied(&fetching, shard) && fetch_files(&fetching, shard);
     end(&fetching);
     good = good && describe_files(&fetching, shard);
+    all->manifest.n_initial_shards = (unsigned)(node->n_shards - node->splits);
     if (!good) {
         drop_parts(&fetching);
         all->state.bytes -= fetching.fetched_bytes;
@@ -525,6 +531,28 @@ static int view_cluster(struct backing_up *all) {
     return cluster_gather(all->cli, &all->cluster);
 }
 
+static int omit_shard(struct backing_up *all, unsigned number) {
+    char name[BACKUP_FILE_SIZE];
+    char path[PATH_MAX];
+    backup_file_name(number, name);
+    path_of(all, name, path);
+    (void)fs_unlink(path);
+    all->manifest.shards[number] = (struct backup_shard){0};
+    all->manifest.is_partial = true;
+    all->state.count--;
+    shard_set_add(&all->omitted, number);
+    all->unavailable = (struct shard_set){0};
+    for (unsigned i = 0; i < all->manifest.n_shards; i++) {
+        if (cluster_leader(&all->cluster, i) == NULL &&
+            !cluster_is_changing_leader(&all->cluster, i)) {
+            shard_set_add(&all->unavailable, i);
+        }
+    }
+    return shard_set_count(&all->omitted) < all->manifest.n_shards
+               ? EXIT_OK
+               : cli_fail(all->cli, EXIT_UNREACHABLE, "%s", all->failure);
+}
+
 static int fetch_shard(struct backing_up *all, unsigned number) {
     for (unsigned attempt = 0; attempt < ATTEMPTS && !cli_interrupted; attempt++) {
         int code = view_cluster(all);
@@ -534,12 +562,19 @@ static int fetch_shard(struct backing_up *all, unsigned number) {
         if (good || code != EXIT_OK) {
             return code;
         }
+        /* The retries wait for an election. One wait is enough for all shards of an outage. */
+        if (node == NULL && shard_set_has(&all->unavailable, number)) {
+            break;
+        }
         if (node == NULL) {
             snprintf(all->failure, sizeof all->failure, "shard %u has no leader", number);
         }
         cli_note(all->cli, "invoke-kv: %s; trying again", all->failure);
         all->viewed_ns = 0;
         clock_sleep_ms(500);
+    }
+    if (!cli_interrupted && partial_may_omit(&all->cluster, number)) {
+        return omit_shard(all, number);
     }
     return cli_interrupted ? cli_fail(all->cli, EXIT_INTERRUPTED, "interrupted")
                            : cli_fail(all->cli, EXIT_UNREACHABLE, "%s", all->failure);
@@ -611,13 +646,39 @@ static int sync_dir(struct backing_up *all, const char *end) {
                 : cli_fail(all->cli, EXIT_LOCAL, "cannot sync %s: %s", path, strerror(errno));
 }
 
+/* Repeating the command replaces a partial backup, whose manifest must not outlive its files. */
+static int discard_partial(struct backing_up *all) {
+    char path[PATH_MAX];
+    if (!backup_is_partial(all->dir)) {
+        return EXIT_OK;
+    }
+    struct backup_manifest *old = mem_zalloc(1, sizeof *old);
+    (void)backup_read_manifest(all->dir, old, NULL);
+    int code = view_cluster(all);
+    for (unsigned i = 0; i < old->n_shards && code == EXIT_OK; i++) {
+        if (backup_has_shard(old, i) && partial_may_omit(&all->cluster, i)) {
+            code = cli_fail(all->cli, EXIT_UNREACHABLE,
+                            "the partial backup in %s contains shard %u, which is unavailable now: "
+                            "choose another directory",
+                            all->dir, i);
+        }
+    }
+    mem_free(old);
+    path_of(all, BACKUP_PARTIAL_MANIFEST, path);
+    if (code == EXIT_OK && fs_unlink(path) != 0) {
+        code = cli_fail(all->cli, EXIT_LOCAL, "cannot remove %s: %s", path, strerror(errno));
+    }
+    return code == EXIT_OK ? sync_dir(all, "") : code;
+}
+
 /* Last, so that a directory with a manifest is a whole backup. */
 static int write_manifest(struct backing_up *all) {
     char path[PATH_MAX];
     struct buffer text = {0};
-    snprintf(path, sizeof path, "%s/%s", all->dir, BACKUP_MANIFEST);
+    const char *name = backup_manifest_name(&all->manifest);
+    path_of(all, name, path);
     backup_write_manifest(&all->manifest, &text);
-    bool good = write_file(all, BACKUP_MANIFEST, buffer_slice(&text));
+    bool good = write_file(all, name, buffer_slice(&text));
     buffer_free(&text);
     return good ? EXIT_OK
                 : cli_fail(all->cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
@@ -662,6 +723,7 @@ static int fetch_all(struct backing_up *all) {
     int code = make_dir(all->cli, all->dir);
     code = code == EXIT_OK ? fetch_description(all->cli, &all->manifest) : code;
     all->state.total = all->manifest.n_shards;
+    code = code == EXIT_OK ? discard_partial(all) : code;
     code = code == EXIT_OK ? fetch_shards(all) : code;
     code = code == EXIT_OK ? sync_dir(all, "") : code;
     code = code == EXIT_OK ? sync_dir(all, "/..") : code;

@@ -291,3 +291,21 @@ TEST(due_times_follow_the_hosts_clock) {
     assert_int_equal(unsetenv("TZ"), 0);
     tzset();
 }
+
+TEST(partial_backups_displace_nothing_and_are_limited) {
+    size_t which;
+    int64_t now_s = at(2026, 1, 20, 4);
+    start();
+    add(at(2026, 1, 1, 3), PROVED);
+    add(at(2026, 1, 2, 3), WHOLE);
+    for (int day = 3; day <= 20; day++) {
+        add(at(2026, 1, day, 3), UNFINISHED);
+        f.entries[f.backups.n - 1].partial = true;
+    }
+    assert_kept(&(struct schedule_keep){2, 0, 0}, now_s,
+                "2026-01-01 2026-01-02 2026-01-18 2026-01-19 2026-01-20 ");
+    assert_int_equal(plan(1, 1, now_s), at(2026, 1, 1, 3));
+    assert_int_equal(schedule_next(&f.backups, now_s, now_s - HOUR, &which), SCHEDULE_MAKE);
+    add(now_s, PROVED);
+    assert_kept(&(struct schedule_keep){2, 0, 0}, now_s + 3 * DAY, "2026-01-01 2026-01-20 ");
+}
