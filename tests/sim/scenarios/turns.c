@@ -203,9 +203,10 @@ SCENARIO(renames_of_large_values_fill_the_window) {
         }
         UNTIL(route->window_ops > 0);
         /* The estimate from the SET is half the cost of a RENAME, which also reads the value. */
-        EXPECT(route->window_ops <= (8 << 20) / sizeof value);
+        const unsigned window = (8 << 20) / sizeof value;
+        EXPECT(route->window_ops <= window);
         EXPECT_OF("OK", quiet, "SET key value");
-        EXPECT(talk_answers(loud) <= MANY / 3);
+        EXPECT(talk_answers(loud) <= window + ROUTER_WINDOW_OPS);
         for (unsigned i = 0; i < MANY; i++) {
             EXPECT_NEXT("OK", loud);
         }
