@@ -56,6 +56,24 @@
         tasks_from: can_replace.yml
       when: groups.invoke_kv_failed is defined and inventory_hostname == (groups.invoke_kv_working | default([node])) | first
 
+    - name: Look for corrupt replicas
+      ansible.builtin.include_role:
+        name: invoke_kv
+        tasks_from: corrupt_nodes.yml
+      when: inventory_hostname in groups.invoke_kv_working | default([])
+
+    # A shard may depend on the node for its quorum, or for its last healthy copy.
+    - name: Check that no other node waits for a rebuild
+      ansible.builtin.assert:
+        that: invoke_kv_node_id | int not in invoke_kv_corrupt_nodes
+        fail_msg: >-
+          {{ inventory_hostname }} has a corrupt replica, whose shard may depend on {{ node }}. Wait for the rebuild. If no
+          shard depends on {{ node }}, you can also stop that node and try again. Nothing was changed
+        quiet: true
+      when:
+        - inventory_hostname in groups.invoke_kv_working | default([])
+        - hostvars[node].invoke_kv_is_running and not hostvars[node].invoke_kv_is_blank
+
     - name: Check that the old data can be preserved on the same disk
       ansible.builtin.include_role:
         name: invoke_kv

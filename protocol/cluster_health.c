@@ -171,6 +171,7 @@ static bool is_linked(const struct node_info *from, uint64_t to) {
 /* Its only complaint, or the first of its kind. */
 static bool is_told_already(const struct judging *judging, const struct node_info *node) {
     return (judging->is_full && is_full(node)) ||
+           node->unready_code == REASON_REPLICA_QUARANTINED ||
            (judging->is_leaderless && node->unready_code == REASON_NO_LEADER);
 }
 
@@ -449,14 +450,17 @@ enum { SUSPECT_CORRUPTIONS = 3, REPLICA_HALTED = 2 };
 
 static void judge_corrupt_replicas(struct judging *judging, const struct node_info *node) {
     struct numbers shards = {0};
+    /* A node stays ready if only the upgrade of a peer can repair its replicas. */
+    bool may_proceed = judging->question->is_about_members && node->is_ready;
     for (unsigned i = 0; i < judging->cluster->n_shards && node->is_up; i++) {
         if (node_info_shard(node, i)->corrupt != 0) {
+            may_proceed = may_proceed && node_info_shard(node, i)->corrupt < REPLICA_HALTED;
             shards.list[shards.n++] = i;
         }
     }
     if (shards.n > 0) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_REPLICA_CORRUPT, .node = node->id,
-              .shards = ids_of(&shards));
+        FOUND(judging, may_proceed ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_REPLICA_CORRUPT,
+              .node = node->id, .shards = ids_of(&shards));
     }
     /* This is only a warning, so that it does not block the replacement of the node. */
     if (node->is_up && node->recent_corruptions >= SUSPECT_CORRUPTIONS &&

@@ -127,7 +127,7 @@ const struct shard_info *cluster_best_replica(const struct cluster_info *cluster
 bool cluster_node_is_ready(const struct cluster_info *cluster, const struct node_info *node) {
     bool is_ready = node->is_ready;
     for (unsigned i = 0; i < cluster->n_shards && node->can_serve && !is_ready; i++) {
-        is_ready = cluster_leader(cluster, i) == NULL;
+        is_ready = cluster_leader(cluster, i) == NULL || node_info_shard(node, i)->corrupt != 0;
     }
     return node->is_up && is_ready;
 }

@@ -94,7 +94,7 @@ struct node_info {
     uint64_t recent_corruptions;
     bool disk_is_full;
     bool is_ready;
-    bool can_serve;            /* It is not ready only because some shards have no leader. */
+    bool can_serve;            /* It passes /readyz, although it fails the cluster-wide check. */
     unsigned n_unready;        /* reasons */
     char unready[INFO_REASON]; /* the first of them */
     enum reason_code unready_code;

@@ -87,6 +87,7 @@ static void capture_shard(const struct observer *observer, unsigned shard, struc
     to->is_ready = shard_is_ready(replica);
     to->is_changing = group_is_changing(replica->group);
     to->is_transferring = to->is_leader && group_is_transferring(replica->group);
+    to->condition = replica->condition;
     to->is_flushing = shard_is_flushing(replica);
     to->has_proposed_split = shard_has_proposed_split(replica);
     to->quorum_has_space = to->is_ready && group_quorum_has_space(replica->group);

@@ -1,6 +1,8 @@
 #include "node/disk/disk.h"
 
 #include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -25,6 +27,8 @@ struct disk_monitor {
     bool has_reserve;
     bool is_lent;
     unsigned lent_to; /* the shard whose snapshot has the reserve's blocks */
+    struct local_path lent_path;
+    bool is_owed; /* The thread pool is freeing the blocks that were lent. */
 };
 
 struct disk_monitor *disk_monitor_new(struct local_node *local, struct shards *shards) {
@@ -136,6 +140,10 @@ static void allocate_reserve(struct disk_monitor *disk) {
 }
 
 void disk_update_reserve(struct disk_monitor *disk) {
+    if (disk->is_owed && disk->usage.free_bytes >= disk->reserve_bytes) {
+        disk->is_owed = false;
+        allocate_reserve(disk);
+    }
     /* The reserve must not take space that clients may still write to. */
     if (disk->usage.free_bytes >= 2 * disk->min_free_bytes &&
         clock_monotonic_ms() >= disk->retry_ms) {
@@ -149,11 +157,17 @@ void disk_lend_reserve(struct disk_monitor *disk, unsigned shard, const char *pa
         disk->has_reserve = false;
         disk->is_lent = true;
         disk->lent_to = shard;
+        snprintf(disk->lent_path.text, sizeof disk->lent_path.text, "%s", path);
+    } else if (disk->lent_to == shard) {
+        disk->is_lent = false; /* The shard's previous snapshot was installed. */
     }
 }
 
-void disk_on_snapshot_received(struct disk_monitor *disk) {
-    disk->is_lent = false; /* removing the old replica frees more than was lent */
+void disk_on_snapshot_discarded(struct disk_monitor *disk, const char *path) {
+    if (disk->is_lent && strcmp(disk->lent_path.text, path) == 0) {
+        disk->is_lent = false;
+        disk->is_owed = true;
+    }
 }
 
 void disk_on_snapshot_lost(struct disk_monitor *disk, unsigned shard) {

@@ -33,5 +33,7 @@ void disk_update_reserve(struct disk_monitor *disk);
 bool disk_reserve_fits(const struct disk_monitor *disk, uint64_t size);
 /* On a full disk, turns the reserve into the file at `path` that receives the shard's snapshot. */
 void disk_lend_reserve(struct disk_monitor *disk, unsigned shard, const char *path);
-void disk_on_snapshot_received(struct disk_monitor *disk);
+/* The reserve is restored if that snapshot is not installed. Otherwise, removing the old replica
+ * frees more than was lent. */
+void disk_on_snapshot_discarded(struct disk_monitor *disk, const char *path);
 void disk_on_snapshot_lost(struct disk_monitor *disk, unsigned shard);

@@ -196,6 +196,7 @@ static struct machine_options prepare_machine(struct shards *shards, unsigned sh
         .path = shards->db_paths[shard],
         .cluster = shards->local->config->cluster,
         .shard = shard,
+        .must_exist = shard < log_groups(shards->log) && log_state(shards->log, shard).first > 1,
         .filter_bytes = own / 4,
         .rows_bytes = own,
         .filters_budget = &shards->filters_budget,
@@ -407,7 +408,9 @@ void shards_reclaim_log(struct shards *shards, uint64_t unarchived_bytes, bool i
     unsigned max_segments = (unsigned)(2 + 2 * budget / shards->local->config->segment_size);
     uint64_t kept = unarchived_bytes + 2 * shards->replay.missed_bytes;
     max_segments += (unsigned)(kept / shards->local->config->segment_size);
-    if (log_pinned_by(shards->log, is_disk_tight ? 1 : max_segments, &group)) {
+    /* After a restart, the log may contain the child of a split that is not known yet. */
+    if (log_pinned_by(shards->log, is_disk_tight ? 1 : max_segments, &group) &&
+        group < shards->count) {
         shard_want_cut(&shards->replicas[group]);
     }
 }

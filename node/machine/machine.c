@@ -1,6 +1,9 @@
 /* Opening, closing, and memory. */
 #include "node/machine/machine.h"
 
+#include <errno.h>
+#include <sys/stat.h>
+
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/machine/machine_internal.h"
@@ -97,11 +100,22 @@ enum error_code machine_open_file(struct machine **machine, const struct machine
     return code;
 }
 
+/* Opening such a database would create an empty one, and delete the data files as unlisted. SQLite
+ * treats a file of one byte as empty. */
+static bool is_missing_or_empty(const char *path) {
+    struct stat file;
+    return stat(path, &file) == 0 ? file.st_size <= 1 : errno == ENOENT;
+}
+
 enum error_code machine_open(struct machine **machine, const struct machine_options *options,
                              struct error *error) {
     *machine = NULL;
     enum error_code code =
         options->is_in_memory ? ERROR_NONE : machine_finish_replacement(options, error);
+    if (code == ERROR_NONE && options->must_exist && is_missing_or_empty(options->path)) {
+        return error_set(error, ERROR_CORRUPT, "shard %u is corrupt: %s is missing or empty",
+                         options->shard, options->path);
+    }
     return code == ERROR_NONE ? machine_open_file(machine, options, error) : code;
 }
 

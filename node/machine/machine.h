@@ -61,6 +61,7 @@ struct machine_options {
     uint64_t filter_bytes; /* and for filters, which tell that a file does not have a key */
     unsigned level_max;    /* highest feature level that may be applied, 0: MACHINE_LEVEL_MAX */
     bool defers_filters;   /* machine_tidy() loads them: opening takes no longer for many rows */
+    bool must_exist;       /* machine_open() reports a missing or empty database as corrupt */
     bool is_in_memory;     /* there are no files, nor flushes */
     /* NULL, or with `defers_filters` the parent's files: see machine_open_spares(). */
     struct lsm_metadata *spares;

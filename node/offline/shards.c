@@ -97,6 +97,7 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
         return code;
     }
     const struct machine_options *options = describe(&file, dir, identity, (unsigned)shard);
+    file.options.must_exist = true;
     if (machine_is_born(options->path)) {
         return error_set(error, ERROR_MISSING,
                          "shard %u has an incomplete split: start the node, and stop it again",
@@ -200,6 +201,7 @@ static enum error_code check_levels(const struct config *config, const struct id
     log_add_groups(tool.log, n_shards);
     for (unsigned i = 0; i < n_shards && code == ERROR_NONE; i++) {
         const struct machine_options *options = describe(&file, config->data_dir, identity, i);
+        file.options.must_exist = log_state(tool.log, i).first > 1;
         code = machine_exists(options) ? find_level(options, &tool, level, error) : ERROR_NONE;
         if (code == ERROR_NONE && *level >= release_level()) {
             code = error_set(error, ERROR_VERSION,

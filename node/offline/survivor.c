@@ -39,7 +39,10 @@ static void path_of(const struct gathering *all, unsigned shard, char path[PATH_
 static enum error_code open_shard(struct gathering *all, unsigned shard, struct error *error) {
     char path[PATH_SIZE];
     path_of(all, shard, path);
+    const struct log *log = all->survivor->tool->log;
+    bool is_truncated = shard < log_groups(log) && log_state(log, shard).first > 1;
     const struct machine_options options = {.path = path,
+                                            .must_exist = is_truncated,
                                             .cluster = all->survivor->config->cluster,
                                             .shard = shard,
                                             .filter_bytes = CACHE,

@@ -178,7 +178,7 @@ static int verify_birth(const char *name, struct machine_options options) {
 }
 
 static int verify_shard(const char *dir, const struct identity *identity, unsigned shard,
-                        const struct log_index *index) {
+                        const struct log_index *index, bool *is_repairable) {
     char path[PATH_SIZE];
     char name[32];
     struct error error = {0};
@@ -193,12 +193,14 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
     struct log_group_state log = log_index_state(index, shard);
     int birth = verify_birth(name, options);
     if (birth != SOUND) {
+        *is_repairable = false;
         return birth;
     }
     if (log.last == 0 && !machine_exists(&options)) {
         printf("%s: empty: OK\n", name); /* or it is on other nodes */
         return SOUND;
     }
+    options.must_exist = log.first > 1;
     enum error_code code = check_database(&options, &state, &error);
     if (code == ERROR_NONE && log.first > state.applied_index + 1) {
         code = error_set(&error, ERROR_CORRUPT,
@@ -206,7 +208,10 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
                          ", but the log starts at %" PRIu64,
                          state.applied_index, log.first);
     }
-    code = code == ERROR_NONE ? check_terms(index, shard, &log, &error) : code;
+    if (check_terms(index, shard, &log, &error) != ERROR_NONE) {
+        *is_repairable = false;
+        return report(name, &error);
+    }
     if (code != ERROR_NONE) {
         return report(name, &error);
     }
@@ -251,16 +256,21 @@ static int verify_taken(const char *dir, const struct identity *identity) {
     status = worse(status, verify_restore(dir, identity));
     int log = verify_log(dir, identity, index);
     status = worse(status, log);
+    bool is_repairable = status == SOUND; /* A node can rebuild only its shard files. */
     log_index_add_groups(index, offline_count_shards(dir, identity->n_shards));
     for (unsigned i = 0; i < log_index_groups(index) && log == SOUND; i++) {
-        status = worse(status, verify_shard(dir, identity, i, index));
+        status = worse(status, verify_shard(dir, identity, i, index, &is_repairable));
     }
     log_index_free(index);
     if (trusted_cache) {
         puts("this file system does not support direct reads: if a sync has failed since boot, the "
              "page cache may hide corruption on the disk");
     }
-    puts(verdicts[status]);
+    puts(status == DAMAGED && is_repairable
+             ? "corruption found in shard files only: if another node has a healthy replica, start "
+               "this node, which rebuilds them when it next reads or scrubs them (see "
+               "docs/corruption.md)"
+             : verdicts[status]);
     return status;
 }
 

@@ -109,6 +109,13 @@ struct shard_stats {
     uint64_t rebuilds;
 };
 
+/* What the connected peers can do for a quarantined replica. */
+enum shard_repair {
+    REPAIR_POSSIBLE,
+    REPAIR_NEEDS_UPGRADE, /* Only peers that run an older release have a healthy copy. */
+    REPAIR_NO_COPY
+};
+
 /* Other modules may read the first group of fields, and write only where a comment says so. */
 struct shard {
     struct shard_options options;
@@ -126,11 +133,14 @@ struct shard {
     bool is_placed;    /* Set by the owner if some nodes have no replica, so replicas can move. */
     enum group_condition condition;
     bool is_last_resort; /* The replica is corrupt but serves, because no healthy one can lead. */
+    enum shard_repair repair; /* Set by the owner while the replica is quarantined. */
+    bool is_paused; /* Set by the owner to keep the replica from serving as a last resort. */
 
     /* Shared by the parts of the replica. */
     bool is_short_of_room;
     bool is_scrubbing;
     uint64_t apply_limit;    /* the last entry that a quarantined follower may apply */
+    uint64_t proven_commit;  /* see shard_note_committed() */
     uint64_t paced_until_ms; /* If not 0, entries wait until then for compaction to catch up. */
     uint64_t n_snapshots;    /* gives the files of each snapshot unique names */
     struct log_request vacating;
@@ -255,9 +265,11 @@ bool shard_found_corruption(struct shard *shard, const struct job *job);
 uint64_t shard_rebuild_index(const struct shard *shard);
 /* Sends such a snapshot to a quarantined peer, if this replica has one and is not busy. */
 void shard_send_rebuild(struct shard *shard, uint64_t to, uint64_t min_index);
+/* Lets a replica without a leader apply its log up to an entry that is known to be committed. */
+void shard_note_committed(struct shard *shard, struct log_position entry);
 /* Lets a quarantined replica apply what is committed now, so that its log can be truncated. */
 void shard_catch_up(struct shard *shard);
-/* Deletes the quarantined files if they are unused. A peer must have offered a verified copy. */
+/* Deletes the quarantined files if they are unused. Peers must have healthy copies. */
 void shard_discard_files(struct shard *shard);
 /* For a while, this replica caches the results of that voter's writes (node/router/outcomes.h). */
 void shard_keep_outcomes_of(struct shard *shard, uint64_t node);

@@ -31,6 +31,7 @@ void shard_applier_init(struct shard *shard) {
 
 void shard_apply_after(struct shard *shard, uint64_t index) {
     shard->applier->next = index + 1;
+    shard->proven_commit = 0;
 }
 
 void shard_cancel_fetch(struct shard *shard) {
@@ -267,6 +268,8 @@ void shard_pump(struct shard *shard) {
     uint64_t commit = group_commit(shard->group);
     if (shard_is_quarantined(shard) && shard_lead_term(shard) == 0) {
         commit = shard->apply_limit;
+    } else if (shard->proven_commit > commit) {
+        commit = shard->proven_commit;
     }
     keep_ahead(shard);
     shard_go_on_splitting(shard);

@@ -12,6 +12,8 @@
 static void set_condition(struct shard *shard, enum group_condition condition) {
     shard->condition = condition;
     shard->apply_limit = 0;
+    shard->repair = REPAIR_POSSIBLE;
+    shard->is_paused = false;
     group_set_condition(shard->group, shard_now_of(shard), condition);
     shard_update_last_resort(shard);
     shard_note_role(shard);
@@ -19,7 +21,7 @@ static void set_condition(struct shard *shard, enum group_condition condition) {
 }
 
 void shard_update_last_resort(struct shard *shard) {
-    bool serves = shard->condition == GROUP_CORRUPT &&
+    bool serves = shard->condition == GROUP_CORRUPT && !shard->is_paused &&
                   group_is_last_resort(shard->group, shard_now_of(shard));
     if (serves == shard->is_last_resort) {
         return;
@@ -71,6 +73,19 @@ void shard_end_quarantine(struct shard *shard) {
 uint64_t shard_rebuild_index(const struct shard *shard) {
     uint64_t truncated = log_state(shard->options.log, shard->options.number).first - 1;
     return truncated > shard_enqueued(shard) ? truncated : shard_enqueued(shard);
+}
+
+/* Logs that share an entry are identical up to it. */
+void shard_note_committed(struct shard *shard, struct log_position entry) {
+    uint64_t term = 0;
+    enum log_entry_kind kind;
+    if (group_is_started(shard->group) && group_leader(shard->group) == 0 &&
+        entry.index > shard->proven_commit &&
+        log_lookup(shard->options.log, shard->options.number, entry.index, &term, &kind) &&
+        term == entry.term) {
+        shard->proven_commit = entry.index;
+        shard_pump(shard);
+    }
 }
 
 void shard_catch_up(struct shard *shard) {

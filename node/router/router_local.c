@@ -74,6 +74,15 @@ bool router_replica_is_whole(const struct router *router, unsigned shard) {
     return replica_is_whole(&router->routes[shard]);
 }
 
+/* The intact data of a quarantined replica is better than no answer to an eventual read. */
+static bool is_only_copy(const struct route *route) {
+    const struct shard *shard = route->shard;
+    return shard->condition == GROUP_CORRUPT && route->place.is_far && !shard->stopped &&
+           !shard->is_replacing && shard->state.applied_index > 0 &&
+           (shard->repair == REPAIR_NO_COPY ||
+            router_replica(route->router, route->number, 0) == 0);
+}
+
 static void refuse_old(struct route *route, struct op *op, uint64_t now_ms) {
     char text[ERROR_MESSAGE_SIZE];
     if (route->fresh_ms == 0) {
@@ -144,7 +153,7 @@ void local_receive(struct route *route, uint64_t from, const struct forward *for
     bool is_session = forward->flags == FORWARD_SESSION;
     op->level = is_session ? READ_SESSION : READ_EVENTUAL;
     *(is_session ? &op->min_index : &op->max_stale_ms) = forward->bound;
-    if (replica_is_whole(route)) {
+    if (replica_is_whole(route) || is_only_copy(route)) {
         local_submit(route, op);
     } else {
         fail_stale(route, op, ROUTER_NOT_WHOLE);
@@ -176,6 +185,11 @@ static void finish_read(struct route *route, struct op *op, struct job *job, uns
     op->job = NULL;
     if (is_too_old(route, op, now_ms)) {
         refuse_old(route, op, now_ms);
+    } else if (route->place.is_far && job->reads[i].result.kind == RESULT_ERROR &&
+               job->reads[i].result.code == ERROR_CORRUPT) {
+        fail_stale(route, op,
+                   "this replica's copy of the data is corrupt, and no healthy replica is "
+                   "reachable; try another node");
     } else {
         op->age_ms = op->max_stale_ms > 0 ? now_ms - route->fresh_ms : 0;
         local_finish(route, op, job->state.applied_index, &job->reads[i].result);
@@ -230,21 +244,17 @@ static void local_done(struct job *job) {
 }
 
 static bool is_runnable(const struct route *route, const struct op *op) {
+    if (route->place.is_far) {
+        return op->level == READ_EVENTUAL; /* see is_only_copy() */
+    }
     return (op->level == READ_EVENTUAL ||
             (replica_is_whole(route) && route->floor <= shard_enqueued(route->shard))) &&
            op->index <= shard_enqueued(route->shard) && !shard_is_bypassed(route->shard);
 }
 
-void local_run(struct route *route) {
+static void submit_runnable(struct route *route) {
     const struct router_port *port = &route->router->options.port;
     bool full = port->replies_are_full(port->data);
-    if (route->local_job) {
-        return;
-    }
-    if (route->place.is_far) {
-        far_send_reads(route);
-        return;
-    }
     uint64_t client = 0;
     struct job *job = NULL;
     struct list_node *at = route->local.next;
@@ -269,8 +279,17 @@ void local_run(struct route *route) {
         op->job = &job->reads[i];
     }
     route->local_job = true;
-    job->is_last_resort = route->shard->is_last_resort;
+    job->is_last_resort = route->shard->is_last_resort || route->place.is_far;
     workers_submit(route->shard->options.workers, job);
+}
+
+void local_run(struct route *route) {
+    if (!route->local_job && (!route->place.is_far || is_only_copy(route))) {
+        submit_runnable(route);
+    }
+    if (!route->local_job && route->place.is_far) {
+        far_send_reads(route);
+    }
 }
 
 /* --- ends ------------------------------------------------------------------------------------- */

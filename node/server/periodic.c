@@ -6,6 +6,7 @@
 #include "node/sessions/keyring.h"
 #include "node/sessions/subscriptions.h"
 #include "os/clock.h"
+#include "protocol/node_info.h"
 
 enum { IDLE_TICK_MAX_MS = 100, PERIOD_MS = 500, BOOTSTRAP_PERIOD_MS = 50 };
 
@@ -64,6 +65,18 @@ static void expire_credentials(struct server *server) {
     keyring_set_time(server->sessions.keyring, uses_wall ? clock.wall_ms : clock.time_ms);
 }
 
+/* A quarantined replica of shard 0 applies no revocations. It may not know the feature level
+ * either, but older releases must not receive the command. */
+static void poll_credentials(struct server *server) {
+    uint64_t leader = locator_leader(server->locator, 0);
+    const struct node_info *report = shard_is_bypassed(shards_get(server->shards, 0))
+                                         ? registry_report(server->registry, leader)
+                                         : NULL;
+    if (report != NULL && report->level >= MACHINE_LEVEL_4) {
+        keyring_poll(server->sessions.keyring);
+    }
+}
+
 static void run_period(struct server *server, uint64_t now_ms) {
     server->last_period_ms = now_ms;
     mem_trim(false);
@@ -82,6 +95,7 @@ static void run_period(struct server *server, uint64_t now_ms) {
         membership_update(server->membership, now_ms);
         splitter_consider(server->splitter, now_ms);
         exporter_update(server->exporter, now_ms);
+        poll_credentials(server);
         shards_reclaim_log(server->shards, archive_retained_bytes(server->archive),
                            disk_usage(server->disk)->is_tight);
     }

@@ -104,6 +104,9 @@ struct peers_callbacks server_peers_callbacks(struct server *server);
 struct snapshot_callbacks server_snapshot_callbacks(struct server *server);
 struct session_port server_session_port(struct server *server);
 
+/* snapshot_claims.c: returns whether the peer may get a snapshot, and cancels less urgent ones. */
+bool server_claim_snapshot(struct server *server, unsigned shard, uint64_t to, uint64_t now_ms);
+
 /* iteration.c and periodic.c */
 void server_end_iteration(struct server *server);
 void server_on_tick(struct server *server);

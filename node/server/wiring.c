@@ -108,7 +108,9 @@ static void shard_drop_snapshot(void *data, struct snapshot_file *file) {
 }
 
 static void shard_discard(void *data, const char *path) {
-    removal_of_shard(((struct server *)data)->local.loop, path);
+    const struct server *server = data;
+    removal_of_shard(server->local.loop, path);
+    disk_on_snapshot_discarded(server->disk, path);
 }
 
 /* Half of min_free_disk stays free for the log. */
@@ -204,6 +206,18 @@ struct router_port server_router_port(struct server *server) {
 
 /* --- peers ------------------------------------------------------------------------------------ */
 
+static bool receive_rebuild_request(struct server *server, uint64_t from, struct slice header) {
+    struct rebuild_request request;
+    if (!rebuild_request_decode(header, &request)) {
+        return false;
+    }
+    if (healer_receive(server->healer, from, &request) &&
+        server_claim_snapshot(server, request.shard, from, clock_monotonic_ms())) {
+        shard_send_rebuild(shards_get(server->shards, request.shard), from, request.oldest.index);
+    }
+    return true;
+}
+
 /* Handles all but Raft and snapshot messages. Returns false if the message is malformed. */
 static bool receive_other(struct server *server, uint64_t from, struct peer_message *message) {
     switch (message->type) {
@@ -224,7 +238,7 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
     case PEER_MESSAGE_RESTORE:
         return restore_receive(server->restore, from, message->header);
     case PEER_MESSAGE_REBUILD:
-        return healer_receive(server->healer, from, message->header);
+        return receive_rebuild_request(server, from, message->header);
     case PEER_MESSAGE_FOLLOW:
     case PEER_MESSAGE_EVENTS:
         return relay_receive(server->relay, from, message);
@@ -289,7 +303,7 @@ static void peers_link_in(void *data, uint64_t node, bool up, uint64_t epoch) {
     (void)epoch;
     if (!up && !server->local.is_closing) {
         struct peer_record *peer = registry_edit(server->registry, node);
-        buffer_free(&peer->report);
+        peer_record_set_report(peer, (struct slice){0});
         peer->timer = (struct upgrade_timer){0};
         snapshot_streams_link_lost(server->streams, node);
     }
@@ -365,7 +379,6 @@ static bool snapshot_offer(void *data, uint64_t from, uint16_t group,
 static void snapshot_received(void *data, uint64_t from, uint16_t group,
                               const struct snapshot_info *info, const char *path) {
     struct server *server = data;
-    disk_on_snapshot_received(server->disk);
     shard_on_snapshot_received(shards_get(server->shards, group), from, info, path);
 }
 

@@ -143,19 +143,26 @@ static bool is_modest(const struct op *op) {
     return true;
 }
 
-void keyring_follow(struct keyring *keyring, uint64_t index, uint64_t digest) {
+static void start_read(struct keyring *keyring, enum read_level level) {
     const struct session_host *host = keyring->host;
-    if (digest == keyring->table.digest) {
-        keyring->is_loaded = true;
-        return;
-    }
-    if (index <= keyring->table.index || keyring->is_reading ||
-        session_host_now_ms(host) < keyring->retry_ms) {
+    if (keyring->is_reading || session_host_now_ms(host) < keyring->retry_ms) {
         return;
     }
     keyring->is_reading = true;
-    keyring->read = (struct op){
-        .level = READ_EVENTUAL, .is_modest = is_modest, .done = on_read, .data = keyring};
+    keyring->read =
+        (struct op){.level = level, .is_modest = is_modest, .done = on_read, .data = keyring};
     encode_read(keyring, &keyring->read.command);
     host->port.submit(host->port.data, &keyring->read);
+}
+
+void keyring_follow(struct keyring *keyring, uint64_t index, uint64_t digest) {
+    if (digest == keyring->table.digest) {
+        keyring->is_loaded = true;
+    } else if (index > keyring->table.index) {
+        start_read(keyring, READ_EVENTUAL);
+    }
+}
+
+void keyring_poll(struct keyring *keyring) {
+    start_read(keyring, READ_LINEARIZABLE);
 }

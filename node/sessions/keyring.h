@@ -16,6 +16,8 @@ void keyring_free(struct keyring *keyring);
 /* Call this in each loop iteration while the local replica of shard 0 is readable, with its applied
  * index and machine_state.credentials. */
 void keyring_follow(struct keyring *keyring, uint64_t index, uint64_t digest);
+/* Reads the leader's table. Call this periodically while that replica is quarantined. */
+void keyring_poll(struct keyring *keyring);
 /* Sets the cluster time, against which expiry is checked. */
 void keyring_set_time(struct keyring *keyring, uint64_t time_ms);
 /* False from startup until the first table has been read. */

@@ -31,6 +31,7 @@ static unsigned node_reasons(const struct status *status, reason_cb put, struct 
 static struct reason shard_reason(const struct status *status, unsigned shard) {
     static const enum reason_code codes[] = {[SHARD_NO_LEADER] = REASON_NO_LEADER,
                                              [SHARD_INSTALLING] = REASON_INSTALLING_SNAPSHOT,
+                                             [SHARD_QUARANTINED] = REASON_REPLICA_QUARANTINED,
                                              [SHARD_BEHIND] = REASON_REPLICA_STALE};
     return (struct reason){.code = codes[status->shards[shard].fault],
                            .shard = shard,
@@ -81,20 +82,24 @@ static bool is_in_minority(const struct status *status) {
 
 /* A rolling restart must wait for a voter that has just started and not yet heard its leader. */
 static bool is_outage(const struct status_shard *shard) {
-    bool is_starting = shard->role != STATUS_NONE && shard->role != STATUS_STANDBY &&
-                       !shard->has_staleness && shard->staleness_ms < STATUS_STALE_MS;
-    return shard->fault == SHARD_NO_LEADER && !is_starting;
+    bool may_vote =
+        (shard->role != STATUS_NONE && shard->role != STATUS_STANDBY) || shard->corruption != 0;
+    bool is_starting = may_vote && !shard->has_staleness && shard->staleness_ms < STATUS_STALE_MS;
+    return shard->fault == SHARD_NO_LEADER && !is_starting && !shard->is_excluded;
 }
 
 bool readiness_can_serve(const struct status *status) {
     unsigned outages = 0;
+    unsigned quarantined = 0;
     for (unsigned i = 0; i < shards_of(status); i++) {
-        outages += is_outage(&status->shards[i]);
+        const struct status_shard *shard = &status->shards[i];
+        outages += is_outage(shard);
+        quarantined += shard->fault == SHARD_QUARANTINED && !shard->is_excluded;
     }
     bool is_partial = outages < shards_of(status) && !is_in_minority(status);
     /* A refusal, however old, is reported only as a possible cause of a missing leader. */
     unsigned tolerated = outages + (outages > 0 && status->refusal[0] != '\0');
-    return all_reasons(status, NULL, NULL) == (is_partial ? tolerated : 0);
+    return all_reasons(status, NULL, NULL) == quarantined + (is_partial ? tolerated : 0);
 }
 
 static void put_line(struct buffer *out, const struct reason *reason) {

@@ -58,7 +58,8 @@ enum shard_fault {
     SHARD_FINE,
     SHARD_NO_LEADER,  /* this replica knows none: an election, or it is cut from the majority */
     SHARD_INSTALLING, /* it is about to be replaced by the leader's database */
-    SHARD_BEHIND      /* its state is older than STATUS_STALE_MS */
+    SHARD_QUARANTINED,
+    SHARD_BEHIND /* its state is older than STATUS_STALE_MS */
 };
 enum { STATUS_STALE_MS = 10000 };
 /* So long a shard that a split has made may lack its state or a leader, and nothing is wrong. */
@@ -82,6 +83,9 @@ struct status_shard {
     uint64_t born_ms;   /* when the node learnt of the split that made it; 0: before its start */
 
     enum shard_fault fault;
+    /* The shard has a leader, but this node cannot reach it or does not count towards its quorum.
+     */
+    bool is_excluded;
     bool has_staleness;      /* false: this replica never held all that was committed ... */
     uint64_t staleness_ms;   /* ... for as long as the process runs */
     bool knows_time;         /* false: no leader has told it yet ... */

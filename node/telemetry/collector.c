@@ -8,8 +8,10 @@
 #include "node/process/release.h"
 #include "node/telemetry/health.h"
 #include "os/clock.h"
+#include "protocol/node_info.h"
 
-enum { SCAN_MS = 10000 }; /* between two scans of a shard's projects */
+enum { FAILOVER_MS = 2000 }; /* allows for the intervals of announcements and status updates */
+enum { SCAN_MS = 10000 };    /* between two scans of a shard's projects */
 
 struct collector {
     const struct local_node *local;
@@ -23,6 +25,7 @@ struct collector {
     const struct snapshot_streams *streams;
     struct status status;
     char refusal[STATUS_REFUSAL_SIZE];
+    uint64_t led_ms[LIMIT_SHARDS];     /* when this node last knew a leader; 0: never */
     uint64_t scanned_ms[LIMIT_SHARDS]; /* when the latest scan began */
     bool is_scanning[LIMIT_SHARDS];
     struct machine_top *tops[LIMIT_SHARDS]; /* the latest result, or NULL */
@@ -75,11 +78,16 @@ void collector_on_refused(struct collector *collector, uint64_t node, const char
 static enum shard_fault fault_of(const struct collector *collector, unsigned shard,
                                  const struct status_shard *status) {
     const struct shard *replica = shards_get(collector->shards, shard);
-    if (shard_is_bypassed(replica)) { /* Requests are forwarded, so only the leader matters. */
+    if (shard_is_quarantined(replica)) {
         bool is_stuck =
             shard_is_halted(replica) && group_is_last_resort(replica->group, clock_monotonic_ms());
-        return is_stuck || (status->leader == 0 && status->successor == 0) ? SHARD_NO_LEADER
-                                                                           : SHARD_FINE;
+        if (is_stuck || (status->leader == 0 && status->successor == 0)) {
+            return SHARD_NO_LEADER;
+        }
+        /* A replica that still votes must not block the rolling upgrade that will repair it. */
+        return replica->repair == REPAIR_NEEDS_UPGRADE && !shard_is_halted(replica)
+                   ? SHARD_FINE
+                   : SHARD_QUARANTINED;
     }
     if (group_is_installing(shards_group(collector->shards, shard)) ||
         shards_get(collector->shards, shard)->is_replacing || status->snapshot.receiving) {
@@ -94,6 +102,43 @@ static enum shard_fault fault_of(const struct collector *collector, unsigned sha
         return SHARD_NO_LEADER;
     }
     return status->staleness_ms >= STATUS_STALE_MS ? SHARD_BEHIND : SHARD_FINE;
+}
+
+/* Replicas that do not vote remember a leader that is gone, so their word does not count. */
+static bool reaches_leader(const struct node_info *peer, unsigned shard) {
+    const struct shard_info *info = node_info_shard(peer, shard);
+    const struct link_info *link = node_info_link(peer, info->leader);
+    return info->leads || (link != NULL && link->is_up &&
+                           (strcmp(info->role, status_role_name(STATUS_FOLLOWER)) == 0 ||
+                            strcmp(info->role, status_role_name(STATUS_NONE)) == 0));
+}
+
+/* Peers need some time to notice that a leader has failed, so earlier reports are ignored. */
+static bool peer_reaches_leader(const struct collector *collector, unsigned shard) {
+    const struct config *config = collector->local->config;
+    uint64_t led_ms = collector->led_ms[shard];
+    uint64_t since_ms = led_ms == 0 ? 0 : led_ms + FAILOVER_MS + 4 * config->election_ms;
+    for (unsigned i = 0; i < config->n_nodes; i++) {
+        uint64_t id = config->nodes[i].id;
+        const struct node_info *report = registry_get(collector->registry, id)->heard_ms >= since_ms
+                                             ? registry_report(collector->registry, id)
+                                             : NULL;
+        if (report != NULL && reaches_leader(report, shard)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_excluded(const struct collector *collector, unsigned shard,
+                        const struct status_shard *status) {
+    const struct group *group = shards_group(collector->shards, shard);
+    if (status->fault == SHARD_QUARANTINED) {
+        return (status->role != STATUS_READER && group_awaits_rebuild(group)) ||
+               (status->role == STATUS_FOLLOWER && group_declines_entries(group));
+    }
+    return status->fault == SHARD_NO_LEADER && status->role != STATUS_LEADER &&
+           peer_reaches_leader(collector, shard);
 }
 
 static bool is_young(const struct status_shard *shard, uint64_t now_ms) {
@@ -197,9 +242,13 @@ static void gather_shard(struct collector *collector, unsigned i, uint64_t now_m
     if (locator_is_remote(collector->locator, i)) {
         gather_remote(collector, i, to);
     }
-    if (is_young(to, now_ms)) {
+    if (is_young(to, now_ms) && !shard_is_quarantined(shard)) {
         to->fault = SHARD_FINE; /* or each split would make all nodes unready */
     }
+    if (to->fault != SHARD_NO_LEADER) {
+        collector->led_ms[i] = now_ms;
+    }
+    to->is_excluded = is_excluded(collector, i, to);
 }
 
 static void gather_shards(struct collector *collector, struct status *to, uint64_t now_ms) {

@@ -268,7 +268,7 @@ bool health_receive(struct health *health, uint64_t from, struct slice report) {
         return false;
     }
     struct peer_record *peer = registry_edit(health->registry, from);
-    buffer_assign(&peer->report, report);
+    peer_record_set_report(peer, report);
     peer->heard_ms = clock_monotonic_ms();
     if (!upgrade_timer_read(report, &peer->timer)) {
         peer->timer = (struct upgrade_timer){0};

@@ -31,6 +31,20 @@ uint64_t quarantine_dir_measure(const char *path) {
     return bytes;
 }
 
+static enum error_code add_unshared_size(void *bytes, const char *path, struct error *error) {
+    struct stat info;
+    (void)error;
+    *(uint64_t *)bytes += stat(path, &info) == 0 && info.st_nlink == 1 ? (uint64_t)info.st_size : 0;
+    return ERROR_NONE;
+}
+
+uint64_t quarantine_dir_measure_unshared(const char *path) {
+    uint64_t bytes = 0;
+    (void)add_unshared_size(&bytes, path, NULL);
+    (void)files_visit(path, "-", add_unshared_size, &bytes, NULL);
+    return bytes;
+}
+
 /* SQLite's files are copied, because they are modified again if the node crashes now. */
 static enum error_code add_file(void *prefix, const char *path, struct error *error) {
     const char *name = name_of(path);

@@ -430,6 +430,7 @@ enum error_code workers_add(struct workers *workers, const struct machine_option
     enum error_code code =
         opens ? machine_open(&workers->machines[shard], &workers->options[shard], &reason)
               : ERROR_NONE;
+    workers->options[shard].must_exist = false; /* The replica may be deleted and created again. */
     if (code == ERROR_CORRUPT) {
         workers_reject(workers, shard, reason.message);
         code = ERROR_NONE;

@@ -163,6 +163,10 @@ enum group_condition {
 void group_set_condition(struct group *group, uint64_t now_ms, enum group_condition condition);
 /* Makes a halted follower decline further entries, until its condition changes. */
 void group_decline_entries(struct group *group);
+bool group_declines_entries(const struct group *group);
+/* Whether the group cannot start before its state machine is rebuilt. Until then, it neither votes
+ * nor stores entries, and it does not know its members. */
+bool group_awaits_rebuild(const struct group *group);
 /* Whether this unhealthy replica leads and no better one has taken over in time. */
 bool group_is_last_resort(const struct group *group, uint64_t now_ms);
 

@@ -28,6 +28,14 @@ void group_decline_entries(struct group *group) {
     group->declines_entries = true;
 }
 
+bool group_declines_entries(const struct group *group) {
+    return group->declines_entries;
+}
+
+bool group_awaits_rebuild(const struct group *group) {
+    return !group->started && group->condition == GROUP_HALTED;
+}
+
 bool group_is_last_resort(const struct group *group, uint64_t now_ms) {
     uint64_t voters[LIMIT_NODES];
     return group->condition != GROUP_HEALTHY && group_role(group) == GROUP_LEADER &&
@@ -63,8 +71,7 @@ void group_yield(struct group *group, bool has_timed_out) {
 void group_overhear(struct group *group, uint64_t now_ms, uint64_t from,
                     const struct peer_message *message) {
     struct raft_wire wire;
-    if (!group->started && group->condition == GROUP_HALTED &&
-        message->type == PEER_MESSAGE_APPEND &&
+    if (group_awaits_rebuild(group) && message->type == PEER_MESSAGE_APPEND &&
         raft_wire_decode(message->type, message->header, &wire) &&
         wire.term >= group->overheard.term) {
         group->overheard = (struct group_leadership){from, wire.term, wire.append.commit};

@@ -24,8 +24,8 @@ static bool waits_for_log(const struct group *group) {
 }
 
 bool group_may_vacate(const struct group *group, struct log_position floor) {
-    return group->started && group_role(group) != GROUP_LEADER && !waits_for_log(group) &&
-           !log_position_is_before(floor, end_of_log(group)) &&
+    return (group->started || group_awaits_rebuild(group)) && group_role(group) != GROUP_LEADER &&
+           !waits_for_log(group) && !log_position_is_before(floor, end_of_log(group)) &&
            !log_position_is_before(floor, group->options.floor);
 }
 

@@ -60,7 +60,7 @@ static void take_readiness(struct status *status) {
     take_text(status->refusal, sizeof status->refusal);
     status->n_shards = take_u8();
     for (unsigned i = 0; i < status->n_shards; i++) {
-        status->shards[i].fault = (enum shard_fault)(take_u8() % 4);
+        status->shards[i].fault = (enum shard_fault)(take_u8() % (SHARD_BEHIND + 1));
         status->shards[i].staleness_ms = status->shards[i].fault == SHARD_BEHIND ? take_u64() : 0;
     }
 }

@@ -94,6 +94,7 @@ class CorruptionTest(ClusterTest):
             self.assertEqual(good, VALUES["key:0001"])
             self.assertEqual(client.call("SET", "new", "1"), "OK")
         node.stop()
+        self.assertIn("in shard files only", run_server("verify", node.data)[1])
         shutil.copy(intact, blob)
         cluster.start()
         self.read_locally(node)

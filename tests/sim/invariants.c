@@ -564,7 +564,8 @@ static void check_shard(const struct node *node, unsigned k) {
     }
     uint64_t commit = group_commit(group);
     /* A snapshot is in the place of the database before the log goes on behind it. */
-    bool ahead = shard->state.applied_index > commit && !group_is_installing(group);
+    bool ahead = shard->state.applied_index > commit &&
+                 shard->state.applied_index > shard->proven_commit && !group_is_installing(group);
     if (commit < own->commit || ahead) {
         sim_fail("COMMIT shard %u: node %u has commit index %llu after %llu, applied %llu", k,
                  node->id, (unsigned long long)commit, (unsigned long long)own->commit,

@@ -3,14 +3,16 @@
 #include "node/router/forward.h"
 #include "node/worker/quarantine_dir.h"
 #include "os/clock.h"
-
-/* PEER_MESSAGE_REBUILD: u16 shard, u32 source, u64 index. The sender's replica is quarantined, and
- * it asks the node `source` (0: nobody) for a snapshot at that index or later. The message goes to
- * all nodes, and is repeated until the replica has been rebuilt. */
+#include "protocol/node_info.h"
 
 enum {
     REQUEST_MS = 500,
-    SOURCE_MS = 2000,     /* how long one source is asked, if the leader cannot be */
+    LEADER_MS = 10000, /* how long the leader is asked before the other replicas are */
+    SOURCE_MS = 2000,  /* how long each of them is asked */
+    PAUSE_MS = 10000,  /* how long a corrupt leader first waits for an offer */
+    PAUSE_DOUBLINGS = 6,
+    PAUSE_SPACING = 6, /* After a pause in vain, it serves for this many times as long. */
+    COPIES_TO_DISCARD = 2,
     CATCH_UP_MS = 600000, /* A replica that gets no snapshot applies its log this often. */
     CATCH_UP_TIGHT_MS = 60000,
     NO_SPACE_MS = 10000, /* The source reads all of its files for each offer. */
@@ -22,8 +24,21 @@ struct rebuild {
     bool is_pending;
     uint64_t waiting_since_ms;
     uint64_t requested_ms;
-    uint64_t paused_until_ms;
+    uint64_t no_space_until_ms;
     uint64_t source;
+    /* See pause_leader(). */
+    uint64_t pause_until_ms;
+    uint64_t next_pause_ms;
+    unsigned pauses;
+};
+
+/* The replicas of a shard on the connected peers. */
+struct copies {
+    enum shard_repair repair;
+    unsigned n_current; /* healthy, and at least as recent as the quarantined replica */
+    bool leader_is_source;
+    unsigned n_sources;
+    uint64_t sources[LIMIT_NODES];
 };
 
 struct healer {
@@ -65,6 +80,42 @@ static bool can_provide(const struct healer *healer, uint64_t node) {
            registry_get(healer->registry, node)->handshake.level >= MACHINE_LEVEL_4;
 }
 
+/* A corrupt leader sends no snapshots, so only a follower that its log reaches can catch up. */
+static bool may_become_current(const struct healer *healer, unsigned shard, uint64_t node) {
+    const struct group *group = shards_group(healer->shards, shard);
+    if (group_role(group) == GROUP_LEADER) {
+        uint64_t match = group_match(group, node);
+        return match > 0 && match + 1 >= log_state(shards_log(healer->shards), shard).first;
+    }
+    return !group_is_started(group) || member_presence(group, node) != ABSENT ||
+           node == locator_leader(healer->locator, shard);
+}
+
+static struct copies find_copies(const struct healer *healer, unsigned shard) {
+    const struct config *config = healer->local->config;
+    uint64_t index = shard_rebuild_index(shards_get(healer->shards, shard));
+    struct copies copies = {.repair = REPAIR_NO_COPY};
+    for (unsigned i = 0; i < config->n_nodes; i++) {
+        uint64_t id = config->nodes[i].id;
+        const struct node_info *report = registry_report(healer->registry, id);
+        if (report == NULL || node_info_shard(report, shard)->corrupt != 0) {
+            continue;
+        }
+        if (can_provide(healer, id) && may_become_current(healer, shard, id)) {
+            copies.sources[copies.n_sources++] = id;
+            copies.leader_is_source |= id == locator_leader(healer->locator, shard);
+        }
+        uint64_t applied = node_info_shard(report, shard)->applied;
+        if (applied > 0) {
+            enum shard_repair repair =
+                can_provide(healer, id) ? REPAIR_POSSIBLE : REPAIR_NEEDS_UPGRADE;
+            copies.repair = repair < copies.repair ? repair : copies.repair;
+            copies.n_current += applied >= index;
+        }
+    }
+    return copies;
+}
+
 /* --- disk space ------------------------------------------------------------------------------- */
 
 static void prune_on_pool(void *data) {
@@ -88,8 +139,27 @@ static void prune(struct healer *healer, bool needs_space) {
     }
 }
 
-bool healer_make_room(struct healer *healer, uint64_t from, unsigned shard, uint64_t size) {
+/* A mostly intact copy is worth more than a fast rebuild while a single failure could destroy the
+ * only other one. */
+static void discard_if_safe(struct healer *healer, uint64_t from, unsigned shard, uint64_t size) {
     struct shard *replica = shards_get(healer->shards, shard);
+    unsigned n_copies = find_copies(healer, shard).n_current;
+    if (n_copies >= COPIES_TO_DISCARD && replica->room.file_bytes > 0 &&
+        can_provide(healer, from) &&
+        disk_usage(healer->disk)->free_bytes +
+                quarantine_dir_measure_unshared(shards_path(healer->shards, shard).text) >=
+            size + healer->local->config->min_free_disk) {
+        shard_discard_files(replica);
+        return;
+    }
+    say_warn("not enough disk space to rebuild a corrupt replica",
+             "shard=%u bytes=%llu healthy_copies=%u", shard, (unsigned long long)size, n_copies);
+    healer->rebuilds[shard].no_space_until_ms = clock_monotonic_ms() + NO_SPACE_MS;
+    healer->rebuilds[shard].pause_until_ms = 0;
+}
+
+bool healer_make_room(struct healer *healer, uint64_t from, unsigned shard, uint64_t size) {
+    const struct shard *replica = shards_get(healer->shards, shard);
     uint64_t held = replica->room.file_bytes;
     /* The log and the reserve may have taken some of the space that discarded files have left. */
     bool is_discarded = shard_is_halted(replica) && held == 0;
@@ -98,46 +168,60 @@ bool healer_make_room(struct healer *healer, uint64_t from, unsigned shard, uint
     }
     if (healer->kept_bytes > 0) {
         prune(healer, true);
-    } else if (shard_is_quarantined(replica) && held > 0 && can_provide(healer, from) &&
-               disk_usage(healer->disk)->free_bytes + held >=
-                   size + healer->local->config->min_free_disk) {
-        shard_discard_files(replica);
     } else if (shard_is_quarantined(replica)) {
-        say_warn("not enough disk space to rebuild a corrupt replica", "shard=%u bytes=%llu", shard,
-                 (unsigned long long)size);
-        healer->rebuilds[shard].paused_until_ms = clock_monotonic_ms() + NO_SPACE_MS;
+        discard_if_safe(healer, from, shard, size);
     }
     return false;
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
 
-/* The leader is preferred, because it also retains the entries that follow its snapshot. But every
- * replica's state is committed, so a rebuild needs neither a leader nor a quorum. */
-static uint64_t choose_source(const struct healer *healer, unsigned shard, uint64_t waited_ms) {
-    const struct config *config = healer->local->config;
+/* The leader is preferred, because it also retains the entries that follow its snapshot. But it may
+ * be busy, and every replica's state is committed, so a rebuild needs neither a leader nor a
+ * quorum. Only a replica that declines entries depends on the leader, whose snapshot can replace
+ * its log. */
+static uint64_t choose_source(const struct healer *healer, unsigned shard,
+                              const struct copies *copies, uint64_t waited_ms) {
     const struct group *group = shards_group(healer->shards, shard);
-    uint64_t leader = locator_leader(healer->locator, shard);
-    uint64_t sources[LIMIT_NODES];
-    unsigned n = 0;
-    if (can_provide(healer, leader)) {
-        return leader;
+    bool needs_leader = group_is_started(group) && group_declines_entries(group);
+    if (copies->leader_is_source && (waited_ms < LEADER_MS || needs_leader)) {
+        return locator_leader(healer->locator, shard);
     }
-    for (unsigned i = 0; i < config->n_nodes; i++) {
-        uint64_t id = config->nodes[i].id;
-        if (can_provide(healer, id) &&
-            (!group_is_started(group) || member_presence(group, id) != ABSENT)) {
-            sources[n++] = id;
-        }
+    return copies->n_sources > 0 && waited_ms >= SOURCE_MS
+               ? copies->sources[waited_ms / SOURCE_MS % copies->n_sources]
+               : 0;
+}
+
+/* Every snapshot would be outdated on arrival while a last-resort leader accepts writes, so it
+ * pauses for its rebuild. The pauses are spaced in case no snapshot arrives, and they grow in case
+ * the source needs more time to verify its files. Returns whether the leader pauses now. */
+static bool pause_leader(struct rebuild *rebuild, unsigned shard, uint64_t now_ms) {
+    if (now_ms >= rebuild->next_pause_ms) {
+        uint64_t length_ms = (uint64_t)PAUSE_MS << rebuild->pauses;
+        rebuild->pauses += rebuild->pauses < PAUSE_DOUBLINGS;
+        rebuild->pause_until_ms = now_ms + length_ms;
+        rebuild->next_pause_ms = rebuild->pause_until_ms + PAUSE_SPACING * length_ms;
+        say_warn("pausing a corrupt leader for its rebuild", "shard=%u", shard);
     }
-    return n > 0 && waited_ms >= SOURCE_MS ? sources[waited_ms / SOURCE_MS % n] : 0;
+    return now_ms < rebuild->pause_until_ms;
+}
+
+/* Such a replica is about to be deleted. */
+static bool has_moved_away(const struct healer *healer, unsigned shard) {
+    return locator_is_remote(healer->locator, shard) &&
+           locator_leader(healer->locator, shard) != 0 &&
+           !announcement_has(locator_announcement(healer->locator, shard), healer->local->id,
+                             false);
 }
 
 static void send_request(const struct healer *healer, unsigned shard, uint64_t source) {
+    const struct log_group_state log = log_state(shards_log(healer->shards), shard);
+    uint64_t index = shard_rebuild_index(shards_get(healer->shards, shard));
     struct buffer header = {0};
     buffer_put_u16(&header, (uint16_t)shard);
     buffer_put_u32(&header, (uint32_t)source);
-    buffer_put_u64(&header, shard_rebuild_index(shards_get(healer->shards, shard)));
+    buffer_put_u64(&header, index);
+    buffer_put_u64(&header, index + 1 == log.first ? log.base_term : 0);
     registry_broadcast(healer->registry, MACHINE_LEVEL_4, PEER_PRIORITY_NORMAL,
                        PEER_MESSAGE_REBUILD, buffer_slice(&header));
     buffer_free(&header);
@@ -158,11 +242,21 @@ static void pursue_rebuild(struct healer *healer, unsigned shard, uint64_t now_m
         rebuild->waiting_since_ms = now_ms;
         shard_catch_up(replica);
     }
+    const struct copies copies = find_copies(healer, shard);
+    replica->repair = copies.repair;
+    if (copies.repair == REPAIR_NEEDS_UPGRADE) {
+        shard_catch_up(replica); /* A rolling upgrade waits for replicas that lag. */
+    }
+    bool is_wanted =
+        !is_arriving && now_ms >= rebuild->no_space_until_ms && !has_moved_away(healer, shard);
+    uint64_t source = is_wanted ? choose_source(healer, shard, &copies, waited_ms) : 0;
+    bool would_serve = !shard_is_halted(replica) && group_is_last_resort(replica->group, now_ms);
+    replica->is_paused =
+        would_serve && (is_arriving || (source != 0 && pause_leader(rebuild, shard, now_ms)));
     /* A snapshot would hide the outcome of the writes that are being recalled. */
-    uint64_t source = is_arriving || now_ms < rebuild->paused_until_ms ||
-                              router_is_recalling(healer->router, shard)
-                          ? 0
-                          : choose_source(healer, shard, waited_ms);
+    if ((would_serve && !replica->is_paused) || router_is_recalling(healer->router, shard)) {
+        source = 0;
+    }
     if (local_is_due(&rebuild->requested_ms, source == rebuild->source ? REQUEST_MS : 0)) {
         rebuild->source = source;
         send_request(healer, shard, source);
@@ -184,27 +278,32 @@ void healer_update(struct healer *healer, uint64_t now_ms) {
     prune(healer, disk_usage(healer->disk)->is_tight);
 }
 
-bool healer_receive(struct healer *healer, uint64_t from, struct slice header) {
+bool rebuild_request_decode(struct slice header, struct rebuild_request *request) {
     struct reader reader = reader_make(header);
-    unsigned shard = reader_u16(&reader);
-    uint32_t source = reader_u32(&reader);
-    uint64_t min_index = reader_u64(&reader);
-    if (!reader_done(&reader) || !healer->local->is_started ||
-        shard >= shards_count(healer->shards)) {
-        return reader_done(&reader);
+    request->shard = reader_u16(&reader);
+    request->source = reader_u32(&reader);
+    request->oldest.index = reader_u64(&reader);
+    request->oldest.term = reader_u64(&reader);
+    return reader_done(&reader);
+}
+
+bool healer_receive(struct healer *healer, uint64_t from, const struct rebuild_request *request) {
+    if (!healer->local->is_started || request->shard >= shards_count(healer->shards)) {
+        return false;
     }
-    struct shard *replica = shards_get(healer->shards, shard);
+    struct shard *replica = shards_get(healer->shards, request->shard);
+    bool is_source = request->source == healer->local->id;
     shard_keep_outcomes_of(replica, from);
     /* The peer cannot learn of splits from its own replica. */
     if (shards_slots(healer->shards)->n_splits > 0 &&
-        (source == healer->local->id || shards_is_leader(healer->shards, shard))) {
+        (is_source || shards_is_leader(healer->shards, request->shard))) {
         splitter_send(healer->splitter, from);
     }
-    if (source == healer->local->id && registry_recognizes(healer->registry, shard, from) &&
-        splitter_may_send_snapshot(healer->splitter, shard, replica->state.applied_index)) {
-        shard_send_rebuild(replica, from, min_index);
+    /* After a restart, this replica may need the peer's vote to learn what is committed. */
+    if (is_source && registry_recognizes(healer->registry, request->shard, from)) {
+        shard_note_committed(replica, request->oldest);
     }
-    return true;
+    return is_source;
 }
 
 void healer_fill_status(const struct healer *healer, struct status *status) {

@@ -7,14 +7,27 @@
 
 struct healer;
 
+/* PEER_MESSAGE_REBUILD: u16 shard, u32 source, u64 index, u64 term. The sender's replica is
+ * quarantined. The message goes to all nodes, and is repeated until the replica has been rebuilt.
+ */
+struct rebuild_request {
+    unsigned shard;
+    uint32_t source; /* the node that is asked for a snapshot, or 0 */
+    struct log_position
+        oldest; /* The snapshot must include this committed entry. Term 0: unknown. */
+};
+
+/* Returns false if the message is malformed. */
+bool rebuild_request_decode(struct slice header, struct rebuild_request *request);
+
 struct healer *healer_new(struct local_node *local, struct shards *shards,
                           struct registry *registry, struct locator *locator,
                           const struct disk_monitor *disk, struct splitter *splitter,
                           const struct router *router, const struct snapshot_streams *streams);
 /* Call this on every tick. */
 void healer_update(struct healer *healer, uint64_t now_ms);
-/* Handles PEER_MESSAGE_REBUILD. Returns false if the message is malformed. */
-bool healer_receive(struct healer *healer, uint64_t from, struct slice header);
+/* Returns whether the peer asks this node for the snapshot. */
+bool healer_receive(struct healer *healer, uint64_t from, const struct rebuild_request *request);
 /* Returns whether a snapshot that a peer offers fits on the disk. If it does not, this
  * frees the space of corrupt files for the next offer. */
 bool healer_make_room(struct healer *healer, uint64_t from, unsigned shard, uint64_t size);

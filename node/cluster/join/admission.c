@@ -126,7 +126,7 @@ static bool may_forget(const struct admission *admission, uint64_t node) {
         bool leads = group_role(group) == GROUP_LEADER;
         bool counts =
             presence == VOTER || (presence == STANDBY && leads && group_match(group, node) > 0);
-        if (group_is_changing(group) || counts) {
+        if (group_awaits_rebuild(group) || group_is_changing(group) || counts) {
             return false;
         }
     }

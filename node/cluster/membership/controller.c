@@ -2,7 +2,9 @@
 
 #include <string.h>
 
+#include "base/mem.h"
 #include "node/cluster/placement/moves.h"
+#include "protocol/node_info.h"
 #include "protocol/reason.h"
 #include "raft/core/quorum.h"
 
@@ -248,7 +250,10 @@ static bool has_shards(const struct cluster_view *view, uint64_t id) {
 /* The voters of a shard that has no leader may be known only from the map. */
 static bool votes_in(const struct cluster_view *view, unsigned shard, uint64_t id) {
     if (!view->map->is_enabled || shard == 0) {
-        return view_member(view, shard, id)->is_voter;
+        /* A replica that could not be opened does not know its members. */
+        bool is_unknown =
+            view->shards[shard].n_members == 0 && view->shards[shard].condition == GROUP_HALTED;
+        return view_member(view, is_unknown ? 0 : shard, id)->is_voter;
     }
     const struct announcement *latest = view->shards[shard].announced;
     return latest->term > 0 ? announcement_has(latest, id, true)
@@ -269,6 +274,60 @@ static uint64_t missing_for_quorum(const struct cluster_view *view, unsigned sha
         }
     }
     return quorum_is_reached(reachable, voters) ? 0 : missing;
+}
+
+/* The voters of a shard, as they would be without the node that is to be removed. */
+struct remaining {
+    unsigned voters; /* includes that node, whose removal needs a quorum of the present voters */
+    unsigned running;
+    unsigned healthy;
+    uint64_t corrupt; /* a voter with a quarantined replica, or 0 */
+    bool loses_healthy;
+};
+
+static void count_remaining(const struct cluster_view *view, uint64_t id, uint64_t removed,
+                            struct remaining *shards) {
+    struct node_info *report = mem_zalloc(1, sizeof *report);
+    node_info_parse(report, view_node(view, id)->report);
+    for (unsigned i = 0; i < view->n_shards; i++) {
+        uint64_t condition =
+            id == view->self ? view->shards[i].condition : node_info_shard(report, i)->corrupt;
+        bool votes = votes_in(view, i, id);
+        shards[i].voters += votes;
+        if (!votes || !view_is_reachable(view, 0, id)) {
+            continue;
+        }
+        if (id == removed) {
+            shards[i].loses_healthy = condition == GROUP_HEALTHY;
+        } else {
+            shards[i].running += condition != GROUP_HALTED;
+            shards[i].healthy += condition == GROUP_HEALTHY;
+            shards[i].corrupt = condition != GROUP_HEALTHY ? id : shards[i].corrupt;
+        }
+    }
+    node_info_free(report);
+    mem_free(report);
+}
+
+/* A connected node is of no use to a shard in which its replica has halted. */
+static enum error_code check_corruption(const struct cluster_view *view, uint64_t node,
+                                        struct error *error) {
+    struct remaining *shards = mem_zalloc(view->n_shards, sizeof *shards);
+    enum error_code code = ERROR_NONE;
+    VIEW_EACH_MEMBER(member, view, 0) {
+        count_remaining(view, member->id, node, shards);
+    }
+    for (unsigned i = 0; i < view->n_shards && code == ERROR_NONE; i++) {
+        const struct remaining *shard = &shards[i];
+        if (shard->corrupt != 0 && votes_in(view, i, node) &&
+            (!quorum_is_reached(shard->running, shard->voters) ||
+             (shard->loses_healthy && shard->healthy == 0))) {
+            code = REFUSE(error, REASON_REMOVAL_NEEDS_REBUILD, .peer = shard->corrupt, .shard = i,
+                          .node = node);
+        }
+    }
+    mem_free(shards);
+    return code;
 }
 
 /* Removing a failed node costs no redundancy, so it needs only a quorum in every shard. A request
@@ -295,7 +354,11 @@ static enum error_code check_removal(const struct cluster_view *view, uint64_t n
                           .node = node);
         }
     }
-    return stay > 0 ? ERROR_NONE : REFUSE(error, REASON_LAST_VOTER, .node = node);
+    if (view->shards[0].n_members == 0 && view->shards[0].condition == GROUP_HALTED) {
+        return REFUSE(error, REASON_REMOVAL_NEEDS_REBUILD, .peer = view->self, .node = node);
+    }
+    return stay > 0 ? check_corruption(view, node, error)
+                    : REFUSE(error, REASON_LAST_VOTER, .node = node);
 }
 
 static unsigned count_non_readers(const struct cluster_view *view) {

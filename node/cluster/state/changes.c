@@ -102,7 +102,8 @@ static bool has_left(const struct changes *changes, const struct group *group) {
     bool may_stay = request->kind == CLUSTER_REPLACE && presence == STANDBY &&
                     group_role(group) != GROUP_LEADER && !locator_map(changes->locator)->is_enabled;
     bool has_rejoined = member_marks(group, request->node).membership > request->membership;
-    return !group_is_changing(group) && (presence == ABSENT || may_stay || has_rejoined);
+    return !group_awaits_rebuild(group) && !group_is_changing(group) &&
+           (presence == ABSENT || may_stay || has_rejoined);
 }
 
 static void check_removal(struct changes *changes, bool is_leaving) {

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "os/clock.h"
+#include "protocol/node_info.h"
 #include "raft/core/messages.h"
 
 struct registry {
@@ -31,7 +32,7 @@ enum error_code registry_load(struct registry *registry, struct error *error) {
 
 void registry_free(struct registry *registry) {
     for (unsigned i = 0; i < registry->n_records; i++) {
-        buffer_free(&registry->records[i].report);
+        peer_record_set_report(&registry->records[i], (struct slice){0});
     }
     known_peers_free(&registry->directories);
     mem_free(registry);
@@ -59,10 +60,39 @@ struct peer_record *registry_edit(struct registry *registry, uint64_t node) {
     while (i < LIMIT_NODES && is_configured(registry, registry->records[i].id)) {
         i++;
     }
-    buffer_free(&registry->records[i].report);
+    peer_record_set_report(&registry->records[i], (struct slice){0});
     registry->records[i] = registry->unknown;
     registry->records[i].id = node;
     return &registry->records[i];
+}
+
+void peer_record_set_report(struct peer_record *peer, struct slice report) {
+    if (peer->parsed != NULL) {
+        node_info_free(peer->parsed);
+        mem_free(peer->parsed);
+        peer->parsed = NULL;
+    }
+    if (report.size > 0) {
+        buffer_assign(&peer->report, report);
+    } else {
+        buffer_free(&peer->report);
+    }
+}
+
+/* Reports are parsed on demand, because a healthy node has no use for them here. */
+const struct node_info *registry_report(struct registry *registry, uint64_t node) {
+    enum { RECENT_MS = 5000 };
+    const struct peer_record *known = registry_get(registry, node);
+    if (known->report.size == 0 || clock_monotonic_ms() > known->heard_ms + RECENT_MS ||
+        !registry_is_connected(registry, node)) {
+        return NULL;
+    }
+    struct peer_record *peer = registry_edit(registry, node);
+    if (peer->parsed == NULL) {
+        peer->parsed = mem_zalloc(1, sizeof *peer->parsed);
+        node_info_parse(peer->parsed, buffer_slice(&peer->report));
+    }
+    return peer->parsed;
 }
 
 void registry_reload(struct registry *registry) {

@@ -13,6 +13,7 @@
 #include "node/sessions/status.h"
 
 struct registry;
+struct node_info;
 
 enum presence { ABSENT, STANDBY, VOTER };
 
@@ -27,8 +28,9 @@ struct peer_record {
     bool was_connected; /* it has accepted a connection from this node */
     struct peer_identity handshake;
     struct node_settings settings;
-    uint64_t heard_ms;    /* the time of its latest report, or else the start of this process */
-    struct buffer report; /* empty while it is disconnected */
+    uint64_t heard_ms;        /* the time of its latest report, or else the start of this process */
+    struct buffer report;     /* empty while it is disconnected */
+    struct node_info *parsed; /* caches the result of registry_report() */
     struct upgrade_timer timer; /* from the report */
     char console[STATUS_CONSOLE_SIZE];
     uint64_t refused_directory;  /* see struct view_node */
@@ -43,6 +45,10 @@ void registry_free(struct registry *registry);
 const struct peer_record *registry_get(const struct registry *registry, uint64_t node);
 /* Returns the node's record, and creates it if necessary. */
 struct peer_record *registry_edit(struct registry *registry, uint64_t node);
+/* Replaces the peer's health report, which may be empty. */
+void peer_record_set_report(struct peer_record *peer, struct slice report);
+/* Returns the recent health report of a connected peer, or NULL. Valid until the next report. */
+const struct node_info *registry_report(struct registry *registry, uint64_t node);
 /* Applies a changed node list. */
 void registry_reload(struct registry *registry);
 void peer_refusal_set(struct peer_refusal *refusal, const char *reason);

@@ -10,6 +10,7 @@
 #include "node/cluster/view/upgrade_timer.h"
 #include "node/machine/machine.h"
 #include "node/sessions/host.h"
+#include "raft/core/group.h"
 #include "raft/transport/peers.h"
 
 /* The latest announcement from a shard's leader. Only clusters with a placement map send these. */
@@ -89,6 +90,7 @@ struct view_shard {
     bool is_leader;
     bool is_ready;    /* this node leads the shard and accepts proposals */
     bool is_changing; /* the configuration is not committed */
+    enum group_condition condition;
     bool is_transferring;
     bool is_flushing;
     bool has_proposed_split;

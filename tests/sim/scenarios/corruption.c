@@ -1,9 +1,12 @@
 /* Replicas with corrupt files are quarantined and rebuilt, and clients do not notice. */
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
+#include "node/sessions/readiness.h"
+#include "protocol/reason.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/splits.h"
@@ -43,7 +46,7 @@ static void found_with_cold_data(struct cluster_options options) {
     write_large(1, "SET gap2", 3500);
     write_large(1, "SET large", 70000);
     run_for_ms(1000);
-    for (unsigned id = 1; id <= options.n_nodes; id++) {
+    for (unsigned id = 1; id <= cluster_options()->n_founders; id++) {
         stop(cluster_node(id));
         start(cluster_node(id));
     }
@@ -114,6 +117,13 @@ static bool is_rebuild_request(unsigned from, unsigned to, const struct peer_mes
     return message->type == PEER_MESSAGE_REBUILD;
 }
 
+/* What /readyz and /readyz?scope=cluster answer. */
+static void expect_readiness(const struct node *node, bool can_serve, bool is_ready) {
+    run_for_ms(1500);
+    EXPECT(readiness_can_serve(collector_status(node->server->collector)) == can_serve);
+    EXPECT(readiness_is_ready(collector_status(node->server->collector)) == is_ready);
+}
+
 SCENARIO_SEEDS(a_read_of_a_corrupt_leader_is_answered_by_its_successor, 2) {
     found_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
@@ -159,6 +169,7 @@ SCENARIO(a_corrupt_replica_still_votes_and_forwards_requests) {
     corrupt_cold_key(node);
     EXPECT_OF(COLD, talk_eventual(node), "GET cold");
     run_for_ms(200);
+    expect_readiness(node, true, false);
     EXPECT_ANSWER("1", node->id, "INCR n");
     node_kill(leader, true);
     EXPECT_ANSWER("2", node->id, "INCR n");
@@ -199,6 +210,7 @@ SCENARIO_SEEDS(the_log_of_a_corrupt_replica_that_has_halted_is_bounded, 2) {
         run_for_ms(100);
     }
     EXPECT(log_group_bytes(shards_log(node->server->shards), 0) < 500 * KIB);
+    expect_readiness(node, false, false);
     if (scenario_seed() == 2) {
         node_kill(other_node(leader->id, node->id), true);
         node_kill(leader, true);
@@ -240,6 +252,7 @@ SCENARIO(a_node_with_a_corrupt_database_starts_and_forwards_requests) {
     EXPECT_ANSWER("26", node->id, "APPEND cold !");
     EXPECT_OF(COLD "!", talk_eventual(node), "GET cold");
     EXPECT(shard_is_halted(replica_of(node)));
+    expect_readiness(node, false, false);
     lose_messages(NULL);
     expect_rebuilt(node, COLD "!");
 }
@@ -252,13 +265,28 @@ SCENARIO(a_corrupt_database_is_rebuilt_without_a_quorum) {
     expect_rebuilt(cluster_node(2), COLD);
 }
 
-SCENARIO(a_missing_database_counts_as_corrupt) {
+static void create_file(void *path) {
+    EXPECT(close(fs_open_to_overwrite(path, 0600)) == 0);
+}
+
+/* The second seed leaves an empty file. */
+SCENARIO_SEEDS(a_missing_database_counts_as_corrupt_and_its_data_files_stay, 2) {
+    static const char legacy_file[] = "/data/shard-0.db-rows-0";
     found_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *node = cluster_node(2);
+    run_in_node(node, create_file, (void *)legacy_file);
+    run_in_node(node, create_file, (void *)"/data/empty");
     stop(node);
     EXPECT(disk_unlink(node->host->disk, "/data/shard-0.db") == 0);
+    if (scenario_seed() == 2) {
+        EXPECT(disk_rename(node->host->disk, "/data/empty", "/data/shard-0.db") == 0);
+    }
     node->is_rotten = true;
+    lose_messages(is_rebuild_request);
     start(node);
+    run_for_ms(1000);
+    EXPECT(disk_find(node->host->disk, legacy_file) != NULL);
+    lose_messages(NULL);
     expect_rebuilt(node, COLD);
 }
 
@@ -301,8 +329,13 @@ SCENARIO(a_corrupt_replica_is_deleted_if_its_replacement_does_not_fit) {
         node->host->disk->capacity = node->host->disk->used + 5 * MIB;
         run_for_ms(1000);
     }
-    EXPECT(has_corrupt_file(node, "/data/shard-"));
+    /* One healthy copy is not enough. */
+    struct node *third = other_node(leader_of(0)->id, node->id);
+    stop(third);
     lose_messages(NULL);
+    run_for_ms(3000);
+    EXPECT(has_corrupt_file(node, "/data/shard-"));
+    start(third);
     UNTIL(disk_find(node->host->disk, "/data/shard-0.db.incoming") != NULL);
     EXPECT(!has_corrupt_file(node, "/data/"));
     /* Unpacking punches holes into the received file, which frees no space on a simulated disk. */
@@ -341,4 +374,162 @@ SCENARIO(a_corrupt_replica_waits_for_a_peer_of_this_release) {
     stop(cluster_node(2));
     start(cluster_node(2));
     expect_rebuilt(node, COLD);
+}
+
+SCENARIO(a_corrupt_replica_that_votes_does_not_block_the_upgrade_that_repairs_it) {
+    found_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
+    EXPECT_ANSWER("OK", 1, "SET cold " COLD);
+    struct node *node = cluster_node(1);
+    run_for_ms(500);
+    upgrades_heal();
+    stop(node);
+    start(node);
+    settle_cluster();
+    corrupt_cold_key(node);
+    EXPECT_OF(COLD, talk_eventual(node), "GET cold");
+    EXPECT_ANSWER("OK", 2, "SET z 1");
+    expect_readiness(node, true, true);
+    EXPECT(shard_is_quarantined(replica_of(node)));
+    EXPECT(replica_of(node)->state.applied_index == group_commit(group_of(leader_of(0), 0)));
+    stop(cluster_node(2));
+    start(cluster_node(2));
+    expect_rebuilt(node, COLD);
+}
+
+static bool is_split_list_or_snapshot(unsigned from, unsigned to,
+                                      const struct peer_message *message) {
+    return message->type == PEER_MESSAGE_SPLITS || is_snapshot(from, to, message);
+}
+
+SCENARIO(the_log_may_hold_a_child_that_only_a_corrupt_database_lists) {
+    found_cluster((struct cluster_options){.n_nodes = 3, .snapshot_log_bytes = 64 * MIB});
+    settle_levels();
+    struct node *node = other_node(leader_of(0)->id, 0);
+    UNTIL(strcmp(ask(1, "CLUSTER ISOLATE default"), "1") == 0);
+    UNTIL(splits_are_done());
+    EXPECT_ANSWER("OK", 1, "SET cold " COLD);
+    unsigned pinned = 0;
+    for (unsigned i = 0; !log_pinned_by(shards_log(node->server->shards), 1, &pinned); i++) {
+        write_large(1, "SET z", i < 30 ? 1 : 200000);
+    }
+    lose_messages(is_split_list_or_snapshot);
+    restart_with_corrupt_database(node);
+    UNTIL(node->server->local.is_started);
+    EXPECT(log_pinned_by(shards_log(node->server->shards), 1, &pinned) && pinned == 1);
+    fill_disks(true);
+    run_for_ms(1000);
+    EXPECT(shards_count(node->server->shards) == 1);
+    expect_readiness(node, false, false);
+    fill_disks(false);
+    lose_messages(NULL);
+    expect_rebuilt(node, COLD);
+}
+
+/* With the second seed no snapshot arrives at first, and the leader has to serve again. */
+SCENARIO_SEEDS(a_busy_corrupt_leader_is_rebuilt_from_a_read_replica, 2) {
+    found_with_cold_data((struct cluster_options){.n_nodes = 2, .n_founders = 1});
+    struct node *leader = cluster_node(1);
+    struct node *reader = cluster_node(2);
+    reader->listed = true;
+    reader->reads = true;
+    cluster_reread_files();
+    start(reader);
+    UNTIL(strcmp(ask(1, "CLUSTER ADD 2"), "OK") == 0);
+    UNTIL(replica_of(reader)->stats.snapshots_installed > 0);
+    net_path(2, 1)->distance_ns = 80 * SIM_MS;
+    corrupt_cold_key(leader);
+    EXPECT(strstr(ask(1, "GET cold"), "no healthy replica") != NULL);
+    if (scenario_seed() == 2) {
+        lose_messages(is_rebuild_request);
+        UNTIL(shard_is_bypassed(replica_of(leader)));
+        UNTIL(strcmp(ask(1, "SET z 1"), "OK") == 0);
+        lose_messages(NULL);
+        run_for_ms(55000);
+    }
+    struct talk *talk = talk_to(1);
+    for (unsigned i = 1; replica_of(leader)->stats.rebuilds == 0; i++) {
+        char count[16];
+        snprintf(count, sizeof count, "%u", i);
+        EXPECT_OF(count, talk, "INCR zounter");
+        run_for_ms(50);
+        EXPECT(i < 300);
+    }
+    EXPECT_ANSWER("26", 1, "APPEND cold !");
+}
+
+static bool is_request_to_leader(unsigned from, unsigned to, const struct peer_message *message) {
+    return is_rebuild_request(from, to, message) && to == cluster_leader(0);
+}
+
+SCENARIO(a_follower_rebuilds_a_corrupt_replica_if_the_leader_makes_no_offer) {
+    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    struct node *node = other_node(leader_of(0)->id, 0);
+    lose_messages(is_request_to_leader);
+    corrupt_cold_key(node);
+    EXPECT_ANSWER("26", node->id, "APPEND cold !");
+    expect_rebuilt(node, COLD "!");
+}
+
+SCENARIO(a_corrupt_database_is_rebuilt_by_a_peer_that_has_flushed_less) {
+    found_with_cold_data((struct cluster_options){.n_nodes = 2});
+    struct node *node = leader_of(0);
+    struct node *source = other_node(node->id, 0);
+    hold_entries(source, true);
+    for (unsigned i = 0; i < 6; i++) {
+        write_large(node->id, "SET z", 70000);
+        run_for_ms(200);
+    }
+    EXPECT(log_state(shards_log(node->server->shards), 0).first >
+           replica_of(source)->state.applied_index + 1);
+    node_kill(source, true);
+    hold_entries(source, false);
+    restart_with_corrupt_database(node);
+    start(source);
+    expect_rebuilt(node, COLD);
+}
+
+/* With the second seed, two of five replicas survive, and both are corrupt. */
+SCENARIO_SEEDS(a_corrupt_survivor_serves_eventual_reads_of_its_intact_data, 2) {
+    unsigned survivors = scenario_seed();
+    found_with_cold_data((struct cluster_options){.n_nodes = 2 * survivors + 1});
+    for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
+        if (id <= survivors) {
+            corrupt_cold_key(cluster_node(id));
+        } else {
+            node_kill(cluster_node(id), false);
+        }
+    }
+    run_for_ms(2000);
+    struct talk *talk = talk_eventual(cluster_node(1));
+    for (unsigned i = 0; i < 2; i++) {
+        talk_send(talk, "GET cold");
+        EXPECT(begins(talk_answer(talk), "STALE"));
+        run_for_ms(1500);
+        EXPECT_OF("intact", talk, "GET other");
+    }
+}
+
+SCENARIO(a_corrupt_database_does_not_count_as_a_voter_in_a_replacement) {
+    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    lose_messages(is_rebuild_request);
+    restart_with_corrupt_database(cluster_node(1));
+    run_for_ms(2000);
+    EXPECT(reason_of(ask(1, "CLUSTER REPLACE 2")) == REASON_REMOVAL_NEEDS_REBUILD);
+    EXPECT(reason_of(ask(3, "CLUSTER REMOVE 2")) == REASON_REMOVAL_NEEDS_REBUILD);
+    EXPECT(reason_of(ask(3, "CLUSTER REPLACE 2")) == REASON_REMOVAL_NEEDS_REBUILD);
+    EXPECT_ANSWER("OK", 3, "CLUSTER REPLACE 1");
+}
+
+SCENARIO(a_node_with_a_corrupt_database_still_refuses_a_peer_that_lost_its_disk) {
+    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    struct node *wiped = cluster_node(2);
+    lose_messages(is_rebuild_request);
+    restart_with_corrupt_database(cluster_node(1));
+    node_kill(wiped, false);
+    disk_wipe(wiped->host->disk);
+    invariants_forget_node(wiped);
+    wiped->joins = true;
+    run_for_ms(1000);
+    start(wiped);
+    UNTIL(registry_get(cluster_node(1)->server->registry, 2)->refused_directory != 0);
 }

@@ -1,6 +1,9 @@
 /* Named credentials on nodes that are partitioned, restarted or without a quorum. */
 #include <stdio.h>
 
+#include "node/router/forward.h"
+#include "node/server/server_internal.h"
+#include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 
 struct auth_command {
@@ -67,4 +70,30 @@ SCENARIO_SEEDS(credentials_expire_during_a_partition_and_are_revoked_after_it, 3
     EXPECT_OF("gone", former, "PING");
     EXPECT(begins(ask(isolated->id, "%s", revoked.text), "WRONGPASS"));
     EXPECT_OF("[]", admin, "CREDENTIAL LIST");
+}
+
+static bool is_rebuild_request(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_REBUILD;
+}
+
+static void quarantine(void *replica) {
+    shard_quarantine(replica, GROUP_CORRUPT, "testing", "injected");
+}
+
+SCENARIO(credentials_are_revoked_on_a_node_whose_shard_0_is_corrupt) {
+    struct talk *admin = start();
+    struct node *node = other_node(leader_of(0)->id, 0);
+    struct auth_command revoked = create(admin, "former", "PLATFORM");
+    struct talk *former = sign_in(node->id, revoked.text);
+    lose_messages(is_rebuild_request);
+    node->is_rotten = true;
+    run_in_node(node, quarantine, shards_get(node->server->shards, 0));
+    run_for_ms(1000);
+    EXPECT_OF("PONG", former, "PING");
+    EXPECT_OF("1", admin, "CREDENTIAL REVOKE former");
+    run_for_ms(1000);
+    EXPECT_OF("gone", former, "PING");
+    EXPECT(begins(ask(node->id, "%s", revoked.text), "WRONGPASS"));
 }

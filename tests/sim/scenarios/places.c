@@ -6,6 +6,7 @@
 #include "node/router/forward.h"
 #include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
+#include "node/sessions/readiness.h"
 #include "protocol/slot.h"
 #include "tests/sim/held.h"
 #include "tests/sim/places.h"
@@ -382,6 +383,53 @@ SCENARIO(a_snapshot_that_restores_the_quorum_preempts_a_move) {
     UNTIL(shards_get(lagging->server->shards, SHARD)->stats.snapshots_installed > 0);
     EXPECT_OF("OK", talk, "SET a 1");
     EXPECT(shards_get(taker->server->shards, SHARD)->stats.snapshots_installed == 0);
+}
+
+SCENARIO(a_corrupt_database_that_has_moved_is_deleted_without_a_rebuild) {
+    found_placed((struct cluster_options){.n_nodes = 4, .repair_after_ms = 2000});
+    struct node *node = follower();
+    EXPECT_OF("OK", talk_in(node, SHARD), "SET a 1");
+    node_stop(node);
+    UNTIL(node->state == NODE_DOWN);
+    order("DRAIN", node);
+    UNTIL(member_presence(group_of(leader_of(SHARD), SHARD), node->id) == ABSENT);
+    inode_corrupt(disk_find(node->host->disk, "/data/shard-1.db"), 0, 1);
+    node->is_rotten = true;
+    node_start(node);
+    UNTIL(node->server != NULL);
+    const struct shard *replica = shards_get(node->server->shards, SHARD);
+    UNTIL(!shard_has_anything(replica));
+    EXPECT(replica->stats.corruptions == 1 && replica->stats.rebuilds == 0);
+    EXPECT_OF("1", talk_in(node, SHARD), "GET a");
+}
+
+/* --- readiness -------------------------------------------------------------------------------- */
+
+static bool can_serve(const struct node *node) {
+    return readiness_can_serve(collector_status(node->server->collector));
+}
+
+SCENARIO(readiness_fails_if_only_this_node_cannot_reach_a_leader) {
+    found_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 3, .rebalance = true});
+    UNTIL(cluster_leader(0) == 1 && cluster_leader(1) == 2 && cluster_leader(2) == 3);
+    run_for_ms(1000);
+    net_path(1, 3)->cut = true;
+    net_path(3, 1)->cut = true;
+    run_for_ms(12000);
+    EXPECT(cluster_leader(0) == 1 && can_serve(cluster_node(2)) && !can_serve(cluster_node(3)));
+}
+
+SCENARIO(readiness_holds_while_one_shard_loses_its_quorum) {
+    found_placed((struct cluster_options){.n_nodes = 6, .n_shards = 4});
+    run_for_ms(2000);
+    struct node *far = far_node();
+    node_kill(follower(), true);
+    node_kill(leader_of(SHARD), true);
+    for (unsigned i = 0; i < 100; i++) {
+        run_for_ms(100);
+        EXPECT(can_serve(far));
+    }
+    EXPECT(!far->ready);
 }
 
 /* --- replacements and removals ---------------------------------------------------------------- */

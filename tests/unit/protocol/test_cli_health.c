@@ -323,6 +323,16 @@ TEST_WITH(silence, setup, NULL) {
     assert_ptr_equal(cluster_leader(&cluster, 0), &nodes[2]);
 }
 
+TEST_WITH(a_corrupt_replica_blocks_a_restart_unless_it_awaits_an_upgrade, setup, NULL) {
+    says(3, "shard1:corrupt=1\r\n");
+    assert_int_equal(cluster_health(&cluster, &health_to_spare, NULL, NULL), HEALTH_GOOD);
+    assert_int_equal(cluster_health(&cluster, &health_now, NULL, NULL), HEALTH_DEGRADED);
+    says(3, "ready:0\r\noutage:partial\r\nunready:corrupt [replica_quarantined shard=1]\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "node 3 has quarantined its corrupt copy of shard 1\n");
+    assert_true(cluster_node_is_ready(&cluster, &nodes[2]));
+}
+
 TEST_WITH(corruption_degrades_a_shard_until_every_replica_has_halted, setup, NULL) {
     says(3, "recent_corruptions:3\r\n");
     assert_health(HEALTH_GOOD, &health_now, "node 3 has found corruption 3 times in 24 hours\n");

@@ -50,6 +50,17 @@
             state: absent
           changed_when: false
       rescue:
+        - name: Look for corrupt replicas
+          ansible.builtin.import_tasks: corrupt_nodes.yml
+
+        - name: Keep the new version on a node that has a corrupt replica
+          ansible.builtin.fail:
+            msg: >-
+              {{ inventory_hostname }} has a corrupt replica. It was not rolled back, because the old version may be unable
+              to open or repair it; the remaining nodes were not changed. If the replica is not rebuilt, replace the node
+              (replace-node.yml). Then run this playbook again. See docs/corruption.md.
+          when: invoke_kv_node_id | int in invoke_kv_corrupt_nodes
+
         - name: Reinstall the old package
           ansible.builtin.include_tasks: install_package.yml
           vars:

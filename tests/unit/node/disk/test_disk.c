@@ -82,6 +82,23 @@ TEST_WITH(what_a_lost_snapshot_had_is_held_again, setup, teardown) {
     }
 }
 
+TEST_WITH(a_discarded_snapshot_returns_the_reserve, setup, teardown) {
+    disk_update_reserve(disk);
+    let_work_end();
+    fill_disk();
+    disk_lend_reserve(disk, 1, incoming);
+    assert_int_equal(unlink(incoming), 0);
+    set_free(config.min_free_disk / 4);
+    disk_on_snapshot_discarded(disk, "the snapshot of another shard");
+    disk_update_reserve(disk);
+    let_work_end();
+    assert_int_equal(blocks_of(reserve), 0);
+    disk_on_snapshot_discarded(disk, incoming);
+    disk_update_reserve(disk);
+    let_work_end();
+    assert_true(blocks_of(reserve) >= HELD_BYTES);
+}
+
 TEST_WITH(a_reserve_that_cannot_be_allocated_is_removed, setup, teardown) {
     struct rlimit usual;
     assert_int_equal(getrlimit(RLIMIT_FSIZE, &usual), 0);

@@ -28,6 +28,7 @@ TEST(pruning_removes_the_oldest_copy_and_nothing_else) {
     create("shard-10.db", 1000);
     assert_int_equal(quarantine_dir_measure("./shard-1.db"), 110);
     quarantine_dir_add("./shard-1.db", 999);
+    assert_int_equal(quarantine_dir_measure_unshared("./shard-1.db"), 10);
     quarantine_dir_add("./shard-1.db", 1000);
     create("quarantine/1-notes", 5);
 
