@@ -8,24 +8,26 @@
 #include "client/src/errors.h"
 
 struct number_spec {
+    const char *name;
     size_t offset;
     uint64_t minimum;
     uint64_t maximum;
     uint64_t normal;
 };
 
-#define NUMBER(field) offsetof(struct ikv_options, field)
+#define NUMBER(option, field, ...)                                                                 \
+    [option] = {#option, offsetof(struct ikv_options, field), __VA_ARGS__}
 static const struct number_spec number_specs[] = {
-    [IKV_OPTION_TIMEOUT_MS] = {NUMBER(timeout_ms), 1, 86400000, 5000},
-    [IKV_OPTION_CONNECT_TIMEOUT_MS] = {NUMBER(connect_timeout_ms), 10, 600000, 2000},
-    [IKV_OPTION_PROBE_MS] = {NUMBER(probe_ms), 50, 600000, 1000},
-    [IKV_OPTION_STALL_MS] = {NUMBER(stall_ms), 100, 3600000, 15000},
-    [IKV_OPTION_TOPOLOGY_MS] = {NUMBER(topology_ms), 100, 3600000, 30000},
-    [IKV_OPTION_MAX_REQUESTS] = {NUMBER(max_requests), 1, 10000000, 100000},
-    [IKV_OPTION_MAX_BYTES] = {NUMBER(max_bytes), 64 << 10, (uint64_t)1 << 40, 256 << 20},
-    [IKV_OPTION_EXACTLY_ONCE] = {NUMBER(exactly_once), 0, 1, 1},
-    [IKV_OPTION_MAX_REPLY] = {NUMBER(max_reply), 64 << 10, 1 << 30, 160 << 20},
-    [IKV_OPTION_THREAD] = {NUMBER(thread), 0, 1, 1},
+    NUMBER(IKV_OPTION_TIMEOUT_MS, timeout_ms, 1, 86400000, 5000),
+    NUMBER(IKV_OPTION_CONNECT_TIMEOUT_MS, connect_timeout_ms, 10, 600000, 2000),
+    NUMBER(IKV_OPTION_PROBE_MS, probe_ms, 50, 600000, 1000),
+    NUMBER(IKV_OPTION_STALL_MS, stall_ms, 100, 3600000, 15000),
+    NUMBER(IKV_OPTION_TOPOLOGY_MS, topology_ms, 100, 3600000, 30000),
+    NUMBER(IKV_OPTION_MAX_REQUESTS, max_requests, 1, 10000000, 100000),
+    NUMBER(IKV_OPTION_MAX_BYTES, max_bytes, 64 << 10, (uint64_t)1 << 40, 256 << 20),
+    NUMBER(IKV_OPTION_EXACTLY_ONCE, exactly_once, 0, 1, 1),
+    NUMBER(IKV_OPTION_MAX_REPLY, max_reply, 64 << 10, 1 << 30, 160 << 20),
+    NUMBER(IKV_OPTION_THREAD, thread, 0, 1, 1),
 };
 enum { NUMBER_SPECS = sizeof number_specs / sizeof number_specs[0] };
 
@@ -104,7 +106,7 @@ int ikv_options_set_number(ikv_options *options, enum ikv_option option, int64_t
     const struct number_spec *spec = &number_specs[option];
     if (value < 0 || (uint64_t)value < spec->minimum || (uint64_t)value > spec->maximum) {
         char text[96];
-        snprintf(text, sizeof text, "option %d must be from %" PRIu64 " to %" PRIu64, (int)option,
+        snprintf(text, sizeof text, "%s must be from %" PRIu64 " to %" PRIu64, spec->name,
                  spec->minimum, spec->maximum);
         return message_set(IKV_ERR_INVALID, text);
     }

@@ -39,29 +39,29 @@ function text(value, name) {
   return value;
 }
 
-// [option, value, ...] for the addon.
+// [option, name, value, ...] for the addon.
 function settingsOf(options) {
   refuseUnknown('connect()', options, KNOWN);
-  const pairs = isDebugged ? [Option.debug, 1] : [];
+  const settings = isDebugged ? [Option.debug, 'debug', 1] : [];
   for (const name of NUMBERS) {
     if (options[name] !== undefined) {
-      pairs.push(Option[name], check.integer(options[name], name));
+      settings.push(Option[name], name, check.integer(options[name], name));
     }
   }
   if (options.exactlyOnce !== undefined) {
-    pairs.push(Option.exactlyOnce, options.exactlyOnce ? 1 : 0);
+    settings.push(Option.exactlyOnce, 'exactlyOnce', options.exactlyOnce ? 1 : 0);
   }
   for (const name of ['user', 'secret']) {
     if (options[name] !== undefined) {
-      pairs.push(Option[name], text(options[name], name));
+      settings.push(Option[name], name, text(options[name], name));
     }
   }
   const tls = options.tls === true || !options.tls ? {} : options.tls;
   refuseUnknown('tls', tls, TLS_FILES);
   for (const name of Object.keys(tls)) {
-    pairs.push(Option[name], text(tls[name], `tls.${name}`));
+    settings.push(Option[name], `tls.${name}`, text(tls[name], `tls.${name}`));
   }
-  return pairs;
+  return settings;
 }
 
 // Of an event of the store: its name, and what its listeners get.

@@ -281,37 +281,52 @@ static void notified(void *data, const ikv_notice *notice) {
     (void)queue_push_event(&store->queue, STORE_EVENTS, &event);
 }
 
-static int set_options(napi_env env, napi_value pairs, ikv_options *options) {
-    uint32_t n = 0;
-    if (napi_get_array_length(env, pairs, &n) != napi_ok)
+enum { MESSAGE_SIZE = 512 };
+
+/* The message names the option as JavaScript programs do. */
+static int set_option(napi_env env, ikv_options *options, enum ikv_option option, napi_value value,
+                      const char *name, char *message) {
+    char text[4096];
+    size_t size;
+    int64_t number;
+    int error;
+    if (napi_get_value_int64(env, value, &number) == napi_ok) {
+        error = ikv_options_set_number(options, option, number);
+    } else if (napi_get_value_string_utf8(env, value, text, sizeof text, &size) == napi_ok &&
+               size + 1 < sizeof text && memchr(text, '\0', size) == NULL) {
+        error = ikv_options_set_text(options, option, text);
+    } else {
+        snprintf(message, MESSAGE_SIZE,
+                 "the option %s must have at most %zu bytes and no NUL character", name,
+                 sizeof text - 2);
         return IKV_ERR_INVALID;
-    for (uint32_t i = 0; i + 1 < n; i += 2) {
-        napi_value name, value;
-        napi_valuetype type;
-        int32_t option;
-        if (napi_get_element(env, pairs, i, &name) != napi_ok ||
-            napi_get_element(env, pairs, i + 1, &value) != napi_ok ||
-            napi_get_value_int32(env, name, &option) != napi_ok ||
-            napi_typeof(env, value, &type) != napi_ok)
-            return IKV_ERR_INVALID;
-        if (option == OPTION_DEBUG) {
-            ikv_options_set_log(options, print_log, NULL);
-            continue;
-        }
-        int error = IKV_ERR_INVALID;
-        char text[4096];
-        size_t size;
-        int64_t number;
-        if (type == napi_number && napi_get_value_int64(env, value, &number) == napi_ok)
-            error = ikv_options_set_number(options, (enum ikv_option)option, number);
-        else if (type == napi_string &&
-                 napi_get_value_string_utf8(env, value, text, sizeof text, &size) == napi_ok &&
-                 size + 1 < sizeof text && memchr(text, '\0', size) == NULL)
-            error = ikv_options_set_text(options, (enum ikv_option)option, text);
-        if (error != IKV_OK)
-            return error;
     }
-    return IKV_OK;
+    if (error != IKV_OK)
+        snprintf(message, MESSAGE_SIZE, "cannot set the option %s: %s", name, ikv_last_message());
+    return error;
+}
+
+static int set_options(napi_env env, napi_value settings, ikv_options *options, char *message) {
+    uint32_t n = 0;
+    if (napi_get_array_length(env, settings, &n) != napi_ok)
+        return IKV_ERR_INVALID;
+    int error = IKV_OK;
+    for (uint32_t i = 0; i + 2 < n && error == IKV_OK; i += 3) {
+        napi_value number, label, value;
+        int32_t option;
+        char name[32];
+        if (napi_get_element(env, settings, i, &number) != napi_ok ||
+            napi_get_element(env, settings, i + 1, &label) != napi_ok ||
+            napi_get_element(env, settings, i + 2, &value) != napi_ok ||
+            napi_get_value_int32(env, number, &option) != napi_ok ||
+            napi_get_value_string_utf8(env, label, name, sizeof name, NULL) != napi_ok)
+            return IKV_ERR_INVALID;
+        if (option == OPTION_DEBUG)
+            ikv_options_set_log(options, print_log, NULL);
+        else
+            error = set_option(env, options, (enum ikv_option)option, value, name, message);
+    }
+    return error;
 }
 
 /* Only the parts that JavaScript's side needs; the client is opened behind it. */
@@ -335,7 +350,8 @@ static struct store *store_new(napi_env env, napi_value deliver, napi_value meta
     return NULL;
 }
 
-/* open(seeds, [option, value, ...], meta, deliver): a store, or an array of error and message. */
+/* open(seeds, [option, name, value, ...], meta, deliver): a store, or an array of error and
+ * message. */
 static napi_value addon_open(napi_env env, napi_callback_info info) {
     napi_value arguments[4];
     size_t n = 4;
@@ -354,10 +370,15 @@ static napi_value addon_open(napi_env env, napi_callback_info info) {
         ikv_options_free(options);
         return throw_text(env, "invoke-kv: out of memory while creating a store");
     }
-    char message[512] = "a connection option is outside its allowed range";
+    char message[MESSAGE_SIZE] = "";
     ikv_options_set_burst(options, burst, store);
     ikv_options_set_notice(options, notified, store);
-    int error = size + 1 < sizeof seeds ? set_options(env, arguments[1], options) : IKV_ERR_INVALID;
+    int error = IKV_ERR_INVALID;
+    if (size + 1 < sizeof seeds)
+        error = set_options(env, arguments[1], options, message);
+    else
+        snprintf(message, sizeof message, "the option nodes must have at most %zu bytes",
+                 sizeof seeds - 2);
     if (error == IKV_OK)
         error = ikv_open(seeds, options, &store->client, message, sizeof message);
     ikv_options_free(options);

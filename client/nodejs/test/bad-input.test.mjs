@@ -84,7 +84,9 @@ test('bad options', async () => {
     await assert.rejects(connect({ nodes: seeds(), ...extra }), { name: 'KvError', code: 'INVALID' });
   }
   await assert.rejects(connect({ nodes: ['127.0.0.1:99999'] }), { code: 'INVALID' });
-  await assert.rejects(connect({ nodes: [`x${'y'.repeat(20000)}`] }), { code: 'INVALID' });
+  await assert.rejects(connect({ nodes: [`x${'y'.repeat(20000)}`] }), { code: 'INVALID', message: /option nodes / });
+  await assert.rejects(connect({ nodes: seeds(), probeInterval: 1 }), /option probeInterval: .* from 50 to 600000/);
+  await assert.rejects(connect({ nodes: seeds(), tls: { ca: 'a\0' } }), /option tls\.ca /);
   nothingOpen();
 });
 

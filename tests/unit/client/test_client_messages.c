@@ -47,7 +47,7 @@ TEST(opening_says_why) {
     assert_non_null(strstr(message, "HOST:PORT"));
     assert_string_equal(ikv_last_message(), message);
     assert_int_equal(ikv_options_set_number(options, IKV_OPTION_PROBE_MS, 1), IKV_ERR_INVALID);
-    assert_non_null(strstr(ikv_last_message(), "from 50 to 600000"));
+    assert_non_null(strstr(ikv_last_message(), "IKV_OPTION_PROBE_MS must be from 50 to 600000"));
     ikv_options_free(options);
 }
 
