@@ -118,6 +118,13 @@ TEST(psql_tables) {
 }
 
 TEST(api_responses_are_not_keys) {
+    check("{\"count\": \"12\", \"header\": {\"cluster_id\":1,\"member_id\":2},\"kvs\":[]}",
+          TABLE_NONE, "line 1: this is output of etcd");
+    check("{\n"
+          "  \"count\": 1,\n"
+          "  \"header\": {\"cluster_id\":1,\"member_id\":2}\n"
+          "}\n",
+          TABLE_NONE, "count=1@0;header={\"cluster_id\":1,\"member_id\":2}@0;");
     check("{\"header\":{\"cluster_id\":1,\"member_id\":2},\"kvs\":[],\"count\":0}", TABLE_NONE,
           "line 1: this is output of etcd");
     check("{\n"
