@@ -25,6 +25,23 @@ def curl(node, *arguments, path="key?project=p&key=k"):
 
 
 class ManyKeysTest(ClusterTest):
+    def test_an_export_never_makes_an_expiring_key_permanent(self):
+        """A key has a TTL of 0 between its expiry and the log entry that removes it."""
+        node = self.start_cluster(1, shards=1)[1]
+        script = "for i = 1, #KEYS do redis.call('SET', KEYS[i], 'v', 'PX', 5 * i) end"
+        node.call("EVAL", script, 200, *range(200), project="p")
+
+        def is_empty():
+            status, _, body = test_api.Api(node).raw("GET", "/api/v1/export?project=p")
+            self.assertEqual(status, 200)
+            rows = [json.loads(line) for line in body.splitlines()[1:-1]]
+            permanent.extend(row for row in rows if not row.get("ttl_ms"))
+            return not rows
+
+        permanent = []
+        wait_for(is_empty, "all keys to expire")
+        self.assertEqual(permanent, [])
+
     @asan
     @quick
     def test_keys_are_read_by_their_names(self):
