@@ -4,6 +4,7 @@
 
 const { REQUEST_MAX, requestTooBig } = require('./errors.js');
 const { classOf, hasPrivateState, warnOnce } = require('./lost-content.js');
+const types = require('./types.js');
 
 const HEAD = 'rich/1 '; // no JSON begins with it
 const DEPTH_MAX = 1000; // objects within objects
@@ -12,9 +13,6 @@ const INSPECTED_MAX = 10000; // parts of a value that are searched for lost prop
 const RESTORED_CLASSES = new Set(['Object', 'Array', 'Date', 'Map', 'Set', 'Uint8Array', 'Buffer']);
 const LONG_COUNTER = /^-?[1-9]\d{15,18}$/;
 const KEY_SHOWN = 100; // characters
-
-// Asked for when they are wanted: an ES module that a bundler made has no modules of Node.js.
-const types = () => require('node:util').types;
 const STEPS_SHOWN = 20;
 
 /**
@@ -119,17 +117,17 @@ function recordOf(writing, record) {
  * @param {object} value
  */
 function taggedOf(writing, value) {
-  if (types().isDate(value)) {
+  if (types.isDate(value)) {
     return tag(writing, 'date', Number.isNaN(value.getTime()) ? null : value.toISOString());
   }
-  if (types().isUint8Array(value)) {
+  if (types.isUint8Array(value)) {
     const bytes = Buffer.from(value.buffer, value.byteOffset, value.byteLength);
     return tag(writing, Buffer.isBuffer(value) ? 'buffer' : 'bytes', bytes.toString('base64'));
   }
-  if (types().isMap(value)) {
+  if (types.isMap(value)) {
     return tag(writing, 'map', arrayOf(writing, Array.from(value)));
   }
-  return types().isSet(value) ? tag(writing, 'set', arrayOf(writing, Array.from(value))) : undefined;
+  return types.isSet(value) ? tag(writing, 'set', arrayOf(writing, Array.from(value))) : undefined;
 }
 
 /**
@@ -173,10 +171,10 @@ function objectOf(writing, value) {
     return plainOf(writing, value.toJSON(''));
   }
   if (kind !== 'Object') {
-    if (types().isBoxedPrimitive(value)) {
+    if (types.isBoxedPrimitive(value)) {
       return plainOf(writing, value.valueOf());
     }
-    if (types().isNativeError(value) || ArrayBuffer.isView(value) || Object.keys(value).length === 0) {
+    if (types.isError(value) || ArrayBuffer.isView(value) || Object.keys(value).length === 0) {
       throw refuse(writing, `is of type ${kind}, whose content would be lost`);
     }
   }

@@ -8,6 +8,8 @@ import path from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 import * as esbuild from 'esbuild';
+import { serveKv } from 'invoke-kv/host';
+import { createMemoryKv } from 'invoke-kv/memory';
 import webpack from 'webpack';
 import { seeds, SLOW } from './lib/store.mjs';
 
@@ -56,6 +58,17 @@ test('esbuild', async () => {
   await run(await bundleByEsbuild({ format: 'esm', external: ['invoke-kv'] }));
   await runWhole(await bundleByEsbuild({ format: 'cjs' }), '--external:invoke-kv');
   await runWhole(await bundleByEsbuild({ format: 'esm' }), '--external:invoke-kv');
+});
+
+test('a guest that is bundled as an ES module stores rich values', async (context) => {
+  const outfile = path.join(folder, 'guest.mjs');
+  await esbuild.build({ entryPoints: ['invoke-kv/guest'], absWorkingDir: folder, outfile, bundle: true, format: 'esm', platform: 'node' });
+  const { port1, port2 } = new MessageChannel();
+  context.after(() => port1.close());
+  serveKv(createMemoryKv({ values: 'rich' }), port1);
+  const kv = await (await import(outfile)).connectGuest(port2);
+  await kv.set('at', new Date(0));
+  assert.deepEqual(await kv.get('at'), new Date(0));
 });
 
 async function bundleByWebpack(options) {
