@@ -6,16 +6,21 @@
 'use strict';
 
 const { addon, FIELDS, Kind, META_FIELDS, META_RECORDS, STORE_EVENTS } = require('./native.js');
-const { errorOf, REQUEST_MAX, requestTooBig } = require('./errors.js');
+const { errorOf, KvError, REQUEST_MAX, requestTooBig } = require('./errors.js');
 const { Call, isTraced } = require('./trace.js');
 const { WatchGate } = require('./watch-gate.js');
 
 const BATCH_OPERATIONS = 1024;
 const ARENA_SIZE = 64 * 1024;
 const ARENA_FULL = 1024 * 1024; // a batch with more bytes leaves at once
+const HELD_MAX = 100000;
+const HELD_BYTES_MAX = 256 * 1024 * 1024;
 const SHORT_TEXT = 48; // written character by character, which is faster than a call
 
 function forget() {}
+
+const tooManyHeld = () =>
+  new KvError('BUSY', 'too many calls are queued while the client checks that the project exists (create: true); try again later', true);
 
 // What tests put in the place of timers must not hold requests back: the function is the one that was
 // there when this file was loaded, or, if that was a fake already, a microtask, which nothing replaces.
@@ -39,7 +44,8 @@ class Batch {
     this.decodes = [];
     this.free = [];
     this.pending = 0;
-    this.retained = new Map(); // the kv of each delayed request
+    this.held = new Map(); // by request number: requests that wait for a watch to start or a project to be confirmed
+    this.heldBytes = 0;
     this.owners = []; // a WeakRef of each kv, by project number
     this.firstUses = []; // by project number, for projects that are created on first use
     this.retries = new Map(); // by request number, for requests to those projects
@@ -151,9 +157,8 @@ class Batch {
     if (firstUse !== undefined) {
       this.keepForRetry(op, id, project, timeout, size, valueSize, number, extra);
       if (firstUse.blocks(op)) {
-        const bytes = this.used - this.mark;
-        this.used = this.mark;
-        void firstUse.wait(bytes, (refusal) => this.retry(id, refusal));
+        const refusal = this.hold(id, project) ? undefined : tooManyHeld();
+        void firstUse.wait(() => this.retry(id, refusal));
         return id;
       }
     }
@@ -186,28 +191,50 @@ class Batch {
     const { recover, send } = this.retries.get(id);
     try {
       const left = await recover(error);
-      if (this.retries.has(id)) {
+      if (this.unhold(id)) {
         send(left);
         return;
       }
     } catch (final) {
+      this.unhold(id);
       this.rejects[id](final);
     }
     this.release(id);
     this.rest();
   }
 
-  // Moves the request out of the arena until the gate lets it pass.
-  delay(op, id, project, timeout, ...rest) {
-    const bytes = Buffer.from(this.arena.subarray(this.mark, this.used));
+  // Removes the request from the arena and counts it as waiting. Returns false if that exceeds the store's limits.
+  hold(id, project) {
+    const size = this.used - this.mark;
     this.used = this.mark;
     // The project's handle is closed when its kv is garbage-collected, so the request keeps the kv alive.
-    this.retained.set(id, this.owners[project]?.deref());
-    this.gate.delay(this.projects[project], bytes.length, timeout || this.timeout, (left) => {
-      this.bytes(bytes);
-      this.enqueue(op, id, project, left, ...rest);
-      this.retained.delete(id);
+    this.held.set(id, { size, owner: this.owners[project]?.deref() });
+    this.heldBytes += size;
+    return this.held.size <= HELD_MAX && this.heldBytes <= HELD_BYTES_MAX;
+  }
+
+  // Returns false if the request was aborted while it waited, and must not be sent.
+  unhold(id) {
+    this.heldBytes -= this.held.get(id)?.size ?? 0;
+    this.held.delete(id);
+    return this.rejects[id] !== forget;
+  }
+
+  delay(op, id, project, timeout, ...rest) {
+    const bytes = Buffer.from(this.arena.subarray(this.mark, this.used));
+    const fits = this.hold(id, project);
+    this.gate.delay(this.projects[project], timeout || this.timeout, (left) => {
+      if (this.unhold(id)) {
+        this.bytes(bytes);
+        this.enqueue(op, id, project, left, ...rest);
+      } else {
+        this.release(id);
+        this.rest();
+      }
     });
+    if (!fits) {
+      this.gate.release(this.projects[project]);
+    }
   }
 
   enqueue(op, id, project, timeout, size, valueSize, number, extra) {

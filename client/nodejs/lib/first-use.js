@@ -6,7 +6,6 @@
 
 const { KvError } = require('./errors.js');
 const { Op } = require('./protocol.js');
-const { BYTES_MAX, REQUESTS_MAX } = require('./watch-gate.js');
 
 /** @type {Set<number>} */
 const READS = new Set([Op.GET, Op.GET_BYTES, Op.GET_MANY, Op.GET_VERSION, Op.HAS, Op.TTL, Op.LIST, Op.USAGE]);
@@ -21,7 +20,6 @@ const timedOut = () => new KvError('TIMEOUT', 'timed out waiting for the project
 class FirstUse {
   #isConfirmed = false;
   #waiting = 0;
-  #waitingBytes = 0;
   #create;
   #mayLag;
   /** @type {{ done: Promise<unknown>, deadline: number } | undefined} */
@@ -44,17 +42,11 @@ class FirstUse {
     return this.#waiting > 0 || (!this.#isConfirmed && !READS.has(op));
   }
 
-  /**
-   * @param {number} size of the request in bytes
-   * @param {(refusal?: KvError) => Promise<void>} confirmAndSend
-   */
-  async wait(size, confirmAndSend) {
-    const isFull = this.#waiting >= REQUESTS_MAX || this.#waitingBytes + size > BYTES_MAX;
+  /** @param {() => Promise<void>} confirmAndSend */
+  async wait(confirmAndSend) {
     this.#waiting++;
-    this.#waitingBytes += size;
-    await confirmAndSend(isFull ? new KvError('BUSY', 'too many calls are queued while the client checks that the project exists (create: true); try again later', true) : undefined);
+    await confirmAndSend();
     this.#waiting--;
-    this.#waitingBytes -= size;
   }
 
   /**

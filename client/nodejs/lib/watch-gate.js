@@ -5,21 +5,17 @@
 // are waiting, the requests are sent and the watch reports a gap.
 'use strict';
 
-const REQUESTS_MAX = 100000;
-const BYTES_MAX = 256 * 1024 * 1024;
-
 // Captured before tests can install fake timers.
 const now = performance.now.bind(performance);
 const { clearTimeout, setTimeout } = globalThis;
 
-/** @typedef {{ project: string, order: number, size: number, send: () => void }} Delayed */
+/** @typedef {{ project: string, order: number, send: () => void }} Delayed */
 
 class WatchGate {
   /** @type {Map<number, { project: string, order: number }>} */
   #starting = new Map(); // by watch number
   /** @type {Set<Delayed>} */
   #delayed = new Set();
-  #bytes = 0;
   #order = 0;
   #onOvertaken;
 
@@ -44,7 +40,6 @@ class WatchGate {
     for (const request of this.#delayed) {
       if (!this.blocks(request.project, request.order)) {
         this.#delayed.delete(request);
-        this.#bytes -= request.size;
         request.send();
       }
     }
@@ -57,24 +52,19 @@ class WatchGate {
 
   /**
    * @param {string} project
-   * @param {number} size of the request in bytes
    * @param {number} timeout of the request in milliseconds
    * @param {(timeout: number) => void} send receives the remaining timeout
    */
-  delay(project, size, timeout, send) {
+  delay(project, timeout, send) {
     const began = now();
     const timer = setTimeout(() => this.release(project), timeout / 2);
     this.#delayed.add({
-      project, size, order: this.#order,
+      project, order: this.#order,
       send() {
         clearTimeout(timer);
         send(Math.ceil(Math.max(timeout / 2, timeout - (now() - began))));
       },
     });
-    this.#bytes += size;
-    if (this.#delayed.size > REQUESTS_MAX || this.#bytes > BYTES_MAX) {
-      this.release(project);
-    }
   }
 
   /** @param {string} [project] whose requests stop waiting; all projects by default */
@@ -88,4 +78,4 @@ class WatchGate {
   }
 }
 
-module.exports = { BYTES_MAX, REQUESTS_MAX, WatchGate };
+module.exports = { WatchGate };

@@ -160,7 +160,8 @@ test('reads need no confirmation, and the calls that wait for one are limited', 
   const kv = store.project(name, { create: true });
   assert.deepEqual([await kv.has('a'), await kv.getMany(['a'])], [false, [null]]);
   const value = 'x'.repeat(60 * 1024 * 1024);
-  const codes = await Promise.all([1, 2, 3, 4, 5].map(() => kv.set('a', value).catch((error) => error.code)));
+  const other = store.project(projectName(), { create: true }); // the limit applies to the whole store
+  const codes = await Promise.all([kv, kv, kv, other, other].map((handle) => handle.set('a', value).catch((error) => error.code)));
   assert.deepEqual(codes, [...Array(4).fill('NO_LEADER'), 'BUSY']);
 });
 

@@ -97,3 +97,17 @@ test('more requests than a batch holds leave in several, each with its own texts
   assert.ok(batches.length > 2);
   assert.deepEqual(seen, words);
 });
+
+test('a request that is aborted while it waits for a watch is not sent', () => {
+  const batches = handedOver((batch) => {
+    batch.projects[0] = 'p';
+    batch.timeout = 60000;
+    batch.gate.add(1, 'p');
+    add(batch, batch.text('aborted'), 0);
+    add(batch, batch.text('kept'), 0);
+    batch.abandon(0);
+    batch.gate.remove(1);
+    assert.deepEqual([batch.pending, batch.heldBytes], [1, 0]);
+  });
+  assert.deepEqual(batches.map(({ bytes }) => String(bytes)), ['kept']);
+});

@@ -29,7 +29,7 @@ test('a request waits only for the earlier watches of its project', () => {
   const sent = [];
   for (const number of [1, 2]) {
     gate.add(number, 'p');
-    gate.delay('p', 1, 1000, () => sent.push(number));
+    gate.delay('p', 1000, () => sent.push(number));
   }
   assert.deepEqual([gate.blocks('p'), gate.blocks('other'), sent.length], [true, false, 0]);
   gate.remove(1);
@@ -42,7 +42,7 @@ test('a request overtakes a watch that does not start', async () => {
   const overtaken = [];
   const gate = new WatchGate((number) => overtaken.push(number));
   gate.add(7, 'p');
-  const timeout = await new Promise((resolve) => gate.delay('p', 1, 20, resolve));
+  const timeout = await new Promise((resolve) => gate.delay('p', 20, resolve));
   assert.ok(timeout >= 10);
   assert.deepEqual([overtaken, gate.blocks('p')], [[7], false]);
 });
