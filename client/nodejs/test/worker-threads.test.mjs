@@ -172,16 +172,16 @@ test('a function that uses up its memory ends its thread', async () => {
   assert.equal((await small(`${project}/thread`))[0], 200);
 });
 
-test('a worker that is told to stop answers first', async () => {
+test('the command runs functions in child processes, and answers before it stops', async () => {
   const begun = path.join(folder, 'begun');
-  serve('brief', `require('fs').writeFileSync('${begun}', ''); setTimeout(() => res.json('done'), 500);`);
+  serve('brief', `require('fs').writeFileSync('${begun}', ''); setTimeout(() => res.json([process.ppid, process.env.IKV_CLUSTER]), 500);`);
   const host = spawn(process.execPath, [HOST, '--nodes', seeds().join(), '--functions', folder, '--port', '0']);
   const ended = once(host, 'exit');
   const [line] = await once(host.stdout, 'data');
   const answer = fetch(String(line).trim().replace('PROJECT/FUNCTION', `${projectName()}/brief`));
   await until(() => fs.existsSync(begun), 'the function to begin');
   host.kill('SIGTERM');
-  assert.equal(await (await answer).json(), 'done');
+  assert.deepEqual(await (await answer).json(), [host.pid, process.env.IKV_CLUSTER]);
   assert.deepEqual(await ended, [0, null]);
 });
 

@@ -199,10 +199,12 @@ async function main() {
       nodes: { type: 'string', default: '127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103' },
       functions: { type: 'string', default: path.join(__dirname, 'functions') },
       port: { type: 'string', default: '8080' },
-      isolation: { type: 'string', default: 'thread' },
+      isolation: { type: 'string', default: 'process' },
     },
   });
-  const host = new Host({ connection: { nodes: values.nodes }, functions: values.functions, isolation: values.isolation });
+  const { nodes, functions, isolation } = values;
+  // This program takes no credential from its environment, which is where functions find their settings.
+  const host = new Host({ connection: { nodes }, functions, isolation, worker: { env: process.env } });
   process.once('SIGTERM', () => host.close(STOP_MS));
   console.log(`http://127.0.0.1:${await host.listen(Number(values.port))}/PROJECT/FUNCTION`);
 }
