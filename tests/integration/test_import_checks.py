@@ -52,14 +52,16 @@ class ImportChecksTest(CliTest):
         dry = self.run_cli(*MIGRATE, *login, "--dry-run", stdin=table(rows))
         self.assertIn("projects: 3, of which 3 would be created", dry.err)
         self.assertNotIn("warning", dry.err)
-        for new in (3, 0):
-            result = self.json(*MIGRATE, *login, stdin=table(rows))
+        secret = cluster[1].call("CREDENTIAL", "CREATE", "invoke", "PLATFORM").decode()
+        platform = ("--user", "invoke", "--secret-file", self.path("platform", secret))
+        for new, user in ((3, platform), (0, login)):
+            result = self.json(*MIGRATE, *user, stdin=table(rows))
             self.assertEqual((result["imported"], result["new_projects"]), (3301, new))
         for n in range(3):
             expected = {f"k:{i}": i or "last" for i in range(n, 3300, 3)}
             self.assertEqual(self.json("export", "-p", f"p{n}", *login), expected)
         large = table([("new:k", keyv("x" * size)) for size in (2**24 - 2, 2**24 - 1)])
-        dry = self.run_cli(*MIGRATE, *login, "--dry-run", stdin=large, expect=REFUSED)
+        dry = self.run_cli(*MIGRATE, *platform, "--dry-run", stdin=large, expect=REFUSED)
         self.assertEqual(refused_lines(dry), [2])
         self.run_cli("import", "--all-projects", expect=USAGE)
         self.run_cli(*MIGRATE, "--strategy", "replace", expect=USAGE)
