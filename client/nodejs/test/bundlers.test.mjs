@@ -7,6 +7,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
+import { MessageChannel } from 'node:worker_threads';
 import * as esbuild from 'esbuild';
 import { serveKv } from 'invoke-kv/host';
 import { createMemoryKv } from 'invoke-kv/memory';
