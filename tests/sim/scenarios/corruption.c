@@ -474,15 +474,14 @@ SCENARIO(a_corrupt_database_is_rebuilt_by_a_peer_that_has_flushed_less) {
     found_with_cold_data((struct cluster_options){.n_nodes = 2});
     struct node *node = leader_of(0);
     struct node *source = other_node(node->id, 0);
-    hold_entries(source, true);
+    replica_of(source)->options.snapshot_log_bytes = GIB;
     for (unsigned i = 0; i < 6; i++) {
         write_large(node->id, "SET z", 70000);
         run_for_ms(200);
     }
     EXPECT(log_state(shards_log(node->server->shards), 0).first >
-           replica_of(source)->state.applied_index + 1);
+           replica_of(source)->durable.applied_index + 1);
     node_kill(source, true);
-    hold_entries(source, false);
     restart_with_corrupt_database(node);
     start(source);
     expect_rebuilt(node, COLD);
