@@ -206,11 +206,28 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
     return true;
 }
 
+/* A halted replica keeps the leadership only if no other voter can take it. Unless a read replica
+ * is rebuilding it, waiting for the timeout would only hide the cause. */
+static bool fail_if_halted(struct route *route, struct op *op) {
+    const struct shard *shard = route->shard;
+    if (!shard_is_halted(shard) || shard->repair == REPAIR_POSSIBLE ||
+        !group_is_last_resort(shard->group, router_now(route->router))) {
+        return false;
+    }
+    router_fail(route->router, op, ERROR_NOLEADER,
+                "this shard has halted because a file is missing or fails its checksum, and no "
+                "healthy replica is available; the command was not executed");
+    return true;
+}
+
 /* Sends the operation on its way. False: nobody to send it to, or not yet. */
 static bool dispatch(struct route *route, struct op *op) {
     struct router_port *port = &route->router->options.port;
     uint64_t leader = route_leader(route);
-    if (leader == 0 || (op->is_script && !router_knows_scripts(route)) ||
+    if (leader == 0) {
+        return fail_if_halted(route, op);
+    }
+    if ((op->is_script && !router_knows_scripts(route)) ||
         !(route->is_scripts || router_window_takes(route, op))) {
         return false;
     }

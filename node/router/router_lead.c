@@ -283,14 +283,6 @@ static void begin_read(struct route *route, struct op *op) {
 enum lead_answer lead_submit(struct route *route, struct op *op) {
     struct router *router = route->router;
     if (!shard_is_ready(route->shard)) {
-        if (shard_is_halted(route->shard) &&
-            group_is_last_resort(route->shard->group, router_now(router))) {
-            router_fail(
-                router, op, ERROR_NOLEADER,
-                "this shard has halted because a file is missing or fails its checksum, and "
-                "no healthy replica is available; the command was not executed");
-            return LEAD_ANSWERED;
-        }
         return LEAD_LATER;
     }
     if (!op->is_write) {

@@ -92,7 +92,7 @@ class BitFlipTest(ClusterTest):
             return False
         for key, reply in zip(KEYS, replies or []):
             if isinstance(reply, Exception):
-                self.assertRegex(str(reply), "corrupt|checksum")
+                self.assertRegex(str(reply), "corrupt|checksum", node.log_tail(8))
             else:
                 self.assertEqual(reply, model[key], key)
         corrupt()

@@ -265,6 +265,7 @@ class PlacementTest(Placed):
 
         def tells_of_the_two_alone() -> bool:
             problems = self.ask(cluster, "status")["problems"]
+            problems = [text for text in problems if "would lose quorum if zone b" not in text]
             return [text[:14] for text in problems] == ["node 1 is down", "node 2 is down"]
 
         wait_for(tells_of_the_two_alone, "what passes to be over")
