@@ -49,6 +49,7 @@ groups:
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
           summary: "Quorum lost: at least half of the nodes of {{ $labels.cluster }} are down"
+          description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
       # Followers report a leader that cannot be scraped. With many shards, only a node that has lost a shard's
       # leader reports that shard, and that node may be partitioned.
       - alert: InvokeKvShardWithoutLeader
@@ -65,6 +66,7 @@ groups:
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
           summary: "Shard {{ $labels.shard }} of {{ $labels.cluster }} has no leader: its projects are unavailable"
+          description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
       - alert: InvokeKvNotReady
         expr: invokekv_ready == 0
         for: 5m

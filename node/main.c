@@ -33,6 +33,7 @@
 #include "node/scripts/sandboxes_uv.h"
 #include "node/server/server.h"
 #include "node/sessions/credentials.h"
+#include "protocol/slot.h"
 
 /* --- files for this user alone ---------------------------------------------------------------- */
 
@@ -123,6 +124,8 @@ struct arguments {
     char **words;            /* that it takes */
     struct source_wish wish; /* of restore */
     bool accepts_data_loss;
+    bool stages; /* restore --stage */
+    struct replay_only staged;
     uint64_t versions_above; /* of restore and recover, or 0 */
     const char *project;     /* of restore, or NULL: all */
     bool tells_damage;       /* of restore, by its exit status */
@@ -153,6 +156,8 @@ static void print_usage(FILE *to) {
         "  --cluster NAME    restore this cluster, if the target has backups of several\n"
         "  --project NAME    write the keys of this project to standard output instead, for\n"
         "                    invoke-kv import; the node may be running\n"
+        "  --stage SHARD,SLOT\n"
+        "                    restore only this shard, for invoke-kv cluster recover --from\n"
         "  --detailed-exit-code\n"
         "                    make restore exit with status 2 instead of 1 if the backup is "
         "corrupt\n"
@@ -225,6 +230,9 @@ static void find_tool(int *argc, char ***argv, struct arguments *given) {
 
 static int run_tool(const struct arguments *given, const struct config *config) {
     descriptors_raise();
+    if (given->stages) {
+        return offline_stage(&given->wish, given->staged, config);
+    }
     if (given->project != NULL) {
         return offline_restore_project(&given->wish, given->project, config);
     }
@@ -267,6 +275,19 @@ static int run_on(const char *dir, const struct arguments *given) {
     return owner_give(&owner, dir) || status != 0 ? status : EXIT_CANNOT_START;
 }
 
+static bool parse_stage(const char *text, struct arguments *given) {
+    struct slice list = slice_of(text);
+    uint64_t shard = 0;
+    uint64_t slot = 0;
+    given->stages = given->tool == &tools[TOOL_RESTORE] && number_parse_next(&list, &shard) &&
+                    shard < LIMIT_SHARDS && number_parse_range(list, 0, SLOT_COUNT - 1, &slot);
+    given->staged = (struct replay_only){.slot = (unsigned)slot, .shard = (unsigned)shard};
+    if (!given->stages) {
+        fputs("invoke-kvd: --stage takes SHARD,SLOT, and applies only to restore\n", stderr);
+    }
+    return given->stages;
+}
+
 static bool parse_versions_above(const char *text, struct arguments *given) {
     int64_t version = 0;
     bool applies = given->tool == &tools[TOOL_RESTORE] || given->tool == &tools[TOOL_RECOVER];
@@ -291,6 +312,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         OPT_UNTIL,
         OPT_CLUSTER,
         OPT_PROJECT,
+        OPT_STAGE,
         OPT_DETAILED_EXIT_CODE,
         OPT_VERSIONS_ABOVE,
         OPT_HELP_CONFIG,
@@ -306,6 +328,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         {"until", required_argument, NULL, OPT_UNTIL},
         {"cluster", required_argument, NULL, OPT_CLUSTER},
         {"project", required_argument, NULL, OPT_PROJECT},
+        {"stage", required_argument, NULL, OPT_STAGE},
         {"detailed-exit-code", no_argument, NULL, OPT_DETAILED_EXIT_CODE},
         {"tell-damage", no_argument, NULL, OPT_DETAILED_EXIT_CODE}, /* the former name */
         {"versions-above", required_argument, NULL, OPT_VERSIONS_ABOVE},
@@ -337,6 +360,11 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
             break;
         case OPT_CLUSTER:
             given->wish.cluster = optarg;
+            break;
+        case OPT_STAGE:
+            if (!parse_stage(optarg, given)) {
+                return EXIT_USAGE;
+            }
             break;
         case OPT_PROJECT:
             given->project = optarg;

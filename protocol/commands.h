@@ -155,6 +155,10 @@ COMMAND("cluster|plan", 2, VERB_SERVICE | VERB_OWN | VERB_MONITOR, NO_KEYS, SERV
         "Returns the replica placement and pending moves", RUNS(verb_cluster_plan))
 COMMAND("cluster|rebalance", 2, VERB_ADMIN | VERB_OWN, NO_KEYS, SERVER, "",
         "Transfers the leadership of each shard to its preferred node", RUNS(verb_cluster_rebalance))
+COMMAND("cluster|recover", -3, VERB_ADMIN | VERB_OWN | VERB_ONE_TIME, NO_KEYS, SERVER,
+        "PLAN [ALLOWEMPTY] | CONFIRM plan | STATUS | PROJECTS shard kind holder cursor",
+        "Recovers shards that have lost their quorum; used by invoke-kv cluster recover",
+        RUNS(verb_cluster_recover))
 COMMAND("cluster|redirect", 3, VERB_FAST | VERB_OWN | VERB_CONNECTION | VERB_MONITOR, NO_KEYS,
         SERVER, "ON | OFF",
         "Makes this connection receive -MOVED redirects to the leader instead of being proxied",

@@ -192,5 +192,5 @@ def step_runbook(context):
             f"{KILL}; rm -rf /var/lib/invoke-kv"
         )
         context.host(number).execute("sh", "-c", command)
-    pasted(context, "Recovering from quorum loss", (1,), (2, 3), (1,))
+    pasted(context, "Recovering offline from one node", (1,), (2, 3), (1,))
     is_well()

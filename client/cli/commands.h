@@ -129,6 +129,10 @@ int run_cluster_plan(struct cli *cli, const struct arguments *arguments);
 int run_cluster_drain(struct cli *cli, const struct arguments *arguments);
 int run_cluster_remove(struct cli *cli, const struct arguments *arguments);
 int run_cluster_replace(struct cli *cli, const struct arguments *arguments);
+int run_cluster_recover(struct cli *cli, const struct arguments *arguments);
+/* Restores a shard from the target in --from into the data directory of this host's node. */
+int restore_staged_copy(struct cli *cli, const struct arguments *arguments, uint64_t shard,
+                        uint64_t slot);
 int run_cluster_transfer(struct cli *cli, const struct arguments *arguments);
 int run_cluster_rebalance(struct cli *cli, const struct arguments *arguments);
 int run_cluster_split(struct cli *cli, const struct arguments *arguments);

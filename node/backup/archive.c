@@ -87,6 +87,10 @@ bool archive_is_active(const struct archive *archive) {
     return archive->is_enabled && clock_monotonic_ms() < archive->reported_ms + ACTIVE_MS;
 }
 
+uint64_t archive_last_archived(const struct archive *archive, unsigned shard) {
+    return archive->archived[shard];
+}
+
 uint64_t archive_retained_bytes(const struct archive *archive) {
     return archive->waiting_bytes;
 }

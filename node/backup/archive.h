@@ -34,3 +34,5 @@ void archive_fill_status(const struct archive *archive, struct status *to);
 /* Appends the lines of log_ranges.h to this node's health report. */
 void archive_write_report(const struct archive *archive, struct buffer *out);
 void archive_on_peer_report(struct archive *archive, struct slice report);
+/* The index that the archiver reported last, or 0. */
+uint64_t archive_last_archived(const struct archive *archive, unsigned shard);

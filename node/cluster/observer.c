@@ -12,13 +12,15 @@ struct observer {
     const struct archive *archive;
     const struct disk_monitor *disk;
     const struct space *space;
+    const struct fences *fences;
     struct cluster_view view;
 };
 
 struct observer *observer_new(const struct local_node *local, struct shards *shards,
                               struct registry *registry, const struct locator *locator,
                               const struct changes *changes, const struct archive *archive,
-                              const struct disk_monitor *disk, const struct space *space) {
+                              const struct disk_monitor *disk, const struct space *space,
+                              const struct fences *fences) {
     struct observer *observer = mem_zalloc(1, sizeof *observer);
     observer->local = local;
     observer->shards = shards;
@@ -28,6 +30,7 @@ struct observer *observer_new(const struct local_node *local, struct shards *sha
     observer->archive = archive;
     observer->disk = disk;
     observer->space = space;
+    observer->fences = fences;
     return observer;
 }
 
@@ -67,6 +70,7 @@ static void capture_member(const struct observer *observer, unsigned shard,
     to->is_leaving = marks.is_leaving;
     to->is_drained = marks.is_drained;
     to->is_wiped = !registry_recognizes(observer->registry, shard, to->id);
+    to->is_fenced = fence_list_has(fences_list(observer->fences), marks.directory);
     to->is_joining = group_peer_is_joining(group, to->id);
     to->reads_only = role == GROUP_PEER_READS || (role == GROUP_PEER_UNKNOWN && marks.is_reader);
     to->has_space = space_may_lead(observer->space, group, to->id, observer->view.now_ms);

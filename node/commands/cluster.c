@@ -332,6 +332,46 @@ void verb_cluster_level(struct call *call) {
     }
 }
 
+static bool parse_recover(const struct call *call, struct recover_request *request) {
+    const struct slice *words = call->argv + 2;
+    unsigned n = call->argc - 2;
+    if (slice_equal_nocase(words[0], "PLAN")) {
+        request->kind = RECOVER_PLAN;
+        request->allows_empty = n == 2 && slice_equal_nocase(words[1], "ALLOWEMPTY");
+        return n == 1 || request->allows_empty;
+    }
+    if (slice_equal_nocase(words[0], "CONFIRM") && n == 2) {
+        request->kind = RECOVER_CONFIRM;
+        if (!number_parse_hex(words[1], &request->plan)) {
+            request->plan = 0; /* matches no plan */
+        }
+        return true;
+    }
+    if (slice_equal_nocase(words[0], "PROJECTS") && n == 5) {
+        request->kind = RECOVER_PROJECTS;
+        request->is_staged = slice_equal_nocase(words[2], "STAGED");
+        return (request->is_staged || slice_equal_nocase(words[2], "REPLICA")) &&
+               number_parse_range(words[1], 0, LIMIT_SHARDS - 1, &request->shard) &&
+               number_parse_range(words[3], 0, LIMIT_SHARDS - 1, &request->holder) &&
+               number_parse_range(words[4], 0, INT64_MAX, &request->cursor);
+    }
+    request->kind = RECOVER_STATUS;
+    return slice_equal_nocase(words[0], "STATUS") && n == 1;
+}
+
+void verb_cluster_recover(struct call *call) {
+    const struct session_port *port = &call->session->host->port;
+    struct recover_request request = {0};
+    struct error error = {0};
+    struct buffer reply = {0};
+    if (!parse_recover(call, &request)) {
+        call_syntax_error(call);
+        return;
+    }
+    (void)port->recover(port->data, &request, &reply, call_version(call), &error);
+    answer(call, &error, &reply);
+}
+
 /* ---- CLUSTER MEMBERS and HEALTH ---- */
 
 static void write_node(struct buffer *out, const struct status_node *node, int version) {

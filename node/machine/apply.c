@@ -190,6 +190,11 @@ enum error_code apply_fence(const struct batch_context *batch, const struct comm
     return ERROR_NONE;
 }
 
+void apply_next_level(struct machine *machine) {
+    tables_u64_is(&machine->tables, ++machine->state.level);
+    tables_note(&machine->tables, STATEMENT_LEVEL_PUT);
+}
+
 /* From this entry on the rules of that level hold. Levels rise one at a time, so that each one's
  * beginnings happen; an entry that asks for what holds already was proposed twice. */
 enum error_code apply_raise_level(const struct batch_context *batch, const struct command *command,
@@ -207,9 +212,7 @@ enum error_code apply_raise_level(const struct batch_context *batch, const struc
                          ", but this release supports level %u: start the newer release again",
                          level, machine->level_max);
     }
-    machine->state.level = (unsigned)level;
-    tables_u64_is(&machine->tables, level);
-    tables_note(&machine->tables, STATEMENT_LEVEL_PUT);
+    apply_next_level(machine);
     return ERROR_NONE;
 }
 

@@ -304,8 +304,8 @@ enum error_code machine_take_birth(const char *path, struct error *error);
 /* Removes it, or what is left of it. */
 enum error_code machine_forget_birth(const char *path, struct error *error);
 
-/* Makes the closed database at `options->path` the beginning of a new cluster: the name becomes
- * `options->cluster`, the Raft configuration `config`, as of its last entry. Durable on success. */
+/* Makes the closed database at `options->path` the beginning of a new cluster: it gets the cluster
+ * name and shard number of `options`, and the Raft configuration `config`. Durable on success. */
 enum error_code machine_adopt(const struct machine_options *options, struct slice config,
                               struct error *error);
 /* Moves the applied index forward to `index`, ends all exactly-once sessions, and flushes. Keys

@@ -177,6 +177,8 @@ bool splits_refuse(const struct machine *machine, const struct command *command,
                    struct result *result);
 /* An entry SPLIT with this list has an effect here. */
 bool splits_is_due(const struct machine *machine, const struct slot_map *told);
+/* Adopts the cluster's list unless the machine knows more, and drops other shards' projects. */
+void splits_catch_up(struct machine *machine, const struct slot_map *known);
 
 /* rows.c: one key of a project. */
 
@@ -330,6 +332,9 @@ enum error_code expiry_index_is_corrupt(const struct machine *machine, struct er
 void once_purge(struct machine *machine, uint64_t now_ms, uint64_t *left_ms);
 /* Ends every session. */
 void once_close_sessions(struct machine *machine);
+
+/* apply.c: enables the next feature level. */
+void apply_next_level(struct machine *machine);
 /* Adds, as closed, those sessions of `from` that the machine could otherwise adopt later. */
 void once_take_tombstones(struct machine *machine, const struct machine *from);
 

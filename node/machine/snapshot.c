@@ -364,11 +364,12 @@ enum error_code machine_adopt(const struct machine_options *options, struct slic
     code = code == ERROR_NONE ? checksum_begin(&database, &transaction, error) : code;
     if (code == ERROR_NONE) {
         rc = sqlite3_prepare_v2(database.handle,
-                                "UPDATE meta SET cluster = ?1, config = ?2, "
+                                "UPDATE meta SET cluster = ?1, config = ?2, shard = ?3, "
                                 "config_index = applied_index",
                                 -1, &put, NULL);
         (void)sqlite3_bind_text(put, 1, options->cluster, -1, SQLITE_STATIC);
         (void)sqlite3_bind_blob64(put, 2, config.data, config.size, SQLITE_STATIC);
+        (void)sqlite3_bind_int64(put, 3, options->shard);
         rc = rc == SQLITE_OK ? sqlite3_step(put) : rc;
         code = rc == SQLITE_DONE ? ERROR_NONE : database_error(&database, rc, error);
     }

@@ -182,6 +182,19 @@ enum error_code apply_split(const struct batch_context *batch, const struct comm
     return ERROR_NONE;
 }
 
+void splits_catch_up(struct machine *machine, const struct slot_map *known) {
+    if (known->n_splits == 0) {
+        return;
+    }
+    if (slot_map_steps(known) >= slot_map_steps(&machine->slots)) {
+        slot_map_free(&machine->slots);
+        machine->slots.n_founded = known->n_founded;
+        (void)slot_map_join(&machine->slots, known);
+        save(machine);
+    }
+    drop_others(&(struct batch_context){.machine = machine, .now_ms = machine->state.clock_ms});
+}
+
 /* ---- where to split ---- */
 
 enum error_code read_split_point(struct machine *machine, const struct project *project,

@@ -32,6 +32,8 @@ struct shard_port {
     char *(*child_path)(void *data, struct slice entry, struct slice config);
     /* Clients are about to wait for a split, which compactions would make longer. */
     bool (*splits_soon)(void *data);
+    /* Whether a new leader may start to serve: see fences_allow_leading(). */
+    bool (*may_lead)(void *data);
 };
 
 /* What happened to a shard and concerns others. */
@@ -116,6 +118,21 @@ enum shard_repair {
     REPAIR_NO_COPY
 };
 
+/* See shard_recovery.c. */
+struct shard_recovery {
+    enum {
+        RECOVERY_NONE,
+        RECOVERY_APPLYING, /* the whole log, whether it is known to be committed or not */
+        RECOVERY_REBASING,
+        RECOVERY_RECEIVING, /* a snapshot at the recovery point, instead of those two steps */
+        RECOVERY_DURABLE
+    } step;
+    const struct recovery_point *point;
+    bool uses_snapshot;
+    uint64_t retry_ms;
+    uint64_t reached; /* the index of the point, once the recovery has finished */
+};
+
 /* Other modules may read the first group of fields, and write only where a comment says so. */
 struct shard {
     struct shard_options options;
@@ -131,6 +148,7 @@ struct shard {
     bool stopped;      /* see shard_stop() */
     bool is_replacing; /* A snapshot, a split or a removal is replacing the state. */
     bool is_placed;    /* Set by the owner if some nodes have no replica, so replicas can move. */
+    struct shard_recovery recovery;
     enum group_condition condition;
     bool is_last_resort; /* The replica is corrupt but serves, because no healthy one can lead. */
     enum shard_repair repair; /* Set by the owner while the replica is quarantined. */
@@ -281,6 +299,19 @@ struct shard_scrub {
 };
 /* Starts one step of machine_scrub(). Returns false if that is not possible now. */
 bool shard_scrub(struct shard_scrub *scrub);
+
+/* Recovery from quorum loss. `point` is borrowed until the step is RECOVERY_NONE again. */
+void shard_begin_recovery(struct shard *shard, const struct recovery_point *point,
+                          bool uses_snapshot);
+/* Call this on every tick. It ends in RECOVERY_DURABLE, or in RECOVERY_NONE after a failure. */
+void shard_advance_recovery(struct shard *shard);
+/* Both return false if they have to be repeated. The first restarts the Raft group. */
+bool shard_finish_recovery(struct shard *shard);
+bool shard_cancel_recovery(struct shard *shard);
+/* Whether the replica was recovered and has applied nothing since. */
+bool shard_is_at_recovery_point(const struct shard *shard);
+/* Whether a SPLIT that is applied in RECOVERY_APPLYING has to create its child. */
+bool shard_recovery_needs_child(const struct shard *shard, unsigned child);
 
 /* Snapshot streams. */
 bool shard_accepts_snapshot(const struct shard *shard, const struct snapshot_info *info);

@@ -271,6 +271,9 @@ void shard_pump(struct shard *shard) {
     } else if (shard->proven_commit > commit) {
         commit = shard->proven_commit;
     }
+    if (shard->recovery.step == RECOVERY_APPLYING) {
+        commit = group_last(shard->group);
+    }
     keep_ahead(shard);
     shard_go_on_splitting(shard);
     while (can_apply(shard, commit)) {

@@ -20,6 +20,9 @@ void shard_on_snapshot_lost(struct shard *shard) {
 /* Whether the snapshot can replace a corrupt state without Raft, because the log continues it. For
  * a group that has not started, group_start() reconciles the two as it does after a crash. */
 static bool rebuilds_in_place(const struct shard *shard, const struct snapshot_info *info) {
+    if (shard->recovery.step != RECOVERY_NONE) {
+        return shard_awaits_recovered(shard, info);
+    }
     return shard_is_quarantined(shard) && info->index >= shard_rebuild_index(shard) &&
            (!group_is_started(shard->group) || info->index <= group_commit(shard->group));
 }
@@ -71,6 +74,12 @@ static void install_done(struct job *job) {
     }
     if (job->code == ERROR_NONE) {
         shard_take_place(shard, job, buffer_slice(&shard->install->config));
+        if (shard_awaits_recovered(shard, &shard->install->info)) {
+            job_free(job);
+            shard_install_free(shard);
+            shard_on_recovered(shard);
+            return;
+        }
         if (shard_is_quarantined(shard)) {
             end_rebuild(shard);
         }

@@ -139,6 +139,12 @@ void shard_limit_halted_log(struct shard *shard);
 /* The corrupt state has been replaced or removed. */
 void shard_end_quarantine(struct shard *shard);
 
+/* ---- shard_recovery.c ---- */
+
+bool shard_awaits_recovered(const struct shard *shard, const struct snapshot_info *info);
+/* The state is durable at the recovery point. */
+void shard_on_recovered(struct shard *shard);
+
 /* ---- shard_split.c ---- */
 
 void shard_split_init(struct shard *shard);

@@ -122,6 +122,10 @@ static void try_open(struct shard *shard, uint64_t now_ms) {
         group_role(shard->group) != GROUP_LEADER || group_term(shard->group) != shard->lead->term) {
         return;
     }
+    if (shard->state.level >= MACHINE_LEVEL_4 &&
+        !shard->options.port.may_lead(shard->options.port.data)) {
+        return;
+    }
     if (!cluster_time_settle(&shard->clock, group_voters(shard->group, voters), now_ms)) {
         return;
     }

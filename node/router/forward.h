@@ -33,7 +33,10 @@ enum {
     PEER_MESSAGE_EVENTS = 26,
     PEER_MESSAGE_SPLITS = 27,
     PEER_MESSAGE_REBUILD = 31, /* to nodes that support feature level 4: see healer.c */
-    PEER_MESSAGE_RESTORE = 28  /* only between nodes that were restored from the same backup */
+    PEER_MESSAGE_FENCES = 40,  /* these three at feature level 4: see docs/recovery.md */
+    PEER_MESSAGE_SURVEY = 41,
+    PEER_MESSAGE_INVENTORY = 42,
+    PEER_MESSAGE_RESTORE = 28 /* only between nodes that were restored from the same backup */
 };
 
 enum {

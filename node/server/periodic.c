@@ -116,6 +116,8 @@ void server_on_tick(struct server *server) {
         now_ms >= server->last_period_ms + (is_bootstrapping ? BOOTSTRAP_PERIOD_MS : PERIOD_MS);
     server->was_bootstrapping = is_bootstrapping;
     server->is_idle = is_idle(server);
+    fences_update(server->fences);
+    server_update_restored_id(server);
     shards_tick(server->shards, now_ms);
     if (!server->is_idle || period_is_over) {
         check_disk(server); /* often: clients fill a small disk within a second */
@@ -128,6 +130,8 @@ void server_on_tick(struct server *server) {
         leave_low_disk(server, now_ms);
         splitter_update(server->splitter, now_ms);
         healer_update(server->healer, now_ms);
+        participant_update(server->participant, now_ms);
+        coordinator_update(server->coordinator, now_ms);
         scrubber_update(server->scrubber, now_ms);
     }
     expire_credentials(server);

@@ -49,7 +49,9 @@ static enum error_code open_data_dir(struct server *server, struct error *error)
     server->registry = registry_new(&server->local, server->shards);
     server->restore =
         restore_new(&server->local, server->shards, server->registry, on_restored, server);
-    return registry_load(server->registry, error);
+    server->fences = fences_new(&server->local, server->registry);
+    code = fences_load(server->fences, error);
+    return code == ERROR_NONE ? registry_load(server->registry, error) : code;
 }
 
 static void make_router(struct server *server) {
@@ -100,9 +102,9 @@ static enum error_code open_cluster(struct server *server, struct error *error) 
                                   server->router, server->ledger);
     server->exporter = exporter_new(&server->local, server->shards, server->locator, server->ledger,
                                     server->archive);
-    server->observer =
-        observer_new(&server->local, server->shards, server->registry, server->locator,
-                     server->changes, server->archive, server->disk, &server->space);
+    server->observer = observer_new(&server->local, server->shards, server->registry,
+                                    server->locator, server->changes, server->archive, server->disk,
+                                    &server->space, server->fences);
     server->upgrade = upgrade_new(&server->local, server->shards, server->registry, server->locator,
                                   server->observer, timer);
     server->splitter =
@@ -123,6 +125,11 @@ static enum error_code open_cluster(struct server *server, struct error *error) 
                                       server->locator, server->changes, server->restore);
     server->join = join_new(&server->local, server->shards, server->registry, server->observer,
                             server->admission, server->restore, server->splitter, server->upgrade);
+    server->participant =
+        participant_new(&server->local, server->shards, server->registry, server->locator,
+                        server->archive, server->splitter, server->fences);
+    server->coordinator = coordinator_new(&server->local, server->shards, server->registry,
+                                          server->fences, server->participant);
     return ERROR_NONE;
 }
 
@@ -294,6 +301,9 @@ static void free_server(struct local_node *local) {
     memory_monitor_free(server->memory_monitor);
     recorder_free(server->recorder);
     collector_free(server->collector);
+    coordinator_free(server->coordinator);
+    participant_free(server->participant);
+    mem_free(server->fences);
     mem_free(server->healer);
     mem_free(server->scrubber);
     /* Each of these modules is a single allocation. */

@@ -7,6 +7,7 @@
 #include "node/cluster/join/join.h"
 #include "node/cluster/membership/membership.h"
 #include "node/cluster/placement/placer.h"
+#include "node/cluster/recovery/coordinator.h"
 #include "node/config/tls_files.h"
 #include "node/connections/listener_uv.h"
 #include "node/disk/scrubber.h"
@@ -58,6 +59,9 @@ struct server {
     struct peers *peers;
     struct snapshot_streams *streams;
     struct healer *healer;
+    struct fences *fences;
+    struct participant *participant;
+    struct coordinator *coordinator;
     struct scrubber *scrubber;
     struct session_host sessions;
     struct digests *digests;

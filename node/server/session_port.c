@@ -83,6 +83,11 @@ static enum error_code order_level(void *data, const struct level_request *reque
     return upgrade_command(((struct server *)data)->upgrade, request, out, version, error);
 }
 
+static enum error_code recover(void *data, const struct recover_request *request,
+                               struct buffer *out, int version, struct error *error) {
+    return coordinator_command(((struct server *)data)->coordinator, request, out, version, error);
+}
+
 static void write_plan(void *data, struct buffer *out, int version) {
     const struct server *server = data;
     plan_write(observer_capture(server->observer), server->archive, out, version);
@@ -137,6 +142,7 @@ struct session_port server_session_port(struct server *server) {
                                  .backup = backup,
                                  .archive = archive,
                                  .order_level = order_level,
+                                 .recover = recover,
                                  .write_health = server_write_health,
                                  .write_history = write_history,
                                  .write_plan = write_plan,

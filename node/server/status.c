@@ -108,8 +108,10 @@ bool server_receive_health(struct server *server, uint64_t from, struct slice re
 
 /* A node that joined after the restore recognizes it by the index of shard 0. */
 void server_update_restored_id(struct server *server) {
-    if (local_is_restoring(&server->local) ||
-        shards_get(server->shards, 0)->state.applied_index >= RESTORE_BASE_MIN) {
+    if (fences_list(server->fences)->is_unrestored) {
+        server->sessions.restored_id = 0;
+    } else if (local_is_restoring(&server->local) ||
+               shards_get(server->shards, 0)->state.applied_index >= RESTORE_BASE_MIN) {
         server->sessions.restored_id = server->local.identity.cluster_id;
     }
 }

@@ -130,6 +130,10 @@ static bool splits_soon(void *data) {
     return splitter_is_imminent(((struct server *)data)->splitter);
 }
 
+static bool may_lead(void *data) {
+    return fences_allow_leading(((struct server *)data)->fences);
+}
+
 static struct shard_port shard_port(struct server *server) {
     return (struct shard_port){.data = server,
                                .now_ms = server_now,
@@ -139,6 +143,7 @@ static struct shard_port shard_port(struct server *server) {
                                .room_bytes = shard_room_bytes,
                                .discard = shard_discard,
                                .child_path = child_path,
+                               .may_lead = may_lead,
                                .splits_soon = splits_soon};
 }
 
@@ -239,6 +244,12 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
         return restore_receive(server->restore, from, message->header);
     case PEER_MESSAGE_REBUILD:
         return receive_rebuild_request(server, from, message->header);
+    case PEER_MESSAGE_FENCES:
+        return fences_receive(server->fences, message->header);
+    case PEER_MESSAGE_SURVEY:
+        return participant_receive(server->participant, from, message->header);
+    case PEER_MESSAGE_INVENTORY:
+        return coordinator_receive(server->coordinator, from, message->header);
     case PEER_MESSAGE_FOLLOW:
     case PEER_MESSAGE_EVENTS:
         return relay_receive(server->relay, from, message);
@@ -289,6 +300,7 @@ static void peers_link_out(void *data, uint64_t node, bool up, uint64_t epoch) {
         peer->was_connected = true;
         peer_refusal_set(&peer->refuses, "");
         registry_request_report(server->registry);
+        fences_send(server->fences, node);
         locator_on_connected(server->locator);
         for (unsigned i = 0; i < shards_count(server->shards); i++) {
             group_link_up(shards_group(server->shards, i), clock_monotonic_ms(), node);
@@ -316,13 +328,19 @@ static void peers_gone(void *data, uint64_t node) {
     }
 }
 
+static bool check_fence(void *data, uint64_t node, uint64_t directory, struct error *error) {
+    return fences_admit(((struct server *)data)->fences, node, directory, error);
+}
+
 static bool check_peer(void *data, uint64_t node, const struct peer_identity *identity,
                        struct error *error) {
-    return admission_check(((struct server *)data)->admission, node, identity, error);
+    return check_fence(data, node, identity->incarnation, error) &&
+           admission_check(((struct server *)data)->admission, node, identity, error);
 }
 
 static void peers_refused(void *data, uint64_t node, const char *reason) {
     collector_on_refused(((struct server *)data)->collector, node, reason);
+    fences_on_refused(((struct server *)data)->fences, reason);
 }
 
 static void peers_say(void *data, enum peers_log_level level, const char *text) {
@@ -341,6 +359,7 @@ struct peers_callbacks server_peers_callbacks(struct server *server) {
                                     .on_link_in = peers_link_in,
                                     .on_gone = peers_gone,
                                     .check_peer = check_peer,
+                                    .check_stranger = check_fence,
                                     .on_refused = peers_refused,
                                     .log = peers_say};
 }
@@ -348,7 +367,8 @@ struct peers_callbacks server_peers_callbacks(struct server *server) {
 /* --- snapshots -------------------------------------------------------------------------------- */
 
 static bool waits_for_archiver(const struct server *server, unsigned shard) {
-    if (!locator_is_remote(server->locator, shard) || !archive_needs_log(server->archive, shard)) {
+    if (!locator_is_remote(server->locator, shard) || !archive_needs_log(server->archive, shard) ||
+        shards_get(server->shards, shard)->recovery.step != RECOVERY_NONE) {
         return false;
     }
     const struct cluster_view *view = observer_capture(server->observer);

@@ -64,6 +64,8 @@ static const struct form {
     {"cluster|level", "RAISE", "cluster.level-raise"},
     {"cluster|level", NULL, NULL},
     {"cluster|members", NULL, NULL},
+    {"cluster|recover", "CONFIRM", "cluster.recover-shards"},
+    {"cluster|recover", NULL, NULL},
     {"credential|list", NULL, NULL},
     {"project|token", "ADD", "token.create"},
     {"project|token", "REVOKE", "token.revoke"},

@@ -107,6 +107,18 @@ struct archive_request {
     uint64_t archived[LIMIT_SHARDS];
 };
 
+/* CLUSTER RECOVER. */
+struct recover_request {
+    enum { RECOVER_PLAN, RECOVER_CONFIRM, RECOVER_STATUS, RECOVER_PROJECTS } kind;
+    bool allows_empty; /* PLAN */
+    uint64_t plan;     /* CONFIRM */
+    /* PROJECTS lists those of `shard` in this node's replica or staged copy of `holder`. */
+    uint64_t shard;
+    uint64_t holder;
+    bool is_staged;
+    uint64_t cursor;
+};
+
 /* CLUSTER LEVEL. */
 struct level_request {
     enum { LEVEL_SHOW, LEVEL_RAISE, LEVEL_AFTER } kind;
@@ -177,6 +189,9 @@ struct session_port {
     /* CLUSTER LEVEL: the same. */
     enum error_code (*order_level)(void *data, const struct level_request *request,
                                    struct buffer *out, int version, struct error *error);
+    /* CLUSTER RECOVER: the same. */
+    enum error_code (*recover)(void *data, const struct recover_request *request,
+                               struct buffer *out, int version, struct error *error);
     /* CLUSTER HEALTH: appends the RESP value. */
     void (*write_health)(void *data, struct buffer *out, int version);
     /* CLUSTER PLAN: the same. */

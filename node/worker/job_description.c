@@ -35,7 +35,7 @@ const char *job_activity(enum job_kind kind) {
     case JOB_TOP:
         return "finding the largest projects";
     case JOB_REBASE:
-        return "completing a restore";
+        return "completing a restore or a recovery";
     case JOB_VERIFY:
         return "verifying a snapshot";
     case JOB_INSTALL:

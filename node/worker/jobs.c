@@ -7,6 +7,7 @@
 #include "base/threshold.h"
 #include "node/lsm/lsm.h"
 #include "node/lsm/row/prefetch.h"
+#include "node/machine/recovery.h"
 #include "node/worker/quarantine_dir.h"
 #include "os/files.h"
 
@@ -421,7 +422,8 @@ static void run(struct job *job, struct machine **machine, const struct machine_
         run_make_child(job, *machine);
         break;
     case JOB_REBASE:
-        job->code = machine_rebase(*machine, job->base_index, &job->error);
+        job->code = job->recovery != NULL ? machine_recover(*machine, job->recovery, &job->error)
+                                          : machine_rebase(*machine, job->base_index, &job->error);
         job->room = machine_room(*machine);
         buffer_append_slice(&job->config, machine_config(*machine));
         break;

@@ -151,6 +151,7 @@ struct job {
 
     /* JOB_REBASE in. */
     uint64_t base_index;
+    const struct recovery_point *recovery; /* if not NULL, see machine_recover(); borrowed */
 
     /* JOB_TOP in and out; owned by the job. */
     struct machine_top *top;

@@ -151,6 +151,9 @@ void group_vacate(struct group *group, struct log_position floor, struct log_req
 /* Nothing is under way, and that is such an entry. */
 bool group_may_vacate(const struct group *group, struct log_position floor);
 bool group_is_refilling(const struct group *group);
+/* Returns the group to its state before group_start(), and leaves the log unchanged. Returns false
+ * while log I/O is in flight. */
+bool group_reset(struct group *group);
 
 /* The condition of a replica's state machine, from best to worst. Its log is intact in any case, so
  * it keeps storing entries and voting. An unhealthy replica campaigns only after better ones have
@@ -260,6 +263,9 @@ uint64_t group_leader(const struct group *group); /* node id, 0 when unknown */
 uint64_t group_term(const struct group *group);
 uint64_t group_commit(const struct group *group);
 uint64_t group_last(const struct group *group);
+struct log_position group_last_position(const struct group *group);
+/* Whether this replica would vote for a candidate whose log is recent enough. */
+bool group_grants_votes(const struct group *group);
 bool group_is_transferring(const struct group *group);
 /* During the election of a planned leadership transfer, returns the node that is to win it.
  * Returns 0 at all other times, and when that election has failed or is overdue. */

@@ -174,3 +174,9 @@ enum group_space group_peer_space(const struct group *group, uint64_t node) {
 uint64_t group_elections(const struct group *group) {
     return group->elections;
 }
+
+bool group_grants_votes(const struct group *group) {
+    bool votes_blank = group->options.votes_blank && group->options.floor.index == 0;
+    return group->started && !group->options.reads_only &&
+           (libraft_configuration(&group->raft)->n > 0 || votes_blank);
+}

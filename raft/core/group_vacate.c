@@ -2,7 +2,7 @@
 #include "base/assert.h"
 #include "raft/core/group_internal.h"
 
-static struct log_position end_of_log(const struct group *group) {
+struct log_position group_last_position(const struct group *group) {
     struct log_group_state state = log_state(group->options.log, group->options.number);
     struct log_position end = {.index = state.last, .term = state.base_term};
     enum log_entry_kind kind;
@@ -25,8 +25,20 @@ static bool waits_for_log(const struct group *group) {
 
 bool group_may_vacate(const struct group *group, struct log_position floor) {
     return (group->started || group_awaits_rebuild(group)) && group_role(group) != GROUP_LEADER &&
-           !waits_for_log(group) && !log_position_is_before(floor, end_of_log(group)) &&
+           !waits_for_log(group) && !log_position_is_before(floor, group_last_position(group)) &&
            !log_position_is_before(floor, group->options.floor);
+}
+
+bool group_reset(struct group *group) {
+    if (waits_for_log(group)) {
+        return false;
+    }
+    const struct group_options options = group->options;
+    uint64_t elections = group->elections;
+    raft_close(&group->raft, NULL);
+    group_init(group, &options);
+    group->elections = elections;
+    return true;
 }
 
 void group_vacate(struct group *group, struct log_position floor, struct log_request *request) {

@@ -145,6 +145,11 @@ static enum error_code check_hello(struct in_link *link, const struct wire_hands
                          (unsigned long long)hello->from);
     }
     struct peer *peer = peers_find(peers, hello->from);
+    if (peer == NULL && options->callbacks.check_stranger != NULL &&
+        !options->callbacks.check_stranger(options->callbacks.data, hello->from, hello->incarnation,
+                                           error)) {
+        return error->code;
+    }
     if (peer == NULL) {
         return error_set(
             error, ERROR_MISMATCH,

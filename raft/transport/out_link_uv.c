@@ -138,6 +138,7 @@ static void refused(struct out_link *link, const struct wire_handshake *answer) 
     struct peer *peer = link->peer;
     const struct peers_callbacks *callbacks = &peer->peers->options.callbacks;
     out_link_end(link, false);
+    peer->has_answered = true;
     if (callbacks->on_refused != NULL) {
         callbacks->on_refused(callbacks->data, peer->address.id, answer->reason);
     }
@@ -148,6 +149,7 @@ static void established(struct out_link *link) {
     const struct peers_callbacks *callbacks = &peer->peers->options.callbacks;
     uv_timer_stop(&link->deadline);
     link->state = OUT_UP;
+    link->peer->has_answered = true;
     link->queues = peer_queues_new(peer->peers->options.queue_bytes);
     peer->failures = 0;
     peer->logged = 0;
@@ -272,6 +274,7 @@ static void on_written(uv_write_t *write, int status) {
         return;
     }
     if (status < 0 && link->state == OUT_UP) {
+        link->peer->has_answered |= status == UV_ECONNREFUSED;
         out_link_end(link, means_gone(status));
         return;
     }

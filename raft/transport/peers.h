@@ -110,6 +110,8 @@ struct peers_callbacks {
      * durably before true is returned. On false the error's message tells both sides' logs why. */
     bool (*check_peer)(void *data, uint64_t node, const struct peer_identity *identity,
                        struct error *error);
+    /* The same for a node that is not configured; it only changes the reason. May be NULL. */
+    bool (*check_stranger)(void *data, uint64_t node, uint64_t incarnation, struct error *error);
     /* The other side refused this node, with its reason (wrong cluster, wiped disk ...). Called at
      * most once per dial. */
     void (*on_refused)(void *data, uint64_t node, const char *reason);
@@ -178,3 +180,8 @@ uint64_t peers_epoch(const struct peers *peers, uint64_t node); /* of the outgoi
 uint64_t peers_boot(const struct peers *peers);                 /* as given to peers_open() */
 uint64_t peers_queued_bytes(const struct peers *peers, uint64_t node);
 uint64_t peers_bulk_queued(const struct peers *peers, uint64_t node, uint16_t group); /* messages */
+
+/* Closes both links to a node, so that its handshake is checked again. */
+void peers_reconnect(struct peers *peers, uint64_t node);
+/* Whether every peer has accepted or refused a connection from this process at least once. */
+bool peers_have_all_answered(const struct peers *peers);

@@ -82,6 +82,7 @@ struct in_link {
 
 /* Another node. */
 struct peer {
+    bool has_answered; /* see peers_have_all_answered() */
     struct peers *peers;
     struct peer_address address;
     struct out_link *out; /* attempt or link, NULL while `retry` waits */

@@ -329,6 +329,24 @@ void peers_set_nodes(struct peers *peers, const struct peer_address *nodes, unsi
     }
 }
 
+void peers_reconnect(struct peers *peers, uint64_t node) {
+    struct peer *peer = peers_find(peers, node);
+    if (peer != NULL && (peer->in != NULL || peer->out != NULL)) {
+        const struct peer_address address = peer->address;
+        drop_peer(peer);
+        add_peer(peers, &address);
+    }
+}
+
+bool peers_have_all_answered(const struct peers *peers) {
+    for (unsigned i = 0; i < peers->n_nodes; i++) {
+        if (peers->nodes[i].address.id != 0 && !peers->nodes[i].has_answered) {
+            return false;
+        }
+    }
+    return true;
+}
+
 void peers_set_tls(struct peers *peers, const struct tls_keys *keys) {
     ASSERT(keys != NULL && peers->options.tls != NULL);
     peers->options.tls = keys;

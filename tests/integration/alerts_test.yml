@@ -38,6 +38,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 0 of shop has no leader: its projects are unavailable"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
 
   - name: one node down, two nodes down, beside a healthy cluster and something else of the same job
     interval: 15s
@@ -87,6 +88,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
 
   - name: a replica that differs, and a full disk
     interval: 15s
@@ -229,6 +231,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
   - name: a leader, and half of the nodes, that only Prometheus cannot reach
     interval: 15s
     input_series:
@@ -271,6 +274,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 1 of shop has no leader: its projects are unavailable"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
 
   - name: nodes that answer nobody and that others lost, too
     interval: 15s
@@ -299,6 +303,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
 
   - name: placed, half of the nodes down, then all; one that lacks a shard remembers a leader of it
     interval: 1m
@@ -329,6 +334,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 1 of shop has no leader: its projects are unavailable"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
       - eval_time: 9m
         alertname: InvokeKvMajorityLost
         exp_alerts:
@@ -336,6 +342,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
 
   - name: placed, node 2 lacks shard 1, gets shard 2, and is behind with its copy of shard 0
     interval: 1m
@@ -500,6 +507,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 700 of shop has no leader: its projects are unavailable"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
   - name: corruption alerts only if it lasts or recurs
     interval: 1m
     input_series:

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "tests/sim/kernel.h"
@@ -68,7 +69,7 @@ void sim_fail(const char *format, ...) {
     printf("replay with: sim %s --log\n", replay);
     cover_print(stdout, "COVER ");
     fflush(stdout);
-    _Exit(1);
+    _exit(1);
 }
 
 void cover_add(const char *name, uint64_t n) {

@@ -33,6 +33,7 @@ static void usage(FILE *to) {
           "  --placed      whatever the seed, each shard is on three of the nodes\n"
           "  --splits      whatever the seed, shards split\n"
           "  --rot         whatever the seed, shard files are corrupted\n"
+          "  --quorum-loss lose quorums and recover them, instead of the usual faults\n"
           "  --cpu         minutes of processor time instead of real ones\n"
           "  --list FILE   the seeds of a file, with their options, one line each\n"
           "  --scenarios   what tests/sim/scenarios/ sets up; WORD: those with it in their name\n"
@@ -102,6 +103,8 @@ int main(int argc, char **argv) {
             wanted.is_placed = true;
         } else if (strcmp(name, "--splits") == 0) {
             wanted.has_splits = true;
+        } else if (strcmp(name, "--quorum-loss") == 0) {
+            wanted.loses_quorums = true;
         } else if (strcmp(name, "--rot") == 0) {
             wanted.has_rot = true;
         } else if (strcmp(name, "--cpu") == 0) {

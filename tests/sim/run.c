@@ -12,6 +12,7 @@
 #include "tests/sim/nemesis.h"
 #include "tests/sim/network.h"
 #include "tests/sim/places.h"
+#include "tests/sim/quorum_loss.h"
 #include "tests/sim/rot.h"
 #include "tests/sim/shard_flips.h"
 #include "tests/sim/splits.h"
@@ -371,12 +372,25 @@ static void stop_and_verify(void) {
     run_for(20 * SIM_S);
 }
 
+static struct run_result run_quorum_loss(void) {
+    uint64_t operations = loss_run_random();
+    stop_and_verify();
+    return (struct run_result){.simulated_ns = kernel_now(),
+                               .events = kernel_events(),
+                               .operations = operations,
+                               .checked = operations,
+                               .digest = kernel_digest()};
+}
+
 struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     struct plan plan = make_plan(seed, limits);
     memory_install();
     kernel_start(seed);
     vfs_install();
     net_start();
+    if (limits->loses_quorums) {
+        return run_quorum_loss();
+    }
     describe(seed, &plan);
     for (unsigned i = 1; i < SIM_HOSTS; i++) {
         host_get(i)->drift = plan.drift * ((double)kernel_random(2001) - 1000) / 1000;

@@ -13,6 +13,7 @@ struct run_limits {
     bool is_placed;      /* every seed has `replicas` */
     bool has_splits;     /* and splits */
     bool has_rot;        /* and corrupt shard files */
+    bool loses_quorums;  /* a different kind of run: see quorum_loss.h */
     uint64_t seconds;    /* of faults, simulated */
     uint64_t faults_off; /* bit by enum fault */
 };

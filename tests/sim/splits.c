@@ -37,6 +37,12 @@ void splits_forget(void) {
     known.n_splits = 0;
 }
 
+void splits_adopt(const struct slot_map *slots) {
+    for (known.n_splits = 0; known.n_splits < slots->n_splits; known.n_splits++) {
+        list[known.n_splits] = slots->splits[known.n_splits];
+    }
+}
+
 void splits_start(void) {
     known.n_founded = cluster_options()->n_shards;
 }

@@ -11,6 +11,8 @@ struct node;
 void splits_start(void);
 /* Ends the checks, because a cluster that is rebuilt from an old disk has a different history. */
 void splits_forget(void);
+/* After splits_forget(), sets the list that splits_known() returns. */
+void splits_adopt(const struct slot_map *slots);
 /* All that any node or state machine has known of them. */
 const struct slot_map *splits_known(void);
 /* None is open, and all members know all of them. */

@@ -34,6 +34,15 @@ void assert_fatal(const char *format, ...) {
     sim_fail("FATAL host %u: %s", process == NULL ? 0 : process->host->number, text);
 }
 
+void __wrap__Exit(int status);
+void __wrap__Exit(int status) {
+    struct process *process = process_current();
+    if (process->node == NULL || !process->node->damaged) {
+        sim_fail("EXIT host %u exits with status %d", process->host->number, status);
+    }
+    process_kill(process, "exited");
+}
+
 void assert_note(const char *what, uint64_t a, uint64_t b) {
     (void)what;
     (void)a;

@@ -143,6 +143,9 @@ void swarm_format_command(char *text, size_t size, uint64_t seed, const struct r
     if (limits->is_placed) {
         n += (size_t)snprintf(text + n, size - n, " --placed");
     }
+    if (limits->loses_quorums) {
+        n += (size_t)snprintf(text + n, size - n, " --quorum-loss");
+    }
     if (limits->has_rot) {
         n += (size_t)snprintf(text + n, size - n, " --rot");
     }
@@ -404,7 +407,8 @@ int swarm_run(const struct swarm_options *options) {
         }
     }
     /* Rare events need some seeds before their absence means anything. */
-    int missing = print_summary(now_s() - begun, totals.seeds >= 100);
+    int missing =
+        print_summary(now_s() - begun, totals.seeds >= 100 && !options->limits.loses_quorums);
     write_counts(totals.seeds, totals.failed + (missing > 0 ? 1 : 0));
     if (failed_seed != 0) {
         return options->no_shrink ? 1 : swarm_shrink(failed_seed, &options->limits);

@@ -39,19 +39,21 @@ static void remove_project(struct cli *cli, const char *project) {
 }
 
 /* Starts the server's program, which writes to `to`. */
-static int start(struct cli *cli, const struct arguments *arguments, int to, pid_t *child) {
+static int start_restore(struct cli *cli, const struct arguments *arguments, const char *target,
+                         const char *cluster, const char *option, const char *value, int to,
+                         pid_t *child) {
     const char *until = argument_option(arguments, "until");
     const char *config = argument_option(arguments, "node-config");
     const char *program = argument_option(arguments, "program");
-    const char *cluster = argument_option(arguments, "cluster");
+
     program = program != NULL ? program : program_default;
     char *const words[] = {(char *)program,
                            "restore",
-                           arguments->words[0],
+                           (char *)target,
                            "--until",
                            (char *)(until != NULL ? until : "latest"),
-                           "--project",
-                           arguments->words[1],
+                           (char *)option,
+                           (char *)value,
                            "--config",
                            (char *)(config != NULL ? config : config_default),
                            cluster != NULL ? "--cluster" : NULL,
@@ -71,11 +73,26 @@ static int start(struct cli *cli, const struct arguments *arguments, int to, pid
     return EXIT_OK;
 }
 
+static int start(struct cli *cli, const struct arguments *arguments, int to, pid_t *child) {
+    return start_restore(cli, arguments, arguments->words[0], argument_option(arguments, "cluster"),
+                         "--project", arguments->words[1], to, child);
+}
+
 static int wait_for(pid_t child) {
     int status = 0;
     while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
     }
     return status == 0 ? EXIT_OK : EXIT_LOCAL;
+}
+
+int restore_staged_copy(struct cli *cli, const struct arguments *arguments, uint64_t shard,
+                        uint64_t slot) {
+    char value[48];
+    pid_t child = -1;
+    snprintf(value, sizeof value, "%" PRIu64 ",%" PRIu64, shard, slot);
+    int code = start_restore(cli, arguments, argument_option(arguments, "from"), NULL, "--stage",
+                             value, STDERR_FILENO, &child);
+    return code == EXIT_OK ? wait_for(child) : code;
 }
 
 static int open_project(struct cli *cli, const char *project) {

@@ -214,17 +214,23 @@ static bool has_moved_away(const struct healer *healer, unsigned shard) {
                              false);
 }
 
-static void send_request(const struct healer *healer, unsigned shard, uint64_t source) {
-    const struct log_group_state log = log_state(shards_log(healer->shards), shard);
-    uint64_t index = shard_rebuild_index(shards_get(healer->shards, shard));
+void healer_request_snapshot(const struct registry *registry, unsigned shard, uint64_t source,
+                             struct log_position least) {
     struct buffer header = {0};
     buffer_put_u16(&header, (uint16_t)shard);
     buffer_put_u32(&header, (uint32_t)source);
-    buffer_put_u64(&header, index);
-    buffer_put_u64(&header, index + 1 == log.first ? log.base_term : 0);
-    registry_broadcast(healer->registry, MACHINE_LEVEL_4, PEER_PRIORITY_NORMAL,
-                       PEER_MESSAGE_REBUILD, buffer_slice(&header));
+    buffer_put_u64(&header, least.index);
+    buffer_put_u64(&header, least.term);
+    registry_broadcast(registry, MACHINE_LEVEL_4, PEER_PRIORITY_NORMAL, PEER_MESSAGE_REBUILD,
+                       buffer_slice(&header));
     buffer_free(&header);
+}
+
+static void send_request(const struct healer *healer, unsigned shard, uint64_t source) {
+    const struct log_group_state log = log_state(shards_log(healer->shards), shard);
+    uint64_t index = shard_rebuild_index(shards_get(healer->shards, shard));
+    const struct log_position least = {index, index + 1 == log.first ? log.base_term : 0};
+    healer_request_snapshot(healer->registry, shard, source, least);
 }
 
 static void pursue_rebuild(struct healer *healer, unsigned shard, uint64_t now_ms) {

@@ -32,3 +32,6 @@ bool healer_receive(struct healer *healer, uint64_t from, const struct rebuild_r
  * frees the space of corrupt files for the next offer. */
 bool healer_make_room(struct healer *healer, uint64_t from, unsigned shard, uint64_t size);
 void healer_fill_status(const struct healer *healer, struct status *status);
+/* Asks the node `source`, which need not lead, for a snapshot at `least` or later. */
+void healer_request_snapshot(const struct registry *registry, unsigned shard, uint64_t source,
+                             struct log_position least);

@@ -21,7 +21,7 @@ static enum placement_health health_of(const struct cluster_view *view,
     heard_ms = heard_ms > node->heard_ms ? heard_ms : node->heard_ms;
     bool is_lost =
         member->id != view->self && view->now_ms >= heard_ms + view->config->repair_after;
-    return is_lost ? PLACEMENT_LOST : PLACEMENT_AWAY;
+    return is_lost || member->is_fenced ? PLACEMENT_LOST : PLACEMENT_AWAY;
 }
 
 static void add_node(const struct cluster_view *view, const struct view_member *member,

@@ -234,9 +234,13 @@ char *splitter_child_path(const struct splitter *splitter, struct slice entry,
     char *path = mem_strdup(shards_path(splitter->shards, child).text);
     bool is_opening = child < shards_count(splitter->shards) &&
                       shard_is_being_born(shards_get(splitter->shards, child));
+    const struct split *split = slot_map_split(&learned, child);
+    const struct shard *parent = shards_get(splitter->shards, split != NULL ? split->parent : 0);
+    bool is_wanted = parent->recovery.step == RECOVERY_APPLYING
+                         ? shard_recovery_needs_child(parent, child)
+                         : names_this_node(splitter, config);
     slot_map_free(&learned);
-    if (is_opening || has_own_state(splitter, child) || machine_is_born(path) ||
-        !names_this_node(splitter, config)) {
+    if (is_opening || has_own_state(splitter, child) || machine_is_born(path) || !is_wanted) {
         mem_free(path);
         return NULL;
     }
@@ -303,6 +307,9 @@ void splitter_start_children(struct splitter *splitter) {
 
 bool splitter_may_send_snapshot(const struct splitter *splitter, unsigned shard, uint64_t index) {
     const struct split *split = slot_map_open_split(splitter->slots);
+    if (shard_is_at_recovery_point(shards_get(splitter->shards, shard))) {
+        return true; /* The shard may have no voter until this snapshot arrives. */
+    }
     if (split != NULL && shard == split->parent && split->index != 0 && index >= split->index) {
         return false;
     }

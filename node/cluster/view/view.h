@@ -72,7 +72,8 @@ struct view_member {
     /* The rest is set only in the root and in the shards that this node leads. */
     bool is_leaving;
     bool is_drained;
-    bool is_wiped; /* the node now has a different data directory than this member had */
+    bool is_wiped;  /* the node now has a different data directory than this member had */
+    bool is_fenced; /* a recovery has declared its data directory lost */
     bool is_joining;
     bool is_caught_up; /* see group_is_caught_up() */
     bool reads_only;   /* by its own account, which the configuration may not reflect yet */

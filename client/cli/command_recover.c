@@ -1,0 +1,382 @@
+/* cluster recover: shows the plan for the shards that have lost their quorum, and has a node carry
+ * it out (docs/recovery.md). */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/json.h"
+#include "client/cli/commands.h"
+#include "client/cli/gather.h"
+#include "os/clock.h"
+
+enum {
+    POLL_MS = 100,
+    SETTLE_MS = 30000, /* for dead connections to close and leaders to step down */
+    WITHIN_MS = 3600000,
+    PROJECTS_SHOWN = 20,
+    NUMBER_SIZE = 24
+};
+
+struct recovery {
+    struct cli *cli;
+    const struct arguments *arguments;
+    struct cluster_info cluster;
+    const char *coordinator; /* its address */
+    ikv_reply *plan;
+    char id[NUMBER_SIZE];
+};
+
+static bool field_is(const ikv_value *map, const char *name, const char *text) {
+    return slice_equal(cli_field_text(map, name), slice_of(text));
+}
+
+static const ikv_value *list_of(const struct recovery *recovery, const char *name) {
+    static const ikv_value empty = {.type = IKV_ARRAY};
+    const ikv_value *list = cli_field(ikv_reply_value(recovery->plan), name);
+    return list != NULL && list->type == IKV_ARRAY ? list : &empty;
+}
+
+/* Sends CLUSTER RECOVER with these words, which end with NULL, and repeats it while the node is
+ * busy. It frees the previous *reply, and returns the library's error code. */
+static int ask(const struct recovery *recovery, const char *address, const char *const *words,
+               ikv_reply **reply) {
+    ikv_bytes argv[8] = {ikv_text("CLUSTER"), ikv_text("RECOVER")};
+    size_t argc = 2;
+    uint64_t deadline_ms = clock_monotonic_ms() + SETTLE_MS;
+    while (*words != NULL) {
+        argv[argc++] = ikv_text(*words++);
+    }
+    for (;;) {
+        ikv_reply_free(*reply);
+        *reply = NULL;
+        int error = ikv_node_command(recovery->cli->client, address, argc, argv, 0, reply);
+        if (error != IKV_ERR_BUSY || clock_monotonic_ms() >= deadline_ms) {
+            return error;
+        }
+        clock_sleep_ms(POLL_MS);
+    }
+}
+
+/* --- planning --------------------------------------------------------------------------------- */
+
+static int ask_for_plan(struct recovery *recovery) {
+    bool allows_empty = argument_option(recovery->arguments, "allow-empty") != NULL;
+    const char *const words[] = {"PLAN", allows_empty ? "ALLOWEMPTY" : NULL, NULL};
+    return ask(recovery, recovery->coordinator, words, &recovery->plan);
+}
+
+/* The nodes cannot tell a partition from a loss, but this host may reach both sides. */
+static int check_lost_nodes(const struct recovery *recovery) {
+    const ikv_value *lost = list_of(recovery, "lost");
+    ikv_reply *reply = NULL;
+    int code = EXIT_OK;
+    for (size_t i = 0; i < lost->size && code == EXIT_OK; i++) {
+        const struct node_info *node =
+            cluster_find_node(&recovery->cluster, cli_field_number(&lost->elements[i], "node"));
+        if (node != NULL && node->is_reached &&
+            ask(recovery, node->address, (const char *[]){"STATUS", NULL}, &reply) == IKV_OK &&
+            slice_equal(cli_field_text(ikv_reply_value(reply), "directory"),
+                        cli_field_text(&lost->elements[i], "directory"))) {
+            code = cli_fail(recovery->cli, EXIT_REFUSED,
+                            "node %" PRIu64 " is running with its data, but is cut off from the "
+                            "node at %s; repair the network, or stop the nodes on one side",
+                            node->id, recovery->coordinator);
+        }
+    }
+    ikv_reply_free(reply);
+    return code;
+}
+
+/* Nodes that were restarted with an empty data directory cannot coordinate. */
+static int make_plan(struct recovery *recovery) {
+    int error = IKV_ERR_TIMEOUT;
+    for (unsigned i = 0; i < recovery->cluster.n_nodes; i++) {
+        if (recovery->cluster.nodes[i].is_reached) {
+            recovery->coordinator = recovery->cluster.nodes[i].address;
+            error = ask_for_plan(recovery);
+            enum reason_code reason = error != IKV_OK ? cli_reason(recovery->plan) : REASON_NONE;
+            if (reason != REASON_NOT_JOINED && reason != REASON_RECOVERY_NEEDS_LEVEL) {
+                break;
+            }
+        }
+    }
+    if (error != IKV_OK) {
+        return cli_fail_reply(recovery->cli, error, recovery->plan, NULL);
+    }
+    cli_field_copy(ikv_reply_value(recovery->plan), "plan", recovery->id, sizeof recovery->id);
+    return check_lost_nodes(recovery);
+}
+
+/* Shards with a survivor are restored too, because the archive may be ahead of the survivor. */
+static int stage_backups(struct recovery *recovery) {
+    const ikv_value *shards = list_of(recovery, "shards");
+    for (size_t i = 0; i < shards->size; i++) {
+        const ikv_value *shard = &shards->elements[i];
+        uint64_t number = cli_field_number(shard, "shard");
+        if (restore_staged_copy(recovery->cli, recovery->arguments, number,
+                                cli_field_number(shard, "first_slot")) == EXIT_OK) {
+            continue;
+        }
+        if (cli_field_number(shard, "last_index") == 0) {
+            return cli_fail(recovery->cli, EXIT_LOCAL, "cannot restore shard %" PRIu64, number);
+        }
+        cli_note(recovery->cli,
+                 "invoke-kv: cannot restore shard %" PRIu64 "; the plan uses a surviving copy",
+                 number);
+    }
+    return make_plan(recovery);
+}
+
+/* --- showing the plan ------------------------------------------------------------------------- */
+
+static void put_projects(struct cli *cli, const ikv_value *names, uint64_t *count) {
+    for (size_t i = 0; i < names->size; i++, ++*count) {
+        if (cli->json) {
+            json_put_words(&cli->out, NULL, cli_slice(&names->elements[i]));
+        } else if (*count < PROJECTS_SHOWN) {
+            cli_print(cli, "%s", *count > 0 ? ", " : "");
+            cli_put_readable(cli, cli_slice(&names->elements[i]));
+        }
+    }
+}
+
+/* Returns false if the list is incomplete. */
+static bool list_projects(const struct recovery *recovery, const ikv_value *shard,
+                          uint64_t *count) {
+    const struct node_info *node =
+        cluster_find_node(&recovery->cluster, cli_field_number(shard, "node"));
+    char number[NUMBER_SIZE];
+    char holder[NUMBER_SIZE];
+    char cursor[NUMBER_SIZE] = "0";
+    const char *kind = cli_field_number(shard, "staged") != 0 ? "STAGED" : "REPLICA";
+    const char *const words[] = {"PROJECTS", number, kind, holder, cursor, NULL};
+    ikv_reply *reply = NULL;
+    bool has_ended = false;
+    snprintf(number, sizeof number, "%" PRIu64, cli_field_number(shard, "shard"));
+    snprintf(holder, sizeof holder, "%" PRIu64, cli_field_number(shard, "holder"));
+    while (!has_ended && node != NULL && cli_field_number(shard, "last_index") > 0 &&
+           ask(recovery, node->address, words, &reply) == IKV_OK) {
+        const ikv_value *page = ikv_reply_value(reply);
+        if (page->type != IKV_ARRAY || page->size != 2 || page->elements[1].type != IKV_ARRAY) {
+            break;
+        }
+        put_projects(recovery->cli, &page->elements[1], count);
+        snprintf(cursor, sizeof cursor, "%" PRId64, page->elements[0].integer);
+        has_ended = page->elements[0].integer == 0;
+    }
+    ikv_reply_free(reply);
+    return has_ended;
+}
+
+static void print_copy(const struct recovery *recovery, const ikv_value *shard) {
+    struct cli *cli = recovery->cli;
+    uint64_t last = cli_field_number(shard, "last_index");
+    uint64_t applied = cli_field_number(shard, "applied_index");
+    uint64_t committed = cli_field_number(shard, "known_commit");
+    uint64_t count = 0;
+    char time[64];
+    clock_format(time, sizeof time, CLOCK_ISO_8601,
+                 (time_t)(cli_field_number(shard, "time_ms") / 1000));
+    cli_print(cli, "  keeps:    %" PRIu64 " keys as of %s", cli_field_number(shard, "keys"), time);
+    if (last > applied) {
+        cli_print(cli, ", and %" PRIu64 " later log entries", last - applied);
+    }
+    if (committed > last) {
+        cli_print(cli,
+                  "\n  LOSES:    the committed entries %" PRIu64 " to %" PRIu64
+                  ", and any later writes\n",
+                  last + 1, committed);
+    } else {
+        cli_print(cli, "\n  may lose: writes after entry %" PRIu64 "; no survivor knows of any\n",
+                  last);
+    }
+    cli_print(cli, "  projects: ");
+    if (!list_projects(recovery, shard, &count)) {
+        cli_print(cli, " (the list could not be read to its end)");
+    } else if (count > PROJECTS_SHOWN) {
+        cli_print(cli, " and %" PRIu64 " more (--json lists all)", count - PROJECTS_SHOWN);
+    } else if (count == 0) {
+        cli_print(cli, "none");
+    }
+    cli_print(cli, "\n");
+}
+
+static void print_shard(const struct recovery *recovery, const ikv_value *shard) {
+    struct cli *cli = recovery->cli;
+    cli_print(cli, "shard %" PRIu64 ": ", cli_field_number(shard, "shard"));
+    if (cli_field_number(shard, "last_index") == 0) {
+        cli_print(cli, "no copy survives%s\n",
+                  field_is(shard, "source", "empty") ? "; it restarts EMPTY and loses all projects"
+                                                     : "");
+        return;
+    }
+    cli_print(cli, "continues from %s on node %" PRIu64 "\n",
+              field_is(shard, "source", "replica")  ? "the replica"
+              : field_is(shard, "source", "staged") ? "the restored copy"
+              : field_is(shard, "source", "parent") ? "the data of its parent shard"
+                                                    : "the CORRUPT replica",
+              cli_field_number(shard, "node"));
+    print_copy(recovery, shard);
+    if (cli_field_number(shard, "shard") == 0) {
+        cli_print(cli, "  This shard also stores the member list and the named credentials.\n");
+    }
+}
+
+static void print_plan(const struct recovery *recovery) {
+    const ikv_value *lost = list_of(recovery, "lost");
+    const ikv_value *shards = list_of(recovery, "shards");
+    cli_print(recovery->cli, "recovery plan %s\n", recovery->id);
+    for (size_t i = 0; i < lost->size; i++) {
+        cli_print(recovery->cli,
+                  "node %" PRIu64 ": lost; its data directory will be fenced permanently\n",
+                  cli_field_number(&lost->elements[i], "node"));
+    }
+    for (size_t i = 0; i < shards->size; i++) {
+        print_shard(recovery, &shards->elements[i]);
+    }
+    cli_print(recovery->cli, "Lost writes can include new projects, deletions and revocations.\n");
+}
+
+static void put_json_plan(const struct recovery *recovery) {
+    static const char *const numbers[] = {"shard",         "node",         "leader", "last_index",
+                                          "applied_index", "known_commit", "keys",   "time_ms"};
+    const ikv_value *lost = list_of(recovery, "lost");
+    const ikv_value *shards = list_of(recovery, "shards");
+    struct buffer *out = &recovery->cli->out;
+    json_open(out, NULL, '{');
+    json_put_text(out, "plan", recovery->id);
+    json_open(out, "lost_nodes", '[');
+    for (size_t i = 0; i < lost->size; i++) {
+        json_put_unsigned(out, NULL, cli_field_number(&lost->elements[i], "node"));
+    }
+    json_close(out, ']');
+    json_open(out, "shards", '[');
+    for (size_t i = 0; i < shards->size; i++) {
+        uint64_t count = 0;
+        json_open(out, NULL, '{');
+        for (size_t k = 0; k < sizeof numbers / sizeof numbers[0]; k++) {
+            json_put_unsigned(out, numbers[k], cli_field_number(&shards->elements[i], numbers[k]));
+        }
+        json_put_words(out, "source", cli_field_text(&shards->elements[i], "source"));
+        json_open(out, "projects", '[');
+        bool is_listed = list_projects(recovery, &shards->elements[i], &count);
+        json_close(out, ']');
+        json_put_bool(out, "projects_listed", is_listed);
+        json_close(out, '}');
+    }
+    json_close(out, ']');
+    cli_json_close(recovery->cli);
+}
+
+static int show_plan(const struct recovery *recovery) {
+    const ikv_value *shards = list_of(recovery, "shards");
+    (recovery->cli->json ? put_json_plan : print_plan)(recovery);
+    int code = cli_flush(recovery->cli);
+    for (size_t i = 0; i < shards->size && code == EXIT_OK; i++) {
+        struct error error;
+        if (field_is(&shards->elements[i], "source", "none")) {
+            (void)REFUSE(&error, REASON_RECOVERY_NEEDS_COPY,
+                         .shard = cli_field_number(&shards->elements[i], "shard"));
+            code = cli_fail(recovery->cli, EXIT_REFUSED, "%s", error.message);
+        }
+    }
+    if (code != EXIT_OK) {
+        return code;
+    }
+    return cli_fail(recovery->cli, EXIT_NO,
+                    "the plan has not been carried out. Make sure that the lost nodes are stopped, "
+                    "and repeat this command with --confirm %s",
+                    recovery->id);
+}
+
+/* --- carrying it out -------------------------------------------------------------------------- */
+
+static int await_outcome(const struct recovery *recovery, const char *id, uint64_t deadline_ms) {
+    struct cli *cli = recovery->cli;
+    ikv_reply *reply = NULL;
+    int code = -1;
+    while (code < 0) {
+        clock_sleep_ms(POLL_MS);
+        int error = ask(recovery, recovery->coordinator, (const char *[]){"STATUS", NULL}, &reply);
+        const ikv_value *status = error == IKV_OK ? ikv_reply_value(reply) : NULL;
+        if (status == NULL || !field_is(status, "plan", id)) {
+            code = cli_fail(cli, EXIT_UNKNOWN,
+                            "the node at %s stopped during the recovery; start it, and run "
+                            "invoke-kv cluster recover again",
+                            recovery->coordinator);
+        } else if (field_is(status, "state", "done")) {
+            code = EXIT_OK;
+        } else if (field_is(status, "state", "failed")) {
+            struct slice why = cli_field_text(status, "error");
+            code = cli_fail(cli, EXIT_REFUSED, "%.*s", (int)why.size, (const char *)why.data);
+        } else if (clock_monotonic_ms() >= deadline_ms) {
+            code = cli_fail(cli, EXIT_UNKNOWN,
+                            "the recovery continues in the background; see the nodes' logs");
+        }
+    }
+    ikv_reply_free(reply);
+    return code;
+}
+
+static void print_outcome(const struct recovery *recovery) {
+    struct cli *cli = recovery->cli;
+    const ikv_value *lost = list_of(recovery, "lost");
+    const ikv_value *shards = list_of(recovery, "shards");
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_text(&cli->out, "plan", recovery->id);
+        json_put_text(&cli->out, "state", "recovered");
+        cli_json_close(cli);
+        return;
+    }
+    for (size_t i = 0; i < shards->size; i++) {
+        cli_print(cli, "shard %" PRIu64 ": recovered\n",
+                  cli_field_number(&shards->elements[i], "shard"));
+    }
+    for (size_t i = 0; i < lost->size; i++) {
+        cli_print(cli, "node %" PRIu64 ": fenced; replace or remove it\n",
+                  cli_field_number(&lost->elements[i], "node"));
+    }
+    cli_print(cli, "Take a backup now, and repeat recent revocations of tokens and credentials.\n");
+}
+
+static int carry_out(struct recovery *recovery, const char *id, int64_t within_ms) {
+    ikv_reply *reply = NULL;
+    int error = ask(recovery, recovery->coordinator, (const char *[]){"CONFIRM", id, NULL}, &reply);
+    int code = error == IKV_OK ? await_outcome(recovery, recovery->id,
+                                               clock_monotonic_ms() + (uint64_t)within_ms)
+                               : cli_fail_reply(recovery->cli, error, reply, NULL);
+    ikv_reply_free(reply);
+    if (code != EXIT_OK) {
+        return code;
+    }
+    print_outcome(recovery);
+    code = cli_flush(recovery->cli);
+    /* A recovered log may have contained a split, whose child starts with the old voters. */
+    if (code == EXIT_OK && ask_for_plan(recovery) == IKV_OK) {
+        code = cli_fail(recovery->cli, EXIT_NO,
+                        "another shard has no quorum; run invoke-kv cluster recover again");
+    }
+    return code;
+}
+
+int run_cluster_recover(struct cli *cli, const struct arguments *arguments) {
+    struct recovery recovery = {.cli = cli, .arguments = arguments};
+    const char *id = argument_option(arguments, "confirm");
+    bool has_target = argument_option(arguments, "from") != NULL;
+    int64_t within_ms = WITHIN_MS;
+    if (!has_target && argument_option(arguments, "until") != NULL) {
+        return cli_fail(cli, EXIT_USAGE, "--until requires --from");
+    }
+    int code = argument_within(cli, arguments, &within_ms);
+    code = code == EXIT_OK ? cluster_gather(cli, &recovery.cluster) : code;
+    code = code == EXIT_OK ? make_plan(&recovery) : code;
+    if (code == EXIT_OK && id != NULL) {
+        code = carry_out(&recovery, id, within_ms);
+    } else if (code == EXIT_OK) {
+        code = has_target ? stage_backups(&recovery) : code;
+        code = code == EXIT_OK ? show_plan(&recovery) : code;
+    }
+    ikv_reply_free(recovery.plan);
+    cluster_free(&recovery.cluster);
+    return code;
+}

@@ -1,0 +1,404 @@
+#include "node/cluster/recovery/coordinator.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "node/cluster/recovery/controller.h"
+#include "node/process/logging.h"
+#include "node/router/forward.h"
+#include "os/clock.h"
+#include "protocol/reason.h"
+#include "protocol/resp.h"
+
+enum {
+    RESEND_MS = 200,
+    FRESH_MS = 3000,     /* An older census is not used for a plan. */
+    PATIENCE_MS = 20000, /* for a phase in which no node is working */
+    BALLOT_SHIFT = 32    /* The lower half of a ballot is the coordinator's id. */
+};
+
+enum phase { PHASE_IDLE, PHASE_PLANNING, PHASE_CHECKING, PHASE_FENCING, PHASE_RECOVERING };
+
+struct coordinator {
+    const struct local_node *local;
+    struct shards *shards;
+    struct registry *registry;
+    const struct fences *fences;
+    struct participant *participant;
+    enum phase phase;
+    uint64_t deadline_ms;
+    uint64_t sent_ms;
+    uint64_t round;
+    struct census census;
+    struct survey *survey;      /* allocated on first use */
+    struct recovery_plan *plan; /* likewise; the latest one */
+    bool allows_empty;
+    uint64_t confirmed;   /* the id of the latest confirmed plan, or 0 */
+    struct error outcome; /* of that plan */
+};
+
+struct coordinator *coordinator_new(const struct local_node *local, struct shards *shards,
+                                    struct registry *registry, const struct fences *fences,
+                                    struct participant *participant) {
+    struct coordinator *coordinator = mem_alloc(sizeof *coordinator);
+    *coordinator = (struct coordinator){.local = local,
+                                        .shards = shards,
+                                        .registry = registry,
+                                        .fences = fences,
+                                        .participant = participant,
+                                        .round = shards_process_tag(shards) << BALLOT_SHIFT,
+                                        .census.slots = shards_slots(shards)};
+    return coordinator;
+}
+
+/* --- rounds ----------------------------------------------------------------------------------- */
+
+static void next_round(struct coordinator *coordinator) {
+    while (coordinator->census.n > 0) {
+        mem_free(coordinator->census.nodes[--coordinator->census.n]);
+    }
+    coordinator->round++;
+}
+
+void coordinator_free(struct coordinator *coordinator) {
+    next_round(coordinator);
+    mem_free(coordinator->survey);
+    mem_free(coordinator->plan);
+    mem_free(coordinator);
+}
+
+/* Takes ownership of the inventory, which may be NULL. */
+static void record(struct coordinator *coordinator, struct inventory *inventory) {
+    struct census *census = &coordinator->census;
+    if (inventory == NULL || inventory->round != coordinator->round || census->n == LIMIT_NODES ||
+        census_find(census, inventory->node) != NULL) {
+        mem_free(inventory);
+        return;
+    }
+    unsigned at = census->n++;
+    for (; at > 0 && census->nodes[at - 1]->node > inventory->node; at--) {
+        census->nodes[at] = census->nodes[at - 1];
+    }
+    census->nodes[at] = inventory;
+}
+
+bool coordinator_receive(struct coordinator *coordinator, uint64_t from, struct slice header) {
+    struct inventory *inventory = mem_zalloc(1, sizeof *inventory);
+    if (!inventory_decode(header, inventory) || inventory->node != from) {
+        mem_free(inventory);
+        return false;
+    }
+    record(coordinator, inventory);
+    return true;
+}
+
+static void send_survey(struct coordinator *coordinator) {
+    struct buffer header = {0};
+    coordinator->survey->round = coordinator->round;
+    coordinator->sent_ms = clock_monotonic_ms();
+    survey_encode(coordinator->survey, &header);
+    registry_broadcast(coordinator->registry, MACHINE_LEVEL_4, PEER_PRIORITY_NORMAL,
+                       PEER_MESSAGE_SURVEY, buffer_slice(&header));
+    buffer_free(&header);
+    record(coordinator, participant_answer(coordinator->participant, coordinator->survey));
+}
+
+/* Returns ERROR_BUSY until this node and all connected ones have answered. */
+static enum error_code check_complete(const struct coordinator *coordinator, struct error *error) {
+    const struct config *config = coordinator->local->config;
+    for (unsigned i = 0; i < config->n_nodes; i++) {
+        uint64_t id = config->nodes[i].id;
+        if ((id == config->node_id || registry_is_connected(coordinator->registry, id)) &&
+            census_find(&coordinator->census, id) == NULL) {
+            return REFUSE(error, REASON_RECOVERY_WAITING, .node = id);
+        }
+    }
+    return ERROR_NONE;
+}
+
+static void enter(struct coordinator *coordinator, enum phase phase) {
+    next_round(coordinator);
+    coordinator->phase = phase;
+    coordinator->deadline_ms =
+        clock_monotonic_ms() + (phase == PHASE_PLANNING ? FRESH_MS : PATIENCE_MS);
+    if (phase == PHASE_IDLE) {
+        *coordinator->survey = (struct survey){.kind = SURVEY_LOOK};
+    } else {
+        send_survey(coordinator);
+    }
+}
+
+/* --- phases ----------------------------------------------------------------------------------- */
+
+static enum error_code check_unchanged(struct coordinator *coordinator, struct error *error) {
+    enum error_code code =
+        recovery_decide(&coordinator->census, coordinator->allows_empty, coordinator->plan, error);
+    return code == ERROR_NONE && coordinator->plan->id != coordinator->confirmed
+               ? REFUSE(error, REASON_RECOVERY_PLAN_CHANGED)
+               : code;
+}
+
+static enum error_code begin_fencing(struct coordinator *coordinator, struct error *error) {
+    const struct recovery_plan *plan = coordinator->plan;
+    struct survey *survey = coordinator->survey;
+    bool is_restored = false;
+    uint64_t ballot = 0;
+    for (unsigned i = 0; i < coordinator->census.n; i++) {
+        const struct inventory *node = coordinator->census.nodes[i];
+        ballot = node->ballot > ballot ? node->ballot : ballot;
+        is_restored |= node->is_restored;
+    }
+    survey->kind = SURVEY_FENCE;
+    survey->ballot = ((ballot >> BALLOT_SHIFT) + 1) << BALLOT_SHIFT | coordinator->local->id;
+    survey->fences = *fences_list(coordinator->fences);
+    survey->fences.cluster_id = coordinator->local->identity.cluster_id;
+    survey->fences.is_unrestored |= !is_restored;
+    for (unsigned i = 0; i < plan->n_lost; i++) {
+        if (!fence_list_add(&survey->fences, plan->lost[i].directory)) {
+            return error_set(error, ERROR_TOOBIG,
+                             "a cluster can fence at most %d data directories; restore a backup",
+                             FENCES_MAX);
+        }
+        say_warn("fencing a lost node", "plan=%016" PRIx64 " node=%u directory=%016" PRIx64,
+                 plan->id, plan->lost[i].node, plan->lost[i].directory);
+    }
+    enter(coordinator, PHASE_FENCING);
+    return ERROR_NONE;
+}
+
+static enum error_code begin_recovering(struct coordinator *coordinator, struct error *error) {
+    const struct recovery_plan *plan = coordinator->plan;
+    struct survey *survey = coordinator->survey;
+    for (unsigned i = 0; i < coordinator->census.n; i++) {
+        if (coordinator->census.nodes[i]->ballot != survey->ballot) {
+            return REFUSE(error, REASON_RECOVERY_INTERRUPTED,
+                          .node = coordinator->census.nodes[i]->node,
+                          .detail = "another recovery has started");
+        }
+    }
+    enum error_code code = recovery_choose_point(&coordinator->census, &survey->point, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    survey->kind = SURVEY_RECOVER;
+    for (unsigned i = 0; i < plan->n_shards; i++) {
+        const struct planned_shard *shard = &plan->shards[i];
+        survey->steps[survey->n_steps++] = shard->step;
+        say_warn("recovering a shard",
+                 "plan=%016" PRIx64 " shard=%u source=%s node=%u index=%" PRIu64, plan->id,
+                 shard->step.shard, recovery_source_name(shard->step.source), shard->step.node,
+                 shard->copy.last.index);
+    }
+    enter(coordinator, PHASE_RECOVERING);
+    return ERROR_NONE;
+}
+
+/* Returns why the node will not complete its steps, or NULL. */
+static const char *failure_of(const struct coordinator *coordinator, const struct inventory *node) {
+    if (node == NULL) {
+        return "the node is no longer connected";
+    }
+    if (node->ballot != coordinator->survey->ballot) {
+        return "the node has restarted, or another recovery has started";
+    }
+    return node->failure[0] != '\0' ? node->failure : NULL;
+}
+
+static enum error_code check_progress(struct coordinator *coordinator, struct error *error) {
+    const struct survey *survey = coordinator->survey;
+    uint32_t working = 0;
+    for (unsigned i = 0; i < 2U * survey->n_steps; i++) {
+        uint32_t id = i % 2 == 0 ? survey->steps[i / 2].node : survey->steps[i / 2].leader;
+        const struct inventory *node = census_find(&coordinator->census, id);
+        const char *failure = failure_of(coordinator, node);
+        if (failure != NULL) {
+            return REFUSE(error, REASON_RECOVERY_INTERRUPTED, .node = id, .detail = failure);
+        }
+        working = node->is_working ? id : working;
+    }
+    if (working != 0) {
+        coordinator->deadline_ms = clock_monotonic_ms() + PATIENCE_MS;
+        return REFUSE(error, REASON_RECOVERY_IN_PROGRESS, .node = working);
+    }
+    say_warn("recovery complete", "plan=%016" PRIx64, coordinator->confirmed);
+    coordinator->survey->kind = SURVEY_CLEAN_UP;
+    send_survey(coordinator);
+    enter(coordinator, PHASE_IDLE);
+    return ERROR_NONE;
+}
+
+/* The plan is checked once before the fences, which cannot be undone, and once after them, when no
+ * lost node can change a survivor's log any more. */
+static enum error_code advance(struct coordinator *coordinator, struct error *error) {
+    if (coordinator->phase == PHASE_RECOVERING) {
+        return check_progress(coordinator, error);
+    }
+    enum error_code code = check_unchanged(coordinator, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    return coordinator->phase == PHASE_CHECKING ? begin_fencing(coordinator, error)
+                                                : begin_recovering(coordinator, error);
+}
+
+static void update_confirmed(struct coordinator *coordinator, uint64_t now_ms) {
+    struct error error = {0};
+    enum error_code code = check_complete(coordinator, &error);
+    if (code == ERROR_NONE && (code = advance(coordinator, &error)) == ERROR_BUSY) {
+        next_round(coordinator);
+    }
+    if (code != ERROR_NONE && (code != ERROR_BUSY || now_ms >= coordinator->deadline_ms)) {
+        say_error("recovery failed", "plan=%016" PRIx64 " reason=%s", coordinator->confirmed,
+                  error.message);
+        coordinator->outcome = error;
+        enter(coordinator, PHASE_IDLE);
+    }
+}
+
+void coordinator_update(struct coordinator *coordinator, uint64_t now_ms) {
+    if (coordinator->phase > PHASE_PLANNING) {
+        update_confirmed(coordinator, now_ms);
+    } else if (coordinator->phase == PHASE_PLANNING && now_ms >= coordinator->deadline_ms) {
+        enter(coordinator, PHASE_IDLE);
+    }
+    if (coordinator->phase != PHASE_IDLE && now_ms >= coordinator->sent_ms + RESEND_MS) {
+        send_survey(coordinator);
+    }
+}
+
+/* --- commands --------------------------------------------------------------------------------- */
+
+static void write_id(struct buffer *out, const char *name, uint64_t id) {
+    char text[17];
+    snprintf(text, sizeof text, "%016" PRIx64, id);
+    resp_write_text_field(out, name, text);
+}
+
+static void write_shard(const struct planned_shard *shard, const struct slot_map *slots,
+                        struct buffer *out, int version) {
+    unsigned slot = 0;
+    while (slot < SLOT_COUNT - 1 && slot_map_owner(slots, slot) != shard->step.shard) {
+        slot++;
+    }
+    resp_write_map(out, 12, version);
+    resp_write_number_field(out, "shard", shard->step.shard);
+    resp_write_text_field(out, "source", recovery_source_name(shard->step.source));
+    resp_write_number_field(out, "node", shard->step.node);
+    resp_write_number_field(out, "leader", shard->step.leader);
+    resp_write_number_field(out, "holder", shard->holder);
+    resp_write_number_field(out, "staged", shard->is_staged);
+    resp_write_number_field(out, "first_slot", slot);
+    resp_write_number_field(out, "last_index", shard->copy.last.index);
+    resp_write_number_field(out, "applied_index", shard->copy.applied);
+    resp_write_number_field(out, "known_commit", shard->committed);
+    resp_write_number_field(out, "keys", shard->copy.keys);
+    resp_write_number_field(out, "time_ms", shard->copy.time_ms);
+}
+
+static void write_plan(const struct coordinator *coordinator, struct buffer *out, int version) {
+    const struct recovery_plan *plan = coordinator->plan;
+    resp_write_map(out, 3, version);
+    write_id(out, "plan", plan->id);
+    resp_write_array_field(out, "lost", plan->n_lost);
+    for (unsigned i = 0; i < plan->n_lost; i++) {
+        resp_write_map(out, 2, version);
+        resp_write_number_field(out, "node", plan->lost[i].node);
+        write_id(out, "directory", plan->lost[i].directory);
+    }
+    resp_write_array_field(out, "shards", plan->n_shards);
+    for (unsigned i = 0; i < plan->n_shards; i++) {
+        write_shard(&plan->shards[i], coordinator->census.slots, out, version);
+    }
+}
+
+static void write_status(const struct coordinator *coordinator, struct buffer *out, int version) {
+    const char *state = coordinator->phase > PHASE_PLANNING       ? "running"
+                        : coordinator->outcome.code != ERROR_NONE ? "failed"
+                        : coordinator->confirmed != 0             ? "done"
+                                                                  : "none";
+    resp_write_map(out, 4, version);
+    resp_write_text_field(out, "state", state);
+    write_id(out, "plan", coordinator->confirmed);
+    resp_write_text_field(out, "error", coordinator->outcome.message);
+    write_id(out, "directory", coordinator->local->identity.incarnation);
+}
+
+/* Any shard's level proves that the upgrade was finalized, and so does an earlier recovery. */
+static enum error_code check_ready(const struct coordinator *coordinator, struct error *error) {
+    bool has_level = fences_list(coordinator->fences)->cluster_id != 0;
+    for (unsigned i = 0; i < shards_count(coordinator->shards); i++) {
+        has_level |= shards_get(coordinator->shards, i)->state.level >= MACHINE_LEVEL_4;
+    }
+    if (!participant_has_data(coordinator->participant) || coordinator->local->is_stopping) {
+        return REFUSE(error, REASON_NOT_JOINED);
+    }
+    if (!has_level) {
+        return REFUSE(error, REASON_RECOVERY_NEEDS_LEVEL, .level = MACHINE_LEVEL_4);
+    }
+    return coordinator->phase > PHASE_PLANNING
+               ? REFUSE(error, REASON_RECOVERY_IN_PROGRESS, .node = coordinator->local->id)
+               : ERROR_NONE;
+}
+
+static enum error_code make_plan(struct coordinator *coordinator, bool allows_empty,
+                                 struct error *error) {
+    /* A node that has just started would take the peers that it has not reached yet for lost. */
+    if (!fences_allow_leading(coordinator->fences)) {
+        return REFUSE(error, REASON_RECOVERY_WAITING, .node = coordinator->local->id);
+    }
+    if (coordinator->plan == NULL) {
+        coordinator->plan = mem_zalloc(1, sizeof *coordinator->plan);
+        coordinator->survey = mem_zalloc(1, sizeof *coordinator->survey);
+    }
+    if (coordinator->phase == PHASE_IDLE) {
+        enter(coordinator, PHASE_PLANNING);
+    }
+    enum error_code code = check_complete(coordinator, error);
+    if (code == ERROR_NONE) {
+        coordinator->allows_empty = allows_empty;
+        code = recovery_decide(&coordinator->census, allows_empty, coordinator->plan, error);
+        enter(coordinator, PHASE_IDLE);
+    }
+    return code;
+}
+
+/* The lost nodes may have the only copies of a shard, so they are fenced only if all have a source.
+ */
+static enum error_code confirm(struct coordinator *coordinator, uint64_t id, struct error *error) {
+    const struct recovery_plan *plan = coordinator->plan;
+    if (plan == NULL || id == 0 || plan->id != id) {
+        return REFUSE(error, REASON_RECOVERY_PLAN_CHANGED);
+    }
+    for (unsigned i = 0; i < plan->n_shards; i++) {
+        if (plan->shards[i].step.source == SOURCE_NONE) {
+            return REFUSE(error, REASON_RECOVERY_NEEDS_COPY, .shard = plan->shards[i].step.shard);
+        }
+    }
+    coordinator->confirmed = id;
+    coordinator->outcome = (struct error){0};
+    enter(coordinator, PHASE_CHECKING);
+    return ERROR_NONE;
+}
+
+enum error_code coordinator_command(struct coordinator *coordinator,
+                                    const struct recover_request *request, struct buffer *out,
+                                    int version, struct error *error) {
+    if (request->kind == RECOVER_STATUS) {
+        write_status(coordinator, out, version);
+        return ERROR_NONE;
+    }
+    if (request->kind == RECOVER_PROJECTS) {
+        return participant_list_projects(coordinator->participant, request, out, error);
+    }
+    enum error_code code = check_ready(coordinator, error);
+    if (code == ERROR_NONE && request->kind == RECOVER_CONFIRM) {
+        resp_write_simple(out, "OK");
+        return confirm(coordinator, request->plan, error);
+    }
+    code = code == ERROR_NONE ? make_plan(coordinator, request->allows_empty, error) : code;
+    if (code == ERROR_NONE) {
+        write_plan(coordinator, out, version);
+    }
+    return code;
+}

@@ -1,0 +1,18 @@
+/* Carries out the steps of a confirmed recovery plan that involve this node. Event loop only. */
+#pragma once
+
+#include "node/cluster/recovery/messages.h"
+
+struct executor;
+
+struct executor *executor_new(struct local_node *local, struct shards *shards,
+                              struct registry *registry);
+void executor_free(struct executor *executor);
+
+/* The executor must not be working. */
+void executor_start(struct executor *executor, const struct survey *order);
+/* Call this on every tick. Without a coordinator, it stops waiting for snapshots. */
+void executor_update(struct executor *executor, bool has_coordinator);
+bool executor_is_working(const struct executor *executor);
+/* Why a step of the latest order has failed, or "". */
+const char *executor_failure(const struct executor *executor);

@@ -1,0 +1,101 @@
+/* The messages of a recovery. The coordinator sends a survey to every node, and each node answers
+ * with an inventory. Fields are encoded in the order of their declaration. No I/O. */
+#pragma once
+
+#include "node/cluster/state/fences.h"
+
+enum { INVENTORY_DIRECTORIES_MAX = 2 * LIMIT_NODES, INVENTORY_VOTERS_MAX = 2 * LIMIT_VOTERS };
+
+enum replica_flags {
+    REPLICA_LEADS = 1,
+    REPLICA_CAMPAIGNS = 2,
+    REPLICA_GRANTS_VOTES = 4,
+    REPLICA_CORRUPT = 8,
+    REPLICA_HALTED = 16,
+    REPLICA_UNOPENED = 32, /* It joins Raft after a rebuild at `applied` or later. */
+    REPLICA_IN_FLUX = 64   /* Its state is being replaced. */
+};
+
+struct shard_copy {
+    struct log_position last; /* index 0 if there is no copy */
+    uint64_t applied;
+    uint64_t keys;    /* at `applied` */
+    uint64_t time_ms; /* likewise */
+};
+
+struct shard_inventory {
+    struct shard_copy replica;
+    struct shard_copy staged;
+    struct log_position floor;
+    uint64_t term;      /* the highest that this node has heard of */
+    uint64_t committed; /* likewise */
+    uint8_t flags;
+    uint8_t n_voters; /* in this replica's configuration */
+    uint8_t n_reachable;
+    uint32_t reachable[INVENTORY_VOTERS_MAX]; /* the voters that are connected with the right
+                                                 directory */
+};
+
+struct known_directory {
+    uint32_t node;
+    uint64_t directory; /* 0 for a member whose directory is not recorded yet */
+    bool is_member;     /* It comes from shard 0's configuration. */
+};
+
+struct inventory {
+    uint64_t round;
+    uint32_t node;
+    uint64_t directory;
+    uint64_t ballot;
+    uint64_t wall_ms;
+    uint32_t split_steps;
+    bool is_reader;
+    bool is_restored;
+    bool is_working;
+    char failure[ERROR_MESSAGE_SIZE]; /* of this node's steps in `ballot` */
+    uint16_t n_links;
+    uint32_t links[LIMIT_NODES];
+    uint16_t n_directories;
+    struct known_directory directories[INVENTORY_DIRECTORIES_MAX];
+    uint16_t n_shards; /* 0 if the node has no data */
+    struct shard_inventory shards[LIMIT_SHARDS];
+};
+
+enum recovery_source {
+    SOURCE_NONE,
+    SOURCE_EMPTY,
+    SOURCE_REPLICA,
+    SOURCE_CORRUPT_REPLICA,
+    SOURCE_STAGED,
+    SOURCE_PARENT
+};
+
+struct recovery_step {
+    uint16_t shard;
+    enum recovery_source source;
+    uint32_t node;   /* has the source */
+    uint32_t leader; /* becomes the only voter; differs from `node` if that node cannot vote */
+};
+
+enum survey_kind {
+    SURVEY_LOOK,
+    SURVEY_FENCE,   /* Promise the ballot, and enforce the fences before answering. */
+    SURVEY_RECOVER, /* Carry out the steps once, if the ballot is still the promised one. */
+    SURVEY_CLEAN_UP /* Delete the staged copies. */
+};
+
+struct survey {
+    uint64_t round;
+    enum survey_kind kind;
+    uint64_t ballot;
+    struct log_position point; /* from which the shards continue */
+    uint16_t n_steps;
+    struct recovery_step steps[LIMIT_SHARDS]; /* by ascending shard */
+    struct fence_list fences;
+};
+
+/* The decoders return false if the message is malformed. */
+void inventory_encode(const struct inventory *inventory, struct buffer *out);
+bool inventory_decode(struct slice bytes, struct inventory *inventory);
+void survey_encode(const struct survey *survey, struct buffer *out);
+bool survey_decode(struct slice bytes, struct survey *survey);

@@ -1,0 +1,277 @@
+#include "node/cluster/recovery/participant.h"
+
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "node/cluster/join/restore_base.h"
+#include "node/cluster/recovery/executor.h"
+#include "node/disk/removal.h"
+#include "node/machine/project_name.h"
+#include "node/machine/recovery.h"
+#include "node/process/logging.h"
+#include "node/router/forward.h"
+#include "os/clock.h"
+#include "os/files.h"
+#include "protocol/reason.h"
+#include "protocol/resp.h"
+
+enum { COORDINATOR_SILENCE_MS = 10000 };
+
+struct participant {
+    struct local_node *local;
+    struct shards *shards;
+    struct registry *registry;
+    const struct locator *locator;
+    const struct archive *archive;
+    struct splitter *splitter;
+    struct fences *fences;
+    struct executor *executor;
+    uint64_t promised; /* the highest ballot */
+    uint64_t obeyed;   /* the ballot of the latest order */
+    uint64_t ordered_ms;
+};
+
+struct participant *participant_new(struct local_node *local, struct shards *shards,
+                                    struct registry *registry, const struct locator *locator,
+                                    const struct archive *archive, struct splitter *splitter,
+                                    struct fences *fences) {
+    struct participant *participant = mem_alloc(sizeof *participant);
+    *participant = (struct participant){.local = local,
+                                        .shards = shards,
+                                        .registry = registry,
+                                        .locator = locator,
+                                        .archive = archive,
+                                        .splitter = splitter,
+                                        .fences = fences,
+                                        .executor = executor_new(local, shards, registry)};
+    return participant;
+}
+
+void participant_free(struct participant *participant) {
+    executor_free(participant->executor);
+    mem_free(participant);
+}
+
+void participant_update(struct participant *participant, uint64_t now_ms) {
+    executor_update(participant->executor,
+                    now_ms < participant->ordered_ms + COORDINATOR_SILENCE_MS);
+}
+
+bool participant_has_data(const struct participant *participant) {
+    for (unsigned i = 0; i < shards_count(participant->shards); i++) {
+        if (shard_has_anything(shards_get(participant->shards, i))) {
+            return participant->local->is_started;
+        }
+    }
+    return false;
+}
+
+/* --- the inventory ---------------------------------------------------------------------------- */
+
+static struct shard_copy copy_of(const struct machine_state *state) {
+    return (struct shard_copy){.last = {state->applied_index, state->applied_term},
+                               .applied = state->applied_index,
+                               .keys = state->keys,
+                               .time_ms = state->clock_ms};
+}
+
+static struct shard_copy find_staged(const struct participant *participant, unsigned shard) {
+    char *path = machine_staged_path(participant->local->config->data_dir, shard);
+    struct machine_state state = {0};
+    struct error error = {0};
+    if (files_exists(path, "") && machine_peek_state(path, &state, &error) != ERROR_NONE) {
+        say_warn("ignoring an unreadable staged copy", "shard=%u reason=%s", shard, error.message);
+    }
+    mem_free(path);
+    return copy_of(&state);
+}
+
+static uint8_t flags_of(const struct shard *replica) {
+    const struct group *group = replica->group;
+    bool campaigns = member_presence(group, replica->options.self) == VOTER &&
+                     !group_is_joining(group) && !group_is_refilling(group);
+    unsigned flags = group_role(group) == GROUP_LEADER ? REPLICA_LEADS : 0;
+    flags |= campaigns ? REPLICA_CAMPAIGNS : 0;
+    flags |= group_grants_votes(group) ? REPLICA_GRANTS_VOTES : 0;
+    flags |= shard_is_quarantined(replica) ? REPLICA_CORRUPT : 0;
+    flags |= shard_is_halted(replica) ? REPLICA_HALTED : 0;
+    flags |= replica->is_replacing || group_is_installing(group) ? REPLICA_IN_FLUX : 0;
+    if (!group_is_started(group)) {
+        flags |= shard_is_halted(replica) ? REPLICA_UNOPENED : REPLICA_IN_FLUX;
+    }
+    return (uint8_t)flags;
+}
+
+static void describe_shard(const struct participant *participant, unsigned shard,
+                           struct shard_inventory *to) {
+    const struct shard *replica = shards_get(participant->shards, shard);
+    const struct announcement *announced = locator_announcement(participant->locator, shard);
+    uint64_t voters[LIMIT_NODES];
+    to->flags = flags_of(replica);
+    to->replica = copy_of(&replica->state);
+    to->replica.last = group_last_position(replica->group);
+    if ((to->flags & REPLICA_UNOPENED) != 0) {
+        to->replica = (struct shard_copy){.applied = shard_rebuild_index(replica)};
+    }
+    to->staged = find_staged(participant, shard);
+    to->floor = participant->local->identity.floors[shard];
+    const struct log_position heard[] = {
+        to->floor,
+        {announced->commit, announced->term},
+        {group_commit(replica->group), log_state(shards_log(participant->shards), shard).term},
+        {archive_last_archived(participant->archive, shard), 0}};
+    for (unsigned i = 0; i < sizeof heard / sizeof heard[0]; i++) {
+        to->committed = heard[i].index > to->committed ? heard[i].index : to->committed;
+        to->term = heard[i].term > to->term ? heard[i].term : to->term;
+    }
+    to->n_voters = (uint8_t)group_voters(replica->group, voters);
+    for (unsigned i = 0; i < to->n_voters && to->n_reachable < INVENTORY_VOTERS_MAX; i++) {
+        if (voters[i] == participant->local->id ||
+            (registry_is_connected(participant->registry, voters[i]) &&
+             registry_recognizes(participant->registry, shard, voters[i]))) {
+            to->reachable[to->n_reachable++] = (uint32_t)voters[i];
+        }
+    }
+}
+
+static void describe_peers(const struct participant *participant, struct inventory *to) {
+    const struct config *config = participant->local->config;
+    struct group_server members[LIMIT_NODES];
+    for (unsigned i = 0, n = group_servers(shards_group(participant->shards, 0), members); i < n;
+         i++) {
+        to->directories[to->n_directories++] = (struct known_directory){
+            (uint32_t)members[i].id, marks_directory(members[i].address), true};
+    }
+    for (unsigned i = 0; i < config->n_nodes; i++) {
+        struct known_directory known = {.node = config->nodes[i].id};
+        if (registry_is_connected(participant->registry, known.node)) {
+            to->links[to->n_links++] = known.node;
+        } else if (known_peers_get(registry_directories(participant->registry), known.node,
+                                   &known.directory)) {
+            to->directories[to->n_directories++] = known;
+        }
+    }
+}
+
+static struct inventory *take_inventory(const struct participant *participant, uint64_t round) {
+    struct shards *shards = participant->shards;
+    struct inventory *to = mem_zalloc(1, sizeof *to);
+    to->round = round;
+    to->node = participant->local->id;
+    to->directory = participant->local->identity.incarnation;
+    to->ballot = participant->promised;
+    to->wall_ms = clock_wall_ms();
+    to->split_steps = slot_map_steps(shards_slots(shards));
+    to->is_reader = participant->local->config->role == CONFIG_ROLE_READER;
+    to->is_restored = group_last(shards_group(shards, 0)) >= RESTORE_BASE_MIN;
+    to->is_working = executor_is_working(participant->executor);
+    if (participant->obeyed == participant->promised) {
+        snprintf(to->failure, sizeof to->failure, "%s", executor_failure(participant->executor));
+    }
+    describe_peers(participant, to);
+    to->n_shards = participant_has_data(participant) ? (uint16_t)shards_count(shards) : 0;
+    for (unsigned i = 0; i < to->n_shards; i++) {
+        describe_shard(participant, i, &to->shards[i]);
+    }
+    return to;
+}
+
+/* --- surveys ---------------------------------------------------------------------------------- */
+
+static void remove_staged(const struct participant *participant) {
+    for (unsigned i = 0; i < shards_count(participant->shards); i++) {
+        char *path = machine_staged_path(participant->local->config->data_dir, i);
+        if (files_exists(path, "")) {
+            removal_of_file(participant->local->loop, path);
+        }
+        mem_free(path);
+    }
+}
+
+struct inventory *participant_answer(struct participant *participant, const struct survey *survey) {
+    fences_add(participant->fences, &survey->fences);
+    if (!fences_are_enforced(participant->fences) || participant->local->is_stopping) {
+        return NULL;
+    }
+    if (survey->kind == SURVEY_FENCE && survey->ballot > participant->promised) {
+        participant->promised = survey->ballot;
+    }
+    if (survey->kind == SURVEY_RECOVER && survey->ballot == participant->promised) {
+        participant->ordered_ms = clock_monotonic_ms();
+        if (participant->obeyed != survey->ballot && !executor_is_working(participant->executor)) {
+            participant->obeyed = survey->ballot;
+            executor_start(participant->executor, survey);
+        }
+    }
+    struct inventory *inventory = take_inventory(participant, survey->round);
+    if (survey->kind == SURVEY_CLEAN_UP && survey->ballot >= participant->promised) {
+        remove_staged(participant);
+    }
+    return inventory;
+}
+
+bool participant_receive(struct participant *participant, uint64_t from, struct slice header) {
+    struct survey *survey = mem_alloc(sizeof *survey);
+    bool is_valid = survey_decode(header, survey);
+    struct inventory *inventory = is_valid ? participant_answer(participant, survey) : NULL;
+    if (inventory != NULL) {
+        struct buffer reply = {0};
+        splitter_send(participant->splitter, from); /* Both end up with the longer list. */
+        inventory_encode(inventory, &reply);
+        registry_send(participant->registry, from, PEER_MESSAGE_INVENTORY, &reply);
+    }
+    mem_free(inventory);
+    mem_free(survey);
+    return is_valid;
+}
+
+/* --- affected projects ------------------------------------------------------------------------ */
+
+static void write_projects(const struct slot_map *slots, uint64_t shard, struct slice names,
+                           struct buffer *out) {
+    struct buffer items = {0};
+    size_t n = 0;
+    for (struct reader reader = reader_make(names); reader.rest.size > 0;) {
+        struct slice name = reader_bytes(&reader);
+        if (!project_is_hidden(name) && slot_map_owner(slots, project_slot(name)) == shard) {
+            resp_write_bulk(&items, name);
+            n++;
+        }
+    }
+    resp_write_array(out, n);
+    buffer_append_slice(out, buffer_slice(&items));
+    buffer_free(&items);
+}
+
+/* The router cannot read a staged copy or a learner, so this reads the database file. */
+enum error_code participant_list_projects(struct participant *participant,
+                                          const struct recover_request *request, struct buffer *out,
+                                          struct error *error) {
+    struct shards *shards = participant->shards;
+    if (request->holder >= shards_count(shards)) {
+        return REFUSE(error, REASON_UNKNOWN_SHARD, .shard = request->holder,
+                      .total = shards_count(shards));
+    }
+    unsigned holder = (unsigned)request->holder;
+    struct shard *replica = shards_get(shards, holder);
+    bool needs_flush = replica->state.flushed_index < replica->state.applied_index &&
+                       !shard_cannot_write_files(replica);
+    if (!request->is_staged && (needs_flush || replica->is_replacing)) {
+        shard_flush(replica);
+        return REFUSE(error, REASON_RECOVERY_WAITING, .node = participant->local->id);
+    }
+    char *path = request->is_staged
+                     ? machine_staged_path(participant->local->config->data_dir, holder)
+                     : mem_strdup(shards_path(shards, holder).text);
+    struct buffer names = {0};
+    bool exists = files_exists(path, "");
+    uint64_t cursor = exists ? request->cursor : 0;
+    enum error_code code =
+        exists ? machine_peek_projects(path, &cursor, &names, error) : ERROR_NONE;
+    resp_write_array(out, 2);
+    resp_write_integer(out, (int64_t)cursor);
+    write_projects(shards_slots(shards), request->shard, buffer_slice(&names), out);
+    buffer_free(&names);
+    mem_free(path);
+    return code;
+}

@@ -1,0 +1,85 @@
+/* Restores one shard into the data directory of a running node, as a staged copy for
+ * `invoke-kv cluster recover`. The node uses it only if a confirmed plan says so. */
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "node/machine/recovery.h"
+#include "node/offline/offline.h"
+#include "node/offline/owner.h"
+#include "node/offline/until.h"
+#include "raft/identity.h"
+
+/* An earlier cluster of the same name may have had other shards, and its indexes mean nothing. */
+static enum error_code check_origin(const struct backup_manifest *manifest, uint64_t cluster_id,
+                                    struct error *error) {
+    if (strtoull(manifest->cluster_id, NULL, 16) == cluster_id) {
+        return ERROR_NONE;
+    }
+    return error_set(error, ERROR_MISMATCH,
+                     "the backup of %s belongs to cluster ID %s, not %016" PRIx64
+                     "; recover with --allow-empty, and then use invoke-kv project restore",
+                     manifest->created, manifest->cluster_id, cluster_id);
+}
+
+static enum error_code put_in_place(const char *dir, const char *file, unsigned shard,
+                                    const struct config *config, struct error *error) {
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/%s", dir, file);
+    const struct machine_options options = {
+        .path = path, .cluster = config->cluster, .shard = shard};
+    const struct owner owner = owner_of(config->data_dir);
+    return owner_give(&owner, path)
+               ? machine_stage(&options, config->data_dir, error)
+               : error_set(error, ERROR_IO, "the node would be unable to read %s", path);
+}
+
+static enum error_code stage(struct source *source, struct replay_only wanted, const char *dir,
+                             const struct config *config, struct error *error) {
+    struct backup_manifest *manifest = &source->manifest;
+    struct replay_only found = wanted;
+    struct identity identity;
+    enum error_code code = identity_read(config->data_dir, &identity, error);
+    code = code == ERROR_NONE ? source_fetch(source, &found, dir, error) : code;
+    code = code == ERROR_NONE ? check_origin(manifest, identity.cluster_id, error) : code;
+    if (code == ERROR_NONE) {
+        code = replay(source->store, dir, manifest, source->until_ms, &found, stderr, error);
+    }
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    /* A lower number is an ancestor from before the split, which has the shard's projects too. */
+    if (found.shard > wanted.shard) {
+        return error_set(error, ERROR_MISMATCH,
+                         "slot %u belongs to shard %u in the backup, not to shard %u; choose an "
+                         "earlier time with --until",
+                         wanted.slot, found.shard, wanted.shard);
+    }
+    return put_in_place(dir, manifest->shards[found.shard].file, wanted.shard, config, error);
+}
+
+int offline_stage(const struct source_wish *wish, struct replay_only wanted,
+                  const struct config *config) {
+    struct source *source = mem_zalloc(1, sizeof *source);
+    struct source_wish one_shard = *wish;
+    struct error error = {0};
+    uint64_t until_ms = UNTIL_LATEST;
+    char dir[CONFIG_PATH_SIZE + 32];
+    snprintf(dir, sizeof dir, "%s/recovery-%u.download", config->data_dir, wanted.shard);
+    one_shard.until = wish->until != NULL ? wish->until : "latest";
+    one_shard.accepts_partial = true;
+    enum error_code code = until_parse(one_shard.until, &until_ms, &error);
+    if (code == ERROR_NONE) {
+        code = source_open(source, &one_shard, config->cluster, until_ms, &error);
+    }
+    code = code == ERROR_NONE ? stage(source, wanted, dir, config, &error) : code;
+    backups_drop_fetched(dir);
+    source_close(source);
+    mem_free(source);
+    if (code != ERROR_NONE) {
+        fprintf(stderr, "invoke-kvd: %s\n", error.message);
+    }
+    return code == ERROR_NONE ? 0 : 1;
+}

@@ -1,0 +1,115 @@
+/* Moves a replica of a shard without a quorum to a recovery point (docs/recovery.md).
+ *
+ * The old Raft group keeps running until the new state is durable. It has no leader, so its log
+ * does not change. A crash before that flush leaves an old replica, and a crash after it leaves a
+ * state that is ahead of its log, which group_start() reconciles. */
+#include "base/assert.h"
+#include "node/machine/recovery.h"
+#include "node/process/logging.h"
+#include "node/replica/shard_internal.h"
+
+enum { RETRY_MS = 1000 };
+
+void shard_begin_recovery(struct shard *shard, const struct recovery_point *point,
+                          bool uses_snapshot) {
+    ASSERT(shard->recovery.step == RECOVERY_NONE);
+    shard->recovery =
+        (struct shard_recovery){.point = point,
+                                .uses_snapshot = uses_snapshot,
+                                .step = uses_snapshot ? RECOVERY_RECEIVING : RECOVERY_APPLYING};
+    shard_pump(shard);
+}
+
+bool shard_cancel_recovery(struct shard *shard) {
+    if (!shard->is_replacing) {
+        shard->recovery = (struct shard_recovery){0};
+    }
+    return shard->recovery.step == RECOVERY_NONE;
+}
+
+bool shard_is_at_recovery_point(const struct shard *shard) {
+    return shard->recovery.reached > 0 && shard->recovery.reached == shard->state.applied_index;
+}
+
+bool shard_awaits_recovered(const struct shard *shard, const struct snapshot_info *info) {
+    return shard->recovery.step == RECOVERY_RECEIVING &&
+           info->index == shard->recovery.point->index && info->term == shard->recovery.point->term;
+}
+
+/* An uncommitted SPLIT may have been superseded by one at another index, whose child exists. */
+bool shard_recovery_needs_child(const struct shard *shard, unsigned child) {
+    const struct recovery_point *point = shard->recovery.point;
+    const struct split *known = slot_map_split(&point->slots, child);
+    return known == NULL || known->index == 0 || shard_set_has(&point->orphans, child);
+}
+
+void shard_on_recovered(struct shard *shard) {
+    shard->is_replacing = true;
+    shard->recovery.step = RECOVERY_DURABLE;
+}
+
+static void on_rebased(struct job *job) {
+    struct shard *shard = job->data;
+    if (shard_found_corruption(shard, job)) {
+        shard->is_replacing = false;
+        (void)shard_cancel_recovery(shard);
+    } else if (job->code == ERROR_NONE) {
+        shard_take_place(shard, job, buffer_slice(&job->config));
+        shard_on_recovered(shard);
+    } else if (job->code == ERROR_NOSPACE || job->code == ERROR_BUSY || job->code == ERROR_LOCKED) {
+        say_warn("cannot recover a shard; retrying", "shard=%u reason=%s", job->shard,
+                 job->error.message);
+        shard->recovery.retry_ms = shard_now_of(shard) + RETRY_MS;
+    } else {
+        assert_fatal("shard %u: cannot recover: %s", job->shard, job->error.message);
+    }
+    job_free(job);
+}
+
+static bool has_applied_log(const struct shard *shard) {
+    return shard->state.applied_index >= group_last(shard->group) && !shard_is_applying(shard) &&
+           !shard_has_results(shard) && !shard->is_replacing;
+}
+
+void shard_advance_recovery(struct shard *shard) {
+    struct shard_recovery *recovery = &shard->recovery;
+    if (recovery->step == RECOVERY_APPLYING &&
+        (shard_is_halted(shard) || group_role(shard->group) == GROUP_LEADER)) {
+        (void)shard_cancel_recovery(shard);
+    } else if (recovery->step == RECOVERY_APPLYING && has_applied_log(shard)) {
+        shard_flush(shard); /* A snapshot for a backup may be waiting for it. */
+        shard->is_replacing = true;
+        recovery->step = RECOVERY_REBASING;
+    }
+    if (recovery->step == RECOVERY_REBASING && !shard_uses_files(shard) &&
+        shard_now_of(shard) >= recovery->retry_ms) {
+        struct job *job = job_new(JOB_REBASE, shard->options.number, on_rebased, shard);
+        job->recovery = recovery->point;
+        recovery->retry_ms = UINT64_MAX;
+        workers_submit(shard->options.workers, job);
+    }
+}
+
+bool shard_finish_recovery(struct shard *shard) {
+    const struct machine_state *state = &shard->durable;
+    struct error error = {0};
+    ASSERT(shard->recovery.step == RECOVERY_DURABLE);
+    if (shard_has_results(shard) || !group_reset(shard->group)) {
+        return false;
+    }
+    if (shard->recovery.uses_snapshot) {
+        shard_end_quarantine(shard);
+    }
+    shard->recovery = (struct shard_recovery){.reached = state->applied_index};
+    shard->is_replacing = false;
+    shard_sender_reset(shard);
+    shard_split_reset(shard);
+    group_set_condition(shard->group, shard_now_of(shard), shard->condition);
+    if (group_start(shard->group, shard_now_of(shard), state->applied_index, state->applied_term,
+                    state->config_index, buffer_slice(&shard->durable_config),
+                    &error) != ERROR_NONE) {
+        assert_fatal("cannot start: %s", error.message);
+    }
+    shard_note_new_state(shard);
+    return true;
+}

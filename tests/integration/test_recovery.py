@@ -1,0 +1,281 @@
+"""Online recovery of shards that have lost their quorum. test_runbook.py executes the procedure."""
+
+import contextlib
+import glob
+import json
+import os
+import random
+import shutil
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from harness.audit import audit_records
+from harness.case import big, sanitizer
+from harness.cli import LOCAL, NO, OK, REFUSED, invoke_kv
+from harness.cluster import SEED, Options
+from harness.resp import ConnectionLost, ReplyError
+from harness.wait import require, wait_for
+from test_archive import Archiver
+from test_placement import PROJECTS, SHARDS, Placed, fill
+
+
+class Recoveries(Placed):
+    login = ()
+
+    def kv(self, *words, expect=OK):
+        code, out, err = invoke_kv(self.cluster.running(), *self.login, *words)
+        self.assertIn(expect, (code, None), out + err)
+        return out, err
+
+    def plan(self, *options, expect=NO):
+        return json.loads(self.kv("cluster", "recover", "--json", *options, expect=expect)[0])
+
+    def confirm(self, plan, *options, expect=OK):
+        return self.kv("cluster", "recover", *options, "--confirm", plan["plan"], expect=expect)[1]
+
+    def bring_back(self, nodes):
+        """Starts fenced nodes together, and sends them writes until they have exited."""
+        for node in nodes:
+            node.start()
+
+        def has_exited(node, project):
+            with contextlib.suppress(ConnectionLost, ReplyError):
+                accepted.append(node.call("SET", "zombie", 1, project=project))
+            return not node.is_running()
+
+        def write(node, project):
+            wait_for(lambda: has_exited(node, project), f"{node} to exit", 60)
+
+        accepted = []
+        with ThreadPoolExecutor(len(nodes) * SHARDS) as pool:
+            for write_ended in [pool.submit(write, node, one) for node in nodes for one in PROJECTS]:
+                write_ended.result()
+        self.assertEqual(accepted, [])
+        for node in nodes:
+            self.assertEqual(node.wait_exit(), 1)
+            self.assertIn("[directory_fenced", node.log().splitlines()[-1])
+
+    def wipe(self, node):
+        shutil.rmtree(node.data)
+        node.settings["join"] = "yes"
+        node.write_config()
+
+    def source(self, node, target):
+        return ("--from", target, "--node-config", node.config_path, "--program", Options.binary)
+
+    def lose_all_replicas(self, voters):
+        """Returns the shards that have no replica left."""
+        for node in voters[1]:
+            self.cluster[node].kill()
+        return [shard for shard in range(1, SHARDS) if voters[shard] == voters[1]]
+
+
+class RecoveryTest(Recoveries):
+    @sanitizer
+    def test_refusals_and_what_clients_see(self):
+        cluster = self.cluster = self.make_cluster(3, shards=1)
+        cluster.require_authentication()
+        self.login = ("--user", "admin", "--secret-file", cluster.settings["admin_token_file"])
+        node, *lost = cluster.start().nodes
+        cluster.wait_newest_level()
+        self.assertIn("nothing to recover", self.kv("cluster", "recover", expect=REFUSED)[1])
+        with self.assertRaisesRegex(ReplyError, "NOPERM"):
+            node.call("CLUSTER", "RECOVER", "PLAN", credentials=("service", cluster.service_secret))
+        for words in ("PLAN X", "CONFIRM", "STATUS 1", "PROJECTS 0 X 0 0", "PROJECTS 0 STAGED 9 0"):
+            with self.assertRaisesRegex(ReplyError, "syntax error|unknown_shard"):
+                node.call("CLUSTER", "RECOVER", *words.split())
+        session = node.call("ONCE", "OPEN")
+        node.call("ONCE", session, 1, "SET", "key", "kept")
+        kept = node.call("GETVER", "key")
+        cluster.wait_caught_up()
+        node.stop()
+        with lost[0].client() as client:
+            client.call("SET", "key", "lost")
+            lost_version, token = client.call("GETVER", "key")[1], client.call("TOKEN")
+        for one in lost:
+            one.kill()
+        node.start()
+        wait_for(lambda: node.call("PING"), "the survivor")
+
+        plan = self.plan()
+        self.assertEqual((plan["lost_nodes"], plan["shards"][0]["projects"]), ([2, 3], ["default"]))
+        self.assertIn("not the current", self.confirm({"plan": "1234"}, expect=REFUSED))
+        with node.client() as watcher:
+            watcher.call("CONSISTENCY", "EVENTUAL")
+            watcher.call("WATCHKEYS", "")
+            self.confirm(plan)
+            with self.assertRaisesRegex(ReplyError, "GONE"):
+                while True:
+                    watcher.read()
+        self.confirm(plan, expect=REFUSED)
+        (record,) = audit_records(node.log(), action="cluster.recover-shards", outcome="ok")
+        self.assertEqual((record["target"], record["role"]), (plan["plan"], "admin"))
+
+        with self.assertRaisesRegex(ReplyError, "NOSESSION"):
+            node.call("ONCE", session, 2, "SET", "key", "again")
+        with self.assertRaisesRegex(ReplyError, "GONE"):
+            node.call("WATCHKEYS", "", "FROM", lost_version)
+        with node.client() as client:
+            client.call("CONSISTENCY", "SESSION", token)
+            self.assertEqual(client.call("GETVER", "key"), kept)
+            client.call("SET", "key", "new")
+            self.assertTrue(lost_version < client.call("GETVER", "key")[1] < 2**53)
+
+    @sanitizer
+    def test_a_shard_without_replicas_comes_from_a_backup(self):
+        cluster = self.cluster = self.make_placed("abcd").start()
+        voters = self.settle(cluster)
+        fill(cluster[1], "before")
+        backup = os.path.join(cluster.directory, "backup")
+        self.kv("backup", backup)
+        lost = [cluster[node] for node in voters[1]]
+        gone = self.lose_all_replicas(voters)
+        (node,) = cluster.running()
+        self.assertIn("no copy", self.confirm(self.plan(expect=REFUSED), expect=REFUSED))
+        self.assertEqual(self.plan("--allow-empty")["shards"][1]["source"], "empty")
+        self.kv("cluster", "recover", *self.source(node, backup + "-missing"), expect=LOCAL)
+        plan = self.plan(*self.source(node, backup))
+        for shard in (plan["shards"][number] for number in gone):
+            self.assertEqual((shard["source"], shard["projects"]), ("staged", [PROJECTS[shard["shard"]]]))
+        self.confirm(plan)
+        self.assert_filled(node, "before")
+        self.assertEqual(glob.glob(f"{node.data}/recovery-*"), [])
+        self.bring_back(lost)
+
+    @big
+    def test_the_archive_is_replayed_and_continues(self):
+        cluster = self.cluster = self.make_placed("abcd").start()
+        voters = self.settle(cluster)
+        target = os.path.join(cluster.directory, "target")
+        Archiver(self, cluster, target)
+        self.wait_backups(target, 1)
+        fill(cluster[1], "archived")
+        self.wait_archived(cluster)
+        self.lose_all_replicas(voters)
+        (node,) = cluster.running()
+        self.confirm(self.plan(*self.source(node, target)))
+        self.assert_filled(node, "archived")
+        self.kv("backup", f"file://{target}")
+        for lost in cluster.others(node):
+            self.wipe(lost)
+            self.kv("cluster", "replace", lost.id)
+            lost.start()
+        self.settle(cluster)
+        fill(node, "later")
+        self.wait_archived(cluster, 120)
+        self.assert_filled(self.restore(cluster, target, "latest"), "later")
+
+    @big
+    def test_a_read_replica_is_the_only_survivor(self):
+        cluster = self.cluster = self.start_cluster(1, shards=SHARDS)
+        voter, reader = cluster[1], cluster.add_node()
+        reader.settings["role"] = "reader"
+        cluster.write_configs()
+        cluster.reload()
+        reader.start()
+        self.kv("cluster", "add", reader.id)
+        fill(voter, "before")
+        cluster.wait_caught_up()
+        voter.kill()
+        self.assertIn("restart a read replica", self.kv("cluster", "recover", expect=REFUSED)[1])
+        reader.stop()
+        del reader.settings["role"]
+        reader.write_config()
+        reader.start()
+        wait_for(lambda: reader.call("PING"), "the former read replica")
+        self.confirm(self.plan())
+        self.assert_filled(reader, "before")
+        self.kv("cluster", "remove", voter.id)
+        cluster.drop_node(voter)
+        cluster.reload()
+        self.bring_back([voter])  # A sole voter needs no election, and nobody lists it any more.
+
+
+class Writer(threading.Thread):
+    """Increments a counter through random nodes, and records each result with its version."""
+
+    def __init__(self, cluster, project):
+        super().__init__(daemon=True)
+        self.cluster, self.project = cluster, project
+        self.results = []
+        self.stopping = threading.Event()
+
+    def run(self):
+        commands = [("MULTI",), ("INCR", "count"), ("GETVER", "count"), ("EXEC",)]
+        while not self.stopping.wait(0.05):
+            node = random.choice(self.cluster.nodes)
+            with contextlib.suppress(ConnectionLost, ReplyError), node.client(self.project) as client:
+                reply = client.pipeline(commands)[-1]
+                if isinstance(reply, list):
+                    self.results.append((reply[0], reply[1][1]))
+
+
+class RandomLossTest(Recoveries):
+    """A write to an old leader would show as a version that is lower than its predecessor's."""
+
+    def recover_despite_a_crash(self, chance):
+        victim = chance.choice(self.cluster.running())
+        plan = self.plan()
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(self.confirm, plan, expect=None)
+            time.sleep(chance.uniform(0, 1))  # This chooses the moment of the crash.
+            victim.kill()
+        victim.start()
+
+        def is_recovered():
+            out, err = self.kv("cluster", "recover", "--json", expect=None)
+            if out and json.loads(out)["lost_nodes"] == plan["lost_nodes"]:
+                self.confirm(json.loads(out))
+            require("nothing to recover" in err, out + err)
+            return True
+
+        wait_for(is_recovered, "the recovery", 120)
+
+    def wait_for_writes(self, writers):
+        wanted = {writer: len(writer.results) + 3 for writer in writers}
+        wait_for(lambda: all(len(one.results) >= n for one, n in wanted.items()), "writes", 90)
+
+    def lose_quorums(self, cluster, choose_voters):
+        self.cluster = cluster
+        chance = random.Random(SEED)
+        fill(cluster[1], "before")
+        for node in cluster.nodes:  # A restart flushes the feature level.
+            node.stop()
+        cluster.start()
+        writers = [Writer(cluster, project) for project in PROJECTS]
+        for writer in writers:
+            self.addCleanup(writer.stopping.set)
+            writer.start()
+        for _ in range(2):
+            self.wait_for_writes(writers)
+            lost = [cluster[node] for node in chance.sample(sorted(choose_voters(chance)), 2)]
+            for node in lost:
+                node.kill()
+            self.recover_despite_a_crash(chance)
+            self.wait_for_writes(writers)
+            self.bring_back(lost)
+            for node in lost:
+                self.wipe(node)
+                if chance.random() < 0.5:
+                    node.start()
+            for node in lost:
+                self.kv("cluster", "replace", node.id)
+            cluster.start(120)
+            self.kv("cluster", "status", "--wait-healthy", "--within", "100s")
+            self.assert_filled(lost[0], "before")
+        for writer in writers:
+            results = list(writer.results)
+            for (count, version), (next_count, next_version) in zip(results, results[1:]):
+                self.assertLess(version, next_version)
+                is_recovered = next_version - version > 100_000
+                self.assertTrue(count < next_count or is_recovered, results)
+
+    @big
+    def test_without_replicas(self):
+        self.lose_quorums(self.start_cluster(3, shards=SHARDS), lambda _: {1, 2, 3})
+
+    @big
+    def test_with_replicas(self):
+        cluster = self.make_placed("abcde").start()
+        self.lose_quorums(cluster, lambda chance: self.settle(cluster)[chance.randrange(SHARDS)])

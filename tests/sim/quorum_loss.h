@@ -1,0 +1,34 @@
+/* Permanent losses of a quorum, and the operator who recovers from them. A recovery breaks Raft's
+ * invariants on purpose, so other checks replace them: a term has one leader, versions only grow,
+ * and a lost node never serves again. */
+#pragma once
+
+#include "tests/sim/scenario.h"
+
+enum { LOSS_PROJECTS = 8 };
+
+/* Starts a cluster. The nodes after the founders become read replicas. */
+void loss_start(struct cluster_options options);
+/* Increments a counter in every project, and waits until all replicas have it. */
+void loss_write_everywhere(void);
+/* Sends a command in one of the projects. */
+const char *loss_ask(unsigned node, unsigned project, const char *command);
+/* Checks that no counter has lost a replicated increment, or has gained one that was never sent. */
+void loss_check_counters(void);
+
+/* Sets of nodes are bit masks, as in part_network(). */
+void loss_kill(uint64_t nodes);
+/* Returns the reply to CLUSTER RECOVER PLAN once the node is no longer busy. */
+const char *loss_plan(unsigned node);
+const char *loss_confirm(unsigned node, const char *plan);
+/* Returns the reply to CLUSTER RECOVER STATUS once the recovery has ended. */
+const char *loss_outcome(unsigned node);
+/* Recovers until every shard has a quorum. A survivor crashes in the first `crashes` attempts. */
+void loss_recover(unsigned crashes);
+/* Starts all lost nodes at once with their old disks, and waits until they have exited. */
+void loss_bring_back(void);
+/* Replaces the lost nodes, and waits for full redundancy. */
+void loss_replace(void);
+
+/* A whole run that the kernel's seed decides. Returns the number of client operations. */
+uint64_t loss_run_random(void);

@@ -1,0 +1,208 @@
+/* Online recovery of shards that have lost their quorum. */
+#include "tests/sim/quorum_loss.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "node/server/server_internal.h"
+#include "tests/sim/held.h"
+#include "tests/sim/uv.h"
+
+enum { NODE_1 = 2, NODES_2_3 = 4 | 8 };
+
+static bool has(const char *text, const char *part) {
+    return strstr(text, part) != NULL;
+}
+
+static void recover_and_replace(unsigned crashes) {
+    loss_recover(crashes);
+    loss_check_counters();
+    loss_bring_back();
+    loss_replace();
+}
+
+static void lead_from(unsigned id, unsigned shard) {
+    UNTIL((cluster_transfer(shard, id), run_for_ms(100), leader_of(shard)->id == id));
+}
+
+SCENARIO_SEEDS(quorum_loss_is_recovered_despite_crashes, 2) {
+    loss_start((struct cluster_options){.n_nodes = 3, .n_shards = 2});
+    loss_kill(NODES_2_3);
+    recover_and_replace(3);
+}
+
+SCENARIO(quorum_loss_plan_is_void_once_a_node_returns) {
+    char plan[64];
+    loss_start((struct cluster_options){.n_nodes = 3});
+    node_kill(cluster_node(3), false);
+    EXPECT(has(loss_plan(1), "[quorum_intact]"));
+    node_kill(cluster_node(2), false);
+    snprintf(plan, sizeof plan, "%s", loss_plan(1));
+    EXPECT(has(ask(1, "CLUSTER RECOVER CONFIRM 1234"), "[recovery_plan_changed]"));
+    node_start(cluster_node(2));
+    (void)leader_of(0);
+    EXPECT(begins(loss_confirm(1, plan), "OK"));
+    EXPECT(has(loss_outcome(1), "[quorum_intact]"));
+    node_start(cluster_node(3));
+    loss_write_everywhere();
+}
+
+SCENARIO(quorum_loss_is_not_assumed_while_a_survivor_reaches_the_others) {
+    loss_start((struct cluster_options){.n_nodes = 4});
+    for (unsigned id = 3; id <= 4; id++) {
+        net_path(1, id)->cut = net_path(id, 1)->cut = true;
+    }
+    UNTIL((run_for_ms(100), has(ask(1, "CLUSTER RECOVER PLAN"), "[recovery_partitioned")));
+}
+
+SCENARIO(quorum_loss_recovery_needs_level_4) {
+    found_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
+    EXPECT(has(ask(1, "CLUSTER RECOVER PLAN"), "[recovery_needs_level"));
+}
+
+static bool loses_entries_for_node_1(unsigned from, unsigned to,
+                                     const struct peer_message *message) {
+    (void)from;
+    return to == 1 && message->type == PEER_MESSAGE_APPEND;
+}
+
+SCENARIO_SEEDS(quorum_loss_prefers_a_read_replica_that_is_ahead, 2) {
+    loss_start((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    lead_from(2, 0);
+    lose_messages(loses_entries_for_node_1);
+    EXPECT(begins(loss_ask(2, 0, "SET late kept"), "OK"));
+    run_for_ms(100);
+    loss_kill(NODES_2_3);
+    lose_messages(NULL);
+    EXPECT(has(loss_plan(1), "source, replica, node, 4, leader, 1"));
+    recover_and_replace(2 * (scenario_seed() - 1));
+    EXPECT(begins(loss_ask(3, 0, "GET late"), "kept"));
+}
+
+/* The old majority has time to elect a leader before the survivor's refusal arrives. */
+SCENARIO(quorum_loss_fences_an_old_majority_behind_a_slow_link) {
+    loss_start((struct cluster_options){.n_nodes = 3});
+    loss_kill(NODES_2_3);
+    loss_recover(0);
+    node_kill(cluster_node(1), true);
+    node_start(cluster_node(1));
+    run_for_ms(500);
+    for (unsigned id = 2; id <= 3; id++) {
+        net_path(1, id)->distance_ns = net_path(id, 1)->distance_ns = 350 * SIM_MS;
+    }
+    loss_bring_back();
+    part_network(NODE_1); /* Now they know it themselves. */
+    loss_bring_back();
+    EXPECT(cluster_node(2)->refused && cluster_node(3)->refused);
+}
+
+static void check_nothing(struct process *process) {
+    (void)process;
+}
+
+/* Nothing can stop such a majority while it is cut off, but its writes never reach the cluster. */
+SCENARIO(quorum_loss_stops_a_partitioned_majority_at_first_contact) {
+    loss_start((struct cluster_options){.n_nodes = 3});
+    uv_loop_observer = check_nothing;
+    part_network(NODE_1);
+    EXPECT(begins(loss_confirm(1, loss_plan(1)), "OK"));
+    EXPECT(begins(loss_outcome(1), "[state, done"));
+    EXPECT(begins(loss_ask(1, 0, "SET side new"), "OK"));
+    EXPECT(begins(loss_ask(2, 0, "SET side old"), "OK"));
+    cluster_node(2)->damaged = cluster_node(3)->damaged = true;
+    part_network(0);
+    UNTIL(cluster_node(2)->state == NODE_DOWN && cluster_node(3)->state == NODE_DOWN);
+    EXPECT(begins(loss_ask(1, 0, "GET side"), "new"));
+}
+
+static unsigned starved_from;
+
+static bool starves_node_1(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    return to == 1 && (starved_from == 0 ? message->group == 0 : message->group >= starved_from);
+}
+
+static void expect_each_project_once(void) {
+    uint64_t projects = 0;
+    for (unsigned k = 0; k < cluster_shards(); k++) {
+        projects += shards_get(leader_of(k)->server->shards, k)->state.projects;
+    }
+    EXPECT(cluster_shards() == 3 && projects == LOSS_PROJECTS);
+}
+
+/* With seed 1, shard 0 has missed the split. Otherwise the parent has, and the child has no copy.
+ */
+SCENARIO_SEEDS(quorum_loss_repairs_a_shard_that_missed_a_split, 3) {
+    loss_start((struct cluster_options){.n_nodes = 3, .n_shards = 2});
+    lead_from(2, 0);
+    lead_from(2, 1);
+    starved_from = scenario_seed() > 1;
+    lose_messages(starves_node_1);
+    EXPECT_ANSWER("2", 2, "CLUSTER SPLIT 1");
+    run_for_ms(1000);
+    loss_kill(NODES_2_3);
+    lose_messages(NULL);
+    EXPECT(has(loss_plan(1), starved_from == 0 ? "2, source, replica" : "2, source, parent"));
+    recover_and_replace(scenario_seed() == 3 ? 4 : 0);
+    expect_each_project_once();
+}
+
+static bool hides_commit(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_APPEND_RESULT && message->group == 1;
+}
+
+SCENARIO(quorum_loss_completes_a_split_at_the_end_of_the_log) {
+    loss_start((struct cluster_options){.n_nodes = 3, .n_shards = 2});
+    lead_from(2, 1);
+    lose_messages(hides_commit);
+    EXPECT_ANSWER("2", 2, "CLUSTER SPLIT 1");
+    UNTIL(shard_has_proposed_split(shards_get(cluster_node(2)->server->shards, 1)));
+    UNTIL(group_last(group_of(cluster_node(1), 1)) == group_last(group_of(cluster_node(2), 1)));
+    loss_kill(NODES_2_3);
+    lose_messages(NULL);
+    recover_and_replace(0);
+    expect_each_project_once();
+}
+
+SCENARIO(quorum_loss_recovery_waits_for_disk_space) {
+    loss_start((struct cluster_options){.n_nodes = 3});
+    loss_kill(NODES_2_3);
+    EXPECT(begins(loss_confirm(1, loss_plan(1)), "OK"));
+    const struct shard *shard = shards_get(cluster_node(1)->server->shards, 0);
+    UNTIL(shard->recovery.step != RECOVERY_NONE);
+    struct disk *disk = cluster_node(1)->host->disk;
+    uint64_t capacity = disk->capacity;
+    disk->capacity = 0;
+    run_for_ms(3000);
+    EXPECT(shard->recovery.step == RECOVERY_REBASING);
+    disk->capacity = capacity;
+    EXPECT(begins(loss_outcome(1), "[state, done"));
+    loss_check_counters();
+}
+
+static void halt_shard_1(void *data) {
+    struct node *node = data;
+    node->is_rotten = true;
+    shard_quarantine(shards_get(node->server->shards, 1), GROUP_HALTED, "testing", "injected");
+}
+
+SCENARIO(quorum_loss_includes_a_shard_whose_replicas_have_all_halted) {
+    loss_start((struct cluster_options){.n_nodes = 3, .n_shards = 2});
+    part_network(NODE_1);
+    for (unsigned id = 1; id <= 3; id++) {
+        uv_loop_signal(cluster_node(id)->process, halt_shard_1, cluster_node(id));
+    }
+    run_for_ms(10);
+    part_network(0);
+    const char *plan = loss_plan(1);
+    EXPECT(has(plan, "lost, [], shards, [[shard, 1, source, empty"));
+    EXPECT(begins(loss_confirm(1, plan), "OK"));
+    EXPECT(begins(loss_outcome(1), "[state, done"));
+    settle_cluster();
+}
+
+SCENARIO_SEEDS(quorum_loss_at_random, 2) {
+    EXPECT(loss_run_random() > 0);
+}
