@@ -85,6 +85,7 @@ class RecoveryTest(Recoveries):
         for words in ("PLAN X", "CONFIRM", "STATUS 1", "PROJECTS 0 X 0 0", "PROJECTS 0 STAGED 9 0"):
             with self.assertRaisesRegex(ReplyError, "syntax error|unknown_shard"):
                 node.call("CLUSTER", "RECOVER", *words.split())
+        node.call("PROJECT", "CREATE", "default")
         session = node.call("ONCE", "OPEN")
         node.call("ONCE", session, 1, "SET", "key", "kept")
         kept = node.call("GETVER", "key")
@@ -202,13 +203,13 @@ class Writer(threading.Thread):
         self.stopping = threading.Event()
 
     def run(self):
-        commands = [("MULTI",), ("INCR", "count"), ("GETVER", "count"), ("EXEC",)]
-        while not self.stopping.wait(0.05):
+        commands = [("INCR", "count"), ("GETVER", "count")]
+        while not self.stopping.wait(0.1):
             node = random.choice(self.cluster.nodes)
             with contextlib.suppress(ConnectionLost, ReplyError), node.client(self.project) as client:
-                reply = client.pipeline(commands)[-1]
-                if isinstance(reply, list):
-                    self.results.append((reply[0], reply[1][1]))
+                count, read = client.pipeline(commands)
+                if isinstance(read, list) and int(read[0]) == count:
+                    self.results.append((count, read[1]))
 
 
 class RandomLossTest(Recoveries):

@@ -165,8 +165,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "wiped-node-votes": (
         "a node that lost its disk is let in under its old identity",
         "node/cluster/join/admission.c",
-        "    if (!met || may_forget(admission, node)) {\n",
-        "    if (!met || known != 0 || may_forget(admission, node)) {\n"),
+        "    if (!met || may_forget(admission, node, known)) {\n",
+        "    if (!met || known != 0 || may_forget(admission, node, known)) {\n"),
     "lost-clock": (
         "the shard's clock is lost with a restart and in snapshots",
         "scenario/all_were_down", "node/machine/load.c",

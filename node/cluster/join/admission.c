@@ -114,7 +114,12 @@ static enum error_code check_cluster(struct admission *admission, uint64_t node,
 
 /* Whether no shard relies on the node's old data directory. A leader also relies on a standby,
  * because it remembers how much of the log the standby had. */
-static bool may_forget(const struct admission *admission, uint64_t node) {
+static bool may_forget(const struct admission *admission, uint64_t node, uint64_t known) {
+    /* A standby's replacement would otherwise end before shard 0 has removed the old directory. */
+    if (member_marks(shards_group(admission->shards, 0), node).directory == known &&
+        !registry_is_reader(admission->registry, node)) {
+        return false;
+    }
     if (locator_map(admission->locator)->is_enabled &&
         !registry_is_reader(admission->registry, node) &&
         member_marks(shards_group(admission->shards, 0), node).directory != 0) {
@@ -142,7 +147,7 @@ static enum error_code check_incarnation(struct admission *admission, uint64_t n
     if (met && known == incarnation) {
         return ERROR_NONE;
     }
-    if (!met || may_forget(admission, node)) {
+    if (!met || may_forget(admission, node, known)) {
         enum error_code code = known_peers_set(admission->known, node, incarnation, error);
         if (met && code == ERROR_NONE) {
             changes_on_new_directory(admission->changes, node);

@@ -98,8 +98,10 @@ static void begin_readding(struct changes *changes) {
 static bool has_left(const struct changes *changes, const struct group *group) {
     const struct change_request *request = &changes->request;
     enum presence presence = member_presence(group, request->node);
-    /* A leader must remove a standby too, because it remembers how much log the standby had. */
+    /* A leader must remove a standby too, because it remembers how much log the standby had.
+     * So must every replica if the standby's old data directory is recorded. */
     bool may_stay = request->kind == CLUSTER_REPLACE && presence == STANDBY &&
+                    member_marks(group, request->node).directory == 0 &&
                     group_role(group) != GROUP_LEADER && !locator_map(changes->locator)->is_enabled;
     bool has_rejoined = member_marks(group, request->node).membership > request->membership;
     return !group_awaits_rebuild(group) && !group_is_changing(group) &&

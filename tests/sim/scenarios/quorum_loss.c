@@ -31,6 +31,24 @@ SCENARIO_SEEDS(quorum_loss_is_recovered_despite_crashes, 2) {
     recover_and_replace(3);
 }
 
+/* The lost nodes are learners now. A follower must not report them as removed too early. */
+SCENARIO_SEEDS(quorum_loss_nodes_are_replaced_through_a_follower, 2) {
+    loss_start((struct cluster_options){.n_nodes = 4, .n_shards = 2});
+    loss_kill(NODES_2_3);
+    loss_recover(0);
+    run_for_ms(3000);
+    struct node *leader = leader_of(0);
+    struct node *lost = cluster_node(2);
+    uint64_t directory = member_marks(group_of(leader, 0), lost->id).directory;
+    EXPECT_ANSWER("OK", other_node(leader->id, 0)->id, "CLUSTER REPLACE 2");
+    if (scenario_seed() == 2) {
+        lost->host->disk = disk_new(lost->host);
+        lost->joins = true;
+        node_start(lost);
+    }
+    UNTIL(member_marks(group_of(leader, 0), lost->id).directory != directory);
+}
+
 SCENARIO(quorum_loss_plan_is_void_once_a_node_returns) {
     char plan[64];
     loss_start((struct cluster_options){.n_nodes = 3});
