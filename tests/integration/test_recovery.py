@@ -49,8 +49,8 @@ class Recoveries(Placed):
 
         accepted = []
         with ThreadPoolExecutor(len(nodes) * SHARDS) as pool:
-            for write_ended in [pool.submit(write, node, one) for node in nodes for one in PROJECTS]:
-                write_ended.result()
+            for ended in [pool.submit(write, node, one) for node in nodes for one in PROJECTS]:
+                ended.result()
         self.assertEqual(accepted, [])
         for node in nodes:
             self.assertEqual(node.wait_exit(), 1)
@@ -137,8 +137,9 @@ class RecoveryTest(Recoveries):
         self.assertEqual(self.plan("--allow-empty")["shards"][1]["source"], "empty")
         self.kv("cluster", "recover", *self.source(node, backup + "-missing"), expect=LOCAL)
         plan = self.plan(*self.source(node, backup))
-        for shard in (plan["shards"][number] for number in gone):
-            self.assertEqual((shard["source"], shard["projects"]), ("staged", [PROJECTS[shard["shard"]]]))
+        for number in gone:
+            shard = plan["shards"][number]
+            self.assertEqual((shard["source"], shard["projects"]), ("staged", [PROJECTS[number]]))
         self.confirm(plan)
         self.assert_filled(node, "before")
         self.assertEqual(glob.glob(f"{node.data}/recovery-*"), [])
@@ -206,8 +207,9 @@ class Writer(threading.Thread):
         commands = [("INCR", "count"), ("GETVER", "count")]
         while not self.stopping.wait(0.1):
             node = random.choice(self.cluster.nodes)
-            with contextlib.suppress(ConnectionLost, ReplyError), node.client(self.project) as client:
-                count, read = client.pipeline(commands)
+            with contextlib.suppress(ConnectionLost, ReplyError):
+                with node.client(self.project) as client:
+                    count, read = client.pipeline(commands)
                 if isinstance(read, list) and int(read[0]) == count:
                     self.results.append((count, read[1]))
 

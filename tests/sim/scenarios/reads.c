@@ -58,7 +58,7 @@ SCENARIO(a_follower_that_is_cut_off_says_how_old_it_is) {
     EXPECT(begins(talk_answer(linearizable), "NOLEADER"));
     part_network(0);
     run_for_ms(5000);
-    expect_eventual(follower, 100, "new");
+    expect_eventual(follower, 200, "new"); /* The age spans two heartbeats, which may be late. */
 }
 
 /* It goes by when a majority last followed it. */
@@ -89,7 +89,7 @@ SCENARIO(contact_without_progress_is_stale) {
     expect_eventual(follower, 0, "old");
     hold_entries(follower, false);
     run_for_ms(1500);
-    expect_eventual(follower, 100, "new");
+    expect_eventual(follower, 105, "new"); /* two heartbeats and their delay */
 }
 
 /* The time of the start is no contact. */

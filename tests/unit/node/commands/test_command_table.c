@@ -130,7 +130,7 @@ static void put_names(struct buffer *out) {
 static void put_remark(struct buffer *out, const char *page, struct slice start) {
     char row[64];
     snprintf(row, sizeof row, "%.*s", (int)start.size, (const char *)start.data);
-    const char *found = strstr(strstr(page, "\n| command |"), row);
+    const char *found = strstr(strstr(page, "\n| Command |"), row);
     while (found != NULL && found[start.size] != ' ' && found[start.size] != '`') {
         found = strstr(found + 1, row);
     }
