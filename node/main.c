@@ -66,8 +66,9 @@ static void narrow(int directory, const char *name) {
         return;
     }
     if (fchmodat(directory, name, info.st_mode & OWNER_ONLY, 0) != 0) {
-        say_warn("a file in the data directory is accessible to other users", "file=%s reason=%s",
-                 name, strerror(errno));
+        say_warn("a file in the data directory is accessible to other users",
+                 "file=%s reason=%s detail=%s", name, strerror(errno),
+                 "the node cannot restrict its permissions; run chmod go-rwx on it");
     }
 }
 
@@ -452,17 +453,20 @@ static struct arguments arguments; /* read again on SIGHUP */
 static void on_reload(uv_signal_t *handle, int number) {
     struct config *fresh = mem_zalloc(1, sizeof *fresh);
     struct error error = {0};
-    say_info("received a signal", "number=%d", number);
+    say_info("received a signal", "number=%d detail=%s", number,
+             "SIGHUP: reloading the configuration");
     if (load_config(&arguments, fresh, &error) == ERROR_NONE) {
         server_reload(handle->data, fresh);
     } else {
-        say_error("configuration not reloaded", "reason=%s", error.message);
+        say_error("configuration not reloaded", "reason=%s detail=%s", error.message,
+                  "the previous settings stay in use; fix the error and send SIGHUP again");
     }
     mem_free(fresh);
 }
 
 static void on_signal(uv_signal_t *handle, int number) {
-    say_info("received a signal", "number=%d", number);
+    say_info("received a signal", "number=%d detail=%s", number,
+             number == SIGINT ? "SIGINT: shutting down" : "SIGTERM: shutting down");
     /* A second one takes its default action: an impatient operator gets an end at once. */
     for (unsigned i = 0; i < 2; i++) {
         if (!uv_is_closing((uv_handle_t *)&signal_handles[i])) {
@@ -521,7 +525,9 @@ static int run(struct config *config) {
     watch_signals(&loop, server);
     /* Clients and other nodes wait for this thread; the others compute. */
     if (!short_turns_ask()) {
-        say_debug("cannot request short scheduler time slices", "allowed=no");
+        say_debug("cannot request short scheduler time slices", "allowed=no detail=%s",
+                  "the Linux CPU scheduler did not grant this optional latency tuning; no action "
+                  "is needed");
     }
     uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);

@@ -157,11 +157,14 @@ static enum error_code s3_refuse(const struct store *store, const struct s3_call
     struct buffer text = {0};
     struct slice xml = buffer_slice(&answer->answer);
     if (answer->status == 412) { /* see struct s3_call */
-        return error_set(error, ERROR_IO, "%s was replaced while it was read", call->name);
+        return error_set(error, ERROR_IO, "%s was replaced while it was read; try again",
+                         call->name);
     }
     if (answer->status / 100 == 2 && is_cut(call, answer)) {
-        return error_set(error, ERROR_IO, "%s: the response is truncated, or not from an S3 store",
-                         store->place.endpoint);
+        return error_set(
+            error, ERROR_IO,
+            "%s: the response is truncated, or not from an S3 store; check the endpoint",
+            store->place.endpoint);
     }
     (void)xml_find(xml, "Code", &reason);
     (void)xml_find(xml, "Message", &text);

@@ -29,7 +29,8 @@ static enum error_code parse_settings(const char *path, struct place *place, str
     struct backup_settings settings;
     enum error_code code = backup_settings_read(path, &settings, error);
     if (code == ERROR_NONE && settings.target == NULL) {
-        code = error_set(error, ERROR_INVALID, "%s does not set a backup target", path);
+        code = error_set(error, ERROR_INVALID,
+                         "%s does not set a backup target: add a `target` line", path);
     }
     code = code == ERROR_NONE ? place_parse(settings.target, place, error) : code;
     if (code == ERROR_NONE) {

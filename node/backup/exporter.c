@@ -82,7 +82,9 @@ void exporter_close(struct exporter *exporter) {
 
 void exporter_update(struct exporter *exporter, uint64_t now_ms) {
     if (exporter->backup != NULL && now_ms >= exporter->backup->asked_ms + IDLE_MS) {
-        say_warn("backup download timed out", "shard=%u", exporter->backup->shard);
+        say_warn("backup download timed out", "shard=%u detail=%s", exporter->backup->shard,
+                 "the backup client stopped reading, so its snapshot was released; check that "
+                 "client's output");
         drop(exporter, false);
     }
 }
@@ -151,7 +153,10 @@ static bool finish_work(struct backup *backup) {
     }
     if (backup->error.code != ERROR_NONE) {
         backup->state = BACKUP_FAILED;
-        say_error("a backup failed", "shard=%u reason=%s", backup->shard, backup->error.message);
+        say_error("a backup failed", "shard=%u reason=%s detail=%s", backup->shard,
+                  backup->error.message,
+                  "this node could not provide its snapshot of the shard; check whether the backup "
+                  "client's retry succeeded");
     }
     return true;
 }
@@ -212,7 +217,9 @@ static enum error_code begin(struct exporter *exporter, const struct backup_requ
         return error_set(error, ERROR_INVALID, "this node has no replica of shard %u", shard);
     }
     if (exporter->backup != NULL && exporter->backup->state != BACKUP_FAILED) {
-        return error_set(error, ERROR_BUSY, "another backup is in progress on this node");
+        return error_set(
+            error, ERROR_BUSY,
+            "another backup is in progress on this node; try again when it has finished");
     }
     drop(exporter, false);
     struct backup *backup = mem_zalloc(1, sizeof *backup);

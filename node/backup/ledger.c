@@ -77,8 +77,10 @@ static void write_on_pool(void *data) {
     bytes_put_u64(bytes + MAGIC_SIZE + 24, ledger->written.duration_ms);
     bytes_put_u32(bytes + FILE_SIZE - 4, crc32c(0, bytes, FILE_SIZE - 4));
     if (fs_replace(ledger->path.text, slice_make(bytes, FILE_SIZE)) != 0) {
-        say_warn("cannot save the time of the latest backup", "path=%s reason=%s",
-                 ledger->path.text, strerror(errno));
+        say_warn(
+            "cannot save the time of the latest backup", "path=%s reason=%s detail=%s",
+            ledger->path.text, strerror(errno),
+            "the backup is not affected, but this node may report an older one after a restart");
     }
 }
 

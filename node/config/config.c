@@ -161,7 +161,8 @@ static void format_range(const struct key_spec *spec, char *text, size_t size) {
     format_quantity(max, sizeof max, spec->kind, spec->most);
     switch (spec->kind) {
     case VALUE_NAME:
-        snprintf(text, size, "1 to %d characters of A-Z a-z 0-9 . _ -", CONFIG_NAME_SIZE - 1);
+        snprintf(text, size, "1 to %d letters, digits, dots, underscores or hyphens",
+                 CONFIG_NAME_SIZE - 1);
         break;
     case VALUE_PATH:
         snprintf(text, size, "a path of at most %d bytes", CONFIG_PATH_SIZE - 1);

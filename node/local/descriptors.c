@@ -93,8 +93,9 @@ enum error_code descriptors_provide(struct config *config, struct error *error) 
                          config->max_connections, needed, given, fits);
     }
     say_warn("max_connections reduced because the open file limit is too low",
-             "max_connections=%" PRIu64 " open_files=%" PRIu64 " needed=%" PRIu64, fits, given,
-             needed);
+             "max_connections=%" PRIu64 " open_files=%" PRIu64 " needed=%" PRIu64 " detail=%s",
+             fits, given, needed,
+             "to allow more clients, raise ulimit -n or LimitNOFILE= to `needed`");
     config->max_connections = (unsigned)fits;
     return ERROR_NONE;
 }

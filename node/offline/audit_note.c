@@ -30,7 +30,8 @@ void audit_note_save(const struct config *config, const char *action) {
     buffer_put_bytes(&bytes, slice_of(user));
     buffer_put_u64(&bytes, clock_wall_ms() / 1000);
     if (whole_file_replace(config->data_dir, name, &bytes, &error) != ERROR_NONE) {
-        say_warn("cannot save an audit record", "reason=%s", error.message);
+        say_warn("cannot save an audit record", "reason=%s detail=%s", error.message,
+                 "this offline command will be missing from the audit log");
     }
     buffer_free(&bytes);
 }
@@ -67,7 +68,8 @@ void audit_note_publish(const struct config *config) {
         code = publish(config, &body, &error);
     }
     if (code != ERROR_NONE) {
-        say_warn("cannot read a saved audit record", "reason=%s", error.message);
+        say_warn("cannot read a saved audit record", "reason=%s detail=%s", error.message,
+                 "an earlier offline command is missing from the audit log");
     } else if (found && whole_file_path(path, config->data_dir, name, &error) == ERROR_NONE) {
         (void)fs_unlink(path); /* After a failure, the next start repeats the record. */
     }

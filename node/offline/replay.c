@@ -319,7 +319,10 @@ static enum error_code read_listed(struct replaying *all, struct store *store,
         if (code == ERROR_CORRUPT && at + 1 < list.n) {
             /* What is in it may have been archived again; else the next file shows what is missing.
              */
-            fprintf(stderr, "invoke-kvd: %s; continuing without it\n", error->message);
+            fprintf(stderr,
+                    "invoke-kvd: %s; continuing without it, because later archive files may "
+                    "contain the same entries\n",
+                    error->message);
             code = ERROR_NONE;
             continue;
         }

@@ -31,9 +31,11 @@ static enum error_code put_in_place(const char *dir, const char *file, unsigned 
     const struct machine_options options = {
         .path = path, .cluster = config->cluster, .shard = shard};
     const struct owner owner = owner_of(config->data_dir);
-    return owner_give(&owner, path)
-               ? machine_stage(&options, config->data_dir, error)
-               : error_set(error, ERROR_IO, "the node would be unable to read %s", path);
+    return owner_give(&owner, path) ? machine_stage(&options, config->data_dir, error)
+                                    : error_set(error, ERROR_IO,
+                                                "cannot change the owner of %s to the node's user; "
+                                                "run the command as that user or as root",
+                                                path);
 }
 
 static enum error_code stage(struct source *source, struct replay_only wanted, const char *dir,

@@ -29,7 +29,8 @@ static void report_suppressed(struct audit_log *log) {
         suppressed += count > AUDIT_REFUSALS_PER_SECOND ? count - AUDIT_REFUSALS_PER_SECOND : 0;
     }
     if (suppressed > 0) {
-        say(SAY_WARN, "audit records suppressed", "count=%u", suppressed);
+        say(SAY_WARN, "audit records suppressed", "count=%u detail=%s", suppressed,
+            "too many requests were denied to log each one");
     }
 }
 

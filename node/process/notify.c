@@ -71,7 +71,8 @@ void notify_open(struct notify *notify) {
     }
     notify->fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (notify->fd < 0) {
-        say_warn("cannot notify the service manager", "reason=%s", strerror(errno));
+        say_warn("cannot notify the service manager", "reason=%s detail=%s", strerror(errno),
+                 "systemd may consider this node hung and restart it");
         return;
     }
     uint64_t allowed_us = watchdog_us();

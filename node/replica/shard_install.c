@@ -97,11 +97,14 @@ static void install_done(struct job *job) {
 static void say_discarded(const struct shard *shard, const char *fault) {
     unsigned long long number = shard->install->info.index;
     if (fault == NULL) {
-        say_info("discarding an obsolete snapshot", "shard=%u number=%llu", shard->options.number,
-                 number);
+        say_info("discarding an obsolete snapshot", "shard=%u number=%llu detail=%s",
+                 shard->options.number, number,
+                 "no action is needed; `number` is the snapshot's log index");
     } else {
-        say_warn("received snapshot failed verification", "shard=%u number=%llu reason=%s",
-                 shard->options.number, number, fault);
+        say_warn("received snapshot failed verification",
+                 "shard=%u number=%llu reason=%s detail=%s", shard->options.number, number, fault,
+                 "the snapshot was discarded and is sent again if needed; if this repeats, check "
+                 "both nodes' disks; `number` is its log index");
     }
 }
 
@@ -187,7 +190,8 @@ void shard_end_installing(struct shard *shard) {
         return; /* The new files are corrupt too. */
     }
     shard->stats.snapshots_installed++;
-    say_info("snapshot installed", "shard=%u number=%llu", shard->options.number,
-             (unsigned long long)shard->state.applied_index);
+    say_info("snapshot installed", "shard=%u number=%llu detail=%s", shard->options.number,
+             (unsigned long long)shard->state.applied_index,
+             "`number` is the snapshot's log index");
     shard_note_new_state(shard);
 }

@@ -29,8 +29,10 @@ void shard_update_last_resort(struct shard *shard) {
     shard->is_last_resort = serves;
     shard_note_role(shard);
     if (serves) {
-        say_error("no healthy replica can lead; serving the intact data", "shard=%u",
-                  shard->options.number);
+        say_error("no healthy replica can lead; serving the intact data", "shard=%u detail=%s",
+                  shard->options.number,
+                  "requests that need the corrupt data fail; start any nodes that are down, and "
+                  "see docs/corruption.md");
     }
 }
 
@@ -48,8 +50,10 @@ void shard_quarantine(struct shard *shard, enum group_condition condition, const
         return;
     }
     shard->stats.corruptions += !shard_is_quarantined(shard);
-    say_error("corrupt replica quarantined", "shard=%u halted=%s while=%s reason=%s",
-              shard->options.number, condition == GROUP_HALTED ? "yes" : "no", activity, reason);
+    say_error(
+        "corrupt replica quarantined", "shard=%u halted=%s while=%s reason=%s detail=%s",
+        shard->options.number, condition == GROUP_HALTED ? "yes" : "no", activity, reason,
+        "it is rebuilt automatically if a peer has a healthy replica; see docs/corruption.md");
     set_condition(shard, condition);
 }
 

@@ -113,8 +113,9 @@ static void send(const struct pin *pin, struct job *job) {
 }
 
 static void refuse(struct shard *shard, uint64_t to, const struct job *job) {
-    say_warn("cannot create a snapshot", "shard=%u number=%llu reason=%s", shard->options.number,
-             (unsigned long long)to, job->error.message);
+    say_warn("cannot create a snapshot", "shard=%u number=%llu reason=%s detail=%s",
+             shard->options.number, (unsigned long long)to, job->error.message,
+             "it is retried if still needed; `number` is the ID of the node that needs it");
     shard->stats.snapshots_failed++;
     shard->sender->pin_after_ms = shard_now_of(shard) + PIN_RETRY_MS;
     release(shard);
@@ -268,8 +269,8 @@ void shard_on_snapshot_sent(struct shard *shard, uint64_t to, enum error_code co
         shard->sender->hold.index = shard->sender->sending.index;
         shard->sender->hold.until_ms = shard->sender->installs_until_ms + RETAIN_MS;
         shard->stats.snapshots_sent++;
-        say_info("snapshot sent", "shard=%u number=%llu", shard->options.number,
-                 (unsigned long long)to);
+        say_info("snapshot sent", "shard=%u number=%llu detail=%s", shard->options.number,
+                 (unsigned long long)to, "`number` is the receiving node's ID");
     } else {
         shard->sender->hold.until_ms = shard->sender->sending.retained_until_ms;
         shard->stats.snapshots_failed++;

@@ -51,7 +51,8 @@ static void on_role_changed(struct server *server, unsigned shard) {
     if (leads && locator_leading_since(server->locator, shard) == 0) {
         locator_set_leading_since(server->locator, shard, clock_monotonic_ms());
         /* startLocal() in released Node.js packages waits for this event name. */
-        say_info("leads", "shard=%u term=%" PRIu64, shard, group_term(group));
+        say_info("leads", "shard=%u term=%" PRIu64 " detail=%s", shard, group_term(group),
+                 "this node is now the shard's leader");
     } else if (!leads && locator_leading_since(server->locator, shard) != 0) {
         locator_set_leading_since(server->locator, shard, 0);
         end_snapshots(server, shard);

@@ -443,8 +443,9 @@ static void log_unapplied(const struct config *config, const struct config *fres
                  (const char *)later.data);
     }
     if (never.size > 0) {
-        say_warn("settings cannot change after bootstrap", "keys=%.*s", (int)never.size,
-                 (const char *)never.data);
+        say_warn("settings cannot change after bootstrap", "keys=%.*s detail=%s", (int)never.size,
+                 (const char *)never.data,
+                 "the new values are ignored; revert them before the next restart");
     }
     buffer_free(&later);
     buffer_free(&never);

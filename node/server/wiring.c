@@ -282,14 +282,16 @@ static void peers_message(void *data, uint64_t from, struct peer_message *messag
         peer_message_release(message);
     }
     if (!is_valid) {
-        say_warn("malformed message from a peer", "node=%" PRIu64 " type=%u shard=%u", from,
-                 message->type, message->group);
+        say_warn("malformed message from a peer", "node=%" PRIu64 " type=%u shard=%u detail=%s",
+                 from, message->type, message->group,
+                 "the message was ignored; if this repeats, report a bug");
     }
 }
 
 static void peers_link_out(void *data, uint64_t node, bool up, uint64_t epoch) {
     struct server *server = data;
-    say_info(up ? "link up" : "link down", "to=%" PRIu64 " epoch=%" PRIu64, node, epoch);
+    say_info(up ? "link up" : "link down", "to=%" PRIu64 " epoch=%" PRIu64 " detail=%s", node,
+             epoch, up ? "connected to this peer" : "disconnected from this peer");
     if (server->local.is_closing) {
         return;
     }
@@ -417,7 +419,8 @@ static void snapshot_sent(void *data, uint64_t to, uint16_t group, enum error_co
                           const char *reason) {
     struct server *server = data;
     if (code != ERROR_NONE) {
-        say_warn("cannot send a snapshot", "shard=%u to=%" PRIu64 " reason=%s", group, to, reason);
+        say_warn("cannot send a snapshot", "shard=%u to=%" PRIu64 " reason=%s detail=%s", group, to,
+                 reason, "the transfer is retried if that node still needs it");
     }
     shard_on_snapshot_sent(shards_get(server->shards, group), to, code);
 }

@@ -66,8 +66,10 @@ static void on_written(void *data) {
     if (recorder->failure != 0) {
         history_is_unsaved(recorder->history);
         if (!recorder->has_failed) {
-            say_warn("cannot save the metric history", "path=%s reason=%s", recorder->path.text,
-                     strerror(recorder->failure));
+            say_warn("cannot save the metric history", "path=%s reason=%s detail=%s",
+                     recorder->path.text, strerror(recorder->failure),
+                     "the console's charts may have a gap after a restart; stored keys are not "
+                     "affected");
         }
     }
     recorder->has_failed = recorder->failure != 0;

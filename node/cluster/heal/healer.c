@@ -153,7 +153,8 @@ static void discard_if_safe(struct healer *healer, uint64_t from, unsigned shard
         return;
     }
     say_warn("not enough disk space to rebuild a corrupt replica",
-             "shard=%u bytes=%llu healthy_copies=%u", shard, (unsigned long long)size, n_copies);
+             "shard=%u bytes=%llu healthy_copies=%u detail=%s", shard, (unsigned long long)size,
+             n_copies, "free disk space; the rebuild is retried automatically");
     healer->rebuilds[shard].no_space_until_ms = clock_monotonic_ms() + NO_SPACE_MS;
     healer->rebuilds[shard].pause_until_ms = 0;
 }
@@ -201,7 +202,9 @@ static bool pause_leader(struct rebuild *rebuild, unsigned shard, uint64_t now_m
         rebuild->pauses += rebuild->pauses < PAUSE_DOUBLINGS;
         rebuild->pause_until_ms = now_ms + length_ms;
         rebuild->next_pause_ms = rebuild->pause_until_ms + PAUSE_SPACING * length_ms;
-        say_warn("pausing a corrupt leader for its rebuild", "shard=%u", shard);
+        say_warn(
+            "pausing a corrupt leader for its rebuild", "shard=%u detail=%s", shard,
+            "the shard is unavailable while this node tries to fetch a healthy copy from a peer");
     }
     return now_ms < rebuild->pause_until_ms;
 }

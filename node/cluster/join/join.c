@@ -260,7 +260,8 @@ static bool members_agree(struct join *join, uint64_t own_id) {
 
 static void start_empty(struct join *join) {
     struct error error;
-    say_info("waiting to be added to the cluster", "node=%u", join->local->id);
+    say_info("waiting to be added to the cluster", "node=%u detail=%s", join->local->id,
+             "run invoke-kv cluster add with this node's ID, unless you already have");
     if (!start_groups(join, &error)) {
         assert_fatal("cannot start: %s", error.message);
     }

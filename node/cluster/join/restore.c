@@ -64,7 +64,8 @@ enum error_code restore_open(struct restore *restore, struct error *error) {
     if (code != ERROR_NONE || !local_is_restoring(restore->local)) {
         return code;
     }
-    say_info("waiting for a majority of the restored nodes", "nodes=%u", record->poll.n_voters);
+    say_info("waiting for a majority of the restored nodes", "nodes=%u detail=%s",
+             record->poll.n_voters, "restore the other nodes from the same backup and start them");
     if (!restore_clock_is_plausible(record->floor, clock_wall_ms())) {
         say_warn(RESTORE_CLOCK_WARNING, "wall_ms=%" PRIu64 " backup_ms=%" PRIu64, clock_wall_ms(),
                  record->floor.wall_ms);

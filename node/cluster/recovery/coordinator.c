@@ -160,8 +160,10 @@ static enum error_code begin_fencing(struct coordinator *coordinator, struct err
                              "a cluster can fence at most %d data directories; restore a backup",
                              FENCES_MAX);
         }
-        say_warn("fencing a lost node", "plan=%016" PRIx64 " node=%u directory=%016" PRIx64,
-                 plan->id, plan->lost[i].node, plan->lost[i].directory);
+        say_warn("fencing a lost node",
+                 "plan=%016" PRIx64 " node=%u directory=%016" PRIx64 " detail=%s", plan->id,
+                 plan->lost[i].node, plan->lost[i].directory,
+                 "that node can rejoin only with an empty data directory");
     }
     enter(coordinator, PHASE_FENCING);
     return ERROR_NONE;

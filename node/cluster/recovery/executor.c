@@ -260,7 +260,8 @@ static void await_snapshot(struct task *task, bool has_coordinator) {
     bool is_local = task->step.node == executor->local->id;
     if (is_local || !has_coordinator) {
         if (shard_cancel_recovery(replica_of(task))) {
-            fail(task, is_local ? "the copy could not be installed" : "no snapshot has arrived");
+            fail(task, is_local ? "the copy could not be installed"
+                                : "no snapshot has arrived from the node with the surviving copy");
         }
     } else if (!replica_of(task)->is_replacing && local_is_due(&task->requested_ms, REQUEST_MS)) {
         healer_request_snapshot(executor->registry, task->step.shard, task->step.node,
@@ -277,7 +278,8 @@ static void run(struct task *task, bool has_coordinator) {
     } else if (replica->recovery.step == RECOVERY_RECEIVING) {
         await_snapshot(task, has_coordinator);
     } else if (replica->recovery.step == RECOVERY_NONE) {
-        fail(task, shard_is_halted(replica) ? "the replica is corrupt" : "it has a leader again");
+        fail(task,
+             shard_is_halted(replica) ? "the replica is corrupt" : "the shard has a leader again");
     }
 }
 

@@ -80,7 +80,10 @@ static struct shard_copy find_staged(const struct participant *participant, unsi
     struct machine_state state = {0};
     struct error error = {0};
     if (files_exists(path, "") && machine_peek_state(path, &state, &error) != ERROR_NONE) {
-        say_warn("ignoring an unreadable staged copy", "shard=%u reason=%s", shard, error.message);
+        say_warn("ignoring an unreadable staged copy", "shard=%u reason=%s detail=%s", shard,
+                 error.message,
+                 "the recovery cannot use this copy from a backup; run invoke-kvd restore --stage "
+                 "again");
     }
     mem_free(path);
     return copy_of(&state);

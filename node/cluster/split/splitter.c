@@ -405,8 +405,10 @@ static void on_split_point(struct splitter *splitter, unsigned shard, const stru
     uint64_t slot = reader_u64(&numbers);
     uint64_t lighter = reader_u64(&numbers);
     if (lighter == 0 || lighter < reader_u64(&numbers) / SHARE_MIN) {
-        say_info("split skipped: one project dominates the shard", "shard=%u reason=%s", shard,
-                 reasons[splitter->weight]);
+        say_info("split skipped: one project dominates the shard", "shard=%u reason=%s detail=%s",
+                 shard, reasons[splitter->weight],
+                 "a project cannot span shards, so a split would not help; `reason` is why it was "
+                 "considered");
         splitter->history.rejected_ms[shard] = clock_monotonic_ms();
         return;
     }

@@ -39,7 +39,9 @@ static enum error_code write_timer(const struct local_node *local,
 static void write_or_warn(const struct local_node *local, const struct upgrade_timer *timer) {
     struct error error = {0};
     if (write_timer(local, timer, &error) != ERROR_NONE) {
-        say_warn("cannot save the upgrade timer", "reason=%s", error.message);
+        say_warn("cannot save the upgrade timer", "reason=%s detail=%s", error.message,
+                 "the countdown to automatic upgrade finalization may lose progress at a restart; "
+                 "check the disk");
     }
 }
 

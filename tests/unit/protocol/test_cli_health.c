@@ -164,7 +164,8 @@ TEST_WITH(a_split_under_way, setup, NULL) {
     assert_health(HEALTH_GOOD, &health_now,
                   "shard 1 is splitting: part of it moves to the new shard 2\n");
     says(2, "shards:2\r\nsplit_child:2\r\nsplit_parent:1\r\nsplit_age_s:420\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now, "shard 1 has been splitting for 7 minutes\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "shard 1 has been splitting for 7 minutes, which is longer than expected\n");
     assert_health(HEALTH_GOOD, &health_to_spare, "");
     says(3, "shards:3\r\nsplits:1\r\n"); /* the others have not heard of its end */
     assert_health(HEALTH_GOOD, &health_now, "");

@@ -156,8 +156,8 @@ TEST(bad_lines_name_place_key_value_and_range) {
     assert_refused("log_level = loud\n",
                    "node.conf:1: log_level = 'loud': expected error, warn, info or debug");
     assert_refused("cluster = a b\n",
-                   "node.conf:1: cluster = 'a b': expected 1 to 64 characters of A-Z a-z 0-9 . _ "
-                   "-");
+                   "node.conf:1: cluster = 'a b': expected 1 to 64 letters, digits, dots, "
+                   "underscores or hyphens");
     assert_refused("cluster = a\n\ncluster = b\n",
                    "node.conf:3: cluster = 'b': the key was already set in line 1");
 }
