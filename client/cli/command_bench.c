@@ -174,7 +174,7 @@ static int load_keys(struct bench *bench) {
         }
         int error = ikv_set_many(bench->cli->project, n, keys, values, CLEANUP_TIMEOUT_MS);
         if (error != IKV_OK) {
-            return cli_fail_reply(bench->cli, error, NULL, "setting the keys");
+            return cli_fail_reply(bench->cli, error, NULL, "cannot create the benchmark's keys");
         }
         done += n;
     }
@@ -193,7 +193,7 @@ static int delete_keys(struct bench *bench) {
         int error = ikv_delete_many(bench->cli->project, n, keys, CLEANUP_TIMEOUT_MS, NULL);
         if (error != IKV_OK) {
             return cli_fail_reply(bench->cli, error, NULL,
-                                  "deleting the keys \"invoke-kv bench ...\"");
+                                  "cannot delete the benchmark's keys \"invoke-kv bench ...\"");
         }
         done += n;
     }

@@ -57,7 +57,7 @@ static int open_target(const struct cli *cli, struct target *target, const char 
 
 static int flush_target(struct cli *cli, struct target *target) {
     if (fs_write(target->file, buffer_slice(&target->out)) != 0) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot write: %s", strerror(errno));
+        return cli_fail(cli, EXIT_LOCAL, "cannot write the export: %s", strerror(errno));
     }
     target->out.size = 0;
     return EXIT_OK;
@@ -147,7 +147,7 @@ static int read_keys(struct exporting *exporting, const struct buffer *keys, siz
     }
     ikv_transaction_free(transaction);
     if (error != IKV_OK) {
-        return cli_fail_reply(cli, error, *reply, "reading keys");
+        return cli_fail_reply(cli, error, *reply, "cannot read the keys to export");
     }
     const ikv_value *value = ikv_reply_value(*reply);
     return value->type == IKV_ARRAY && value->size == 2 * n

@@ -244,16 +244,15 @@ static int look(struct cli *cli, const struct cluster_info *cluster, struct foll
 static int fail_late(struct cli *cli, const struct following *change) {
     if (change->given_ms == 0) {
         return cli_fail(cli, EXIT_NO,
-                        "%s %" PRIu64 ": no node has confirmed the change; see invoke-kv cluster "
-                        "status, and run the command again",
-                        change->wanted->change, change->id);
+                        "no node has confirmed the change to node %" PRIu64
+                        "; see invoke-kv cluster status, and run the command again",
+                        change->id);
     }
-    return cli_fail(cli, EXIT_NO,
-                    "%s %" PRIu64
-                    ": stopped waiting with %u of %u shards done; the change continues in the "
-                    "background, see invoke-kv cluster %s",
-                    change->wanted->change, change->id, change->n_done, change->n_shards,
-                    change->is_placed ? "plan" : "status");
+    return cli_fail(
+        cli, EXIT_NO,
+        "node %" PRIu64 ": stopped waiting with %u of %u shards done; the change continues in the "
+        "background, see invoke-kv cluster %s",
+        change->id, change->n_done, change->n_shards, change->is_placed ? "plan" : "status");
 }
 
 /* Looks at the nodes until the goal is reached. */

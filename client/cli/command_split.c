@@ -161,10 +161,11 @@ static void print_text(struct cli *cli, const struct splitting *splitting) {
 
 static int fail_late(struct cli *cli, const struct splitting *splitting) {
     if (splitting->is_given) {
-        return cli_fail(cli, EXIT_NO,
-                        "shard %u is not ready yet; the split continues in the background, see "
-                        "invoke-kv cluster status",
-                        splitting->shard);
+        return cli_fail(
+            cli, EXIT_NO,
+            "the new shard %u is not ready yet; the split continues in the background, see "
+            "invoke-kv cluster status",
+            splitting->shard);
     }
     return cli_fail(cli, EXIT_NO,
                     "the split has not started: another split is in progress, or a shard has no "

@@ -96,7 +96,7 @@ static int watch_keys(struct watching *watching, const struct buffer *prefix, ui
     cli_catch_signals(); /* before the watch's thread can say that it has begun */
     int error = ikv_watch_open(cli->project, key_bytes(prefix), from, on_event, watching, &watch);
     if (error != IKV_OK) {
-        return cli_fail_reply(cli, error, NULL, "watch");
+        return cli_fail_reply(cli, error, NULL, "cannot start the watch");
     }
     wait_for_end(watching, limit_ms);
     ikv_watch_close(watch);

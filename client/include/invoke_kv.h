@@ -110,7 +110,7 @@ IKV_API enum ikv_outcome ikv_outcome(int error);
 
 /* --- bytes and replies ----------------------------------------------------------------------- */
 
-/* A borrowed byte string. `data` may be NULL only if `size` is 0. */
+/* Points to bytes that it does not own. `data` may be NULL only if `size` is 0. */
 typedef struct ikv_bytes {
     const void *data;
     size_t size;
@@ -122,7 +122,7 @@ static inline ikv_bytes ikv_bytes_of(const void *data, size_t size) {
     bytes.size = size;
     return bytes;
 }
-/* The bytes of a NUL-terminated string, without the NUL. */
+/* Points to the bytes of a string, excluding its NUL. The string is not copied. */
 static inline ikv_bytes ikv_text(const char *text) {
     return ikv_bytes_of(text, strlen(text));
 }
@@ -144,7 +144,7 @@ typedef struct ikv_value {
     const struct ikv_value *elements;
 } ikv_value;
 
-/* The answer to a request: an error or a value. */
+/* A reply holds either an error or a value, so check ikv_reply_error() first. */
 typedef struct ikv_reply ikv_reply;
 
 /* Returns 0 if the request succeeded, otherwise an enum ikv_error. */
@@ -173,9 +173,9 @@ typedef struct ikv_client ikv_client;
 enum ikv_option {
     /* Numeric options. */
 
-    /* Timeout of requests that specify none. Range 1-86400000, default 5000. */
+    /* Applies to requests whose `timeout_ms` is 0. Range 1-86400000, default 5000. */
     IKV_OPTION_TIMEOUT_MS = 1,
-    /* Timeout for connecting, including the handshake. Range 10-600000, default 2000. */
+    /* Limits each connection attempt, including the handshake. Range 10-600000, default 2000. */
     IKV_OPTION_CONNECT_TIMEOUT_MS = 2,
     /* A node that is silent this long is pinged, and disconnected after the same time again.
      * Range 50-600000, default 1000. */
@@ -183,16 +183,18 @@ enum ikv_option {
     /* A connection whose replies are this late is closed, even if the node is up.
      * Range 100-3600000, default 15000. */
     IKV_OPTION_STALL_MS = 4,
-    /* Topology refresh interval while there are requests. Errors trigger an immediate refresh.
-     * Range 100-3600000, default 30000. */
+    /* An active client refreshes its list of nodes and leaders this often, and immediately after
+     * errors. Range 100-3600000, default 30000. */
     IKV_OPTION_TOPOLOGY_MS = 5,
-    /* Maximum number of requests in flight. Range 1-10000000, default 100000. */
+    /* New requests fail with IKV_ERR_BUSY while this many are in flight. Range 1-10000000,
+     * default 100000. */
     IKV_OPTION_MAX_REQUESTS = 6,
-    /* Maximum total size of requests in flight. Range 64 KiB-1 TiB, default 256 MiB. */
+    /* New requests fail with IKV_ERR_BUSY if those in flight would exceed this total size. Range
+     * 64 KiB-1 TiB, default 256 MiB. */
     IKV_OPTION_MAX_BYTES = 7,
     /* 1 (the default) makes writes idempotent and retries them; 0 disables this. */
     IKV_OPTION_EXACTLY_ONCE = 8,
-    /* Maximum size of one reply. Range 64 KiB-1 GiB, default 160 MiB. */
+    /* A request fails if its reply is larger than this. Range 64 KiB-1 GiB, default 160 MiB. */
     IKV_OPTION_MAX_REPLY = 9,
     /* 1 (the default) runs a background thread. For 0, see ikv_descriptor(). */
     IKV_OPTION_THREAD = 10,
@@ -305,7 +307,7 @@ IKV_API int ikv_topology(ikv_client *client, uint32_t timeout_ms, ikv_reply **re
 
 typedef struct ikv_project ikv_project;
 
-/* Read consistency levels. See docs/guarantees.md. */
+/* The consistency level determines how current a read is. See docs/guarantees.md. */
 enum ikv_level {
     IKV_LINEARIZABLE = 0, /* reads from the leader and sees every acknowledged write */
     IKV_SESSION = 1,      /* reads from the nearest replica and sees at least what this client's
@@ -340,7 +342,7 @@ IKV_API const char *ikv_project_name(const ikv_project *project);
  *
  * The asynchronous form returns 0 if it will call the callback, exactly once. Otherwise it
  * returns IKV_ERR_INVALID, IKV_ERR_TOO_BIG, IKV_ERR_BUSY, IKV_ERR_NOMEM, IKV_ERR_CLOSED or
- * IKV_ERR_FORKED. */
+ * IKV_ERR_FORKED. "Asynchronous value" below is what ikv_reply_value() returns in the callback. */
 
 /* Reads a key. The reply's value is IKV_STRING, or IKV_NIL if the key is missing or has expired. */
 IKV_API int ikv_get(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_reply **reply);
@@ -404,9 +406,9 @@ IKV_API int ikv_clear(ikv_project *project, uint32_t timeout_ms);
 IKV_API int ikv_clear_async(ikv_project *project, uint32_t timeout_ms, ikv_callback callback,
                             void *data);
 
-/* Atomic operations on 1 to 32000 keys. get_many returns an IKV_ARRAY of n IKV_STRING or
- * IKV_NIL, in order. delete_many returns the number of keys that existed, in *deleted or as its
- * asynchronous value. */
+/* These read, write or delete 1 to 32000 keys atomically. get_many returns an IKV_ARRAY of n
+ * IKV_STRING or IKV_NIL, in order. delete_many returns the number of keys that existed, in
+ * *deleted or as its asynchronous value. */
 IKV_API int ikv_get_many(ikv_project *project, size_t n, const ikv_bytes *keys, uint32_t timeout_ms,
                          ikv_reply **reply);
 IKV_API int ikv_get_many_async(ikv_project *project, size_t n, const ikv_bytes *keys,
@@ -467,7 +469,7 @@ IKV_API int ikv_command(ikv_project *project, size_t argc, const ikv_bytes *argv
 IKV_API int ikv_command_async(ikv_project *project, size_t argc, const ikv_bytes *argv,
                               uint32_t timeout_ms, ikv_callback callback, void *data);
 
-/* --- several keys, all or none ---------------------------------------------------------------- */
+/* --- atomic operations ----------------------------------------------------------------------- */
 
 enum ikv_part_type {
     /* Checks see the state before the operation, regardless of their position. */
@@ -508,8 +510,8 @@ IKV_API int ikv_atomic_async(ikv_project *project, const ikv_part *parts, size_t
 
 /* --- transactions ---------------------------------------------------------------------------- */
 
-/* Up to 10000 commands that run in isolation. A failed command does not roll back the others;
- * use ikv_atomic() for that. Not thread-safe. */
+/* A transaction runs up to 10000 commands in isolation. A failed command does not roll back the
+ * others; use ikv_atomic() for that. A transaction is not thread-safe. */
 typedef struct ikv_transaction ikv_transaction;
 
 /* Returns NULL if out of memory. The transaction may outlive the project handle. */

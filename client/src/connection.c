@@ -131,6 +131,22 @@ static void release_sent(struct connection *connection) {
     }
 }
 
+/* Most error texts begin with the node's address, which the log line names already. */
+static void log_failure(const struct connection *connection, bool was_ready) {
+    const char *name = connection->node->name;
+    const char *why = connection->error_text;
+    const char *subject = "";
+    const char *rest = strncmp(why, name, strlen(name)) == 0 ? why + strlen(name) : "";
+    if (strncmp(rest, ": ", 2) == 0) {
+        why = rest + 2;
+    } else if (rest[0] == ' ') {
+        subject = "the node";
+        why = rest;
+    }
+    client_log(connection->client, IKV_LOG_WARNING, "%s: %s connection to %s: %s%s",
+               was_ready ? "lost" : "failed", purpose_of(connection), name, subject, why);
+}
+
 static void end(struct connection *connection, int error, const char *text) {
     ikv_client *client = connection->client;
     struct node *node = connection->node;
@@ -146,9 +162,7 @@ static void end(struct connection *connection, int error, const char *text) {
     socket_close(connection);
     list_move(&client->graveyard, &connection->link);
     if (error != IKV_ERR_CLOSED) { /* else it is nobody's fault */
-        client_log(client, IKV_LOG_WARNING, "%s: %s connection to %s: %s",
-                   was_ready ? "lost" : "failed", purpose_of(connection), node->name,
-                   connection->error_text);
+        log_failure(connection, was_ready);
         if (!was_ready || error == IKV_ERR_PROTOCOL) {
             node_penalise(node, error, connection->is_refused, connection->error_text);
         }
@@ -587,7 +601,8 @@ static bool read_reply(struct connection *connection) {
     case VALUE_MORE:
         if (reader->len - reader->pos > connection->client->options.max_reply) {
             connection_fail(connection, IKV_ERR_PROTOCOL,
-                            "a reply exceeds the client's limit (IKV_OPTION_MAX_REPLY)");
+                            "a reply exceeds the client's limit (IKV_OPTION_MAX_REPLY, or maxReply "
+                            "in Node.js)");
         }
         return false;
     case VALUE_BROKEN:

@@ -235,8 +235,9 @@ int ikv_cas_async(ikv_project *project, ikv_bytes key, uint64_t version, ikv_byt
 static int call_cas_delete(ikv_project *project, ikv_bytes key, uint64_t version,
                            struct call *call) {
     struct words words = {.argc = 0};
-    int error =
-        version > INT64_MAX ? message_set(IKV_ERR_INVALID, "invalid version") : call_check_key(key);
+    int error = version > INT64_MAX
+                    ? message_set(IKV_ERR_INVALID, "invalid version: it must be below 2^63")
+                    : call_check_key(key);
     if (error != IKV_OK) {
         return call_refuse(call, error);
     }

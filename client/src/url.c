@@ -132,7 +132,7 @@ static bool join_credentials(struct parsing *parsing, const struct credentials *
     } else if (seeds->tls != tls) {
         return complain(
             parsing->message, parsing->message_size,
-            "seeds: redis:// and rediss:// are mixed; TLS is for all nodes or for none");
+            "the server URLs mix redis:// and rediss://; use TLS for all nodes or for none");
     }
     if (!credentials->has_user) {
         return true;
@@ -140,7 +140,7 @@ static bool join_credentials(struct parsing *parsing, const struct credentials *
     if (seeds->has_user && (strcmp(seeds->user, credentials->user) != 0 ||
                             strcmp(seeds->token, credentials->token) != 0)) {
         return complain(parsing->message, parsing->message_size,
-                        "seeds: the URLs name different projects or tokens");
+                        "the server URLs name different projects or tokens; use the same in all");
     }
     seeds->has_user = true;
     memcpy(seeds->user, credentials->user, sizeof seeds->user);
@@ -154,7 +154,7 @@ static bool parse_seed(struct parsing *parsing, const char *text, size_t size) {
     size_t number = seeds->count + 1;
     if (seeds->count == URL_SEEDS) {
         return complain(parsing->message, parsing->message_size,
-                        "the list of node addresses has more than %d seeds", URL_SEEDS);
+                        "at most %d server addresses are allowed", URL_SEEDS);
     }
     struct url_seed *seed = &seeds->seeds[seeds->count];
     struct credentials credentials = {0};
@@ -162,18 +162,21 @@ static bool parse_seed(struct parsing *parsing, const char *text, size_t size) {
     if (tls || slice_has_prefix(slice_make(text, size), "redis://")) {
         size_t scheme = tls ? strlen("rediss://") : strlen("redis://");
         if (!parse_url(text + scheme, size - scheme, seed, &credentials)) {
-            return complain(parsing->message, parsing->message_size,
-                            "seed %zu is not a URL like redis://PROJECT:TOKEN@HOST:PORT%s", number,
-                            memchr(text, '?', size) != NULL
-                                ? "; query parameters (?NAME=VALUE) are not supported"
-                                : "");
+            return complain(
+                parsing->message, parsing->message_size,
+                "server address number %zu is not a URL like redis://PROJECT:TOKEN@HOST:PORT%s",
+                number,
+                memchr(text, '?', size) != NULL
+                    ? "; query parameters (?NAME=VALUE) are not supported"
+                    : "");
         }
         if (!join_credentials(parsing, &credentials, tls)) {
             return false;
         }
     } else if (!parse_address(text, size, seed)) {
         return complain(parsing->message, parsing->message_size,
-                        "seed %zu is not HOST:PORT or a redis:// or rediss:// URL", number);
+                        "server address number %zu is not HOST:PORT or a redis:// or rediss:// URL",
+                        number);
     }
     seeds->count++;
     return true;

@@ -118,7 +118,8 @@ void archive_base_look(struct archive_base *base, struct cli *cli, struct store 
     }
     base->look_after_ms = now_ms + LOOK_MS;
     if (find(store, cluster, archived, state, &base->is_there, &error) != ERROR_NONE) {
-        cli_note(cli, "invoke-kv: cannot read the backups: %s", error.message);
+        cli_note(cli, "invoke-kv: cannot check whether the archive has a base backup: %s",
+                 error.message);
     } else if (!base->is_there && !has_partial_base(cli, store, cluster, archived, state)) {
         begin(base, cli, place);
     }

@@ -238,7 +238,9 @@ static void tidy(const struct job *job) {
         char prefix[BACKUPS_PATH_SIZE];
         snprintf(prefix, sizeof prefix, "%s/%s/", folders[i], job->cluster);
         if (store_tidy(job->store, prefix, &error) != ERROR_NONE) {
-            cli_note(job->cli, "invoke-kv: cannot list incomplete uploads: %s", error.message);
+            cli_note(job->cli,
+                     "invoke-kv: cannot clean up incomplete uploads, which only waste space: %s",
+                     error.message);
             return;
         }
     }

@@ -56,7 +56,10 @@ static int run_server(const struct cli *cli, char *const words[]) {
     /* Anything else may be this host's fault, such as a full disk or an older release. */
     bool is_damaged = WIFEXITED(status) && WEXITSTATUS(status) == DAMAGED;
     return cli_fail(cli, is_damaged ? EXIT_NO : EXIT_LOCAL,
-                    "%s %s failed: the backup is not verified", words[0], words[1]);
+                    "the backup is not verified: a test with %s %s %s", words[0], words[1],
+                    is_damaged
+                        ? "found it corrupt; make a new backup"
+                        : "could not finish on this host; fix the cause and run the command again");
 }
 
 static int restore(const struct cli *cli, const struct scratch *scratch, const char *program,

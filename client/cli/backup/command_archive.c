@@ -134,7 +134,8 @@ static void join_files(struct archiver *archiver) {
     if (code != ERROR_NONE && !cli_interrupted &&
         (archiver->joining_said_ms == 0 || now >= archiver->joining_said_ms + SAY_MS)) {
         archiver->joining_said_ms = now;
-        cli_note(archiver->cli, "invoke-kv: cannot merge archive files: %s", error.message);
+        cli_note(archiver->cli, "invoke-kv: cannot merge archive files (archiving continues): %s",
+                 error.message);
     }
     if (kept != NULL && !archiver->kept_was_said) {
         archiver->kept_was_said = true;

@@ -101,7 +101,9 @@ static int open_project(struct cli *cli, const char *project) {
     cli->project = NULL;
     int error = ikv_project_open(cli->client, project, connection->token,
                                  (enum ikv_level)connection->level, 0, &cli->project);
-    return error == IKV_OK ? EXIT_OK : cli_fail_reply(cli, error, NULL, "opening the project");
+    return error == IKV_OK
+               ? EXIT_OK
+               : cli_fail_reply(cli, error, NULL, "cannot open the project to restore into");
 }
 
 /* As the command line `import -` would. */

@@ -116,10 +116,11 @@ struct wanted_file {
     uint32_t crc;
 };
 
+/* `what` is NULL if `why` needs no introduction. */
 static bool fails(struct fetching *fetching, const char *what, const char *why) {
     snprintf(fetching->all->failure, sizeof fetching->all->failure,
-             "cannot back up shard %u from %s: %s: %s", fetching->shard, fetching->address, what,
-             why);
+             "cannot back up shard %u from %s: %s%s%s", fetching->shard, fetching->address,
+             what != NULL ? what : "", what != NULL ? ": " : "", why);
     return false;
 }
 
@@ -134,7 +135,7 @@ static bool ask(struct fetching *fetching, const char *verb, const char *argumen
         return true;
     }
     const char *said = *reply != NULL ? ikv_reply_message(*reply) : "";
-    (void)fails(fetching, verb, said[0] != '\0' ? said : ikv_strerror(error));
+    (void)fails(fetching, NULL, said[0] != '\0' ? said : ikv_strerror(error));
     ikv_reply_free(*reply);
     *reply = NULL;
     return false;
@@ -151,7 +152,7 @@ static bool begin(struct fetching *fetching) {
     bool good = cli_number(ikv_reply_value(reply), &ticket);
     ikv_reply_free(reply);
     snprintf(fetching->ticket, sizeof fetching->ticket, "%" PRId64, ticket);
-    return good || fails(fetching, "BEGIN", "the node sent an invalid reply");
+    return good || fails(fetching, NULL, "the node sent an invalid reply");
 }
 
 static bool take_part(struct fetching *fetching, const struct backup_shard *shard,
@@ -182,11 +183,11 @@ static bool take_files(struct fetching *fetching, const struct backup_shard *sha
     fetching->crcs[0] = (uint32_t)cli_field_number(map, "crc32c");
     for (size_t i = 0; i < n; i++) {
         if (!take_part(fetching, shard, &parts->elements[i])) {
-            return fails(fetching, "STATE", "the node sent an invalid reply");
+            return fails(fetching, NULL, "the node sent an invalid reply");
         }
     }
     return shard->size > 0 ||
-           fails(fetching, "STATE", "the node reported a snapshot of 0 bytes, which is invalid");
+           fails(fetching, NULL, "the node reported a snapshot of 0 bytes, which is invalid");
 }
 
 static bool take_splits(struct fetching *fetching, const struct backup_shard *shard,
@@ -196,14 +197,14 @@ static bool take_splits(struct fetching *fetching, const struct backup_shard *sh
     struct slot_map told;
     if (list != NULL) {
         if (!slot_map_decode(cli_slice(list), &told)) {
-            return fails(fetching, "STATE", "the node sent an invalid reply");
+            return fails(fetching, NULL, "the node sent an invalid reply");
         }
         slots->n_founded = told.n_founded;
         (void)slot_map_join(slots, &told);
         slot_map_free(&told);
     }
     return shard->index >= least_index(fetching->all, fetching->shard) ||
-           fails(fetching, "STATE",
+           fails(fetching, NULL,
                  "the node's replica has not yet applied a recent split of this shard");
 }
 
@@ -237,7 +238,7 @@ static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
         clock_sleep_ms((uint64_t)next_ms);
         waited_ms += next_ms;
     }
-    return fails(fetching, "STATE", "timed out waiting for the node's snapshot");
+    return fails(fetching, NULL, "timed out waiting for the node's snapshot");
 }
 
 /* NULL: there is none. The node answers nil while the piece is not there yet. */
@@ -256,7 +257,7 @@ static ikv_reply *read_piece(struct fetching *fetching, uint64_t offset) {
         ikv_reply_free(reply);
         clock_sleep_ms(2);
     }
-    (void)fails(fetching, "READ",
+    (void)fails(fetching, NULL,
                 cli_interrupted ? "interrupted" : "timed out waiting for snapshot data");
     return NULL;
 }
@@ -266,7 +267,7 @@ static bool has_room(struct fetching *fetching, uint64_t size) {
     if (reserve == 0 || fs_free_bytes(fetching->all->dir) >= size + reserve) {
         return true;
     }
-    return fails(fetching, "writing", "not enough free space in the backup directory");
+    return fails(fetching, NULL, "not enough free space in the backup directory");
 }
 
 static bool read_all(struct fetching *fetching, const struct wanted_file *wanted, struct sink *to) {
@@ -285,7 +286,7 @@ static bool read_all(struct fetching *fetching, const struct wanted_file *wanted
         crc = crc32c(crc, bytes.data, bytes.size);
         ikv_reply_free(reply);
         if (code != ERROR_NONE) {
-            return fails(fetching, "writing", error.message);
+            return fails(fetching, "cannot write the backup", error.message);
         }
         at += bytes.size;
         fetching->fetched_bytes += bytes.size;
@@ -294,7 +295,7 @@ static bool read_all(struct fetching *fetching, const struct wanted_file *wanted
         throttle_to_rate(fetching->began_us, fetching->fetched_bytes, all->options->rate);
     }
     return crc == wanted->crc ||
-           fails(fetching, "READ", "the received data does not match its checksum");
+           fails(fetching, NULL, "the received data does not match its checksum");
 }
 
 static bool fetch_file(struct fetching *fetching, const struct wanted_file *wanted) {
@@ -307,7 +308,8 @@ static bool fetch_file(struct fetching *fetching, const struct wanted_file *want
     }
     file_sink_init(&to, path, file);
     bool good = has_room(fetching, wanted->size) && read_all(fetching, wanted, &to.sink) &&
-                (fs_sync(file) == 0 || fails(fetching, "fsync", strerror(errno)));
+                (fs_sync(file) == 0 ||
+                 fails(fetching, "cannot flush the backup file to disk", strerror(errno)));
     close(file);
     return good;
 }

@@ -2,6 +2,6 @@
 import type { Kv } from './index.js';
 
 declare global {
-  /** The keys of the function's project. */
+  /** Reads and writes the keys of the project that the running function belongs to. */
   var kv: Kv;
 }

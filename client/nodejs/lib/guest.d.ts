@@ -4,9 +4,9 @@ import type { Kv, RichKv } from './index.js';
 export { KvError } from './index.js';
 
 export interface GuestOptions {
-  /** Milliseconds to wait for the handshake with the host's serveKv(); default 30,000. */
+  /** Limits the wait for the host's serveKv() to answer, in milliseconds. The default is 30,000. */
   timeout?: number;
-  /** How set() stores values; the default is the `values` option of the host's kv. */
+  /** Selects how set() encodes values. The default is the `values` option of the host's kv. */
   values?: 'json' | 'rich';
 }
 

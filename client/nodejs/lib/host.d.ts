@@ -2,7 +2,10 @@ import type { ChildProcess } from 'node:child_process';
 import type { Duplex } from 'node:stream';
 import type { Kv, KvError, RichKv } from './index.js';
 
-/** A MessagePort, a Worker, or an adapter that delivers messages asynchronously and in order, and emits 'close'. */
+/**
+ * A port is a MessagePort, a Worker, or an adapter that delivers messages asynchronously and in order, and emits
+ * 'close'.
+ */
 export interface Port {
   postMessage(message: { invokeKv: string }): void;
   on(event: string, listener: (message: any) => void): unknown;
@@ -13,19 +16,23 @@ export interface Port {
 export type Channel = Duplex | Port | ChildProcess | NodeJS.Process;
 
 export interface GuestLimits {
-  /** The maximum size of one message in either direction, and of all requests in flight together; default 32 MiB. */
+  /**
+   * Limits the size of one message in either direction, and of all requests in flight together. The default is 32
+   * MiB.
+   */
   maxMessageBytes?: number;
-  /** The maximum number of calls in flight; default 32. The guest queues further calls. */
+  /** Limits the calls in flight; the guest queues further calls. The default is 32. */
   maxCalls?: number;
-  /** The maximum number of open watches; default 32. */
+  /** Limits the open watches; further watches fail. The default is 32. */
   maxWatches?: number;
-  /** The maximum number of locks that the guest can hold; default 256. */
+  /** Limits the locks that the guest holds at once. The default is 256. */
   maxLocks?: number;
 }
 
 export interface Session {
   /** Resolves to the reason when the session has ended and the guest's locks and watches are released. */
   readonly closed: Promise<KvError>;
+  /** Ends the session: the guest's pending calls fail, and its locks and watches are released. */
   close(): Promise<void>;
 }
 

@@ -7,11 +7,11 @@ declare global {
   }
 }
 
-/** A value that JSON can express. */
+/** JSON can express these values, so they need no `{ values: 'rich' }`. */
 export type Json = string | number | boolean | null | Json[] | { [name: string]: Json };
 
 /**
- * A value that `kv.set` can serialize with `JSON.stringify`. `kv.get` parses it with `JSON.parse`, so a Date comes
+ * `kv.set` serializes such a value with `JSON.stringify`. `kv.get` parses it with `JSON.parse`, so a Date comes
  * back as a string, and an Error or a nested Map or Set as `{}`. Store `error.message`, `[...map]` or `[...set]`
  * instead, and use `kv.setBytes` for binary data.
  *
@@ -31,18 +31,18 @@ interface StorableObject {
 /** Matches types that JSON may reject or serialize without their content. Resolves to never for unknown types. */
 type Doubtful<T> = unknown extends T ? never : [Exclude<T, Plain>] extends [never] ? never : T;
 
-/** Time to live in milliseconds. 0, null and Infinity mean no expiry. */
+/** A time to live is in milliseconds. 0, null and Infinity mean no expiry. */
 type Ttl = number | null;
 
 export interface CallOptions {
-  /** Timeout in milliseconds. Defaults to the project's timeout, or else the store's. */
+  /** The call fails after this many milliseconds. The default is the project's timeout, or else the store's. */
   timeout?: number;
   /** Stops waiting but does not cancel the request, so an aborted write may still be applied. */
   signal?: AbortSignal;
 }
 
 export interface SetOptions extends CallOptions {
-  /** When the key expires, as a Date or in milliseconds of Unix time, by the cluster's clock. */
+  /** Expires the key at this Date or Unix time in milliseconds, by the cluster's clock. */
   expiresAt?: Date | number | null;
   /** Stores only if the key does not exist. set() then resolves to whether it stored the value. */
   ifMissing?: boolean;
@@ -59,39 +59,39 @@ type Bytes = ArrayBufferView | ArrayBuffer;
 export interface ListOptions extends CallOptions {
   /** Resumes from the `cursor` of an earlier list. */
   cursor?: string | null;
-  /** The maximum number of keys. */
+  /** Ends the list after this many keys in total. By default, all keys are listed. */
   limit?: number;
 }
 
 /** Any of these options sorts the keys by their UTF-8 bytes. A key that exists throughout is listed exactly once. */
 export interface OrderedListOptions extends ListOptions {
-  /** The inclusive start of the range. The key need not exist. */
+  /** Lists only keys that sort at or after this one, which need not exist. */
   start?: string;
-  /** The exclusive end of the range. */
+  /** Lists only keys that sort before this one. */
   end?: string;
   /** Lists in descending order. */
   reverse?: boolean;
 }
 
-/** The result of commit(): either everything was applied, or a check failed and nothing was. */
+/** If `ok` is true, commit() applied everything. Otherwise a check failed and nothing was applied. */
 export type CommitResult =
   | {
       ok: true;
-      /** The new version of each written key, or 0 if the key no longer exists. */
+      /** Maps each written key to its new version, or to 0 if the key no longer exists. */
       versions: Map<string, number>;
-      /** The results of get(), with null for missing keys. */
+      /** Maps each key that get() read to its value and version, or to null if it is missing. */
       entries: Map<string, Versioned<any> | null>;
     }
   | {
       ok: false;
-      /** The key or lock of the first check that failed. */
+      /** Names the key or lock of the first check that failed. */
       failed: string;
       versions: Map<string, number>;
       entries: Map<string, Versioned<any> | null>;
     };
 
 /**
- * Up to 1000 checks, reads and writes that are applied atomically. If any part fails, for example on a quota or a
+ * Collects up to 1000 checks, reads and writes to apply atomically. If any part fails, for example on a quota or a
  * type, none is applied. Checks see the state before the operation. Other parts see the effects of earlier parts.
  */
 export interface Atomic {
@@ -105,22 +105,30 @@ export interface Atomic {
   /** Increments an integer. A missing key counts as 0. */
   sum(key: string, by: number | bigint): this;
   delete(key: string): this;
+  /** Sets the key's time to live in milliseconds. */
   expire(key: string, ttl: number): this;
+  /** Removes the key's expiry. */
   persist(key: string): this;
+  /** Sends the operation. A failed check resolves with `ok: false`; other failures reject. */
   commit(options?: CallOptions): Promise<CommitResult>;
 }
 
 export interface LockOptions extends CallOptions {
-  /** Milliseconds until the lock expires if this process dies. The default is 30,000 and the minimum is 100. */
+  /**
+   * If this process dies, the lock expires within this many milliseconds. The default is 30,000; the minimum is 100.
+   */
   ttl?: number;
-  /** Milliseconds to wait for the lock; 0 fails at once. Only an explicit `timeout` shortens it. Default: the timeout. */
+  /**
+   * Waits this many milliseconds for a held lock, then fails with LOCKED; 0 does not wait. The default is the call's
+   * timeout. If `wait` is set, only a `timeout` passed to the same call shortens it.
+   */
   wait?: number;
 }
 
 /** A lock is held until unlock(), the end of an `await using` block, or until `signal` reports its loss. */
 export interface Lock {
   readonly name: string;
-  /** A fencing token, greater than that of every earlier holder. Other systems can use it to reject stale holders. */
+  /** This fencing token is greater than that of every earlier holder, so other systems can reject stale holders. */
   readonly number: number;
   /** Aborts with LOCK_LOST when somebody else may hold the lock. */
   readonly signal: AbortSignal;
@@ -130,16 +138,19 @@ export interface Lock {
 }
 
 export interface Usage {
+  /** The count includes expired keys that have not been purged yet. */
   keys: number;
+  /** Both keys and values count toward this size, which `quotaBytes` limits. */
   usedBytes: number;
   quotaBytes: number;
   shard: number;
-  /** The ID of the node that leads the shard, or 0 if unknown. */
+  /** Holds the ID of the node that leads the project's shard, or 0 if no leader is known. */
   leader: number;
 }
 
 export interface Versioned<T> {
   value: T;
+  /** Pass this to cas() or check() to write only if the key has not changed since it was read. */
   version: number;
 }
 
@@ -152,10 +163,17 @@ export interface KeyList<Item = string> extends AsyncIterableIterator<Item> {
   readonly cursor: string | null;
 }
 
+/**
+ * 'ready' means that the changes after `index` follow. 'progress' means that all changes up to `index` were
+ * delivered, so a new watch can resume `from` it. 'gap' means that changes were missed: reload cached keys after the
+ * next 'ready'.
+ */
 export type WatchEvent =
   | {
       type: 'change';
-      /** The kind of change, such as 'set', 'del', 'expired', 'expire', 'persist' or 'clear' (all keys; `key` is empty). */
+      /**
+       * Names the change, such as 'set', 'del', 'expired', 'expire', 'persist' or 'clear' (all keys; `key` is empty).
+       */
       kind: string;
       key: string;
       index: number;
@@ -181,7 +199,7 @@ export interface ValuedWatch<T = any> extends AsyncIterableIterator<ValuedWatchE
   close(): void;
 }
 
-/** A key with its value and version: null and 0 when it is missing. */
+/** A missing key has the value null and the version 0. */
 export type VersionedEntry<T = any> = { key: string } & (Versioned<T> | Gone);
 
 /** Yields the entries of the watched keys, in the given order: immediately, and whenever one of them changes. */
@@ -191,7 +209,7 @@ export interface EntryWatch<T = any> extends AsyncIterableIterator<VersionedEntr
 
 type Entry = readonly [key: string, value: unknown, ttl?: Ttl];
 
-/** The keys of one project, from store.project(). Methods are bound, so `keys.map(kv.get)` works. */
+/** Reads and writes the keys of one project; see store.project(). Methods are bound, so `keys.map(kv.get)` works. */
 export interface Kv {
   readonly name: string;
 
@@ -229,12 +247,14 @@ export interface Kv {
   /** Reads the stored bytes as UTF-8 text. Use it for values from other clients that may not be JSON. */
   getText(key: string): Promise<string | null>;
   getText(key: string, options?: CallOptions): Promise<string | null>;
+  /** Stores the string as UTF-8 without JSON encoding. Read it with getText(). */
   setText(key: string, value: string, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
   setText(key: string, value: string, ttl: Ttl | undefined, options: ConditionalSetOptions): Promise<boolean>;
   setText(key: string, value: string, ttl: Ttl | undefined, options: SetOptions | undefined): Promise<any>;
-  /** Reads the stored bytes. */
+  /** Reads the stored bytes without decoding them, or resolves to null for a missing key. */
   getBytes(key: string): Promise<Buffer | null>;
   getBytes(key: string, options?: CallOptions): Promise<Buffer | null>;
+  /** Stores the bytes unchanged. Read them with getBytes() or getStream(). */
   setBytes(key: string, value: Bytes, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
   setBytes(key: string, value: Bytes, ttl: Ttl | undefined, options: ConditionalSetOptions): Promise<boolean>;
   setBytes(key: string, value: Bytes, ttl: Ttl | undefined, options: SetOptions | undefined): Promise<any>;
@@ -287,6 +307,7 @@ export interface Kv {
   /** @deprecated The value may not be serializable as JSON, so it may be rejected or lose data. See `Storable`. */
   cas<T>(key: string, version: number, value: Doubtful<T>, ttl?: Ttl, options?: CallOptions): Promise<boolean>;
   cas<T>(key: string, version: number, value: T, ttl?: Ttl, options?: CallOptions): Promise<boolean>;
+  /** Deletes the key only if it has `version`, and resolves to whether it did. */
   casDelete(key: string, version: number, options?: CallOptions): Promise<boolean>;
 
   /** Resolves to the milliseconds until the key expires, Infinity if it has no expiry, or null if it is missing. */
@@ -312,7 +333,7 @@ export interface Kv {
 }
 
 /**
- * The keys of a project with `{ values: 'rich' }`: a Date, Map, Set, Uint8Array or Buffer, a bigint, NaN, infinities,
+ * In a project opened with `{ values: 'rich' }`, a Date, Map, Set, Uint8Array or Buffer, a bigint, NaN, infinities,
  * and undefined within a value come back as they were. Functions, symbols, cycles, errors and promises are refused.
  */
 export interface RichKv extends Omit<Kv, 'set' | 'cas' | 'update'> {
@@ -331,13 +352,13 @@ export interface RichKv extends Omit<Kv, 'set' | 'cas' | 'update'> {
 export interface TokenInfo {
   id: string;
   readOnly: boolean;
-  /** Unix time in milliseconds. */
+  /** The token was created at this Unix time in milliseconds. */
   createdAt: number;
-  /** Unix time in milliseconds, or null if the token does not expire. */
+  /** The token expires at this Unix time in milliseconds, or never if this is null. */
   expiresAt: number | null;
 }
 
-/** Project administration. It needs the `platform` role; `service` can call only create(), list() and usage(). */
+/** Administers projects, which needs the `platform` role; `service` can call only create(), list() and usage(). */
 export interface Projects {
   /**
    * Creates the project unless it exists. An existing project keeps its quota. Resolves to false if the project existed,
@@ -349,6 +370,7 @@ export interface Projects {
   /** Yields the project names in no particular order. The timeout applies to each page. */
   list(options?: CallOptions): AsyncIterableIterator<string>;
   usage(name: string, options?: CallOptions): Promise<Usage>;
+  /** A quota below the current usage deletes nothing, but prevents the project from growing. */
   setQuota(name: string, bytes: number, options?: CallOptions): Promise<void>;
   /** Creates a token, which cannot be retrieved later. It expires after `ttl` milliseconds, or never by default. */
   addToken(name: string, options?: CallOptions & { readOnly?: boolean; ttl?: number }): Promise<{ id: string; token: string }>;
@@ -360,35 +382,54 @@ export interface Projects {
 export interface ProjectOptions {
   /** Creates the project with the default quota whenever a call finds it missing. Cannot be combined with `token`. */
   create?: boolean;
+  /** Authenticates calls for this project. Omit it if the store has a `user` or the cluster needs no authentication. */
   token?: string | null;
-  /** The read consistency level. Default: linearizable. */
+  /**
+   * 'linearizable' reads (the default) see every acknowledged write. 'session' reads see at least what this store has
+   * written or read at that level. 'eventual' reads may return older data; see `maxStale`.
+   */
   consistency?: 'linearizable' | 'session' | 'eventual';
-  /** The maximum staleness of eventual reads in milliseconds. 0 means unlimited. */
+  /**
+   * Eventual reads fail with STALE if every replica lags by more milliseconds than this. 0 (the default) sets no
+   * limit.
+   */
   maxStale?: number;
-  /** The default timeout of calls, in milliseconds. */
+  /** Overrides the store's timeout for this project's calls, in milliseconds. */
   timeout?: number;
-  /** How set() encodes values. 'rich' preserves types such as Date and Map. Reads accept both encodings. */
+  /** Selects how set() encodes values. 'rich' preserves types such as Date and Map. Reads accept both encodings. */
   values?: 'json' | 'rich';
 }
 
 export interface ConnectOptions {
-  /** The addresses of cluster nodes: HOST, HOST:PORT, or redis:// and rediss:// URLs. */
+  /** Lists nodes as HOST, HOST:PORT, or redis:// and rediss:// URLs. The client discovers the other nodes from them. */
   nodes: readonly string[] | string;
-  /** The name of a credential, such as one with the `platform` role, or 'service' or 'admin'. Requires `secret`. */
+  /** Authenticates as 'service', 'admin' or a named credential. It requires `secret`. */
   user?: string;
   secret?: string;
   /** Enables TLS for connections to all nodes. Certificate and key files must be in PEM format. */
   tls?: boolean | { ca?: string; servername?: string; cert?: string; key?: string };
-  /** The default timeout of calls. Default: 5000 ms. */
+  /** Calls fail after this many milliseconds unless they or their project set a timeout. The default is 5000. */
   timeout?: number;
-  /** The timeout for establishing a connection. Default: 2000 ms. */
+  /** Limits each connection attempt, including its handshake, in milliseconds. The default is 2000. */
   connectTimeout?: number;
+  /**
+   * A node that is silent for this many milliseconds is pinged, and disconnected after the same time again. The
+   * default is 1000.
+   */
   probeInterval?: number;
+  /**
+   * A connection is closed if a reply is this many milliseconds late, even if the node is up. The default is 15,000.
+   */
   stallTimeout?: number;
+  /**
+   * An active client refreshes its list of nodes and leaders at this interval in milliseconds. The default is 30,000.
+   */
   topologyInterval?: number;
-  /** Limits on in-flight requests, beyond which calls fail with BUSY. Defaults: 100,000 and 256 MiB. */
+  /** Calls fail with BUSY while this many requests are in flight. The default is 100,000. */
   maxRequests?: number;
+  /** Calls fail with BUSY if the requests in flight would exceed this many bytes. The default is 256 MiB. */
   maxBytes?: number;
+  /** A call fails if its reply exceeds this many bytes. The default is 160 MiB. */
   maxReply?: number;
   /** Makes writes idempotent, so that a retry never applies one twice. Default: true. */
   exactlyOnce?: boolean;
@@ -410,8 +451,13 @@ export interface Store {
   on<Name extends keyof StoreEvents>(name: Name, listener: (...event: StoreEvents[Name]) => void): this;
   once<Name extends keyof StoreEvents>(name: Name, listener: (...event: StoreEvents[Name]) => void): this;
   off<Name extends keyof StoreEvents>(name: Name, listener: (...event: StoreEvents[Name]) => void): this;
+  /**
+   * Returns the project's `kv` without contacting the cluster, so a wrong name or token is reported by its first
+   * call.
+   */
   project(name: string, options: ProjectOptions & { values: 'rich' }): RichKv;
   project(name: string, options?: ProjectOptions): Kv;
+  /** Resolves when any node answers. It does not check that the shards have leaders. */
   ping(options?: CallOptions): Promise<void>;
   /** Runs a node or cluster command, such as INFO, CLUSTER or PROJECT. */
   command(args: readonly (string | number)[], options?: CallOptions & { node?: string }): Promise<any>;
@@ -448,11 +494,11 @@ export type ErrorCode =
 
 export class KvError extends Error {
   readonly code: ErrorCode;
-  /** The server's stable reason code, if any. For AUTH it distinguishes 'no_project' from 'wrong_credential'. */
+  /** Holds the server's stable reason code, if any. For AUTH it distinguishes 'no_project' from 'wrong_credential'. */
   readonly reason?: string;
-  /** For NOT_JSON, the keys whose values are not JSON. */
+  /** For NOT_JSON, this lists the keys whose values are not JSON. Read them with getText() or getBytes(). */
   readonly keys?: readonly string[];
-  /** Whether the call may succeed later and is safe to retry. */
+  /** If this is true, the call may succeed later and is safe to retry. */
   readonly retryable: boolean;
   /** 'unknown' means that the write may have been applied. */
   readonly outcome: 'not-done' | 'unknown';
@@ -461,5 +507,5 @@ export class KvError extends Error {
 /** Connects to a cluster, and resolves to a store once a node has answered. */
 export function connect(options: ConnectOptions | readonly string[] | string): Promise<Store>;
 
-/** The version of the C library. */
+/** Holds the version of the bundled C client library, not that of the server. */
 export const version: string;

@@ -2,24 +2,31 @@ import { EventEmitter } from 'node:events';
 import type { ConnectOptions, ProjectOptions, Store } from './index.js';
 
 type Source =
-  /** An existing store from connect(). disconnect() leaves it open. */
+  /** The adapter uses an existing store from connect(), which disconnect() leaves open. */
   | { store: Store; connection?: undefined }
-  /** Options for a store that is opened on first use and closed by disconnect(). */
+  /** The adapter connects with these options on first use, and disconnect() closes that connection. */
   | { connection: ConnectOptions; store?: undefined };
 
 export type KeyvInvokeOptions = Source &
   Pick<ProjectOptions, 'consistency' | 'timeout' | 'create'> & {
-    /** Whether Keyv namespaces map to key prefixes in one project (the default) or to projects. */
+    /** Maps each Keyv namespace to a key prefix in one project (the default), or to a project of the same name. */
     namespaces?: 'prefixes' | 'projects';
-    /** The project to use when namespaces are prefixes. Default: 'default'. */
+    /** Names the project that holds all keys when namespaces are prefixes. The default is 'default'. */
     project?: string;
+    /** Authenticates the adapter for its project. It is ignored if `tokens` is set. */
     token?: string;
-    /** The token of a project. */
+    /**
+     * Returns the token for a project. It is called for every operation, so cache slow lookups. If it returns
+     * undefined, the operation has no token and relies on the store's credential; `token` is not a fallback.
+     */
     tokens?: (project: string) => string | undefined | Promise<string | undefined>;
-    /** The storage format: 'keyv' (default) is Keyv's serialization, and 'kv' is that of kv.set(), used by createKeyv(). */
+    /**
+     * Stores values as Keyv serializes them ('keyv', the default), or as kv.set() does ('kv', used by createKeyv()).
+     */
     format?: 'keyv' | 'kv';
   };
 
+/** Stores Keyv's data in invoke-kv. Pass an instance to Keyv as its `store`. */
 export class KeyvInvoke extends EventEmitter {
   constructor(options: KeyvInvokeOptions);
   readonly opts: { dialect: string; [name: string]: unknown };
@@ -35,6 +42,7 @@ export class KeyvInvoke extends EventEmitter {
   hasMany(keys: string[]): Promise<boolean[]>;
   clear(): Promise<void>;
   iterator(namespace?: string): AsyncGenerator<[string, any], void>;
+  /** Closes the connection if the adapter opened it. A `store` that was passed in stays open. */
   disconnect(): Promise<void>;
 }
 
@@ -45,7 +53,7 @@ export function createKeyv(
       namespace: string;
       token?: string;
       tokens?: KeyvInvokeOptions['tokens'];
-      /** The Keyv class to use. Defaults to the one from the keyv package. */
+      /** Replaces the Keyv class, which by default is loaded from the keyv package. */
       Keyv?: new (options: any) => any;
       [option: string]: unknown;
     },

@@ -1,18 +1,17 @@
 import type {} from './index.js'; // declares Symbol.asyncDispose
 
-/** Options of {@link startLocal}. */
 export interface LocalOptions {
-  /** Keys of the server's configuration (`invoke-kvd --help-config`), such as `{ max_value: '1MiB' }`. */
+  /** Sets server configuration keys, such as `{ max_value: '1MiB' }`. `invoke-kvd --help-config` lists them. */
   config?: Record<string, string | number>;
-  /** The path of an `invoke-kvd` to run instead of the bundled one. */
+  /** Runs the `invoke-kvd` at this path instead of the bundled one. */
   server?: string;
-  /** The startup timeout in milliseconds. Default: 30000. */
+  /** startLocal() rejects if the server is not ready after this many milliseconds. The default is 30,000. */
   timeout?: number;
 }
 
-/** A single-node cluster that stops when this process exits. */
+/** A local cluster has one node, which stops when this process exits. */
 export interface LocalCluster {
-  /** The addresses to pass to `connect()`. */
+  /** Pass these addresses to `connect()`. */
   readonly nodes: string[];
   /** Stops the server, and resolves when its data has been deleted. */
   stop(): Promise<void>;

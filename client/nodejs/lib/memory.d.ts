@@ -3,13 +3,13 @@ import type { Kv, RichKv } from './index.js';
 export { KvError } from './index.js';
 
 export interface MemoryKvOptions {
-  /** The project name. Default: 'default'. */
+  /** Sets the project name that `kv.name` and error messages show. The default is 'default'. */
   name?: string;
-  /** The maximum size of keys and values in bytes. Default: 1 GiB. */
+  /** Limits the total bytes of all keys and values; writes beyond it fail with QUOTA. The default is 1 GiB. */
   quota?: number;
   /** Returns Unix time in milliseconds. The default is Date.now(), which respects fake timers. */
   now?: () => number;
-  /** The value encoding, as in store.project(). */
+  /** Selects how set() encodes values. The default is 'json'; 'rich' preserves types such as Date and Map. */
   values?: 'json' | 'rich';
 }
 
@@ -20,6 +20,6 @@ export interface MemoryKv extends Kv {
 
 export type RichMemoryKv = RichKv & Pick<MemoryKv, 'advance'>;
 
-/** A `kv` in memory, for tests: results, errors, limits and times to live are those of a cluster. */
+/** Creates an in-memory `kv` for tests, with the same results, errors, limits and expiry as a cluster. */
 export function createMemoryKv(options: MemoryKvOptions & { values: 'rich' }): RichMemoryKv;
 export function createMemoryKv(options?: MemoryKvOptions): MemoryKv;
