@@ -19,8 +19,9 @@ struct judging {
     enum health health;
     const char *refusal; /* the reason told last: the next node may have the same */
     /* What was told as the cause of an outage is told once: */
-    bool is_leaderless; /* nodes that are down, and that others know no leader */
-    bool is_full;       /* disks */
+    bool is_leaderless;         /* that nodes know no leader */
+    bool is_blamed[INFO_NODES]; /* that these nodes are down, by position */
+    bool is_full;               /* disks */
     /* What is judged now concerns a reader, without which the cluster is as well as with it. */
     bool is_of_reader;
 };
@@ -44,21 +45,38 @@ static void report(struct judging *judging, enum health health, const struct rea
 }
 #define FOUND(judging, health, ...) report(judging, health, &(struct reason){.code = __VA_ARGS__})
 
-/* Of any shard, in the eyes of its leader. True as well when no leader tells, or of placed
- * shards not that of shard 0, the only one that has all members. */
+/* Whether the node is a member of any shard. A node counts as one if no report lists the members,
+ * or, with placement, those of shard 0, which is the only shard that has them all. */
 static bool is_member(const struct cluster_info *cluster, uint64_t id) {
     bool is_told = false;
-    if (cluster_replicas(cluster) > 0 && cluster_leader(cluster, 0) == NULL) {
+    if (cluster_replicas(cluster) > 0 && !cluster_knows_members(cluster, 0)) {
         return true;
     }
     for (unsigned i = 0; i < cluster->n_shards; i++) {
-        const struct node_info *leader = cluster_leader(cluster, i);
-        if (cluster_member(cluster, i, id) != NULL) {
+        if (cluster_known_member(cluster, i, id) != NULL) {
             return true;
         }
-        is_told = is_told || (leader != NULL && node_info_shard(leader, i)->n_members > 0);
+        is_told = is_told || cluster_knows_members(cluster, i);
     }
     return !is_told;
+}
+
+/* A refusal by a node without data says nothing about the other side. */
+static bool is_refused(const struct cluster_info *cluster, uint64_t id) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        const struct link_info *link = node_info_link(node, id);
+        if (node->is_up && node_info_shard(node, 0)->applied > 0 && link != NULL &&
+            link->refuses[0] != '\0') {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A node that sends no reports is running if its peers reach it or keep refusing it. */
+static bool is_running(const struct cluster_info *cluster, const struct node_info *node) {
+    return node->is_up || cluster_reaches(cluster, node->id) || is_refused(cluster, node->id);
 }
 
 /* --- outages ---------------------------------------------------------------------------------- */
@@ -72,12 +90,25 @@ static struct reason_ids ids_of(const struct numbers *numbers) {
     return (struct reason_ids){.ids = numbers->list, .n = numbers->n};
 }
 
+static bool may_vote_in(const struct cluster_info *cluster, const struct numbers *shards,
+                        uint64_t id) {
+    for (unsigned i = 0; i < shards->n; i++) {
+        unsigned shard = (unsigned)shards->list[i];
+        const struct member_info *member = cluster_known_member(cluster, shard, id);
+        if (member != NULL ? member->votes : !cluster_knows_members(cluster, shard)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Without a majority for a shard its keys are out of reach, and each node says so in its way. */
 static void judge_leaders(struct judging *judging, const bool *votes) {
     const struct cluster_info *cluster = judging->cluster;
     struct numbers shards = {0};
     struct numbers down = {0};
     const char *reason = "";
+    enum reason_code code = REASON_QUORUM_LOST;
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         if (cluster_leader(cluster, i) == NULL && !cluster_has_unseen_leader(cluster, i) &&
             !cluster_is_changing_leader(cluster, i)) {
@@ -86,13 +117,17 @@ static void judge_leaders(struct judging *judging, const bool *votes) {
     }
     for (unsigned i = 0; i < cluster->n_nodes && shards.n > 0; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        if (votes[i] && !node->is_up && !cluster_reaches(cluster, node->id)) {
+        bool is_down = !is_running(cluster, node);
+        if (votes[i] && (is_down || is_refused(cluster, node->id)) &&
+            may_vote_in(cluster, &shards, node->id)) {
+            judging->is_blamed[i] = true;
+            code = is_down ? code : REASON_QUORUM_REFUSED;
             reason = down.n == 0 ? node->reason : reason;
             down.list[down.n++] = node->id;
         }
     }
     if (shards.n > 0) {
-        FOUND(judging, HEALTH_DOWN, down.n > 0 ? REASON_QUORUM_LOST : REASON_SHARDS_LEADERLESS,
+        FOUND(judging, HEALTH_DOWN, down.n > 0 ? code : REASON_SHARDS_LEADERLESS,
               .shards = {shards.list, shards.n, shards.n == cluster->n_shards},
               .nodes = ids_of(&down), .detail = reason);
         judging->is_leaderless = true;
@@ -117,35 +152,47 @@ static bool is_full(const struct node_info *node) {
     return node->is_up && node->unready_code == REASON_DISK_FULL;
 }
 
-/* Whether most of the shard's voters have full disks; marks those in `is_cause`. Without placement
- * every shard has the voters in `voters`. */
-static bool is_unwritable(const struct cluster_info *cluster, unsigned shard, const bool *voters,
+/* Whether full disks leave too few voters that can store a write; marks them in `is_cause`. */
+static bool is_unwritable(const struct cluster_info *cluster, unsigned shard, const bool *is_absent,
                           bool *is_cause) {
     unsigned full[INFO_NODES];
     unsigned n_full = 0;
+    unsigned n_absent = 0;
+    unsigned n_exhausted = 0;
     unsigned n = 0;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct member_info *member = cluster_member(cluster, shard, cluster->nodes[i].id);
-        bool votes = voters != NULL ? voters[i] : member != NULL && member->votes;
+        bool votes = member != NULL && member->votes;
         n += votes;
-        if (votes && is_full(&cluster->nodes[i])) {
+        n_absent += votes && is_absent[i];
+        if (votes && !is_absent[i] && is_full(&cluster->nodes[i])) {
             full[n_full++] = i;
+            n_exhausted +=
+                cluster->nodes[i].disk_free_bytes < cluster->nodes[i].disk_reserve_bytes / 2;
         }
     }
-    for (unsigned i = 0; i < n_full && 2 * n_full > n; i++) {
+    /* A full follower goes on storing entries until half of min_free_disk is left. */
+    bool is_blocked =
+        (n_full > 0 && 2 * n_full >= n) || (n_exhausted > 0 && 2 * (n_exhausted + n_absent) >= n);
+    for (unsigned i = 0; i < n_full && is_blocked; i++) {
         is_cause[full[i]] = true;
     }
-    return 2 * n_full > n;
+    return is_blocked;
 }
 
 /* With placement, a full node may block no shard, so judge_node() still reports it. */
-static void judge_disks(struct judging *judging, const bool *votes) {
+static void judge_disks(struct judging *judging) {
     const struct cluster_info *cluster = judging->cluster;
     bool is_cause[INFO_NODES] = {false};
     struct numbers shards = {0};
     struct numbers full = {0};
+    bool is_absent[INFO_NODES] = {false};
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        is_absent[i] = !is_running(cluster, node) || is_refused(cluster, node->id);
+    }
     for (unsigned i = 0; i < cluster->n_shards; i++) {
-        if (is_unwritable(cluster, i, judging->replicas == 0 ? votes : NULL, is_cause)) {
+        if (is_unwritable(cluster, i, is_absent, is_cause)) {
             shards.list[shards.n++] = i;
         }
     }
@@ -179,13 +226,13 @@ const char *cluster_node_state(const struct cluster_info *cluster, const struct 
     if (node->is_up) {
         return cluster_node_is_ready(cluster, node) ? "up" : "not ready";
     }
-    return cluster_reaches(cluster, node->id) ? "unresponsive" : "down";
+    return is_running(cluster, node) ? "unresponsive" : "down";
 }
 
 static void judge_node(struct judging *judging, const struct node_info *node) {
     if (!node->is_up) {
-        bool is_connected = cluster_reaches(judging->cluster, node->id);
-        if (!judging->is_leaderless || is_connected) {
+        bool is_connected = is_running(judging->cluster, node);
+        if (!judging->is_blamed[node - judging->cluster->nodes] || is_connected) {
             FOUND(judging, HEALTH_DEGRADED,
                   is_connected ? REASON_NODE_UNRESPONSIVE : REASON_NODE_DOWN, .node = node->id,
                   .nodes = {&node->id, 1, false}, .detail = node->reason,
@@ -204,6 +251,22 @@ static void judge_node(struct judging *judging, const struct node_info *node) {
         bool moves = judging->replicas > 0 && node->order_empties_node;
         FOUND(judging, moves ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_MEMBERSHIP_CHANGE,
               .node = node->id, .detail = node->order);
+    }
+}
+
+static void judge_drain(struct judging *judging, uint64_t id) {
+    struct numbers shards = {0};
+    if (!cluster_is_draining(judging->cluster, id)) {
+        return;
+    }
+    for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
+        const struct member_info *member = cluster_known_member(judging->cluster, i, id);
+        if (member != NULL && member->votes) {
+            shards.list[shards.n++] = i;
+        }
+    }
+    if (shards.n > 0) {
+        FOUND(judging, HEALTH_GOOD, REASON_NODE_DRAINING, .node = id, .shards = ids_of(&shards));
     }
 }
 
@@ -380,7 +443,8 @@ static void judge_replicas(struct judging *judging, const struct node_info *node
         FOUND(judging, HEALTH_DEGRADED, REASON_NODE_LEARNER, .node = node->id, .count = n_voteless,
               .total = cluster->n_shards);
     }
-    if (n_behind > 0) {
+    /* A node that is down is not catching up, and is already reported. */
+    if (n_behind > 0 && (node->is_up || cluster_reaches(cluster, node->id))) {
         FOUND(judging, HEALTH_DEGRADED, REASON_NODE_LAGGING, .node = node->id, .count = n_behind,
               .total = cluster->n_shards, .entries = worst,
               .is_of_read_replica = judging->is_of_reader);
@@ -622,12 +686,13 @@ static enum health judge(const struct cluster_info *cluster, const struct health
     judge_leaders(&judging, votes);
     judge_corrupt_shards(&judging);
     judge_leader_changes(&judging);
-    judge_disks(&judging, votes);
+    judge_disks(&judging);
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
         judging.is_of_reader = counts[i] && !votes[i];
         if (counts[i]) {
             judge_node(&judging, node);
+            judge_drain(&judging, node->id);
             judge_replicas(&judging, node);
             judge_corrupt_replicas(&judging, node);
         } else if (!question->is_about_members) {

@@ -110,6 +110,24 @@ const struct member_info *cluster_known_member(const struct cluster_info *cluste
     return find_member(known_members(cluster, shard), id);
 }
 
+bool cluster_knows_members(const struct cluster_info *cluster, unsigned shard) {
+    return known_members(cluster, shard) != NULL;
+}
+
+/* Shard 0 records drains, so the node with its best replica knows them. */
+bool cluster_is_draining(const struct cluster_info *cluster, uint64_t id) {
+    const struct shard_info *root = cluster_best_replica(cluster, 0);
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        for (unsigned k = 0; k < node->n_draining && node_info_shard(node, 0) == root; k++) {
+            if (node->draining[k] == id) {
+                return node->replicas > 0;
+            }
+        }
+    }
+    return false;
+}
+
 const struct shard_info *cluster_best_replica(const struct cluster_info *cluster, unsigned shard) {
     const struct node_info *leader = cluster_leader(cluster, shard);
     const struct shard_info *best = leader != NULL ? node_info_shard(leader, shard) : NULL;
@@ -252,10 +270,18 @@ bool cluster_reaches(const struct cluster_info *cluster, uint64_t id) {
     return false;
 }
 
+/* A replica that does not vote never campaigns, so it goes on naming a leader that is long gone. */
+static uint64_t witnessed_leader(const struct shard_info *witness) {
+    return strcmp(witness->role, "standby") == 0 || strcmp(witness->role, "reader") == 0
+               ? 0
+               : witness->leader;
+}
+
 bool cluster_has_unseen_leader(const struct cluster_info *cluster, unsigned shard) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        uint64_t leader =
-            cluster->nodes[i].is_up ? node_info_shard(&cluster->nodes[i], shard)->leader : 0;
+        uint64_t leader = cluster->nodes[i].is_up
+                              ? witnessed_leader(node_info_shard(&cluster->nodes[i], shard))
+                              : 0;
         for (unsigned k = 0; k < cluster->n_nodes; k++) {
             const struct node_info *node = &cluster->nodes[k];
             if (node->id == leader && !node->is_up && cluster_reaches(cluster, leader)) {
@@ -271,7 +297,7 @@ static bool expects_to_lead(const struct shard_info *witness, const struct node_
     const struct shard_info *own = node_info_shard(node, shard);
     bool is_outdated = own->term < witness->term ||
                        (own->term == witness->term && strcmp(own->role, "candidate") == 0);
-    return witness->successor == node->id || (witness->leader == node->id && is_outdated);
+    return witness->successor == node->id || (witnessed_leader(witness) == node->id && is_outdated);
 }
 
 bool cluster_is_changing_leader(const struct cluster_info *cluster, unsigned shard) {

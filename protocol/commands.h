@@ -375,8 +375,9 @@ COMMAND("once", -2, VERB_WRITE | VERB_CONTROL | VERB_OWN | VERB_CONNECTION, NO_K
         "OPEN [TTL milliseconds] | CLOSE session | session number [DONE number] command [arg ...]",
         "Executes an idempotent write, which takes effect once even if it is retried",
         RUNS(verb_once))
-/* session, lifetime in milliseconds : its id as text */
-WRITE(ONCE_OPEN, 23, GROWS | ALONE, 0, "sn", apply_once_open)
+/* session, lifetime in milliseconds : its id as text. It lacks GROWS so that a new client can
+ * delete keys on a nearly full disk; the number of sessions is limited. */
+WRITE(ONCE_OPEN, 23, ALONE, 0, "sn", apply_once_open)
 /* session : 1 or 0 */
 WRITE(ONCE_CLOSE, 24, ALONE, 0, "s", apply_once_close)
 /* session, sequence, lowest sequence not done (0: as it was), nested write of the same project :
@@ -414,7 +415,7 @@ COMMAND("project|hotkeys", -2, VERB_OWN, NO_KEYS, SERVER, "[count]",
 COMMAND("project|info", -2, VERB_READONLY | VERB_OWN, NO_KEYS, SERVER, "[name [RATE]]",
         "Returns a project's key count, size, quota and shard", RUNS(verb_project_info))
 COMMAND("project|list", -2, VERB_READONLY | VERB_SERVICE | VERB_SETTLED | VERB_OWN, NO_KEYS, SERVER,
-        "[CURSOR cursor] [COUNT count] [PARTIAL]", "Iterates over the names of all projects",
+        "[CURSOR cursor] [COUNT count] [SHARD shard] [PARTIAL]", "Iterates over the names of all projects",
         RUNS(verb_project_list))
 COMMAND("project|set-quota", 4, VERB_WRITE | VERB_ADMIN | VERB_OWN | VERB_PLATFORM, NO_KEYS, SERVER,
         "name bytes", "Sets how many bytes of keys and values a project may hold",

@@ -174,6 +174,8 @@ static void parse_health(struct node_info *node, struct slice name, struct slice
         node->unready_code = reason_of(node->unready);
     } else if (is(name, "outage")) {
         node->can_serve = is(value, "partial");
+    } else if (is(name, "draining") && node->n_draining < INFO_NODES) {
+        node->n_draining += parse_numbered(value, "node", &node->draining[node->n_draining]);
     } else if (is(name, "order")) {
         copy_words(node->order, sizeof node->order, value);
         struct slice verb = slice_cut(&value, ' ');

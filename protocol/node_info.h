@@ -106,6 +106,8 @@ struct node_info {
     uint64_t archive_age_s;
     unsigned n_troubles;
     struct trouble_info troubles[INFO_TROUBLES];
+    unsigned n_draining;
+    uint64_t draining[INFO_NODES]; /* the nodes whose replicas must move away */
     unsigned n_links;
     struct link_info links[INFO_NODES];
     unsigned n_told;
@@ -160,6 +162,10 @@ const struct member_info *cluster_known_member(const struct cluster_info *cluste
                                                uint64_t id);
 /* Returns the leader's replica, or else the most advanced one that is up, or NULL. */
 const struct shard_info *cluster_best_replica(const struct cluster_info *cluster, unsigned shard);
+/* Whether any report lists the members of the shard. */
+bool cluster_knows_members(const struct cluster_info *cluster, unsigned shard);
+/* Whether the node is drained or being removed, in a cluster with replica placement. */
+bool cluster_is_draining(const struct cluster_info *cluster, uint64_t id);
 /* Whether the node is ready, or lacks only shards whose outage is not its fault. */
 bool cluster_node_is_ready(const struct cluster_info *cluster, const struct node_info *node);
 /* Voters that each shard is to have; 0: the cluster is not placed, every node has every shard. */

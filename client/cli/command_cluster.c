@@ -507,9 +507,21 @@ static void print_wait(struct cli *cli, const struct cluster_info *cluster, int6
     cli_json_close(cli);
 }
 
+/* The nodes may all be starting. cluster_gather() reports an error that outlasts the deadline. */
+static void wait_reachable(const struct cli *cli, int64_t deadline_ms) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("TOPOLOGY")};
+    while (!cli_interrupted &&
+           (int64_t)clock_monotonic_ms() + cli->connection.timeout_ms < deadline_ms &&
+           cli_exit_code(ikv_node_command(cli->client, NULL, 2, words, 0, NULL)) ==
+               EXIT_UNREACHABLE) {
+        sleep_ms(LOOK_MS);
+    }
+}
+
 static int wait_healthy(struct cli *cli, int64_t within_ms) {
     int64_t began_ms = (int64_t)clock_monotonic_ms();
     for (;;) {
+        wait_reachable(cli, began_ms + within_ms);
         struct cluster_info cluster;
         int code = cluster_gather(cli, &cluster);
         bool over = code != EXIT_OK || (int64_t)clock_monotonic_ms() >= began_ms + within_ms ||

@@ -52,6 +52,8 @@ static void capture_node(struct observer *observer, uint64_t id) {
                                .is_unrecognized = known != peer->handshake.incarnation,
                                .handshake = peer->handshake,
                                .heard_ms = peer->heard_ms,
+                               .is_refused =
+                                   peer_refusal_is_current(&peer->refused, observer->view.now_ms),
                                .refused_directory = peer->refused_directory,
                                .report = buffer_slice(&peer->report),
                                .timer = peer->timer,

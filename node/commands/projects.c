@@ -250,6 +250,7 @@ struct list_step {
     uint64_t found;
     struct buffer names; /* as the reply will have them */
     bool is_partial;
+    bool is_one_shard;
     struct shard_set leaderless; /* empty unless `is_partial` */
     struct shard_set skipped;
 };
@@ -322,7 +323,7 @@ static void list_again(struct list_step *step, const struct session *session, st
 static void list_next_shard(struct list_step *step, const struct session *session,
                             struct buffer *out) {
     step->shard++;
-    if (!skip_leaderless(step, session)) {
+    if (step->is_one_shard || !skip_leaderless(step, session)) {
         write_list(step, 0, out);
     } else if (step->wanted == 0) {
         write_list(step, cursor_at(session, step->shard, 0), out);
@@ -344,7 +345,7 @@ static bool gather_list(struct call_step *base, struct session *session,
     if (result->kind != RESULT_ARRAY) {
         return false;
     }
-    if (knows_more_shards(session, result)) {
+    if (!step->is_one_shard && knows_more_shards(session, result)) {
         list_again(step, session, out);
         return true;
     }
@@ -372,20 +373,41 @@ static bool gather_list(struct call_step *base, struct session *session,
 struct list_options {
     int64_t cursor;
     int64_t count;
+    int64_t shard; /* -1: all shards */
     bool is_partial;
 };
 
+static int64_t *list_option(struct list_options *options, struct slice name) {
+    return slice_equal_nocase(name, "CURSOR")  ? &options->cursor
+           : slice_equal_nocase(name, "COUNT") ? &options->count
+           : slice_equal_nocase(name, "SHARD") ? &options->shard
+                                               : NULL;
+}
+
+static bool check_list_shard(struct call *call, const struct list_options *options) {
+    unsigned n_shards = slot_map_shards(session_slots(call->session));
+    if (options->is_partial) {
+        call_syntax_error(call);
+    } else if (options->shard >= n_shards) {
+        call_error(call, "ERR", "SHARD must be from 0 to %u", n_shards - 1);
+    } else if (options->cursor != 0 && options->cursor >> CURSOR_PROJECT_BITS != options->shard) {
+        call_error(call, "ERR", "invalid cursor");
+    } else {
+        return true;
+    }
+    return false;
+}
+
 static bool parse_list(struct call *call, struct list_options *options) {
-    *options = (struct list_options){.count = LIST_COUNT_DEFAULT};
+    *options = (struct list_options){.count = LIST_COUNT_DEFAULT, .shard = -1};
     options->is_partial = slice_equal_nocase(call->argv[call->argc - 1], "PARTIAL");
     unsigned end = call->argc - options->is_partial;
     for (unsigned i = 2; i < end; i += 2) {
-        bool is_cursor = slice_equal_nocase(call->argv[i], "CURSOR");
-        if (i + 1 == end || (!is_cursor && !slice_equal_nocase(call->argv[i], "COUNT"))) {
+        int64_t *field = list_option(options, call->argv[i]);
+        if (i + 1 == end || field == NULL) {
             call_syntax_error(call);
             return false;
         }
-        int64_t *field = is_cursor ? &options->cursor : &options->count;
         if (!call_parse_integer(call, call->argv[i + 1], 0, field)) {
             return false;
         }
@@ -411,7 +433,7 @@ static bool parse_list(struct call *call, struct list_options *options) {
 
 void verb_project_list(struct call *call) {
     struct list_options options;
-    if (!parse_list(call, &options)) {
+    if (!parse_list(call, &options) || (options.shard >= 0 && !check_list_shard(call, &options))) {
         return;
     }
     struct list_step *step = mem_zalloc(1, sizeof *step);
@@ -419,7 +441,10 @@ void verb_project_list(struct call *call) {
     step->base.done = gather_list;
     step->base.release = release_list;
     step->base.blocks = true;
-    step->shard = (unsigned)(cursor >> CURSOR_PROJECT_BITS);
+    step->is_one_shard = options.shard >= 0;
+    step->base.is_eventual = step->is_one_shard;
+    step->shard =
+        step->is_one_shard ? (unsigned)options.shard : (unsigned)(cursor >> CURSOR_PROJECT_BITS);
     step->wanted = (uint64_t)options.count;
     step->is_partial = options.is_partial;
     const struct status *status = step->is_partial ? session_status(call->session) : NULL;

@@ -588,7 +588,9 @@ static void place_send_step(struct reply_place *place) {
                             .shard = step->shard,
                             .is_write = step->is_write,
                             .after_writes = !step->is_write && session->writes > 0,
-                            .level = step->is_local ? READ_SESSION : READ_LINEARIZABLE,
+                            .level = step->is_eventual ? READ_EVENTUAL
+                                     : step->is_local  ? READ_SESSION
+                                                       : READ_LINEARIZABLE,
                             .needs_feed = step->needs_feed,
                             .is_modest = session_op_is_modest,
                             .client = session->id,

@@ -38,8 +38,9 @@ struct call_step {
     /* Reads only: this node answers it, as soon as it has applied what the session has seen. Else
      * the leader does. */
     bool is_local;
-    bool needs_feed; /* see op.needs_feed */
-    uint64_t new_id; /* of the token or credential that it creates, for the audit log */
+    bool is_eventual; /* any replica may answer, even without a quorum */
+    bool needs_feed;  /* see op.needs_feed */
+    uint64_t new_id;  /* of the token or credential that it creates, for the audit log */
 
     /* By call_step_prepare(). */
     struct buffer command;

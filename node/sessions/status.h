@@ -33,9 +33,10 @@ struct status_node {
     struct config_address client;
     struct config_address peer;
     bool is_reader;
-    bool is_leaving; /* it is being removed, or is not a member */
-    bool connected;  /* the link to it is up; true for this node itself */
-    bool is_blank;   /* as it said, its data directory was never part of a cluster */
+    bool is_leaving;  /* it is being removed, or is not a member */
+    bool is_draining; /* its replicas must move away, after a drain or before a removal */
+    bool connected;   /* the link to it is up; true for this node itself */
+    bool is_blank;    /* as it said, its data directory was never part of a cluster */
     char release[PEER_RELEASE_SIZE]; /* empty: not known */
     uint64_t queued_bytes;           /* wait to be sent to it */
     /* Where it serves HTTP to those who reach this node, such as https://10.0.0.1:7301; empty: it

@@ -316,6 +316,8 @@ static void gather_nodes(struct collector *collector) {
         to->peer = config->nodes[i].peer;
         to->is_reader = registry_is_reader(collector->registry, id);
         to->is_leaving = is_leaving(collector, id);
+        const struct placement_node *placed = placement_find(locator_map(collector->locator), id);
+        to->is_draining = placed != NULL && placed->fate != PLACEMENT_STAYS;
         to->connected = is_self || registry_is_connected(collector->registry, id);
         to->queued_bytes =
             is_self ? 0 : peers_queued_bytes(registry_peers(collector->registry), id);

@@ -19,7 +19,6 @@ enum {
     BUSY_MS = 5000, /* between two lists of hot keys */
     NEWS_MS = 250,  /* the minimum interval with many shards, whose leaders change by the hundred */
     MEMBERS_END = PEER_HEADER_MAX - 128 * 1024, /* leaves space for the rest of a report */
-    REFUSAL_LASTS_MS = 5000                     /* a refused peer reconnects every second */
 };
 
 struct health {
@@ -80,10 +79,10 @@ static void put_refusals(const struct health *health, uint64_t now_ms, struct bu
     for (unsigned i = 0; i < health->local->config->n_nodes; i++) {
         uint64_t id = health->local->config->nodes[i].id;
         const struct peer_record *peer = registry_get(health->registry, id);
-        if (peer->refused.reason[0] != '\0' && now_ms < peer->refused.at_ms + REFUSAL_LASTS_MS) {
+        if (peer_refusal_is_current(&peer->refused, now_ms)) {
             put_line(out, "refuses:%" PRIu64 " %s", id, peer->refused.reason);
         }
-        if (peer->refuses.reason[0] != '\0' && now_ms < peer->refuses.at_ms + REFUSAL_LASTS_MS) {
+        if (peer_refusal_is_current(&peer->refuses, now_ms)) {
             put_line(out, "refused_by:%" PRIu64 " %s", id, peer->refuses.reason);
         }
     }
@@ -184,6 +183,11 @@ void health_write_report(const struct health *health, const struct status *statu
     health_console_url(health->local->config, console);
     put_readiness(status, out);
     put_line(out, "order:%s", status->order);
+    for (unsigned i = 0; i < status->n_nodes; i++) {
+        if (status->nodes[i].is_draining) {
+            put_line(out, "draining:node%" PRIu32, status->nodes[i].id);
+        }
+    }
     put_refusals(health, status->taken_ms, out);
     for (size_t i = 0; i < sizeof info_sections / sizeof info_sections[0]; i++) {
         info_write(out, status, info_sections[i]);

@@ -5,11 +5,11 @@ import json
 import os
 import shutil
 
-from harness.case import long
+from harness.case import big, long
 from harness.cli import LOCAL, NO, UNREACHABLE
 from harness.cluster import Options, run_server
 from harness.wait import wait_for
-from test_archive import metric
+from test_archive import Archiver, metric
 from test_backup_places import HOUR, Places
 from test_placement import PROJECTS, Placed, fill
 
@@ -38,6 +38,37 @@ class PartialBackupTest(Places, Placed):
     def states(self, conf):
         return [backup["state"] for backup in self.listed(conf)]
 
+    def lose_shard_0(self, cluster, voters):
+        """Kills two of its voters, and returns all shards that lose their quorum."""
+        pairs = map(set, itertools.combinations(voters[0], 2))
+        dead = min(pairs, key=lambda pair: sum(pair <= nodes for nodes in voters.values()))
+        lost = [shard for shard, nodes in voters.items() if dead <= nodes]
+        for number in dead:
+            cluster[number].kill()
+
+        def leaderless():
+            shards = self.json("cluster", "status", expect=None)["shards"]
+            return [number for number, shard in enumerate(shards) if not shard["leader"]]
+
+        wait_for(lambda: leaderless() == lost, "the outage", 60, 0.3)
+        return lost
+
+    @big
+    def test_an_archive_that_begins_during_an_outage_has_a_partial_base(self):
+        cluster = self.make_placed("abcde", segment_size="4MiB").start()
+        voters = self.settle(cluster)
+        self.use(cluster)
+        lost = self.lose_shard_0(cluster, voters)
+        served = PROJECTS[min(set(voters) - set(lost))]
+        self.run_cli("--project", served, "set", "k", "backed up")
+        os.mkdir(self.path("all"))
+        conf = self.configure(target=self.path("all"))
+        Archiver(self, cluster, conf)
+        wait_for(lambda: self.states(conf) == ["partial"], "the base backup", 120, 0.5)
+        self.run_cli("--project", served, "set", "k", "archived")
+        node = cluster.running()[0]
+        wait_for(lambda: self.restored(node, conf, served) == {"archived"}, "the archive", 60, 1)
+
     @long
     def test_an_outage_that_includes_shard_0(self):
         cluster = self.make_placed("abcde").start()
@@ -49,18 +80,8 @@ class PartialBackupTest(Places, Placed):
         self.timer(conf)
         self.age_backups(cluster, 72 * HOUR)
         self.write_everywhere(cluster, voters, "new")
-        pairs = map(set, itertools.combinations(voters[0], 2))
-        dead = min(pairs, key=lambda pair: sum(pair <= nodes for nodes in voters.values()))
-        lost = [shard for shard, nodes in voters.items() if dead <= nodes]
-        for number in dead:
-            cluster[number].kill()
+        lost = self.lose_shard_0(cluster, voters)
         node = cluster.running()[0]
-
-        def leaderless():
-            shards = self.json("cluster", "status", expect=None)["shards"]
-            return [number for number, shard in enumerate(shards) if not shard["leader"]]
-
-        wait_for(lambda: leaderless() == lost, "the outage", 60, 0.3)
         for _ in range(2):
             self.assertIn("the backup is partial", self.timer(conf, expect=UNREACHABLE).err)
             self.assertEqual(self.states(conf), ["proved", "partial"])

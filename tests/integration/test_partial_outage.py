@@ -2,8 +2,9 @@
 
 import itertools
 import json
+import socket
 
-from harness.cli import invoke_kv
+from harness.cli import UNREACHABLE, CliTest, invoke_kv
 from harness.wait import require, wait_for
 from test_metrics import get
 from test_placement import PROJECTS, Placed
@@ -40,6 +41,9 @@ class PartialOutageTest(Placed):
             page = json.loads(get(node, "/api/v1/projects?partial=true")[2])
             require(page.get("unavailable_shards") == lost, page)
             require({project["name"] for project in page["projects"]} == set(served), page)
+            for shard in lost:
+                page = json.loads(get(node, f"/api/v1/projects/names?shard={shard}")[2])
+                require(page == {"names": [PROJECTS[shard]], "more": False}, page)
             return view
 
         views = wait_for(lambda: list(map(check, cluster.running())), "a partial outage", 60, 0.3)
@@ -65,3 +69,14 @@ class PartialOutageTest(Placed):
             return [node["state"] for node in json.loads(out)["nodes"]]
 
         wait_for(lambda: states() == ["up"] * 3, "three nodes that are up")
+
+
+class WaitHealthyTest(CliTest):
+    def test_the_wait_outlasts_a_time_when_no_node_answers(self):
+        cluster = self.make_cluster(1, shards=1)
+        self.use(cluster)
+        with socket.create_server(("127.0.0.1", cluster[1].port)):
+            waiting = self.spawn("-t", "3s", "cluster", "status", "--wait-healthy")
+            self.run_cli("-t", "4s", "cluster", "status", expect=UNREACHABLE)
+        cluster.start()
+        self.assertEqual(waiting.communicate(timeout=90), (b"healthy\n", b""))

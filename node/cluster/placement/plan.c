@@ -8,7 +8,8 @@
 
 enum { PLAN_MOVES = 512 };
 
-static void find_obstacle(const struct placement *map, struct reason *why) {
+static void find_obstacle(const struct cluster_view *view, const struct placement *map,
+                          struct reason *why) {
     for (unsigned k = 0; k < map->n_shards && why->code == REASON_NONE; k++) {
         if (map->shards[k].leader == 0) {
             *why = (struct reason){.code = REASON_PLAN_NEEDS_LEADER, .shard = k};
@@ -16,11 +17,26 @@ static void find_obstacle(const struct placement *map, struct reason *why) {
     }
     for (unsigned i = 0; i < map->n_nodes && why->code == REASON_NONE; i++) {
         if (map->nodes[i].health == PLACEMENT_AWAY) {
-            *why = (struct reason){.code = REASON_PLAN_NODE_DOWN, .node = map->nodes[i].id};
+            bool is_refused = view_node(view, map->nodes[i].id)->is_refused;
+            *why = (struct reason){.code = is_refused ? REASON_PLAN_NODE_REFUSED
+                                                      : REASON_PLAN_NODE_DOWN,
+                                   .node = map->nodes[i].id};
         }
     }
     if (why->code == REASON_NONE && placement_takers(map, 0) < placement_wanted(map)) {
         *why = (struct reason){.code = REASON_PLAN_NEEDS_NODES, .limit = placement_wanted(map)};
+    }
+}
+
+/* With enough nodes up and no move planned, only disk space can keep replicas where they must not
+ * stay. */
+static void find_stranded(const struct placement *map, struct reason *why) {
+    for (unsigned i = 0; i < map->n_nodes && why->code == REASON_NONE; i++) {
+        const struct placement_node *node = &map->nodes[i];
+        if ((node->fate != PLACEMENT_STAYS || node->health == PLACEMENT_LOST) &&
+            !shard_set_is_empty(&node->shards)) {
+            *why = (struct reason){.code = REASON_PLAN_NEEDS_SPACE, .node = node->id};
+        }
     }
 }
 
@@ -131,7 +147,7 @@ void plan_write(const struct cluster_view *view, const struct archive *archive, 
     if (is_placed && !view->hears_root) {
         why = (struct reason){.code = REASON_PLAN_STALE, .node = view->self};
     } else if (!placement_setting_waits(view, &why) && is_placed) {
-        find_obstacle(map, &why);
+        find_obstacle(view, map, &why);
     }
     if (why.code == REASON_NONE && view->is_started) {
         unarchived_explain_delay(archive, view, &why);
@@ -143,6 +159,9 @@ void plan_write(const struct cluster_view *view, const struct archive *archive, 
     }
     bool is_complete = !is_placed || add_planned(&moves, map);
     bool is_splitting = slot_map_open_split(view->slots) != NULL;
+    if (is_placed && is_complete && !is_splitting && moves.n == 0) {
+        find_stranded(map, &why);
+    }
     resp_write_map(out, 4U + !is_complete + is_splitting, version);
     resp_write_number_field(out, "replicas", placement_replicas(view->map));
     reason_format(&why, why.code != REASON_NONE, waits, sizeof waits);

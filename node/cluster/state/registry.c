@@ -109,6 +109,11 @@ void registry_reload(struct registry *registry) {
     }
 }
 
+bool peer_refusal_is_current(const struct peer_refusal *refusal, uint64_t now_ms) {
+    enum { LASTS_MS = 5000 }; /* a refused peer reconnects every second */
+    return refusal->reason[0] != '\0' && now_ms < refusal->at_ms + LASTS_MS;
+}
+
 void peer_refusal_set(struct peer_refusal *refusal, const char *reason) {
     refusal->at_ms = clock_monotonic_ms();
     snprintf(refusal->reason, sizeof refusal->reason, "%s", reason);

@@ -52,6 +52,8 @@ const struct node_info *registry_report(struct registry *registry, uint64_t node
 /* Applies a changed node list. */
 void registry_reload(struct registry *registry);
 void peer_refusal_set(struct peer_refusal *refusal, const char *reason);
+/* Whether the refusal is still being repeated, which shows that both nodes are running. */
+bool peer_refusal_is_current(const struct peer_refusal *refusal, uint64_t now_ms);
 
 /* Sets the transport, which is NULL again once it is closed. */
 void registry_attach(struct registry *registry, struct peers *peers);

@@ -55,6 +55,7 @@ struct view_node {
     uint64_t id;
     bool is_connected; /* always true for this node */
     bool is_reader;
+    bool is_refused;                /* it keeps connecting, and this node keeps refusing it */
     bool is_unrecognized;           /* this node remembers a different data directory for it */
     bool has_unarchived;            /* see unarchived_delays_removal(); set at the root's leader */
     struct peer_identity handshake; /* the latest accepted one, or zero */

@@ -80,8 +80,9 @@ static void take_health(struct view *view, struct slice reply) {
 
 static void put_problem(void *data, const struct health_problem *problem) {
     const struct reason *reason = problem->reason;
-    bool are_nodes_down = reason->code == REASON_QUORUM_LOST || reason->code == REASON_NODE_DOWN ||
-                          reason->code == REASON_NODE_UNRESPONSIVE;
+    bool are_nodes_down =
+        reason->code == REASON_QUORUM_LOST || reason->code == REASON_QUORUM_REFUSED ||
+        reason->code == REASON_NODE_DOWN || reason->code == REASON_NODE_UNRESPONSIVE;
     json_open(data, NULL, '{');
     json_put_text(data, "severity", problem->is_critical ? "critical" : "warning");
     reason_put_json(reason, data);
@@ -195,6 +196,9 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
     }
     put_addresses(out, http, node->id);
     json_put_bool(out, "up", node->is_up);
+    if (cluster_is_draining(&view->cluster, node->id)) {
+        json_put_bool(out, "draining", true);
+    }
     json_put_optional(out, "heard_ms", member->heard_ms >= 0, (uint64_t)member->heard_ms);
     json_put_bool(out, "ready", cluster_node_is_ready(&view->cluster, node));
     put_reasons(out, member->report, false);
@@ -403,6 +407,7 @@ static const struct api_field of_node[] = {
     API_ALWAYS("address", API_TEXT),
     API_OR_NULL("url", API_TEXT),
     API_ALWAYS("up", API_FLAG),
+    API_FIELD("draining", FLAG, "true if the node is drained or being removed"),
     API_OR_NULL("heard_ms", API_NUMBER),
     API_ALWAYS("ready", API_FLAG),
     API_FIELD("reasons", LIST, "why the node is not ready", .is_needed = true),

@@ -209,6 +209,29 @@ static bool list_projects(struct exchange *exchange) {
     return is_good;
 }
 
+static bool list_shard(struct exchange *exchange) {
+    struct api_word shard, limit;
+    struct slice reply;
+    const struct slice argv[] = {
+        slice_of("PROJECT"), slice_of("LIST"),
+        slice_of("SHARD"),   api_number(&shard, api_asked(exchange, "shard")->number),
+        slice_of("COUNT"),   api_number(&limit, api_asked(exchange, "limit")->number)};
+    if (!api_connect(exchange) || !api_ask(exchange, 6, argv, &reply)) {
+        return false;
+    }
+    struct buffer *out = api_json(exchange);
+    (void)reply_next(&reply);
+    json_open(out, NULL, '{');
+    json_put_bool(out, "more", !slice_equal(reply_next(&reply).text, slice_of("0")));
+    json_open(out, "names", '[');
+    for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
+        json_put_words(out, NULL, reply_next(&reply).text);
+    }
+    json_close(out, ']');
+    json_end_line(out);
+    return true;
+}
+
 static bool get_project(struct exchange *exchange) {
     return api_connect(exchange) && answer_project(exchange, api_asked(exchange, "name")->text);
 }
@@ -383,6 +406,10 @@ static const struct api_field projects_answer[] = {
               "the unavailable shards that were skipped because the request sets `partial`"),
     API_OR_NULL("next", API_TEXT),
     {.name = NULL}};
+static const struct api_field shard_answer[] = {
+    API_FIELD("names", LIST, "project names", .is_needed = true),
+    API_FIELD("more", FLAG, "whether `limit` cut the list short", .is_needed = true),
+    {.name = NULL}};
 static const struct api_field created_answer[] = {API_ALWAYS("name", API_TEXT),
                                                   API_FIELD("id", TEXT, "token ID"),
                                                   API_FIELD("token", TEXT, NULL),
@@ -416,6 +443,12 @@ static const struct api_route routes[] = {
                        "default_quota"),
                  API_FIELD("token", OBJECT, "also create a token", .may_be_null = true,
                            .members = of_token)}},
+    {"GET", "/projects/names", list_shard, API_SERVICE,
+     .help = "Lists the project names of one shard from any replica, even without a quorum",
+     .answer = shard_answer,
+     .query = {API_FIELD("shard", NUMBER, "shard number", .most = LIMIT_SHARDS - 1),
+               API_FIELD("limit", NUMBER, "maximum number of names", .least = 1, .most = LISTED,
+                         .initial = 100)}},
     {"GET", "/project", get_project, API_READER,
      .help = "Returns a project's size, quota and request rate", .answer = project_answer,
      .query = {API_FIELD("name", TEXT, "project name; optional with a project token")}},

@@ -296,6 +296,13 @@ TEST_WITH(a_leadership_transfer_is_not_an_outage, setup, NULL) {
     assert_int_equal(cluster_health(&cluster, &health_now, NULL, NULL), HEALTH_DOWN);
 }
 
+TEST_WITH(a_learner_that_names_a_deposed_leader_does_not_hide_an_outage, setup, NULL) {
+    says(1, "shard0:role=candidate,leader=0,term=4\r\n");
+    says(2, "shard0:role=candidate,leader=0,term=4\r\n");
+    says(3, "shard0:role=standby,leader=1,term=4\r\n");
+    assert_health(HEALTH_DOWN, &health_now, "!shard 0 is unavailable: no leader is elected\n");
+}
+
 TEST_WITH(silence, setup, NULL) {
     nodes[2].is_up = false;
     says(1, "node3:connected=0\r\n");
