@@ -131,7 +131,7 @@ function Pages(props: { session: Session; page: Page; cluster: Loaded<Cluster | 
     if (session.project !== null) {
         return <KeysPage name={session.project} shown={undefined} session={session} />;
     }
-    return <ClusterPage loaded={props.cluster} />;
+    return <ClusterPage loaded={props.cluster} may_list={session.may.projects} />;
 }
 
 /** Around every page, also around the sign-in. */

@@ -99,6 +99,19 @@ export function plural(count: number, one: string, many = one + "s"): string {
     return `${number(count)} ${count === 1 ? one : many}`;
 }
 
+export function capitalized(text: string): string {
+    return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+const IDS_SHOWN = 8;
+
+/** "shard 1", "shards 1, 4 and 5", or the first few and "12 more". */
+export function numbered(noun: string, ids: number[]): string {
+    const rest = ids.length > IDS_SHOWN ? [`${ids.length - IDS_SHOWN} more`] : [];
+    const items = [...ids.slice(0, IDS_SHOWN).map(String), ...rest];
+    return `${noun}${ids.length === 1 ? "" : "s"} ${new Intl.ListFormat("en-GB").format(items)}`;
+}
+
 /** The time of day, with the date where it was another one. */
 export function clock(at_ms: number): string {
     const at = new Date(at_ms);

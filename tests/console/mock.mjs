@@ -76,7 +76,7 @@ const TROUBLES = {
         ...NO_TROUBLE, full: [1, 2], kind: "disk_full",
         problems: [
             {
-                code: "shards_read_only",
+                code: "shards_read_only", parameters: { shards: [0, 1, 2, 3, 4, 5, 6, 7] },
                 severity: "critical", text: "all shards are read-only: nodes 1 and 2 are low on disk space", down: [],
                 cure: "Free disk space, enlarge the disks, or delete keys.",
             },

@@ -4,10 +4,11 @@ import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 import { audit, button, close, open, sees } from "./browser.mjs";
-import { ask, nodes, set } from "./nodes.mjs";
+import { ask, kill, nodes, set } from "./nodes.mjs";
 
 const PROJECT = "shop";
 const ITS_SHARD = 1;
@@ -35,6 +36,13 @@ before(async () => {
     }
     throw new Error("the shards do not come to rest");
 });
+
+/** Saves build/console/NAME.png, and checks the page's accessibility. */
+async function capture(page, name) {
+    await page.evaluate(() => window.scrollTo(0, 0));
+    await page.screenshot({ path: fileURLToPath(new URL(`../../build/console/${name}.png`, import.meta.url)), fullPage: true });
+    assert.deepEqual(await audit(page, name), []);
+}
 
 async function openShards() {
     const page = await open(nodes()[0].url);
@@ -83,11 +91,36 @@ test("a drain is seen while it goes on", async () => {
     const drained = planned.find((node) => node.zone !== "rack-c" && node.votes.includes(ITS_SHARD))?.id;
     const page = await openShards();
     const drain = cluster("drain", `${drained}`);
-    await sees(page, "moving here");
+    await page.getByRole("progressbar", { name: `Drain of node ${drained}` }).waitFor();
+    await page.locator(".cluster:has(.verdict.good)").getByText("moving here").first().waitFor();
     await sees(page, /; \d+ moving/);
     await page.locator("code").getByText("invoke-kv cluster plan", { exact: true }).first().waitFor();
+    await capture(page, "draining");
     await drain;
+    await sees(page, "up, drained");
     await page.locator(`[data-node='${drained}']`).getByText("holds 1 of 6 shards, leads 0").waitFor();
     await sees(page, "The cluster is healthy");
+    await close(page);
+});
+
+test("an outage names its projects, and shows the size and the dead replicas of their shard", async () => {
+    planned = JSON.parse(await cluster("plan", "--json")).nodes;
+    // The busiest voter survives, so that some other shards keep their quorum.
+    const voters = planned.filter((node) => node.votes.includes(ITS_SHARD));
+    const dead = voters.sort((a, b) => b.votes.length - a.votes.length).slice(1);
+    const gateway = planned.find((node) => !node.votes.includes(ITS_SHARD))?.id ?? 0;
+    const { url } = nodes()[gateway - 1];
+    const page = await open(url);
+    dead.forEach(({ id }) => kill(id));
+    await sees(page, `Affected projects: ${PROJECT}`);
+    const row = page.locator("tr.leaderless").filter({ hasText: `${ITS_SHARD} no leader` });
+    await row.getByText(/^[\d.]+ MiB$/).waitFor();
+    await row.getByText("down").nth(1).waitFor();
+    await page.locator(`[data-node='${gateway}']`).getByText(/^shards \d.* and \d: no leader known$/).waitFor();
+    await capture(page, "partial-outage");
+    await page.goto(`${url}/#/projects`);
+    await sees(page, "The list lacks the unavailable shards");
+    await sees(page, `Affected projects: ${PROJECT}`);
+    await capture(page, "partial-projects");
     await close(page);
 });

@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
-import { audit, close } from "./browser.mjs";
+import { audit, close, sees } from "./browser.mjs";
 import { SITUATIONS, within } from "./situations.mjs";
 
 const PICTURES = join(dirname(fileURLToPath(import.meta.url)), "../../build/console");
@@ -28,3 +28,36 @@ for (const [name, situation] of Object.entries(SITUATIONS)) {
         });
     });
 }
+
+test("charts have a value axis, a legend and a colour for each node", async () => {
+    await within(SITUATIONS["all-well"], async (page) => {
+        await page.getByRole("img", { name: "Errors per second: peak 0", exact: true }).waitFor();
+        assert.deepEqual(await page.locator(".scale").first().locator("span").allTextContents(), ["6,000", "3,000", "0"]);
+        const lines = page.getByRole("img", { name: "Memory" }).locator(".line");
+        const strokes = await lines.evaluateAll((all) => all.map((line) => getComputedStyle(line).stroke));
+        const keys = page.getByRole("list", { name: "Legend" }).getByText(/^Node/);
+        assert.equal(new Set(strokes).size, 3);
+        assert.deepEqual(await keys.evaluateAll((all) => all.map((key) => getComputedStyle(key, "::before").borderTopColor)), strokes);
+        await close(page);
+    });
+});
+
+test("stale replicas and unknown sizes are shown, and similar problems are grouped", async () => {
+    const act = async (page, mock) => {
+        const cluster = mock.cluster();
+        cluster.state = "degraded";
+        cluster.shards[0].size_unknown = true;
+        cluster.nodes[0].reasons = [1, 2].map((id) => `shard ${id}: replica far behind: its state is 2${id} s old`);
+        cluster.nodes[0].reason_codes = ["replica_stale", "replica_stale"];
+        cluster.problems = [1, 2, 3].map((id) => ({ code: "node_lagging", severity: "warning", text: `node ${id} is behind`, cure: "Wait." }));
+        mock.cluster = () => cluster;
+        await page.reload();
+    };
+    await within({ act, answers: ["shards 1 and 2: replica far behind"] }, async (page) => {
+        await sees(page, /with at least .*: 2 of them need attention/);
+        await sees(page, "1 similar problem");
+        assert.equal(await page.getByRole("cell", { name: "unknown" }).count(), 2);
+        assert.deepEqual(await audit(page, "grouped"), []);
+        await close(page);
+    });
+});

@@ -32,6 +32,7 @@ export interface Problem {
     /** Reason codes. Nodes before feature level 4 send none. */
     code?: string;
     cause?: string;
+    parameters?: { node?: number; peer?: number; shards?: number[]; detail?: string };
     /** Nodes that are the cause, and do not answer. */
     down?: number[];
 }
@@ -48,6 +49,7 @@ export interface ClusterNode {
     address: string;
     url: string | null;
     up: boolean;
+    draining?: boolean;
     heard_ms: number | null;
     ready: boolean | null;
     reasons: string[] | null;
@@ -84,6 +86,7 @@ export interface Shard {
     term: number;
     keys: number | null;
     used_bytes: number | null;
+    size_unknown?: boolean;
     replicas: Replica[];
 }
 
@@ -169,6 +172,12 @@ export interface ProjectPage {
     projects: Project[];
     found: number;
     next: string | null;
+    unavailable_shards?: number[];
+}
+
+export interface ProjectNames {
+    names: string[];
+    more: boolean;
 }
 
 export interface Token {

@@ -21,15 +21,16 @@ interface Graph {
     is_one: boolean;
     say: (value: number) => string;
     is_bad?: boolean;
+    is_binary?: boolean;
 }
 
 const GRAPHS: Graph[] = [
     { title: "Requests per second", figure: "requests_per_second", fold: sum, is_one: true, say: rate },
     { title: "Errors per second", figure: "errors_per_second", fold: sum, is_one: true, say: rate, is_bad: true },
     { title: "Latency (p99)", figure: "latency_p99_us", fold: Math.max, is_one: true, say: latency },
-    { title: "Free disk (min)", figure: "disk_free_bytes", fold: Math.min, is_one: false, say: bytes },
-    { title: "Memory (max)", figure: "memory_bytes", fold: Math.max, is_one: false, say: bytes },
-    { title: "Shards with a leader", figure: "leads", fold: sum, is_one: false, say: number },
+    { title: "Free disk (min)", figure: "disk_free_bytes", fold: Math.min, is_one: false, say: bytes, is_binary: true },
+    { title: "Memory (max)", figure: "memory_bytes", fold: Math.max, is_one: false, say: bytes, is_binary: true },
+    { title: "Shards led (total)", figure: "leads", fold: sum, is_one: false, say: number },
 ];
 
 const BAD = ["down", "disk_full", "backup_failed", "archive_failed"];
@@ -65,12 +66,41 @@ function lineOf(points: Points, top: number): string {
     points.forEach((value, at) => {
         if (value !== null) {
             const x = (at / Math.max(1, points.length - 1)) * 100;
-            const y = HEIGHT - 1 - (value / top) * (HEIGHT - 3);
+            const y = HEIGHT * (1 - value / top);
             line += `${is_drawn ? "L" : "M"}${x.toFixed(2)} ${y.toFixed(2)}`;
         }
         is_drawn = value !== null;
     });
     return line;
+}
+
+/** Rounds the peak up so that the top of the axis and its half are whole, round values. */
+function axisTop(peak: number, is_binary: boolean): number {
+    const least = Math.max(2, peak);
+    const unit = is_binary ? 1024 ** Math.floor(Math.log2(least) / 10) : 1;
+    const decade = 10 ** Math.floor(Math.log10(least / unit));
+    const top = decade * ([1, 2, 4, 6, 8].find((step) => step * decade * unit >= least) ?? 10);
+    return unit * (is_binary && top >= 1000 ? 1024 : top);
+}
+
+/** Steps of the golden angle keep hues apart, and a node keeps its colour when others leave. */
+function colourOf(node: number): Record<string, string> {
+    return { "--hue": String(Math.round(112 + node * 137.5) % 360) };
+}
+
+function Legend({ history }: { history: History }): JSX.Element {
+    return (
+        <ul class="legend" aria-label="Legend">
+            <li>Whole cluster</li>
+            {history.nodes.map(({ id }) => (
+                <li key={id} class="of-node" style={colourOf(id)}>
+                    Node {id}
+                </li>
+            ))}
+            <li class="mark">Event</li>
+            <li class="mark bad">Incident</li>
+        </ul>
+    );
 }
 
 function GraphView(props: { graph: Graph; history: History; at: number; onAt: (at: number | null) => void }): JSX.Element {
@@ -79,38 +109,48 @@ function GraphView(props: { graph: Graph; history: History; at: number; onAt: (a
     const all = folded(lists, graph.fold);
     const count = all.length;
     const lines = graph.is_one ? [all] : lists;
-    const top = Math.max(1, ...lines.flat().map((value) => value ?? 0));
+    const peak = Math.max(0, ...lines.flat().map((value) => value ?? 0));
+    const top = axisTop(peak, graph.is_binary === true);
+    const label = (level: number): string => (level === 0 ? "0" : graph.say(level).replace(".0", ""));
     const value = all[at] ?? null;
     const placeOf = (at_ms: number): number => ((at_ms - history.from_ms) / history.step_ms / Math.max(1, count - 1)) * 100;
     return (
-        <figure
-            onPointerMove={(event) => {
-                const box = event.currentTarget.getBoundingClientRect();
-                props.onAt(Math.round(((event.clientX - box.left) / box.width) * (count - 1)));
-            }}
-            onPointerLeave={() => props.onAt(null)}
-        >
+        <figure>
             <figcaption>
                 {graph.title} <strong>{value === null ? "–" : graph.say(value)}</strong>
             </figcaption>
+            <div class="scale" aria-hidden="true">
+                {[top, top / 2, 0].map((level) => (
+                    <span key={level}>{label(level)}</span>
+                ))}
+            </div>
             <svg
-                class={graph.is_bad === true && top > 1 ? "graph bad" : "graph"}
+                class={graph.is_bad === true && peak > 1 ? "graph bad" : "graph"}
                 viewBox={`0 0 100 ${HEIGHT}`}
                 preserveAspectRatio="none"
                 role="img"
-                aria-label={`${graph.title}: up to ${graph.say(top)}`}
+                aria-label={`${graph.title}: ${all.every((point) => point === null) ? "no data" : `peak ${label(peak)}`}`}
+                onPointerMove={(event) => {
+                    const box = event.currentTarget.getBoundingClientRect();
+                    props.onAt(Math.round(((event.clientX - box.left) / box.width) * (count - 1)));
+                }}
+                onPointerLeave={() => props.onAt(null)}
             >
-                <path class="floor" d={`M0 ${HEIGHT - 0.5}h100`} />
+                <path class="floor" d={`M0 0h100M0 ${HEIGHT / 2}h100M0 ${HEIGHT}h100`} />
                 {history.marks.map((mark) => (
                     <path
                         key={`${mark.at_ms} ${mark.node} ${mark.kind}`}
                         class={BAD.includes(mark.kind) ? "mark bad" : "mark"}
-                        d={`M${placeOf(mark.at_ms).toFixed(2)} 0v${HEIGHT}`}
+                        d={`M${Math.max(0, Math.min(100, placeOf(mark.at_ms))).toFixed(2)} 0v${HEIGHT}`}
                     />
                 ))}
-                {lines.map((points, line) => (
-                    <path key={line} class="line" d={lineOf(points, top)} />
-                ))}
+                {graph.is_one ? (
+                    <path class="line" d={lineOf(all, top)} />
+                ) : (
+                    history.nodes.map((node) => (
+                        <path key={node.id} class="line of-node" style={colourOf(node.id)} d={lineOf(node[graph.figure], top)} />
+                    ))
+                )}
                 {at < count - 1 && <path class="moment" d={`M${((at / (count - 1)) * 100).toFixed(2)} 0v${HEIGHT}`} />}
             </svg>
         </figure>
@@ -163,6 +203,7 @@ export function Charts(): JSX.Element {
                     {GRAPHS.map((graph) => (
                         <GraphView key={graph.figure} graph={graph} history={data} at={at} onAt={setChosen} />
                     ))}
+                    <Legend history={data} />
                     <div class="axis">
                         <span>{clock(data.from_ms)}</span>
                         <input

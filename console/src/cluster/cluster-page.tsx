@@ -1,15 +1,18 @@
 /** The cluster at a glance: first whether all is well, then what is wrong and its cure, then the figures. */
 import type { JSX } from "preact";
 
-import type { Cluster, Problem, Shard } from "../api/types";
-import { clock, duration, plural } from "../format";
+import type { Cluster, Problem } from "../api/types";
+import { capitalized, clock, duration, plural } from "../format";
 import { type Loaded, useNow, useTitle } from "../ui/hooks";
 import { Failure, Icon, type Tone, Waiting } from "../ui/parts";
 import { BackupsView } from "./backups";
 import { Charts } from "./charts";
 import { Events } from "./events";
-import { isDiskFull, sinceOf, useMarks } from "./history";
+import { sinceOf, useMarks } from "./history";
+import { AffectedProjects, impactOf } from "./impact";
 import { NodeCard } from "./node-card";
+import { Progress } from "./progress";
+import { groupProblems, isRoutine } from "./reasons";
 import { Shards } from "./shards";
 
 interface Headline {
@@ -26,34 +29,13 @@ interface Headline {
 function partsOf(text: string): [string, string] {
     const at = text.indexOf(": ");
     const what = at < 0 ? text : text.slice(0, at);
-    return [what.charAt(0).toUpperCase() + what.slice(1), at < 0 ? "" : text.slice(at)];
+    return [capitalized(what), at < 0 ? "" : text.slice(at)];
 }
 
 /** Commands can be told from the words around them: a command ends with its clause. */
 function Cure({ text }: { text: string }): JSX.Element {
     const parts = text.split(/(\b(?:invoke-kv|systemctl)(?: [\w./-]*\w)+)/);
     return <>{parts.map((part, at) => (at % 2 === 1 ? <code key={at}>{part}</code> : part))}</>;
-}
-
-function areMostVotersAmong(shard: Shard, nodes: number[]): boolean {
-    const voters = shard.replicas.filter((replica) => replica.votes);
-    return 2 * voters.filter((replica) => nodes.includes(replica.node)).length > voters.length;
-}
-
-function whoOf(cluster: Cluster): string {
-    const lost = cluster.shards.filter((shard) => shard.leader === 0).length;
-    if (lost > 0) {
-        return lost === cluster.shards.length
-            ? "All clients"
-            : `Projects in ${lost} of ${plural(cluster.shards.length, "shard")}; other projects are unaffected`;
-    }
-    const full = cluster.nodes.filter((node) => isDiskFull(node)).map((node) => node.id);
-    if (full.length > 0) {
-        return cluster.shards.every((shard) => areMostVotersAmong(shard, full))
-            ? "All clients that write; reads and deletes still work"
-            : "Clients that write to shards whose leader has a nearly full disk; other shards are unaffected";
-    }
-    return "No impact: every key is served";
 }
 
 function headlineOf(cluster: Cluster, problem: Problem | undefined, since_ms: number | null): Headline {
@@ -70,7 +52,7 @@ function headlineOf(cluster: Cluster, problem: Problem | undefined, since_ms: nu
         tone: cluster.state === "down" ? "critical" : problem.severity,
         title,
         why,
-        answers: [["What to do", problem.cure], ["Who is affected", whoOf(cluster)], ...since],
+        answers: [["What to do", problem.cure], ["Who is affected", impactOf(cluster).text], ...since],
         seen,
     };
 }
@@ -88,7 +70,7 @@ function offline(silent_ms: number): Headline {
     };
 }
 
-function Verdict({ headline }: { headline: Headline }): JSX.Element {
+function Verdict({ headline, affected }: { headline: Headline; affected: number[] }): JSX.Element {
     const { tone, title, why, answers, seen } = headline;
     return (
         <section class={`verdict ${tone}`} aria-label="State of the cluster">
@@ -112,6 +94,7 @@ function Verdict({ headline }: { headline: Headline }): JSX.Element {
                         ))}
                     </dl>
                 )}
+                {affected.length > 0 && <AffectedProjects shards={affected} />}
                 <p>{seen}</p>
             </div>
         </section>
@@ -121,22 +104,32 @@ function Verdict({ headline }: { headline: Headline }): JSX.Element {
 function Problems({ problems }: { problems: Problem[] }): JSX.Element {
     return (
         <ul class="problems card" aria-label="Other problems">
-            {problems.map((problem) => (
-                <li key={problem.text} class={problem.severity}>
+            {groupProblems(problems).map(([problem, ...similar]) => (
+                <li key={`${problem.code ?? problem.text} ${problem.cause ?? ""} ${problem.severity}`} class={problem.severity}>
                     <strong>{partsOf(problem.text).join("")}</strong> <span class="hint">
                         <Cure text={problem.cure} />
                     </span>
+                    {similar.length > 0 && (
+                        <details>
+                            <summary>{plural(similar.length, "similar problem")}</summary>
+                            {similar.map(({ text }) => (
+                                <p key={text}>{capitalized(text)}</p>
+                            ))}
+                        </details>
+                    )}
                 </li>
             ))}
         </ul>
     );
 }
 
-export function ClusterPage({ loaded }: { loaded: Loaded<Cluster | null> }): JSX.Element {
+export function ClusterPage({ loaded, may_list }: { loaded: Loaded<Cluster | null>; may_list: boolean }): JSX.Element {
     useTitle("Cluster");
     const { data, error, at_ms, reload } = loaded;
     const now = useNow();
-    const worst = data?.problems.find((problem) => problem.severity === "critical") ?? data?.problems[0];
+    const work = data?.problems.filter((problem) => isRoutine(data, problem)) ?? [];
+    const problems = data?.problems.filter((problem) => !work.includes(problem)) ?? [];
+    const worst = problems.find((problem) => problem.severity === "critical") ?? problems[0];
     const marks = useMarks(worst !== undefined);
     if (data === null) {
         return error !== null ? <Failure error={error} retry={reload} /> : <Waiting lines={8} />;
@@ -144,12 +137,13 @@ export function ClusterPage({ loaded }: { loaded: Loaded<Cluster | null> }): JSX
     const is_offline = error !== null && error.status === 0;
     const since_ms = worst === undefined ? null : sinceOf(worst, data, marks);
     const headline = is_offline ? offline(now - at_ms) : headlineOf(data, worst, since_ms);
-    const rest = is_offline ? [] : data.problems.filter((problem) => problem !== worst);
+    const rest = is_offline ? [] : problems.filter((problem) => problem !== worst);
     return (
         <div class={is_offline ? "cluster offline" : "cluster"}>
-            <Verdict headline={headline} />
+            <Verdict headline={headline} affected={may_list && !is_offline ? impactOf(data).shards : []} />
             {error !== null && !is_offline && <Failure error={error} />}
             {rest.length > 0 && <Problems problems={rest} />}
+            {work.length > 0 && <Progress cluster={data} work={work} />}
             <section aria-labelledby="nodes">
                 <h2 id="nodes">Nodes</h2>
                 <ul class="nodes">

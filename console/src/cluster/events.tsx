@@ -1,14 +1,17 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { Cluster } from "../api/types";
+import type { Cluster, ClusterEvent } from "../api/types";
 import { ago, dateAndTime } from "../format";
+import { type Group, groupBy } from "./reasons";
 
 const SHOWN = 8;
 
 export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
     const [all, setAll] = useState(false);
-    const shown = all ? cluster.events : cluster.events.slice(0, SHOWN);
+    const shown: Group<ClusterEvent>[] = all
+        ? cluster.events.map((event) => [event])
+        : groupBy(cluster.events, ({ node, event }) => `${node} ${event}`).slice(0, SHOWN);
     return (
         <section aria-labelledby="events">
             <h2 id="events">Recent events</h2>
@@ -16,7 +19,7 @@ export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
                 <p class="hint">Elections, joins and refusals appear here. There have been none since the nodes started.</p>
             ) : (
                 <ol class="events card">
-                    {shown.map((event) => (
+                    {shown.map(([event, ...earlier]) => (
                         <li key={`${event.at_ms} ${event.node} ${event.event} ${event.text}`} class={event.level}>
                             <time dateTime={new Date(event.at_ms).toISOString()} title={dateAndTime(event.at_ms)}>
                                 {ago(cluster.time_ms - event.at_ms)}
@@ -24,12 +27,13 @@ export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
                             <span class="node">node {event.node}</span>
                             <span class="what">
                                 <strong>{event.event}</strong> <span class="text">{event.text}</span>
+                                {earlier.length > 0 && ` (and ${earlier.length} earlier)`}
                             </span>
                         </li>
                     ))}
                 </ol>
             )}
-            {cluster.events.length > SHOWN && (
+            {(all || cluster.events.length > shown.length) && (
                 <button type="button" class="quiet" onClick={() => setAll(!all)} aria-expanded={all}>
                     {all ? "Show fewer" : `Show all ${cluster.events.length} events`}
                 </button>

@@ -14,7 +14,7 @@ export const RANGES = [
 ] as const;
 export type Range = (typeof RANGES)[number][0];
 
-/** Answers begin where something is known; an hour is as wide as ever. */
+/** Pads a short history with gaps, and sorts its nodes. */
 function widen(history: History, from_ms: number): History {
     const missing = Math.max(0, Math.floor((history.from_ms - from_ms) / history.step_ms));
     const gap = new Array<null>(missing).fill(null);
@@ -22,6 +22,7 @@ function widen(history: History, from_ms: number): History {
         const lists = FIGURES.map((figure) => [figure, [...gap, ...node[figure]]]);
         return { ...node, ...(Object.fromEntries(lists) as Record<Figure, Points>) };
     });
+    nodes.sort((a, b) => a.id - b.id);
     return { ...history, nodes, from_ms: history.from_ms - missing * history.step_ms };
 }
 
@@ -30,7 +31,8 @@ export function useHistory(range: Range): Loaded<History> {
     const load = async (signal: AbortSignal): Promise<History> => {
         const from_ms = Date.now() - span_ms;
         const query = { from: String(from_ms), step: String(span_ms / POINTS) };
-        return widen(await get<History>("history", query, { signal }), from_ms);
+        // The history of a young cluster would be a sliver of the full range.
+        return widen(await get<History>("history", query, { signal }), Date.now() - span_ms / 12);
     };
     return useLoaded(range, load, every_ms);
 }
@@ -51,7 +53,7 @@ export function useMarks(is_needed: boolean): Mark[] {
 }
 
 /** During an upgrade the page may fail over to an older node, which sends only text. */
-export function isDiskFull({ reason_codes, reasons }: ClusterNode): boolean {
+function isDiskFull({ reason_codes, reasons }: ClusterNode): boolean {
     return reason_codes?.includes("disk_full") ?? reasons?.some((text) => text.startsWith("disk nearly full")) === true;
 }
 

@@ -4,6 +4,7 @@ import type { Certificate, Cluster, ClusterNode } from "../api/types";
 import { bytes, duration, latency, number, plural, rate } from "../format";
 import { Meter, type Tone } from "../ui/parts";
 import { nodeState } from "./node-state";
+import { summarizeReasons } from "./reasons";
 import { isPlaced } from "./shards";
 
 const DAY_MS = 86_400_000;
@@ -15,6 +16,10 @@ function badgeOf(cluster: Cluster, node: ClusterNode): [Tone, string] {
     const state = nodeState(cluster, node);
     if (!node.up) {
         return ["critical", node.heard_ms === null ? state : `${state} for ${duration(node.heard_ms)}`];
+    }
+    if (state === "up" && node.draining === true) {
+        const votes = cluster.shards.some(({ replicas }) => replicas.some((replica) => replica.node === node.id && replica.votes));
+        return ["good", votes ? "up, draining" : "up, drained"];
     }
     return [state === "up" ? "good" : "warning", state];
 }
@@ -100,9 +105,9 @@ export function NodeCard(props: { node: ClusterNode; cluster: Cluster }): JSX.El
                 {node.zone && <span> · zone {node.zone}</span>}
                 {node.version && <span> · {node.version}</span>}
             </p>
-            {(node.reasons ?? []).length > 0 && (
+            {node.up && (node.reasons ?? []).length > 0 && (
                 <ul class="reasons">
-                    {node.reasons?.map((reason) => (
+                    {summarizeReasons(node).map((reason) => (
                         <li key={reason}>{reason}</li>
                     ))}
                 </ul>

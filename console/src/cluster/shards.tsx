@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import type { Cluster, Replica, Shard } from "../api/types";
 import { bytes, number, plural } from "../format";
 import { nodeState } from "./node-state";
+import { reasonsOf } from "./reasons";
 
 const SHOWN = 16;
 /** Of more shards than these, not all that need a look are shown at first. */
@@ -22,7 +23,27 @@ function isArriving(cluster: Cluster, replica: Replica): boolean {
     return isPlaced(cluster) && replica.role === "standby" && replica.copy !== true;
 }
 
-function toneOf(cluster: Cluster, replica: Replica): string {
+/** Returns a fault that the replica's lag in entries does not reveal, or null. */
+function faultOf(cluster: Cluster, shard: Shard, replica: Replica): string | null {
+    const node = cluster.nodes.find(({ id }) => id === replica.node);
+    if (node?.up !== true || isArriving(cluster, replica)) {
+        return null;
+    }
+    const corrupt = cluster.problems.find(({ code, parameters }) => code === "replica_corrupt" && parameters?.node === node.id);
+    if (corrupt?.parameters?.shards?.includes(shard.id) === true) {
+        return "corrupt";
+    }
+    if (shard.leader === 0) {
+        return replica.role === "candidate" ? null : "no leader";
+    }
+    const code = reasonsOf(node).find((reason) => reason.shard === shard.id)?.code;
+    return code === "replica_stale" ? "stale" : code === "installing_snapshot" ? "catching up" : null;
+}
+
+function toneOf(cluster: Cluster, shard: Shard, replica: Replica): string {
+    if (faultOf(cluster, shard, replica) !== null) {
+        return "behind";
+    }
     if (replica.role === "leader") {
         return "leads";
     }
@@ -53,7 +74,7 @@ function wordsOf(cluster: Cluster, replica: Replica): string {
 }
 
 function isFine(cluster: Cluster, shard: Shard): boolean {
-    return shard.leader !== 0 && shard.replicas.every((replica) => toneOf(cluster, replica) !== "behind");
+    return shard.leader !== 0 && shard.replicas.every((replica) => toneOf(cluster, shard, replica) !== "behind");
 }
 
 function Cell({ cluster, shard, node }: { cluster: Cluster; shard: Shard; node: number }): JSX.Element {
@@ -63,7 +84,9 @@ function Cell({ cluster, shard, node }: { cluster: Cluster; shard: Shard; node: 
             {replica === undefined ? (
                 <span class="replica none">–</span>
             ) : (
-                <span class={`replica ${toneOf(cluster, replica)}`}>{wordsOf(cluster, replica)}</span>
+                <span class={`replica ${toneOf(cluster, shard, replica)}`}>
+                    {faultOf(cluster, shard, replica) ?? wordsOf(cluster, replica)}
+                </span>
             )}
         </td>
     );
@@ -76,8 +99,8 @@ function Row({ cluster, shard }: { cluster: Cluster; shard: Shard }): JSX.Elemen
                 {shard.id}
                 {shard.leader === 0 && " no leader"}
             </th>
-            <td class="figure">{number(shard.keys)}</td>
-            <td class="figure data">{bytes(shard.used_bytes)}</td>
+            <td class="figure">{shard.size_unknown === true ? "unknown" : number(shard.keys)}</td>
+            <td class="figure data">{shard.size_unknown === true ? "unknown" : bytes(shard.used_bytes)}</td>
             {cluster.nodes.map(({ id }) => (
                 <Cell key={id} cluster={cluster} shard={shard} node={id} />
             ))}
@@ -94,7 +117,8 @@ function summaryOf(cluster: Cluster, n_wrong: number): string {
     const data = `${plural(sum(shards.map((shard) => shard.keys)), "key")}, ${bytes(sum(shards.map((shard) => shard.used_bytes)))}`;
     const state = n_wrong === 0 ? "each has a leader, and its replicas are in sync" : `${n_wrong} of them need attention`;
     const n_moving = shards.filter((shard) => shard.replicas.some((replica) => isArriving(cluster, replica))).length;
-    return `${plural(shards.length, "shard")} with ${data}: ${state}${n_moving > 0 ? `; ${n_moving} moving` : ""}`;
+    const bound = shards.some((shard) => shard.size_unknown === true) ? "at least " : "";
+    return `${plural(shards.length, "shard")} with ${bound}${data}: ${state}${n_moving > 0 ? `; ${n_moving} moving` : ""}`;
 }
 
 /** Those without a leader, the others that need a look, then by size. */

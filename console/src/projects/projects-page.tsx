@@ -5,29 +5,32 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { toName } from "../api/bytes";
 import { type ApiError, get } from "../api/client";
 import type { Project, ProjectPage, Session } from "../api/types";
-import { bytes, number, plural, rate } from "../format";
+import { AffectedProjects } from "../cluster/impact";
+import { bytes, number, numbered, plural, rate } from "../format";
 import { go } from "../route";
 import { asApiError, useSettled, useTitle } from "../ui/hooks";
-import { Empty, Failure, Icon, Waiting } from "../ui/parts";
+import { Empty, Failure, Icon, Notice, Waiting } from "../ui/parts";
 import { type Scroller, VirtualRows } from "../ui/virtual-rows";
 import { NewProject } from "./new-project";
 
 const PAGE = 200;
 const EVERY_MS = 5000;
 
-interface List {
+interface List extends ProjectPage {
     search: string;
-    projects: Project[];
-    found: number;
-    next: string | null;
 }
 
-function ask(search: string, after: string | null, limit = PAGE): Promise<ProjectPage> {
-    return get<ProjectPage>("projects", {
-        search,
-        limit: String(limit),
-        ...(after === null ? {} : { after }),
-    });
+async function ask(search: string, after: string | null): Promise<ProjectPage> {
+    const query = { search, limit: String(PAGE), ...(after === null ? {} : { after }) };
+    try {
+        return await get<ProjectPage>("projects", { ...query, partial: "true" });
+    } catch (caught) {
+        // During an upgrade the page may fail over to an older node, which rejects `partial`.
+        if (asApiError(caught).status !== 400) {
+            throw caught;
+        }
+        return get<ProjectPage>("projects", query);
+    }
 }
 
 interface Projects {
@@ -59,7 +62,7 @@ function useProjects(search: string): Projects {
                 // Pages behind the first one stay as they are.
                 const behind = page.next === null ? [] : (old?.projects ?? []).filter((one) => one.name > (page.next ?? ""));
                 const next = behind.length > 0 && old !== null ? old.next : page.next;
-                return { search, found: page.found, next, projects: [...page.projects, ...behind] };
+                return { ...page, search, next, projects: [...page.projects, ...behind] };
             });
         } catch (caught) {
             setError(asApiError(caught));
@@ -186,9 +189,16 @@ export function ProjectsPage({ session }: { session: Session }): JSX.Element {
                 )}
             </header>
             {error !== null && <Failure error={error} />}
+            {list?.unavailable_shards !== undefined && (
+                <Notice tone="warning" title={`The list lacks the unavailable ${numbered("shard", list.unavailable_shards)}`} role="status">
+                    <AffectedProjects shards={list.unavailable_shards} />
+                </Notice>
+            )}
             <section class="card list fills" aria-label="List of projects">
                 {list === null ? (
                     error === null && <Waiting lines={8} />
+                ) : list.projects.length === 0 && list.unavailable_shards !== undefined ? (
+                    <Empty title="No projects were found in the available shards" />
                 ) : list.projects.length === 0 ? (
                     <Empty title={list.search === "" ? "No projects yet" : "No project name matches"}>
                         {list.search === "" && <p>Create a project, and give its token to your application.</p>}
