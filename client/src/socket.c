@@ -18,7 +18,7 @@ static enum socket_status fail(struct connection *connection, struct socket_fail
     char reason[128];
     failure->error = error;
     failure->is_refused = number == ECONNREFUSED;
-    snprintf(failure->text, sizeof failure->text, "%.120s: %s: %.96s", connection->node->name, what,
+    snprintf(failure->text, sizeof failure->text, "%.112s: %s: %.96s", connection->node->name, what,
              errno_text(number, reason, sizeof reason));
     return SOCKET_FAILED;
 }
