@@ -235,6 +235,7 @@ enum ikv_notice_type {
     IKV_NOTICE_DISCONNECT = 2, /* the last connection was closed; `message` says why */
     IKV_NOTICE_LEADER = 3      /* `node` now leads `shard`; "" if no leader is known */
 };
+/* Reports a change in the client's connections or in a shard's leader. */
 typedef struct ikv_notice {
     int type;            /* enum ikv_notice_type */
     uint32_t shard;      /* the shard of an IKV_NOTICE_LEADER, otherwise 0 */

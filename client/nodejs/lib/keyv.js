@@ -374,7 +374,7 @@ class KeyvInvoke extends EventEmitter {
     const places = await Promise.all(keys.map((key) => this.#find(key)));
     const [{ kv }] = places;
     if (places.some((place) => place.kv !== kv)) {
-      throw new Error('keys of several projects cannot be used in one call');
+      throw new Error('keys of several projects cannot be used in one call; each Keyv namespace is a project here');
     }
     return { kv, names: places.map(({ name }) => name) };
   }

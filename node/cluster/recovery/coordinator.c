@@ -188,9 +188,11 @@ static enum error_code begin_recovering(struct coordinator *coordinator, struct 
         const struct planned_shard *shard = &plan->shards[i];
         survey->steps[survey->n_steps++] = shard->step;
         say_warn("recovering a shard",
-                 "plan=%016" PRIx64 " shard=%u source=%s node=%u index=%" PRIu64, plan->id,
-                 shard->step.shard, recovery_source_name(shard->step.source), shard->step.node,
-                 shard->copy.last.index);
+                 "plan=%016" PRIx64 " shard=%u source=%s node=%u index=%" PRIu64 " detail=%s",
+                 plan->id, shard->step.shard, recovery_source_name(shard->step.source),
+                 shard->step.node, shard->copy.last.index,
+                 "after quorum loss, the shard continues from the copy on that node; any writes "
+                 "after that log index are lost");
     }
     enter(coordinator, PHASE_RECOVERING);
     return ERROR_NONE;
