@@ -33,6 +33,7 @@
 #include "node/scripts/sandboxes_uv.h"
 #include "node/server/server.h"
 #include "node/sessions/credentials.h"
+#include "protocol/slot.h"
 
 /* --- files for this user alone ---------------------------------------------------------------- */
 
@@ -65,8 +66,9 @@ static void narrow(int directory, const char *name) {
         return;
     }
     if (fchmodat(directory, name, info.st_mode & OWNER_ONLY, 0) != 0) {
-        say_warn("a file in the data directory is accessible to other users", "file=%s reason=%s",
-                 name, strerror(errno));
+        say_warn("a file in the data directory is accessible to other users",
+                 "file=%s reason=%s detail=%s", name, strerror(errno),
+                 "the node cannot restrict its permissions; run chmod go-rwx on it");
     }
 }
 
@@ -123,6 +125,8 @@ struct arguments {
     char **words;            /* that it takes */
     struct source_wish wish; /* of restore */
     bool accepts_data_loss;
+    bool stages; /* restore --stage */
+    struct replay_only staged;
     uint64_t versions_above; /* of restore and recover, or 0 */
     const char *project;     /* of restore, or NULL: all */
     bool tells_damage;       /* of restore, by its exit status */
@@ -153,6 +157,8 @@ static void print_usage(FILE *to) {
         "  --cluster NAME    restore this cluster, if the target has backups of several\n"
         "  --project NAME    write the keys of this project to standard output instead, for\n"
         "                    invoke-kv import; the node may be running\n"
+        "  --stage SHARD,SLOT\n"
+        "                    restore only this shard, for invoke-kv cluster recover --from\n"
         "  --detailed-exit-code\n"
         "                    make restore exit with status 2 instead of 1 if the backup is "
         "corrupt\n"
@@ -225,6 +231,9 @@ static void find_tool(int *argc, char ***argv, struct arguments *given) {
 
 static int run_tool(const struct arguments *given, const struct config *config) {
     descriptors_raise();
+    if (given->stages) {
+        return offline_stage(&given->wish, given->staged, config);
+    }
     if (given->project != NULL) {
         return offline_restore_project(&given->wish, given->project, config);
     }
@@ -260,10 +269,24 @@ static void print_hint(const struct option *options, const char *word) {
 /* Tools that are told a directory. */
 static int run_on(const char *dir, const struct arguments *given) {
     struct owner owner = owner_of(dir);
-    int status = given->tool == &tools[TOOL_VERIFY]
-                     ? offline_verify(dir)
-                     : offline_export(dir, given->words[1], given->words[2]);
+    int status = given->tool != &tools[TOOL_VERIFY]
+                     ? offline_export(dir, given->words[1], given->words[2])
+                 : backup_is_partial(dir) ? offline_verify_partial(dir)
+                                          : offline_verify(dir);
     return owner_give(&owner, dir) || status != 0 ? status : EXIT_CANNOT_START;
+}
+
+static bool parse_stage(const char *text, struct arguments *given) {
+    struct slice list = slice_of(text);
+    uint64_t shard = 0;
+    uint64_t slot = 0;
+    given->stages = given->tool == &tools[TOOL_RESTORE] && number_parse_next(&list, &shard) &&
+                    shard < LIMIT_SHARDS && number_parse_range(list, 0, SLOT_COUNT - 1, &slot);
+    given->staged = (struct replay_only){.slot = (unsigned)slot, .shard = (unsigned)shard};
+    if (!given->stages) {
+        fputs("invoke-kvd: --stage takes SHARD,SLOT, and applies only to restore\n", stderr);
+    }
+    return given->stages;
 }
 
 static bool parse_versions_above(const char *text, struct arguments *given) {
@@ -290,6 +313,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         OPT_UNTIL,
         OPT_CLUSTER,
         OPT_PROJECT,
+        OPT_STAGE,
         OPT_DETAILED_EXIT_CODE,
         OPT_VERSIONS_ABOVE,
         OPT_HELP_CONFIG,
@@ -305,6 +329,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         {"until", required_argument, NULL, OPT_UNTIL},
         {"cluster", required_argument, NULL, OPT_CLUSTER},
         {"project", required_argument, NULL, OPT_PROJECT},
+        {"stage", required_argument, NULL, OPT_STAGE},
         {"detailed-exit-code", no_argument, NULL, OPT_DETAILED_EXIT_CODE},
         {"tell-damage", no_argument, NULL, OPT_DETAILED_EXIT_CODE}, /* the former name */
         {"versions-above", required_argument, NULL, OPT_VERSIONS_ABOVE},
@@ -336,6 +361,11 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
             break;
         case OPT_CLUSTER:
             given->wish.cluster = optarg;
+            break;
+        case OPT_STAGE:
+            if (!parse_stage(optarg, given)) {
+                return EXIT_USAGE;
+            }
             break;
         case OPT_PROJECT:
             given->project = optarg;
@@ -423,17 +453,20 @@ static struct arguments arguments; /* read again on SIGHUP */
 static void on_reload(uv_signal_t *handle, int number) {
     struct config *fresh = mem_zalloc(1, sizeof *fresh);
     struct error error = {0};
-    say_info("received a signal", "number=%d", number);
+    say_info("received a signal", "number=%d detail=%s", number,
+             "SIGHUP: reloading the configuration");
     if (load_config(&arguments, fresh, &error) == ERROR_NONE) {
         server_reload(handle->data, fresh);
     } else {
-        say_error("configuration not reloaded", "reason=%s", error.message);
+        say_error("configuration not reloaded", "reason=%s detail=%s", error.message,
+                  "the previous settings stay in use; fix the error and send SIGHUP again");
     }
     mem_free(fresh);
 }
 
 static void on_signal(uv_signal_t *handle, int number) {
-    say_info("received a signal", "number=%d", number);
+    say_info("received a signal", "number=%d detail=%s", number,
+             number == SIGINT ? "SIGINT: shutting down" : "SIGTERM: shutting down");
     /* A second one takes its default action: an impatient operator gets an end at once. */
     for (unsigned i = 0; i < 2; i++) {
         if (!uv_is_closing((uv_handle_t *)&signal_handles[i])) {
@@ -492,7 +525,9 @@ static int run(struct config *config) {
     watch_signals(&loop, server);
     /* Clients and other nodes wait for this thread; the others compute. */
     if (!short_turns_ask()) {
-        say_debug("cannot request short scheduler time slices", "allowed=no");
+        say_debug("cannot request short scheduler time slices", "allowed=no detail=%s",
+                  "the Linux CPU scheduler did not grant this optional latency tuning; no action "
+                  "is needed");
     }
     uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);

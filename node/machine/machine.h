@@ -61,6 +61,7 @@ struct machine_options {
     uint64_t filter_bytes; /* and for filters, which tell that a file does not have a key */
     unsigned level_max;    /* highest feature level that may be applied, 0: MACHINE_LEVEL_MAX */
     bool defers_filters;   /* machine_tidy() loads them: opening takes no longer for many rows */
+    bool must_exist;       /* machine_open() reports a missing or empty database as corrupt */
     bool is_in_memory;     /* there are no files, nor flushes */
     /* NULL, or with `defers_filters` the parent's files: see machine_open_spares(). */
     struct lsm_metadata *spares;
@@ -303,8 +304,8 @@ enum error_code machine_take_birth(const char *path, struct error *error);
 /* Removes it, or what is left of it. */
 enum error_code machine_forget_birth(const char *path, struct error *error);
 
-/* Makes the closed database at `options->path` the beginning of a new cluster: the name becomes
- * `options->cluster`, the Raft configuration `config`, as of its last entry. Durable on success. */
+/* Makes the closed database at `options->path` the beginning of a new cluster: it gets the cluster
+ * name and shard number of `options`, and the Raft configuration `config`. Durable on success. */
 enum error_code machine_adopt(const struct machine_options *options, struct slice config,
                               struct error *error);
 /* Moves the applied index forward to `index`, ends all exactly-once sessions, and flushes. Keys

@@ -23,6 +23,8 @@ int offline_recover(const struct config *config, uint64_t versions_above);
 
 /* Checks identity, log and databases of a data directory. */
 int offline_verify(const char *dir);
+/* Checks and recounts the shards of a partial backup. */
+int offline_verify_partial(const char *dir);
 
 /* Those of the founding, and up to the last child that has a state in the directory. */
 unsigned offline_count_shards(const char *dir, unsigned n_founded);
@@ -34,3 +36,8 @@ int offline_export(const char *dir, const char *shard, const char *file);
 /* Prepares the data directory for the previous release, and fails if this release's feature level
  * is enabled. Only data below level 3 needs converting. Can be repeated, also after a crash. */
 int offline_go_back(const struct config *config);
+
+/* Restores the shard that has this slot as a staged copy (node/machine/recovery.h). The node may be
+ * running. */
+int offline_stage(const struct source_wish *wish, struct replay_only wanted,
+                  const struct config *config);

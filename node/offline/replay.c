@@ -319,7 +319,10 @@ static enum error_code read_listed(struct replaying *all, struct store *store,
         if (code == ERROR_CORRUPT && at + 1 < list.n) {
             /* What is in it may have been archived again; else the next file shows what is missing.
              */
-            fprintf(stderr, "invoke-kvd: %s; continuing without it\n", error->message);
+            fprintf(stderr,
+                    "invoke-kvd: %s; continuing without it, because later archive files may "
+                    "contain the same entries\n",
+                    error->message);
             code = ERROR_NONE;
             continue;
         }
@@ -430,6 +433,9 @@ enum error_code replay(struct store *store, const char *dir, struct backup_manif
     all->only = only;
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
         code = only == NULL || only->shard == i ? open_shard(all, i, error) : code;
+        if (!backup_has_shard(manifest, i)) {
+            before->shards[i].index = UINT64_MAX - 1; /* no archive file is needed for this shard */
+        }
     }
     code = code == ERROR_NONE ? read_files(all, store, before, error) : code;
     for (unsigned i = 0; i < manifest->n_shards; i++) {

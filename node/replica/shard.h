@@ -32,6 +32,8 @@ struct shard_port {
     char *(*child_path)(void *data, struct slice entry, struct slice config);
     /* Clients are about to wait for a split, which compactions would make longer. */
     bool (*splits_soon)(void *data);
+    /* Whether a new leader may start to serve: see fences_allow_leading(). */
+    bool (*may_lead)(void *data);
 };
 
 /* What happened to a shard and concerns others. */
@@ -109,6 +111,28 @@ struct shard_stats {
     uint64_t rebuilds;
 };
 
+/* What the connected peers can do for a quarantined replica. */
+enum shard_repair {
+    REPAIR_POSSIBLE,
+    REPAIR_NEEDS_UPGRADE, /* Only peers that run an older release have a healthy copy. */
+    REPAIR_NO_COPY
+};
+
+/* See shard_recovery.c. */
+struct shard_recovery {
+    enum {
+        RECOVERY_NONE,
+        RECOVERY_APPLYING, /* the whole log, whether it is known to be committed or not */
+        RECOVERY_REBASING,
+        RECOVERY_RECEIVING, /* a snapshot at the recovery point, instead of those two steps */
+        RECOVERY_DURABLE
+    } step;
+    const struct recovery_point *point;
+    bool uses_snapshot;
+    uint64_t retry_ms;
+    uint64_t reached; /* the index of the point, once the recovery has finished */
+};
+
 /* Other modules may read the first group of fields, and write only where a comment says so. */
 struct shard {
     struct shard_options options;
@@ -124,13 +148,17 @@ struct shard {
     bool stopped;      /* see shard_stop() */
     bool is_replacing; /* A snapshot, a split or a removal is replacing the state. */
     bool is_placed;    /* Set by the owner if some nodes have no replica, so replicas can move. */
+    struct shard_recovery recovery;
     enum group_condition condition;
     bool is_last_resort; /* The replica is corrupt but serves, because no healthy one can lead. */
+    enum shard_repair repair; /* Set by the owner while the replica is quarantined. */
+    bool is_paused; /* Set by the owner to keep the replica from serving as a last resort. */
 
     /* Shared by the parts of the replica. */
     bool is_short_of_room;
     bool is_scrubbing;
     uint64_t apply_limit;    /* the last entry that a quarantined follower may apply */
+    uint64_t proven_commit;  /* see shard_note_committed() */
     uint64_t paced_until_ms; /* If not 0, entries wait until then for compaction to catch up. */
     uint64_t n_snapshots;    /* gives the files of each snapshot unique names */
     struct log_request vacating;
@@ -255,9 +283,11 @@ bool shard_found_corruption(struct shard *shard, const struct job *job);
 uint64_t shard_rebuild_index(const struct shard *shard);
 /* Sends such a snapshot to a quarantined peer, if this replica has one and is not busy. */
 void shard_send_rebuild(struct shard *shard, uint64_t to, uint64_t min_index);
+/* Lets a replica without a leader apply its log up to an entry that is known to be committed. */
+void shard_note_committed(struct shard *shard, struct log_position entry);
 /* Lets a quarantined replica apply what is committed now, so that its log can be truncated. */
 void shard_catch_up(struct shard *shard);
-/* Deletes the quarantined files if they are unused. A peer must have offered a verified copy. */
+/* Deletes the quarantined files if they are unused. Peers must have healthy copies. */
 void shard_discard_files(struct shard *shard);
 /* For a while, this replica caches the results of that voter's writes (node/router/outcomes.h). */
 void shard_keep_outcomes_of(struct shard *shard, uint64_t node);
@@ -269,6 +299,19 @@ struct shard_scrub {
 };
 /* Starts one step of machine_scrub(). Returns false if that is not possible now. */
 bool shard_scrub(struct shard_scrub *scrub);
+
+/* Recovery from quorum loss. `point` is borrowed until the step is RECOVERY_NONE again. */
+void shard_begin_recovery(struct shard *shard, const struct recovery_point *point,
+                          bool uses_snapshot);
+/* Call this on every tick. It ends in RECOVERY_DURABLE, or in RECOVERY_NONE after a failure. */
+void shard_advance_recovery(struct shard *shard);
+/* Both return false if they have to be repeated. The first restarts the Raft group. */
+bool shard_finish_recovery(struct shard *shard);
+bool shard_cancel_recovery(struct shard *shard);
+/* Whether the replica was recovered and has applied nothing since. */
+bool shard_is_at_recovery_point(const struct shard *shard);
+/* Whether a SPLIT that is applied in RECOVERY_APPLYING has to create its child. */
+bool shard_recovery_needs_child(const struct shard *shard, unsigned child);
 
 /* Snapshot streams. */
 bool shard_accepts_snapshot(const struct shard *shard, const struct snapshot_info *info);

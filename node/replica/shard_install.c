@@ -20,6 +20,9 @@ void shard_on_snapshot_lost(struct shard *shard) {
 /* Whether the snapshot can replace a corrupt state without Raft, because the log continues it. For
  * a group that has not started, group_start() reconciles the two as it does after a crash. */
 static bool rebuilds_in_place(const struct shard *shard, const struct snapshot_info *info) {
+    if (shard->recovery.step != RECOVERY_NONE) {
+        return shard_awaits_recovered(shard, info);
+    }
     return shard_is_quarantined(shard) && info->index >= shard_rebuild_index(shard) &&
            (!group_is_started(shard->group) || info->index <= group_commit(shard->group));
 }
@@ -71,6 +74,12 @@ static void install_done(struct job *job) {
     }
     if (job->code == ERROR_NONE) {
         shard_take_place(shard, job, buffer_slice(&shard->install->config));
+        if (shard_awaits_recovered(shard, &shard->install->info)) {
+            job_free(job);
+            shard_install_free(shard);
+            shard_on_recovered(shard);
+            return;
+        }
         if (shard_is_quarantined(shard)) {
             end_rebuild(shard);
         }
@@ -88,11 +97,14 @@ static void install_done(struct job *job) {
 static void say_discarded(const struct shard *shard, const char *fault) {
     unsigned long long number = shard->install->info.index;
     if (fault == NULL) {
-        say_info("discarding an obsolete snapshot", "shard=%u number=%llu", shard->options.number,
-                 number);
+        say_info("discarding an obsolete snapshot", "shard=%u number=%llu detail=%s",
+                 shard->options.number, number,
+                 "no action is needed; `number` is the snapshot's log index");
     } else {
-        say_warn("received snapshot failed verification", "shard=%u number=%llu reason=%s",
-                 shard->options.number, number, fault);
+        say_warn("received snapshot failed verification",
+                 "shard=%u number=%llu reason=%s detail=%s", shard->options.number, number, fault,
+                 "the snapshot was discarded and is sent again if needed; if this repeats, check "
+                 "both nodes' disks; `number` is its log index");
     }
 }
 
@@ -178,7 +190,8 @@ void shard_end_installing(struct shard *shard) {
         return; /* The new files are corrupt too. */
     }
     shard->stats.snapshots_installed++;
-    say_info("snapshot installed", "shard=%u number=%llu", shard->options.number,
-             (unsigned long long)shard->state.applied_index);
+    say_info("snapshot installed", "shard=%u number=%llu detail=%s", shard->options.number,
+             (unsigned long long)shard->state.applied_index,
+             "`number` is the snapshot's log index");
     shard_note_new_state(shard);
 }

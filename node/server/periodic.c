@@ -7,6 +7,7 @@
 #include "node/sessions/keyring.h"
 #include "node/sessions/subscriptions.h"
 #include "os/clock.h"
+#include "protocol/node_info.h"
 
 enum { IDLE_TICK_MAX_MS = 100, PERIOD_MS = 500, BOOTSTRAP_PERIOD_MS = 50 };
 
@@ -65,6 +66,18 @@ static void expire_credentials(struct server *server) {
     keyring_set_time(server->sessions.keyring, uses_wall ? clock.wall_ms : clock.time_ms);
 }
 
+/* A quarantined replica of shard 0 applies no revocations. It may not know the feature level
+ * either, but older releases must not receive the command. */
+static void poll_credentials(struct server *server) {
+    uint64_t leader = locator_leader(server->locator, 0);
+    const struct node_info *report = shard_is_bypassed(shards_get(server->shards, 0))
+                                         ? registry_report(server->registry, leader)
+                                         : NULL;
+    if (report != NULL && report->level >= MACHINE_LEVEL_4) {
+        keyring_poll(server->sessions.keyring);
+    }
+}
+
 static void run_period(struct server *server, uint64_t now_ms) {
     server->last_period_ms = now_ms;
     mem_trim(false);
@@ -83,6 +96,7 @@ static void run_period(struct server *server, uint64_t now_ms) {
         membership_update(server->membership, now_ms);
         splitter_consider(server->splitter, now_ms);
         exporter_update(server->exporter, now_ms);
+        poll_credentials(server);
         shards_reclaim_log(server->shards, archive_retained_bytes(server->archive),
                            disk_usage(server->disk)->is_tight);
     }
@@ -103,6 +117,8 @@ void server_on_tick(struct server *server) {
         now_ms >= server->last_period_ms + (is_bootstrapping ? BOOTSTRAP_PERIOD_MS : PERIOD_MS);
     server->was_bootstrapping = is_bootstrapping;
     server->is_idle = is_idle(server);
+    fences_update(server->fences);
+    server_update_restored_id(server);
     shards_tick(server->shards, now_ms);
     if (!server->is_idle || period_is_over) {
         check_disk(server); /* often: clients fill a small disk within a second */
@@ -115,6 +131,8 @@ void server_on_tick(struct server *server) {
         leave_low_disk(server, now_ms);
         splitter_update(server->splitter, now_ms);
         healer_update(server->healer, now_ms);
+        participant_update(server->participant, now_ms);
+        coordinator_update(server->coordinator, now_ms);
         scrubber_update(server->scrubber, now_ms);
     }
     expire_credentials(server);

@@ -7,6 +7,7 @@
 #include "node/cluster/join/join.h"
 #include "node/cluster/membership/membership.h"
 #include "node/cluster/placement/placer.h"
+#include "node/cluster/recovery/coordinator.h"
 #include "node/config/tls_files.h"
 #include "node/connections/listener_uv.h"
 #include "node/disk/scrubber.h"
@@ -51,7 +52,7 @@ struct server {
     struct upgrade *upgrade;
     struct splitter *splitter;
     struct relay *relay;
-    struct census *census;
+    struct pubsub_census *census;
     struct placer *placer;
     struct membership *membership;
     struct admission *admission;
@@ -59,6 +60,9 @@ struct server {
     struct peers *peers;
     struct snapshot_streams *streams;
     struct healer *healer;
+    struct fences *fences;
+    struct participant *participant;
+    struct coordinator *coordinator;
     struct scrubber *scrubber;
     struct session_host sessions;
     struct digests *digests;
@@ -105,6 +109,9 @@ struct router_port server_router_port(struct server *server);
 struct peers_callbacks server_peers_callbacks(struct server *server);
 struct snapshot_callbacks server_snapshot_callbacks(struct server *server);
 struct session_port server_session_port(struct server *server);
+
+/* snapshot_claims.c: returns whether the peer may get a snapshot, and cancels less urgent ones. */
+bool server_claim_snapshot(struct server *server, unsigned shard, uint64_t to, uint64_t now_ms);
 
 /* iteration.c and periodic.c */
 void server_end_iteration(struct server *server);

@@ -109,7 +109,9 @@ static void shard_drop_snapshot(void *data, struct snapshot_file *file) {
 }
 
 static void shard_discard(void *data, const char *path) {
-    removal_of_shard(((struct server *)data)->local.loop, path);
+    const struct server *server = data;
+    removal_of_shard(server->local.loop, path);
+    disk_on_snapshot_discarded(server->disk, path);
 }
 
 /* Half of min_free_disk stays free for the log. */
@@ -129,6 +131,10 @@ static bool splits_soon(void *data) {
     return splitter_is_imminent(((struct server *)data)->splitter);
 }
 
+static bool may_lead(void *data) {
+    return fences_allow_leading(((struct server *)data)->fences);
+}
+
 static struct shard_port shard_port(struct server *server) {
     return (struct shard_port){.data = server,
                                .now_ms = server_now,
@@ -138,6 +144,7 @@ static struct shard_port shard_port(struct server *server) {
                                .room_bytes = shard_room_bytes,
                                .discard = shard_discard,
                                .child_path = child_path,
+                               .may_lead = may_lead,
                                .splits_soon = splits_soon};
 }
 
@@ -205,6 +212,18 @@ struct router_port server_router_port(struct server *server) {
 
 /* --- peers ------------------------------------------------------------------------------------ */
 
+static bool receive_rebuild_request(struct server *server, uint64_t from, struct slice header) {
+    struct rebuild_request request;
+    if (!rebuild_request_decode(header, &request)) {
+        return false;
+    }
+    if (healer_receive(server->healer, from, &request) &&
+        server_claim_snapshot(server, request.shard, from, clock_monotonic_ms())) {
+        shard_send_rebuild(shards_get(server->shards, request.shard), from, request.oldest.index);
+    }
+    return true;
+}
+
 /* Handles all but Raft and snapshot messages. Returns false if the message is malformed. */
 static bool receive_other(struct server *server, uint64_t from, struct peer_message *message) {
     switch (message->type) {
@@ -225,7 +244,13 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
     case PEER_MESSAGE_RESTORE:
         return restore_receive(server->restore, from, message->header);
     case PEER_MESSAGE_REBUILD:
-        return healer_receive(server->healer, from, message->header);
+        return receive_rebuild_request(server, from, message->header);
+    case PEER_MESSAGE_FENCES:
+        return fences_receive(server->fences, message->header);
+    case PEER_MESSAGE_SURVEY:
+        return participant_receive(server->participant, from, message->header);
+    case PEER_MESSAGE_INVENTORY:
+        return coordinator_receive(server->coordinator, from, message->header);
     case PEER_MESSAGE_CENSUS:
     case PEER_MESSAGE_CENSUS_REPLY:
         return census_receive(server->census, from, message);
@@ -261,14 +286,16 @@ static void peers_message(void *data, uint64_t from, struct peer_message *messag
         peer_message_release(message);
     }
     if (!is_valid) {
-        say_warn("malformed message from a peer", "node=%" PRIu64 " type=%u shard=%u", from,
-                 message->type, message->group);
+        say_warn("malformed message from a peer", "node=%" PRIu64 " type=%u shard=%u detail=%s",
+                 from, message->type, message->group,
+                 "the message was ignored; if this repeats, report a bug");
     }
 }
 
 static void peers_link_out(void *data, uint64_t node, bool up, uint64_t epoch) {
     struct server *server = data;
-    say_info(up ? "link up" : "link down", "to=%" PRIu64 " epoch=%" PRIu64, node, epoch);
+    say_info(up ? "link up" : "link down", "to=%" PRIu64 " epoch=%" PRIu64 " detail=%s", node,
+             epoch, up ? "connected to this peer" : "disconnected from this peer");
     if (server->local.is_closing) {
         return;
     }
@@ -279,6 +306,7 @@ static void peers_link_out(void *data, uint64_t node, bool up, uint64_t epoch) {
         peer->was_connected = true;
         peer_refusal_set(&peer->refuses, "");
         registry_request_report(server->registry);
+        fences_send(server->fences, node);
         locator_on_connected(server->locator);
         for (unsigned i = 0; i < shards_count(server->shards); i++) {
             group_link_up(shards_group(server->shards, i), clock_monotonic_ms(), node);
@@ -293,7 +321,7 @@ static void peers_link_in(void *data, uint64_t node, bool up, uint64_t epoch) {
     (void)epoch;
     if (!up && !server->local.is_closing) {
         struct peer_record *peer = registry_edit(server->registry, node);
-        buffer_free(&peer->report);
+        peer_record_set_report(peer, (struct slice){0});
         peer->timer = (struct upgrade_timer){0};
         snapshot_streams_link_lost(server->streams, node);
     }
@@ -306,13 +334,19 @@ static void peers_gone(void *data, uint64_t node) {
     }
 }
 
+static bool check_fence(void *data, uint64_t node, uint64_t directory, struct error *error) {
+    return fences_admit(((struct server *)data)->fences, node, directory, error);
+}
+
 static bool check_peer(void *data, uint64_t node, const struct peer_identity *identity,
                        struct error *error) {
-    return admission_check(((struct server *)data)->admission, node, identity, error);
+    return check_fence(data, node, identity->incarnation, error) &&
+           admission_check(((struct server *)data)->admission, node, identity, error);
 }
 
 static void peers_refused(void *data, uint64_t node, const char *reason) {
     collector_on_refused(((struct server *)data)->collector, node, reason);
+    fences_on_refused(((struct server *)data)->fences, reason);
 }
 
 static void peers_say(void *data, enum peers_log_level level, const char *text) {
@@ -331,6 +365,7 @@ struct peers_callbacks server_peers_callbacks(struct server *server) {
                                     .on_link_in = peers_link_in,
                                     .on_gone = peers_gone,
                                     .check_peer = check_peer,
+                                    .check_stranger = check_fence,
                                     .on_refused = peers_refused,
                                     .log = peers_say};
 }
@@ -338,7 +373,8 @@ struct peers_callbacks server_peers_callbacks(struct server *server) {
 /* --- snapshots -------------------------------------------------------------------------------- */
 
 static bool waits_for_archiver(const struct server *server, unsigned shard) {
-    if (!locator_is_remote(server->locator, shard) || !archive_needs_log(server->archive, shard)) {
+    if (!locator_is_remote(server->locator, shard) || !archive_needs_log(server->archive, shard) ||
+        shards_get(server->shards, shard)->recovery.step != RECOVERY_NONE) {
         return false;
     }
     const struct cluster_view *view = observer_capture(server->observer);
@@ -369,7 +405,6 @@ static bool snapshot_offer(void *data, uint64_t from, uint16_t group,
 static void snapshot_received(void *data, uint64_t from, uint16_t group,
                               const struct snapshot_info *info, const char *path) {
     struct server *server = data;
-    disk_on_snapshot_received(server->disk);
     shard_on_snapshot_received(shards_get(server->shards, group), from, info, path);
 }
 
@@ -388,7 +423,8 @@ static void snapshot_sent(void *data, uint64_t to, uint16_t group, enum error_co
                           const char *reason) {
     struct server *server = data;
     if (code != ERROR_NONE) {
-        say_warn("cannot send a snapshot", "shard=%u to=%" PRIu64 " reason=%s", group, to, reason);
+        say_warn("cannot send a snapshot", "shard=%u to=%" PRIu64 " reason=%s detail=%s", group, to,
+                 reason, "the transfer is retried if that node still needs it");
     }
     shard_on_snapshot_sent(shards_get(server->shards, group), to, code);
 }

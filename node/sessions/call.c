@@ -10,6 +10,7 @@
 #include "node/router/op.h"
 #include "node/sessions/audit.h"
 #include "node/sessions/project_limits.h"
+#include "node/sessions/redaction.h"
 #include "node/sessions/requests.h"
 #include "node/sessions/status.h"
 #include "protocol/resp.h"
@@ -317,6 +318,7 @@ static void tell_slow(const struct reply_place *place, uint64_t took_us, bool fa
     } else if (place->session != NULL) {
         command.project = session_project(place->session);
     }
+    command.project = redaction_public_part(host->credentials, command.project);
     struct session_slow slow = {.command = host->requests->names[place->verb],
                                 .project = command.project,
                                 .shard = place->op.shard,
@@ -374,6 +376,7 @@ static void keep_slow(const struct reply_place *place, uint64_t took_us, bool fa
     }
     if (place->step != NULL) {
         command.kind = 0;
+        command.project = redaction_public_part(host->credentials, command.project);
     }
     uint32_t n_words = put_words(&words, host->requests->names[place->verb], &command);
     if (command.project.size > 0) {
@@ -585,7 +588,9 @@ static void place_send_step(struct reply_place *place) {
                             .shard = step->shard,
                             .is_write = step->is_write,
                             .after_writes = !step->is_write && session->writes > 0,
-                            .level = step->is_local ? READ_SESSION : READ_LINEARIZABLE,
+                            .level = step->is_eventual ? READ_EVENTUAL
+                                     : step->is_local  ? READ_SESSION
+                                                       : READ_LINEARIZABLE,
                             .needs_feed = step->needs_feed,
                             .is_modest = session_op_is_modest,
                             .client = session->id,

@@ -38,6 +38,7 @@ struct call_step {
     /* Reads only: this node answers it, as soon as it has applied what the session has seen. Else
      * the leader does. */
     bool is_local;
+    bool is_eventual;    /* any replica may answer, even without a quorum */
     bool needs_feed;     /* see op.needs_feed */
     uint64_t seen_index; /* for `done`: see op.seen_index */
     uint64_t new_id;     /* of the token or credential that it creates, for the audit log */

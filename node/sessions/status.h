@@ -33,9 +33,10 @@ struct status_node {
     struct config_address client;
     struct config_address peer;
     bool is_reader;
-    bool is_leaving; /* it is being removed, or is not a member */
-    bool connected;  /* the link to it is up; true for this node itself */
-    bool is_blank;   /* as it said, its data directory was never part of a cluster */
+    bool is_leaving;  /* it is being removed, or is not a member */
+    bool is_draining; /* its replicas must move away, after a drain or before a removal */
+    bool connected;   /* the link to it is up; true for this node itself */
+    bool is_blank;    /* as it said, its data directory was never part of a cluster */
     char release[PEER_RELEASE_SIZE]; /* empty: not known */
     uint64_t queued_bytes;           /* wait to be sent to it */
     /* Where it serves HTTP to those who reach this node, such as https://10.0.0.1:7301; empty: it
@@ -58,7 +59,8 @@ enum shard_fault {
     SHARD_FINE,
     SHARD_NO_LEADER,  /* this replica knows none: an election, or it is cut from the majority */
     SHARD_INSTALLING, /* it is about to be replaced by the leader's database */
-    SHARD_BEHIND      /* its state is older than STATUS_STALE_MS */
+    SHARD_QUARANTINED,
+    SHARD_BEHIND /* its state is older than STATUS_STALE_MS */
 };
 enum { STATUS_STALE_MS = 10000 };
 /* So long a shard that a split has made may lack its state or a leader, and nothing is wrong. */
@@ -82,6 +84,9 @@ struct status_shard {
     uint64_t born_ms;   /* when the node learnt of the split that made it; 0: before its start */
 
     enum shard_fault fault;
+    /* The shard has a leader, but this node cannot reach it or does not count towards its quorum.
+     */
+    bool is_excluded;
     bool has_staleness;      /* false: this replica never held all that was committed ... */
     uint64_t staleness_ms;   /* ... for as long as the process runs */
     bool knows_time;         /* false: no leader has told it yet ... */

@@ -38,6 +38,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 0 of shop has no leader: its projects are unavailable"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
 
   - name: one node down, two nodes down, beside a healthy cluster and something else of the same job
     interval: 15s
@@ -87,6 +88,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
 
   - name: a replica that differs, and a full disk
     interval: 15s
@@ -112,8 +114,8 @@ tests:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
-              summary: "a: a replica differs from its leader"
-              description: "Keep the data directories and see docs/runbook.md, 'replicas differ'."
+              summary: "a: a replica's data differs from the shard leader's"
+              description: "Do not delete any data directory. See docs/runbook.md, 'replicas differ'."
       - eval_time: 3m
         alertname: InvokeKvDiskFull
         exp_alerts:
@@ -187,7 +189,7 @@ tests:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#backups
-              summary: "The archive of shop has a gap: point-in-time recovery cannot reach times within it"
+              summary: "The log archive of shop has a gap: point-in-time recovery cannot reach times within it"
 
   - name: readers that are down take no majority away, nor make one
     interval: 15s
@@ -229,6 +231,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
   - name: a leader, and half of the nodes, that only Prometheus cannot reach
     interval: 15s
     input_series:
@@ -271,6 +274,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 1 of shop has no leader: its projects are unavailable"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
 
   - name: nodes that answer nobody and that others lost, too
     interval: 15s
@@ -299,6 +303,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
 
   - name: placed, half of the nodes down, then all; one that lacks a shard remembers a leader of it
     interval: 1m
@@ -329,6 +334,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 1 of shop has no leader: its projects are unavailable"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
       - eval_time: 9m
         alertname: InvokeKvMajorityLost
         exp_alerts:
@@ -336,6 +342,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Quorum lost: at least half of the nodes of shop are down"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
 
   - name: placed, node 2 lacks shard 1, gets shard 2, and is behind with its copy of shard 0
     interval: 1m
@@ -381,14 +388,14 @@ tests:
           - exp_labels: {severity: ticket, job: kv, instance: a, shard: "0", node: "2"}
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
-              summary: "Node 2 is lagging in shard 0"
+              summary: "Node 2 is 500000 log entries behind the leader of shard 0"
       - eval_time: 15m
         alertname: InvokeKvReplicaStale
         exp_alerts:
           - exp_labels: {severity: ticket, job: kv, instance: b, shard: "0"}
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
-              summary: "b: shard 0 is 90 s behind"
+              summary: "b: the replica of shard 0 is 90 s behind its leader"
       - eval_time: 15m
         alertname: InvokeKvWallClocksDiffer
         exp_alerts:
@@ -471,7 +478,7 @@ tests:
           - exp_labels: {severity: ticket, job: kv, cluster: shop}
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#membership-and-placement
-              summary: "A split in shop is stuck: see `invoke-kv cluster status`"
+              summary: "A shard split in shop is stuck: see `invoke-kv cluster status`"
 
   - name: of many shards, one is named by a node that is cut off, and later has no leader
     interval: 15s
@@ -500,6 +507,7 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
               summary: "Shard 700 of shop has no leader: its projects are unavailable"
+              description: "Start the nodes that are down. If they are permanently lost, run invoke-kv cluster recover."
   - name: corruption alerts only if it lasts or recurs
     interval: 1m
     input_series:
@@ -529,4 +537,4 @@ tests:
             exp_annotations:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
               summary: "a: a corrupt replica has not been rebuilt"
-              description: "Keep the data directories and see docs/corruption.md."
+              description: "Do not delete any data directory. See docs/corruption.md."

@@ -56,7 +56,10 @@ static int run_server(const struct cli *cli, char *const words[]) {
     /* Anything else may be this host's fault, such as a full disk or an older release. */
     bool is_damaged = WIFEXITED(status) && WEXITSTATUS(status) == DAMAGED;
     return cli_fail(cli, is_damaged ? EXIT_NO : EXIT_LOCAL,
-                    "%s %s failed: the backup is not verified", words[0], words[1]);
+                    "the backup is not verified: a test with %s %s %s", words[0], words[1],
+                    is_damaged
+                        ? "found it corrupt; make a new backup"
+                        : "could not finish on this host; fix the cause and run the command again");
 }
 
 static int restore(const struct cli *cli, const struct scratch *scratch, const char *program,
@@ -73,13 +76,15 @@ static int restore(const struct cli *cli, const struct scratch *scratch, const c
     snprintf(config, sizeof config, "%s/invoke-kvd.conf", scratch->path);
     snprintf(data, sizeof data, "%s/data", scratch->path);
     int code = write_config(cli, config, data, manifest);
-    if (code == EXIT_OK) {
+    if (code == EXIT_OK && !manifest->is_partial) {
         code =
             run_server(cli, (char *const[]){server, restores, fetched, tells, takes, config, NULL});
+        scratch_remove(fetched);
     }
     if (code == EXIT_OK) {
-        scratch_remove(fetched);
-        code = run_server(cli, (char *const[]){server, verifies, data, NULL});
+        /* No node can be restored from a partial backup, so its files are verified in place. */
+        char *checked = manifest->is_partial ? fetched : data;
+        code = run_server(cli, (char *const[]){server, verifies, checked, NULL});
     }
     scratch_remove(fetched);
     scratch_remove(data);

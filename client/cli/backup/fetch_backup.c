@@ -11,7 +11,9 @@
 #include "backup/store/stream.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/shard_set.h"
 #include "base/version.h"
+#include "client/cli/backup/backup_partial.h"
 #include "client/cli/backup/backup_place.h"
 #include "client/cli/backup/backup_verify.h"
 #include "client/cli/gather.h"
@@ -42,6 +44,8 @@ struct backing_up {
     struct slot_map slots; /* what the nodes knew that the copies are from */
     uint64_t viewed_ns;    /* that was gathered then; 0: it is not to be gone by */
     char failure[1024];    /* of the newest attempt */
+    struct shard_set omitted;
+    struct shard_set unavailable; /* when a shard was last omitted */
 };
 
 static void path_of(const struct backing_up *all, const char *name, char path[PATH_MAX]) {
@@ -83,7 +87,8 @@ static uint64_t least_index(const struct backing_up *all, unsigned shard) {
 /* The first shard from this one on that has no copy, or too old a one; n_shards: none. */
 static unsigned next_wanted(const struct backing_up *all, unsigned shard) {
     while (shard < all->manifest.n_shards &&
-           all->manifest.shards[shard].index >= least_index(all, shard)) {
+           (shard_set_has(&all->omitted, shard) ||
+            all->manifest.shards[shard].index >= least_index(all, shard))) {
         shard++;
     }
     return shard;
@@ -111,10 +116,11 @@ struct wanted_file {
     uint32_t crc;
 };
 
+/* `what` is NULL if `why` needs no introduction. */
 static bool fails(struct fetching *fetching, const char *what, const char *why) {
     snprintf(fetching->all->failure, sizeof fetching->all->failure,
-             "cannot back up shard %u from %s: %s: %s", fetching->shard, fetching->address, what,
-             why);
+             "cannot back up shard %u from %s: %s%s%s", fetching->shard, fetching->address,
+             what != NULL ? what : "", what != NULL ? ": " : "", why);
     return false;
 }
 
@@ -129,7 +135,7 @@ static bool ask(struct fetching *fetching, const char *verb, const char *argumen
         return true;
     }
     const char *said = *reply != NULL ? ikv_reply_message(*reply) : "";
-    (void)fails(fetching, verb, said[0] != '\0' ? said : ikv_strerror(error));
+    (void)fails(fetching, NULL, said[0] != '\0' ? said : ikv_strerror(error));
     ikv_reply_free(*reply);
     *reply = NULL;
     return false;
@@ -146,7 +152,7 @@ static bool begin(struct fetching *fetching) {
     bool good = cli_number(ikv_reply_value(reply), &ticket);
     ikv_reply_free(reply);
     snprintf(fetching->ticket, sizeof fetching->ticket, "%" PRId64, ticket);
-    return good || fails(fetching, "BEGIN", "the node sent an invalid reply");
+    return good || fails(fetching, NULL, "the node sent an invalid reply");
 }
 
 static bool take_part(struct fetching *fetching, const struct backup_shard *shard,
@@ -177,11 +183,11 @@ static bool take_files(struct fetching *fetching, const struct backup_shard *sha
     fetching->crcs[0] = (uint32_t)cli_field_number(map, "crc32c");
     for (size_t i = 0; i < n; i++) {
         if (!take_part(fetching, shard, &parts->elements[i])) {
-            return fails(fetching, "STATE", "the node sent an invalid reply");
+            return fails(fetching, NULL, "the node sent an invalid reply");
         }
     }
     return shard->size > 0 ||
-           fails(fetching, "STATE", "the node reported a snapshot of 0 bytes, which is invalid");
+           fails(fetching, NULL, "the node reported a snapshot of 0 bytes, which is invalid");
 }
 
 static bool take_splits(struct fetching *fetching, const struct backup_shard *shard,
@@ -191,14 +197,14 @@ static bool take_splits(struct fetching *fetching, const struct backup_shard *sh
     struct slot_map told;
     if (list != NULL) {
         if (!slot_map_decode(cli_slice(list), &told)) {
-            return fails(fetching, "STATE", "the node sent an invalid reply");
+            return fails(fetching, NULL, "the node sent an invalid reply");
         }
         slots->n_founded = told.n_founded;
         (void)slot_map_join(slots, &told);
         slot_map_free(&told);
     }
     return shard->index >= least_index(fetching->all, fetching->shard) ||
-           fails(fetching, "STATE",
+           fails(fetching, NULL,
                  "the node's replica has not yet applied a recent split of this shard");
 }
 
@@ -232,7 +238,7 @@ static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
         clock_sleep_ms((uint64_t)next_ms);
         waited_ms += next_ms;
     }
-    return fails(fetching, "STATE", "timed out waiting for the node's snapshot");
+    return fails(fetching, NULL, "timed out waiting for the node's snapshot");
 }
 
 /* NULL: there is none. The node answers nil while the piece is not there yet. */
@@ -251,7 +257,7 @@ static ikv_reply *read_piece(struct fetching *fetching, uint64_t offset) {
         ikv_reply_free(reply);
         clock_sleep_ms(2);
     }
-    (void)fails(fetching, "READ",
+    (void)fails(fetching, NULL,
                 cli_interrupted ? "interrupted" : "timed out waiting for snapshot data");
     return NULL;
 }
@@ -261,7 +267,7 @@ static bool has_room(struct fetching *fetching, uint64_t size) {
     if (reserve == 0 || fs_free_bytes(fetching->all->dir) >= size + reserve) {
         return true;
     }
-    return fails(fetching, "writing", "not enough free space in the backup directory");
+    return fails(fetching, NULL, "not enough free space in the backup directory");
 }
 
 static bool read_all(struct fetching *fetching, const struct wanted_file *wanted, struct sink *to) {
@@ -280,7 +286,7 @@ static bool read_all(struct fetching *fetching, const struct wanted_file *wanted
         crc = crc32c(crc, bytes.data, bytes.size);
         ikv_reply_free(reply);
         if (code != ERROR_NONE) {
-            return fails(fetching, "writing", error.message);
+            return fails(fetching, "cannot write the backup", error.message);
         }
         at += bytes.size;
         fetching->fetched_bytes += bytes.size;
@@ -289,7 +295,7 @@ static bool read_all(struct fetching *fetching, const struct wanted_file *wanted
         throttle_to_rate(fetching->began_us, fetching->fetched_bytes, all->options->rate);
     }
     return crc == wanted->crc ||
-           fails(fetching, "READ", "the received data does not match its checksum");
+           fails(fetching, NULL, "the received data does not match its checksum");
 }
 
 static bool fetch_file(struct fetching *fetching, const struct wanted_file *wanted) {
@@ -302,7 +308,8 @@ static bool fetch_file(struct fetching *fetching, const struct wanted_file *want
     }
     file_sink_init(&to, path, file);
     bool good = has_room(fetching, wanted->size) && read_all(fetching, wanted, &to.sink) &&
-                (fs_sync(file) == 0 || fails(fetching, "fsync", strerror(errno)));
+                (fs_sync(file) == 0 ||
+                 fails(fetching, "cannot flush the backup file to disk", strerror(errno)));
     close(file);
     return good;
 }
@@ -469,6 +476,7 @@ static bool fetch_from(struct backing_up *all, unsigned number, const struct nod
     bool good = wait_copied(&fetching, shard) && fetch_files(&fetching, shard);
     end(&fetching);
     good = good && describe_files(&fetching, shard);
+    all->manifest.n_initial_shards = (unsigned)(node->n_shards - node->splits);
     if (!good) {
         drop_parts(&fetching);
         all->state.bytes -= fetching.fetched_bytes;
@@ -525,6 +533,28 @@ static int view_cluster(struct backing_up *all) {
     return cluster_gather(all->cli, &all->cluster);
 }
 
+static int omit_shard(struct backing_up *all, unsigned number) {
+    char name[BACKUP_FILE_SIZE];
+    char path[PATH_MAX];
+    backup_file_name(number, name);
+    path_of(all, name, path);
+    (void)fs_unlink(path);
+    all->manifest.shards[number] = (struct backup_shard){0};
+    all->manifest.is_partial = true;
+    all->state.count--;
+    shard_set_add(&all->omitted, number);
+    all->unavailable = (struct shard_set){0};
+    for (unsigned i = 0; i < all->manifest.n_shards; i++) {
+        if (cluster_leader(&all->cluster, i) == NULL &&
+            !cluster_is_changing_leader(&all->cluster, i)) {
+            shard_set_add(&all->unavailable, i);
+        }
+    }
+    return shard_set_count(&all->omitted) < all->manifest.n_shards
+               ? EXIT_OK
+               : cli_fail(all->cli, EXIT_UNREACHABLE, "%s", all->failure);
+}
+
 static int fetch_shard(struct backing_up *all, unsigned number) {
     for (unsigned attempt = 0; attempt < ATTEMPTS && !cli_interrupted; attempt++) {
         int code = view_cluster(all);
@@ -534,12 +564,19 @@ static int fetch_shard(struct backing_up *all, unsigned number) {
         if (good || code != EXIT_OK) {
             return code;
         }
+        /* The retries wait for an election. One wait is enough for all shards of an outage. */
+        if (node == NULL && shard_set_has(&all->unavailable, number)) {
+            break;
+        }
         if (node == NULL) {
             snprintf(all->failure, sizeof all->failure, "shard %u has no leader", number);
         }
         cli_note(all->cli, "invoke-kv: %s; trying again", all->failure);
         all->viewed_ns = 0;
         clock_sleep_ms(500);
+    }
+    if (!cli_interrupted && partial_may_omit(&all->cluster, number)) {
+        return omit_shard(all, number);
     }
     return cli_interrupted ? cli_fail(all->cli, EXIT_INTERRUPTED, "interrupted")
                            : cli_fail(all->cli, EXIT_UNREACHABLE, "%s", all->failure);
@@ -611,13 +648,39 @@ static int sync_dir(struct backing_up *all, const char *end) {
                 : cli_fail(all->cli, EXIT_LOCAL, "cannot sync %s: %s", path, strerror(errno));
 }
 
+/* Repeating the command replaces a partial backup, whose manifest must not outlive its files. */
+static int discard_partial(struct backing_up *all) {
+    char path[PATH_MAX];
+    if (!backup_is_partial(all->dir)) {
+        return EXIT_OK;
+    }
+    struct backup_manifest *old = mem_zalloc(1, sizeof *old);
+    (void)backup_read_manifest(all->dir, old, NULL);
+    int code = view_cluster(all);
+    for (unsigned i = 0; i < old->n_shards && code == EXIT_OK; i++) {
+        if (backup_has_shard(old, i) && partial_may_omit(&all->cluster, i)) {
+            code = cli_fail(all->cli, EXIT_UNREACHABLE,
+                            "the partial backup in %s contains shard %u, which is unavailable now: "
+                            "choose another directory",
+                            all->dir, i);
+        }
+    }
+    mem_free(old);
+    path_of(all, BACKUP_PARTIAL_MANIFEST, path);
+    if (code == EXIT_OK && fs_unlink(path) != 0) {
+        code = cli_fail(all->cli, EXIT_LOCAL, "cannot remove %s: %s", path, strerror(errno));
+    }
+    return code == EXIT_OK ? sync_dir(all, "") : code;
+}
+
 /* Last, so that a directory with a manifest is a whole backup. */
 static int write_manifest(struct backing_up *all) {
     char path[PATH_MAX];
     struct buffer text = {0};
-    snprintf(path, sizeof path, "%s/%s", all->dir, BACKUP_MANIFEST);
+    const char *name = backup_manifest_name(&all->manifest);
+    path_of(all, name, path);
     backup_write_manifest(&all->manifest, &text);
-    bool good = write_file(all, BACKUP_MANIFEST, buffer_slice(&text));
+    bool good = write_file(all, name, buffer_slice(&text));
     buffer_free(&text);
     return good ? EXIT_OK
                 : cli_fail(all->cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
@@ -662,6 +725,7 @@ static int fetch_all(struct backing_up *all) {
     int code = make_dir(all->cli, all->dir);
     code = code == EXIT_OK ? fetch_description(all->cli, &all->manifest) : code;
     all->state.total = all->manifest.n_shards;
+    code = code == EXIT_OK ? discard_partial(all) : code;
     code = code == EXIT_OK ? fetch_shards(all) : code;
     code = code == EXIT_OK ? sync_dir(all, "") : code;
     code = code == EXIT_OK ? sync_dir(all, "/..") : code;

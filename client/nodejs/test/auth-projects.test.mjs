@@ -11,7 +11,7 @@ import { createKeyv } from 'invoke-kv/keyv';
 import { AsyncFunction, examplesOf } from './lib/examples.mjs';
 import { kill, leader, open, projectName } from './lib/store.mjs';
 
-const PLATFORM = { user: 'invoke', secret: process.env.IKV_PLATFORM, timeout: 60000 };
+const PLATFORM = { user: 'invoke', secret: process.env.IKV_PLATFORM ?? '', timeout: 60000 };
 const MISSING = { code: 'AUTH', reason: 'no_project', outcome: 'not-done' };
 const platform = await open(PLATFORM);
 const anonymous = await open({ timeout: 60000 });
@@ -160,7 +160,8 @@ test('reads need no confirmation, and the calls that wait for one are limited', 
   const kv = store.project(name, { create: true });
   assert.deepEqual([await kv.has('a'), await kv.getMany(['a'])], [false, [null]]);
   const value = 'x'.repeat(60 * 1024 * 1024);
-  const codes = await Promise.all([1, 2, 3, 4, 5].map(() => kv.set('a', value).catch((error) => error.code)));
+  const other = store.project(projectName(), { create: true }); // the limit applies to the whole store
+  const codes = await Promise.all([kv, kv, kv, other, other].map((handle) => handle.set('a', value).catch((error) => error.code)));
   assert.deepEqual(codes, [...Array(4).fill('NO_LEADER'), 'BUSY']);
 });
 

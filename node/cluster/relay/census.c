@@ -22,7 +22,7 @@ struct request {
     uint64_t awaited[]; /* node ids */
 };
 
-struct census {
+struct pubsub_census {
     const struct local_node *local;
     const struct registry *registry;
     const struct channel_index *index;
@@ -32,17 +32,17 @@ struct census {
     struct list_node listings;
 };
 
-struct census *census_new(const struct local_node *local, const struct registry *registry,
-                          const struct channel_index *index) {
-    struct census *census = mem_alloc(sizeof *census);
-    *census = (struct census){.local = local, .registry = registry, .index = index};
+struct pubsub_census *census_new(const struct local_node *local, const struct registry *registry,
+                                 const struct channel_index *index) {
+    struct pubsub_census *census = mem_alloc(sizeof *census);
+    *census = (struct pubsub_census){.local = local, .registry = registry, .index = index};
     list_init(&census->waiting);
     list_init(&census->finished);
     list_init(&census->listings);
     return census;
 }
 
-void census_free(struct census *census) {
+void census_free(struct pubsub_census *census) {
     if (census != NULL) {
         list_take(&census->finished, &census->waiting);
         census_hand_out(census);
@@ -50,7 +50,7 @@ void census_free(struct census *census) {
     }
 }
 
-static bool send_body(const struct census *census, uint64_t to, uint8_t type, uint64_t boot,
+static bool send_body(const struct pubsub_census *census, uint64_t to, uint8_t type, uint64_t boot,
                       uint64_t sequence, struct slice body) {
     struct buffer header = {0};
     struct payload *attachment = NULL;
@@ -64,7 +64,7 @@ static bool send_body(const struct census *census, uint64_t to, uint8_t type, ui
     return is_sent;
 }
 
-static void ask_peers(struct census *census, struct request *request, struct slice query) {
+static void ask_peers(struct pubsub_census *census, struct request *request, struct slice query) {
     const struct config *config = census->local->config;
     request->sequence = ++census->sequence;
     for (unsigned i = 0; i < config->n_nodes && !census->local->is_closing; i++) {
@@ -78,7 +78,7 @@ static void ask_peers(struct census *census, struct request *request, struct sli
     }
 }
 
-static bool admit_listing(struct census *census, struct request *request) {
+static bool admit_listing(struct pubsub_census *census, struct request *request) {
     unsigned of_project = 0;
     LIST_EACH(const struct request, other, &census->listings, listing) {
         of_project += slice_equal(other->query.project, request->query.project) ? 1 : 0;
@@ -90,7 +90,7 @@ static bool admit_listing(struct census *census, struct request *request) {
     return true;
 }
 
-void census_submit(struct census *census, struct op *op) {
+void census_submit(struct pubsub_census *census, struct op *op) {
     const struct config *config = census->local->config;
     struct request *request =
         mem_zalloc(1, sizeof *request + config->n_nodes * sizeof request->awaited[0]);
@@ -110,14 +110,14 @@ void census_submit(struct census *census, struct op *op) {
     list_push(request->n_awaited > 0 ? &census->waiting : &census->finished, &request->link);
 }
 
-static void stop_awaiting(struct census *census, struct request *request, unsigned at) {
+static void stop_awaiting(struct pubsub_census *census, struct request *request, unsigned at) {
     request->awaited[at] = request->awaited[--request->n_awaited];
     if (request->n_awaited == 0) {
         list_move(&census->finished, &request->link);
     }
 }
 
-static bool receive_answer(struct census *census, uint64_t from, uint64_t sequence,
+static bool receive_answer(struct pubsub_census *census, uint64_t from, uint64_t sequence,
                            struct slice answer) {
     LIST_EACH(struct request, request, &census->waiting, link) {
         for (unsigned i = 0; request->sequence == sequence && i < request->n_awaited; i++) {
@@ -130,7 +130,8 @@ static bool receive_answer(struct census *census, uint64_t from, uint64_t sequen
     return true; /* The answer came too late. */
 }
 
-bool census_receive(struct census *census, uint64_t from, const struct peer_message *message) {
+bool census_receive(struct pubsub_census *census, uint64_t from,
+                    const struct peer_message *message) {
     struct reader reader = reader_make(message->header);
     uint64_t boot = reader_u64(&reader);
     uint64_t sequence = reader_u64(&reader);
@@ -153,7 +154,7 @@ bool census_receive(struct census *census, uint64_t from, const struct peer_mess
     return true;
 }
 
-void census_tick(struct census *census, uint64_t now_ms) {
+void census_tick(struct pubsub_census *census, uint64_t now_ms) {
     LIST_EACH_SAFE(struct request, request, &census->waiting, link) {
         for (unsigned i = request->n_awaited; i-- > 0;) {
             if (now_ms >= request->op->deadline_ms ||
@@ -164,7 +165,7 @@ void census_tick(struct census *census, uint64_t now_ms) {
     }
 }
 
-void census_hand_out(struct census *census) {
+void census_hand_out(struct pubsub_census *census) {
     LIST_DRAIN(struct request, request, &census->finished, link) {
         struct result result = {0};
         list_remove(&request->link);

@@ -7,17 +7,18 @@
 #include "node/feed/channel_index.h"
 #include "node/router/op.h"
 
-struct census;
+struct pubsub_census;
 
-struct census *census_new(const struct local_node *local, const struct registry *registry,
-                          const struct channel_index *index);
+struct pubsub_census *census_new(const struct local_node *local, const struct registry *registry,
+                                 const struct channel_index *index);
 /* Completes the remaining operations. Accepts NULL. */
-void census_free(struct census *census);
+void census_free(struct pubsub_census *census);
 /* Takes a COMMAND_CHANNEL_QUERY until its `done`. */
-void census_submit(struct census *census, struct op *op);
+void census_submit(struct pubsub_census *census, struct op *op);
 /* Handles CENSUS and CENSUS_REPLY. Returns false if the message is malformed. */
-bool census_receive(struct census *census, uint64_t from, const struct peer_message *message);
+bool census_receive(struct pubsub_census *census, uint64_t from,
+                    const struct peer_message *message);
 /* Stops waiting for nodes that are disconnected or late. */
-void census_tick(struct census *census, uint64_t now_ms);
+void census_tick(struct pubsub_census *census, uint64_t now_ms);
 /* Calls `done` for the finished operations, at the end of a loop iteration. */
-void census_hand_out(struct census *census);
+void census_hand_out(struct pubsub_census *census);

@@ -10,6 +10,7 @@
 #include "node/cluster/view/upgrade_timer.h"
 #include "node/machine/machine.h"
 #include "node/sessions/host.h"
+#include "raft/core/group.h"
 #include "raft/transport/peers.h"
 
 /* The latest announcement from a shard's leader. Only clusters with a placement map send these. */
@@ -54,6 +55,7 @@ struct view_node {
     uint64_t id;
     bool is_connected; /* always true for this node */
     bool is_reader;
+    bool is_refused;                /* it keeps connecting, and this node keeps refusing it */
     bool is_unrecognized;           /* this node remembers a different data directory for it */
     bool has_unarchived;            /* see unarchived_delays_removal(); set at the root's leader */
     struct peer_identity handshake; /* the latest accepted one, or zero */
@@ -71,7 +73,8 @@ struct view_member {
     /* The rest is set only in the root and in the shards that this node leads. */
     bool is_leaving;
     bool is_drained;
-    bool is_wiped; /* the node now has a different data directory than this member had */
+    bool is_wiped;  /* the node now has a different data directory than this member had */
+    bool is_fenced; /* a recovery has declared its data directory lost */
     bool is_joining;
     bool is_caught_up; /* see group_is_caught_up() */
     bool reads_only;   /* by its own account, which the configuration may not reflect yet */
@@ -89,6 +92,7 @@ struct view_shard {
     bool is_leader;
     bool is_ready;    /* this node leads the shard and accepts proposals */
     bool is_changing; /* the configuration is not committed */
+    enum group_condition condition;
     bool is_transferring;
     bool is_flushing;
     bool has_proposed_split;

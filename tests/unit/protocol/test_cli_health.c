@@ -164,7 +164,8 @@ TEST_WITH(a_split_under_way, setup, NULL) {
     assert_health(HEALTH_GOOD, &health_now,
                   "shard 1 is splitting: part of it moves to the new shard 2\n");
     says(2, "shards:2\r\nsplit_child:2\r\nsplit_parent:1\r\nsplit_age_s:420\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now, "shard 1 has been splitting for 7 minutes\n");
+    assert_health(HEALTH_DEGRADED, &health_now,
+                  "shard 1 has been splitting for 7 minutes, which is longer than expected\n");
     assert_health(HEALTH_GOOD, &health_to_spare, "");
     says(3, "shards:3\r\nsplits:1\r\n"); /* the others have not heard of its end */
     assert_health(HEALTH_GOOD, &health_now, "");
@@ -295,6 +296,13 @@ TEST_WITH(a_leadership_transfer_is_not_an_outage, setup, NULL) {
     assert_int_equal(cluster_health(&cluster, &health_now, NULL, NULL), HEALTH_DOWN);
 }
 
+TEST_WITH(a_learner_that_names_a_deposed_leader_does_not_hide_an_outage, setup, NULL) {
+    says(1, "shard0:role=candidate,leader=0,term=4\r\n");
+    says(2, "shard0:role=candidate,leader=0,term=4\r\n");
+    says(3, "shard0:role=standby,leader=1,term=4\r\n");
+    assert_health(HEALTH_DOWN, &health_now, "!shard 0 is unavailable: no leader is elected\n");
+}
+
 TEST_WITH(silence, setup, NULL) {
     nodes[2].is_up = false;
     says(1, "node3:connected=0\r\n");
@@ -321,6 +329,16 @@ TEST_WITH(silence, setup, NULL) {
     assert_int_equal(setup(state), 0);
     says(3, "shard0:role=leader,term=4\r\n");
     assert_ptr_equal(cluster_leader(&cluster, 0), &nodes[2]);
+}
+
+TEST_WITH(a_corrupt_replica_blocks_a_restart_unless_it_awaits_an_upgrade, setup, NULL) {
+    says(3, "shard1:corrupt=1\r\n");
+    assert_int_equal(cluster_health(&cluster, &health_to_spare, NULL, NULL), HEALTH_GOOD);
+    assert_int_equal(cluster_health(&cluster, &health_now, NULL, NULL), HEALTH_DEGRADED);
+    says(3, "ready:0\r\noutage:partial\r\nunready:corrupt [replica_quarantined shard=1]\r\n");
+    assert_health(HEALTH_DEGRADED, &health_to_spare,
+                  "node 3 has quarantined its corrupt copy of shard 1\n");
+    assert_true(cluster_node_is_ready(&cluster, &nodes[2]));
 }
 
 TEST_WITH(corruption_degrades_a_shard_until_every_replica_has_halted, setup, NULL) {
