@@ -169,6 +169,31 @@ class RecoveryTest(Recoveries):
         self.assert_filled(self.restore(cluster, target, "latest"), "later")
 
     @big
+    def test_a_backup_from_before_a_split_replaces_corrupt_shards(self):
+        cluster = self.cluster = self.start_cluster(3, shards=2)
+        fill(cluster[1], "before")
+        backup = os.path.join(cluster.directory, "backup")
+        self.kv("backup", backup)
+        self.kv("cluster", "split", 1)
+        cluster.wait_caught_up()
+        for node in cluster.nodes:
+            node.stop()
+        for path in glob.glob(f"{cluster.directory}/node-*/data/shard-[12].db"):
+            with open(path, "r+b") as file:
+                file.write(b"not a database")
+        for node in cluster.nodes:
+            node.start()
+        wait_for(lambda: all(node.shards()[0]["leader"] for node in cluster.nodes), "shard 0")
+        plan = self.plan(*self.source(cluster[2], backup))
+        parent, child = (shard["projects"] for shard in plan["shards"])
+        self.assertEqual((plan["lost_nodes"], sorted(parent + child)), ([], sorted(PROJECTS[3:])))
+        self.confirm(plan)
+        self.kv("cluster", "status", "--wait-healthy")
+        self.assert_filled(cluster[3], "before")
+        self.assertCountEqual(self.kv("project", "list")[0].split(), PROJECTS)
+        self.kv("backup", backup + "-after")
+
+    @big
     def test_a_read_replica_is_the_only_survivor(self):
         cluster = self.cluster = self.start_cluster(1, shards=SHARDS)
         voter, reader = cluster[1], cluster.add_node()

@@ -167,6 +167,16 @@ BUGS: dict[str, tuple[str, ...]] = {
         "node/cluster/join/admission.c",
         "    if (!met || may_forget(admission, node, known)) {\n",
         "    if (!met || known != 0 || may_forget(admission, node, known)) {\n"),
+    "fenced-leader-serves": (
+        "a restarted leader serves before its peers could tell it that it is fenced",
+        "scenario/old_majority_behind_a_slow_link", "node/cluster/state/fences.c",
+        "    ANSWER_TIMEOUTS = 4,",
+        "    ANSWER_TIMEOUTS = 0,"),
+    "replaced-learner-stays": (
+        "a follower ends the replacement of a learner whose old data directory is still a member",
+        "scenario/replaced_through_a_follower", "node/cluster/state/changes.c",
+        "member_marks(group, request->node).directory == 0 &&",
+        ""),
     "lost-clock": (
         "the shard's clock is lost with a restart and in snapshots",
         "scenario/all_were_down", "node/machine/load.c",

@@ -176,7 +176,10 @@ static void print_copy(const struct recovery *recovery, const ikv_value *shard) 
     char time[64];
     clock_format(time, sizeof time, CLOCK_ISO_8601,
                  (time_t)(cli_field_number(shard, "time_ms") / 1000));
-    cli_print(cli, "  keeps:    %" PRIu64 " keys as of %s", cli_field_number(shard, "keys"), time);
+    cli_print(cli, "  keeps:    %" PRIu64 " keys", cli_field_number(shard, "keys"));
+    if (cli_field_number(shard, "time_ms") > 0) {
+        cli_print(cli, " as of %s", time);
+    }
     if (last > applied) {
         cli_print(cli, ", and %" PRIu64 " later log entries", last - applied);
     }

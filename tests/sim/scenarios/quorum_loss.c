@@ -40,13 +40,15 @@ SCENARIO_SEEDS(quorum_loss_nodes_are_replaced_through_a_follower, 2) {
     struct node *leader = leader_of(0);
     struct node *lost = cluster_node(2);
     uint64_t directory = member_marks(group_of(leader, 0), lost->id).directory;
-    EXPECT_ANSWER("OK", other_node(leader->id, 0)->id, "CLUSTER REPLACE 2");
+    struct node *follower = other_node(leader->id, 0);
+    EXPECT_ANSWER("OK", follower->id, "CLUSTER REPLACE 2");
     if (scenario_seed() == 2) {
         lost->host->disk = disk_new(lost->host);
         lost->joins = true;
         node_start(lost);
     }
-    UNTIL(member_marks(group_of(leader, 0), lost->id).directory != directory);
+    UNTIL(!change_is_retiring(changes_current(follower->server->changes), lost->id));
+    EXPECT(member_marks(group_of(leader, 0), lost->id).directory != directory);
 }
 
 SCENARIO(quorum_loss_plan_is_void_once_a_node_returns) {
@@ -219,6 +221,36 @@ SCENARIO(quorum_loss_includes_a_shard_whose_replicas_have_all_halted) {
     EXPECT(begins(loss_confirm(1, plan), "OK"));
     EXPECT(begins(loss_outcome(1), "[state, done"));
     settle_cluster();
+}
+
+static void quarantine_shard_0(void *data) {
+    struct node *node = data;
+    node->is_rotten = true;
+    shard_quarantine(shards_get(node->server->shards, 0), GROUP_CORRUPT, "testing", "injected");
+}
+
+SCENARIO(quorum_loss_uses_a_corrupt_replica_as_the_last_resort) {
+    loss_start((struct cluster_options){.n_nodes = 3});
+    loss_kill(NODES_2_3);
+    run_in_node(cluster_node(1), quarantine_shard_0, cluster_node(1));
+    EXPECT(has(loss_plan(1), "source, corrupt_replica"));
+    loss_recover(0);
+    loss_check_counters();
+}
+
+SCENARIO_SEEDS(quorum_loss_is_recovered_once_by_two_coordinators, 2) {
+    loss_start((struct cluster_options){.n_nodes = 4});
+    loss_kill(NODES_2_3);
+    run_for_ms(8000);
+    (void)loss_plan(4);
+    char plan[64];
+    snprintf(plan, sizeof plan, "%s", loss_plan(1));
+    EXPECT(begins(loss_confirm(1, plan), "OK"));
+    run_for_ms(kernel_random(300));
+    EXPECT(begins(loss_confirm(4, plan), "OK"));
+    bool first_is_done = begins(loss_outcome(1), "[state, done");
+    EXPECT(!begins(loss_outcome(4), "[state, done") || !first_is_done);
+    recover_and_replace(0);
 }
 
 SCENARIO_SEEDS(quorum_loss_at_random, 2) {
