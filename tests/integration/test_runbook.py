@@ -146,7 +146,6 @@ class Procedures:
         self.assertEqual({shard["voters"] for shard in shards}, {5})
         self.finish()
 
-    @big
     def test_recovering_from_quorum_loss(self):
         cluster = self.begin()
         if self.replicas:
