@@ -44,7 +44,7 @@ OWN_ERRORS = {
     "cluster replace": "no node", "cluster add": "no node", "cluster backup": "not in progress", "cluster archive": "no replica of shard 64", "cluster remove": "no node",
     "cluster drain": "no node", "cluster transfer": "no shard", "config set": "settings cannot be changed", "discard": "without MULTI",
     "exec": "without MULTI", "evalsha": "NOSCRIPT", "evalsha_ro": "NOSCRIPT", "object freq": "LFU", "script kill": "NOTBUSY", "unwatchkeys": "",
-    "cluster split": "not a number from", "cluster isolate": "project",
+    "cluster split": "not a number from", "cluster isolate": "project", "cluster recover": "nothing to recover",
 }  # fmt: skip
 
 

@@ -110,7 +110,8 @@ TEST_WITH(exec_says_what_became_of_it, setup, session_fixture_end) {
     feed("MULTI\r\nSET a 1\r\nPING\r\nEXEC\r\n");
     struct result results[] = {{.kind = RESULT_OK}, {.kind = RESULT_OK}};
     complete_with(1, results, 2);
-    assert_string_equal(sent(), "+OK\r\n+QUEUED\r\n+QUEUED\r\n-ERR the reply does not match the "
+    assert_string_equal(sent(), "+OK\r\n+QUEUED\r\n+QUEUED\r\n-ERR internal error: the leader did "
+                                "not return one result for each command of the "
                                 "transaction\r\n");
     feed("MULTI\r\nSET a 1\r\nEXEC\r\n");
     complete(2, (struct result){.kind = RESULT_OK});
