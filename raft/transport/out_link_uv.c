@@ -274,7 +274,6 @@ static void on_written(uv_write_t *write, int status) {
         return;
     }
     if (status < 0 && link->state == OUT_UP) {
-        link->peer->has_answered |= status == UV_ECONNREFUSED;
         out_link_end(link, means_gone(status));
         return;
     }
