@@ -51,7 +51,7 @@ static enum error_code open_data_dir(struct server *server, struct error *error)
     server->registry = registry_new(&server->local, server->shards);
     server->restore =
         restore_new(&server->local, server->shards, server->registry, on_restored, server);
-    server->fences = fences_new(&server->local, server->registry);
+    server->fences = fences_new(&server->local, server->shards, server->registry);
     code = fences_load(server->fences, error);
     return code == ERROR_NONE ? registry_load(server->registry, error) : code;
 }

@@ -218,6 +218,44 @@ class RecoveryTest(Recoveries):
         cluster.reload()
         self.bring_back([voter])  # A sole voter needs no election, and nobody lists it any more.
 
+    def add_voter(self):
+        node = self.cluster.add_node()
+        self.cluster.write_configs()
+        self.cluster.reload()
+        node.start()
+        self.kv("cluster", "add", node.id)
+        return node
+
+    @big
+    def test_a_majority_that_the_survivor_never_met_is_fenced(self):
+        cluster = self.cluster = self.start_cluster(3, shards=1)
+        cluster.wait_newest_level()
+        survivor = cluster[1]
+        survivor.stop()
+        unknown = [self.add_voter() for _ in range(4)]
+        for node in cluster.running():
+            node.kill()
+        survivor.start()
+        wait_for(lambda: survivor.call("PING"), "the survivor")
+        self.confirm(self.plan())
+        survivor.call("SET", "key", "recovered")
+        written = survivor.call("GETVER", "key")
+        self.bring_back(unknown)
+        self.assertEqual(survivor.call("GETVER", "key"), written)
+
+    @big
+    def test_a_later_member_that_lacks_the_list_is_not_fenced(self):
+        cluster = self.cluster = self.start_cluster(2, shards=1)
+        cluster.wait_newest_level()
+        cluster[2].kill()
+        self.confirm(self.plan())
+        later = self.add_voter()
+        later.stop()
+        os.remove(f"{later.data}/fences")
+        later.start()
+        wait_for(lambda: later.call("SET", "key", "value"), "a write that needs the new member")
+        wait_for(lambda: os.path.exists(f"{later.data}/fences"), "the list")
+
 
 class Writer(threading.Thread):
     """Increments a counter through random nodes, and records each result with its version."""

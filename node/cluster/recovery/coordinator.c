@@ -154,6 +154,9 @@ static enum error_code begin_fencing(struct coordinator *coordinator, struct err
     survey->fences = *fences_list(coordinator->fences);
     survey->fences.cluster_id = coordinator->local->identity.cluster_id;
     survey->fences.is_unrestored |= !is_restored;
+    for (unsigned i = 0; i < coordinator->census.n; i++) {
+        fence_list_add_survivor(&survey->fences, coordinator->census.nodes[i]->directory);
+    }
     for (unsigned i = 0; i < plan->n_lost; i++) {
         if (!fence_list_add(&survey->fences, plan->lost[i].directory)) {
             return error_set(error, ERROR_TOOBIG,

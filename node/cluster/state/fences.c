@@ -23,6 +23,7 @@ static const char magic[] = "IKVFENCE";
 
 struct fences {
     const struct local_node *local;
+    struct shards *shards;
     struct registry *registry;
     struct fence_list list;
     bool is_dirty;
@@ -30,13 +31,29 @@ struct fences {
     uint64_t dialing_since_ms; /* Opening the shards may take long, and does not count. */
 };
 
-bool fence_list_has(const struct fence_list *list, uint64_t directory) {
-    for (unsigned i = 0; i < list->n; i++) {
-        if (list->directories[i] == directory) {
+static bool contains(const uint64_t *directories, unsigned n, uint64_t directory) {
+    for (unsigned i = 0; i < n; i++) {
+        if (directories[i] == directory) {
             return true;
         }
     }
     return false;
+}
+
+bool fence_list_has(const struct fence_list *list, uint64_t directory) {
+    return contains(list->directories, list->n, directory);
+}
+
+/* A full list may have omitted the directory. */
+static bool may_have_survived(const struct fence_list *list, uint64_t directory) {
+    return list->n_survivors == FENCES_MAX ||
+           contains(list->survivors, list->n_survivors, directory);
+}
+
+void fence_list_add_survivor(struct fence_list *list, uint64_t directory) {
+    if (directory != 0 && !may_have_survived(list, directory)) {
+        list->survivors[list->n_survivors++] = directory;
+    }
 }
 
 bool fence_list_add(struct fence_list *list, uint64_t directory) {
@@ -52,22 +69,45 @@ void fence_list_encode(const struct fence_list *list, struct buffer *out) {
     for (unsigned i = 0; i < list->n; i++) {
         buffer_put_u64(out, list->directories[i]);
     }
+    if (list->n_survivors > 0) {
+        buffer_put_u64(out, 0);
+    }
+    for (unsigned i = 0; i < list->n_survivors; i++) {
+        buffer_put_u64(out, list->survivors[i]);
+    }
+}
+
+/* Reads up to a zero or to the end, and returns whether it found a zero. */
+static bool read_directories(struct reader *reader, uint64_t directories[FENCES_MAX], unsigned *n) {
+    *n = 0;
+    while (!reader->failed && reader->rest.size > 0) {
+        uint64_t directory = reader_u64(reader);
+        if (directory == 0) {
+            return true;
+        }
+        if (*n == FENCES_MAX) {
+            reader->failed = true;
+        } else {
+            directories[(*n)++] = directory;
+        }
+    }
+    return false;
 }
 
 bool fence_list_decode(struct slice bytes, struct fence_list *list) {
     struct reader reader = reader_make(bytes);
     list->cluster_id = reader_u64(&reader);
     list->is_unrestored = reader_u8(&reader) != 0;
-    list->n = 0;
-    while (!reader.failed && reader.rest.size > 0 && list->n < FENCES_MAX) {
-        list->directories[list->n++] = reader_u64(&reader);
-    }
-    return reader_done(&reader) && !fence_list_has(list, 0);
+    bool has_survivors = read_directories(&reader, list->directories, &list->n);
+    return !read_directories(&reader, list->survivors, &list->n_survivors) &&
+           reader_done(&reader) && has_survivors == (list->n_survivors > 0);
 }
 
-struct fences *fences_new(const struct local_node *local, struct registry *registry) {
+struct fences *fences_new(const struct local_node *local, struct shards *shards,
+                          struct registry *registry) {
     struct fences *fences = mem_zalloc(1, sizeof *fences);
     fences->local = local;
+    fences->shards = shards;
     fences->registry = registry;
     return fences;
 }
@@ -77,9 +117,9 @@ const struct fence_list *fences_list(const struct fences *fences) {
 }
 
 /* The list of another cluster is left over from before `invoke-kvd recover`. */
-void fences_add(struct fences *fences, const struct fence_list *more) {
+static void merge(struct fences *fences, const struct fence_list *more) {
     struct fence_list *list = &fences->list;
-    unsigned before = list->n + list->is_unrestored;
+    unsigned before = list->n + list->n_survivors + list->is_unrestored;
     if (more->cluster_id == 0 || more->cluster_id != fences->local->identity.cluster_id) {
         return;
     }
@@ -88,19 +128,13 @@ void fences_add(struct fences *fences, const struct fence_list *more) {
     for (unsigned i = 0; i < more->n; i++) {
         (void)fence_list_add(list, more->directories[i]); /* A recovery checks the limit. */
     }
-    if (list->n + list->is_unrestored != before) {
+    for (unsigned i = 0; i < more->n_survivors; i++) {
+        fence_list_add_survivor(list, more->survivors[i]);
+    }
+    if (list->n + list->n_survivors + list->is_unrestored != before) {
         fences->is_dirty = true;
         fences->tried_ms = 0;
     }
-}
-
-bool fences_receive(struct fences *fences, struct slice header) {
-    struct fence_list more;
-    if (!fence_list_decode(header, &more)) {
-        return false;
-    }
-    fences_add(fences, &more);
-    return true;
 }
 
 enum error_code fences_load(struct fences *fences, struct error *error) {
@@ -110,8 +144,13 @@ enum error_code fences_load(struct fences *fences, struct error *error) {
     struct reader body;
     bool found = false;
     enum error_code code = whole_file_load(dir, file_name, magic, &bytes, &body, &found, error);
-    if (code == ERROR_NONE && found && !fences_receive(fences, body.rest)) {
-        code = whole_file_malformed(dir, file_name, error);
+    if (code == ERROR_NONE && found) {
+        struct fence_list stored;
+        if (fence_list_decode(body.rest, &stored)) {
+            merge(fences, &stored);
+        } else {
+            code = whole_file_malformed(dir, file_name, error);
+        }
     }
     buffer_free(&bytes);
     if (code == ERROR_NONE &&
@@ -145,25 +184,58 @@ static void save(struct fences *fences) {
     }
 }
 
+static void fence_self(struct fences *fences) {
+    const struct local_node *local = fences->local;
+    struct error error = {0};
+    fences->list.cluster_id = local->identity.cluster_id;
+    (void)fence_list_add(&fences->list, local->identity.incarnation);
+    (void)fences_admit(fences, local->id, local->identity.incarnation, &error);
+    save(fences);
+    /* A graceful shutdown would let the requests in flight commit. */
+    say_error("this node is fenced; exiting", "reason=%s", error.message);
+    _Exit(EXIT_FAILURE);
+}
+
+static uint64_t member_directory(const struct fences *fences, uint64_t node) {
+    return member_marks(shards_group(fences->shards, 0), node).directory;
+}
+
+/* A node that joins after a recovery receives the list before it becomes a member. */
+void fences_add(struct fences *fences, const struct fence_list *more) {
+    uint64_t own = fences->local->identity.incarnation;
+    unsigned before = fences->list.n;
+    merge(fences, more);
+    if (fences->list.n > before && !may_have_survived(&fences->list, own) &&
+        member_directory(fences, fences->local->id) == own) {
+        fence_self(fences);
+    }
+}
+
+bool fences_receive(struct fences *fences, struct slice header) {
+    struct fence_list more;
+    if (!fence_list_decode(header, &more)) {
+        return false;
+    }
+    fences_add(fences, &more);
+    return true;
+}
+
 void fences_on_refused(struct fences *fences, const char *reason) {
     const struct identity *identity = &fences->local->identity;
     char name[DIRECTORY_TEXT_SIZE];
     snprintf(name, sizeof name, "%016" PRIx64, identity->incarnation);
     if (reason_of(reason) == REASON_DIRECTORY_FENCED && strstr(reason, name) != NULL) {
-        fences_add(fences, &(struct fence_list){.cluster_id = identity->cluster_id,
-                                                .n = 1,
-                                                .directories = {identity->incarnation}});
-        save(fences);
-        /* A graceful shutdown would let the requests in flight commit. */
-        say_error("this node is fenced; exiting", "reason=%s", reason);
-        _Exit(EXIT_FAILURE);
+        fence_self(fences);
     }
 }
 
 void fences_send(const struct fences *fences, uint64_t to) {
     if (fences->list.cluster_id != 0) {
         struct buffer header = {0};
-        fence_list_encode(&fences->list, &header);
+        struct fence_list list = fences->list;
+        /* A member that joined later must not fence itself if it has failed to store the list. */
+        fence_list_add_survivor(&list, member_directory(fences, to));
+        fence_list_encode(&list, &header);
         registry_send(fences->registry, to, PEER_MESSAGE_FENCES, &header);
     }
 }
