@@ -246,7 +246,7 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
     case PEER_MESSAGE_REBUILD:
         return receive_rebuild_request(server, from, message->header);
     case PEER_MESSAGE_FENCES:
-        return fences_receive(server->fences, message->header);
+        return fences_receive(server->fences, from, message->header);
     case PEER_MESSAGE_SURVEY:
         return participant_receive(server->participant, from, message->header);
     case PEER_MESSAGE_INVENTORY:
@@ -262,6 +262,15 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
     }
 }
 
+static bool accepts_raft_message(const struct server *server, uint64_t from,
+                                 const struct peer_message *message) {
+    bool claims_leadership = message->type == PEER_MESSAGE_APPEND ||
+                             message->type == PEER_MESSAGE_PROBE ||
+                             message->type == PEER_MESSAGE_VOTE;
+    return registry_may_receive(server->registry, from, message) &&
+           (!claims_leadership || fences_allow_following(server->fences, from));
+}
+
 static void peers_message(void *data, uint64_t from, struct peer_message *message) {
     struct server *server = data;
     bool is_valid = true;
@@ -269,8 +278,7 @@ static void peers_message(void *data, uint64_t from, struct peer_message *messag
         peer_message_release(message);
         return;
     }
-    if (message->type <= PEER_MESSAGE_RAFT_LAST &&
-        !registry_may_receive(server->registry, from, message)) {
+    if (message->type <= PEER_MESSAGE_RAFT_LAST && !accepts_raft_message(server, from, message)) {
         peer_message_release(message);
         return;
     }

@@ -26,6 +26,9 @@ struct fences {
     struct shards *shards;
     struct registry *registry;
     struct fence_list list;
+    /* Directories that have sent the whole list back. They would have exited if it fenced them. */
+    uint64_t confirmed[FENCES_MAX];
+    unsigned n_confirmed;
     bool is_dirty;
     uint64_t tried_ms;
     uint64_t dialing_since_ms; /* Opening the shards may take long, and does not count. */
@@ -211,13 +214,27 @@ void fences_add(struct fences *fences, const struct fence_list *more) {
     }
 }
 
-bool fences_receive(struct fences *fences, struct slice header) {
+bool fences_receive(struct fences *fences, uint64_t from, struct slice header) {
     struct fence_list more;
     if (!fence_list_decode(header, &more)) {
         return false;
     }
     fences_add(fences, &more);
+    if (more.n == fences->list.n && fences->n_confirmed < FENCES_MAX &&
+        !fences_allow_following(fences, from)) {
+        fences->confirmed[fences->n_confirmed++] =
+            registry_get(fences->registry, from)->handshake.incarnation;
+    }
     return true;
+}
+
+bool fences_allow_following(const struct fences *fences, uint64_t node) {
+    if (fences->list.n == 0) {
+        return true;
+    }
+    uint64_t directory = registry_get(fences->registry, node)->handshake.incarnation;
+    return may_have_survived(&fences->list, directory) ||
+           contains(fences->confirmed, fences->n_confirmed, directory);
 }
 
 void fences_on_refused(struct fences *fences, const char *reason) {

@@ -50,7 +50,10 @@ bool fences_admit(const struct fences *fences, uint64_t node, uint64_t directory
                   struct error *error);
 void fences_send(const struct fences *fences, uint64_t to);
 /* Handles PEER_MESSAGE_FENCES. Returns false if the message is malformed. */
-bool fences_receive(struct fences *fences, struct slice header);
+bool fences_receive(struct fences *fences, uint64_t from, struct slice header);
+/* Whether to accept entries and vote requests from the node. A member that missed a recovery could
+ * otherwise depose a recovered leader before the list reaches it. */
+bool fences_allow_following(const struct fences *fences, uint64_t node);
 /* If a peer says that this node is fenced, this records the fact and exits the process. */
 void fences_on_refused(struct fences *fences, const char *reason);
 

@@ -135,6 +135,44 @@ SCENARIO(quorum_loss_stops_a_partitioned_majority_at_first_contact) {
     EXPECT(begins(loss_ask(1, 0, "GET side"), "new"));
 }
 
+static unsigned n_old_appends;
+
+static bool mutes_node_1(unsigned from, unsigned to, const struct peer_message *message) {
+    n_old_appends += to == 1 && message->type == PEER_MESSAGE_APPEND;
+    EXPECT(from != 1 || (message->type != PEER_MESSAGE_APPEND_RESULT &&
+                         message->type != PEER_MESSAGE_VOTE_RESULT));
+    return from == 1;
+}
+
+SCENARIO(quorum_loss_ignores_unlisted_nodes_that_have_not_seen_the_list) {
+    loss_start((struct cluster_options){.n_nodes = 3});
+    loss_kill(NODES_2_3);
+    loss_recover(0);
+    uv_loop_observer = check_nothing;
+    /* The list names other directories, as if these two had joined while node 1 was offline. */
+    struct fence_list *list = (struct fence_list *)fences_list(cluster_node(1)->server->fences);
+    list->directories[0] ^= 2;
+    list->directories[1] ^= 2;
+    lose_messages(mutes_node_1);
+    node_start(cluster_node(2));
+    node_start(cluster_node(3));
+    UNTIL(n_old_appends > 10);
+    EXPECT(begins(loss_ask(1, 0, "SET side new"), "OK"));
+}
+
+SCENARIO(quorum_loss_replacements_can_lead) {
+    loss_start((struct cluster_options){.n_nodes = 3});
+    loss_kill(NODES_2_3);
+    recover_and_replace(0);
+    lead_from(2, 0);
+    node_kill(cluster_node(1), false);
+    EXPECT(begins(loss_ask(2, 0, "SET key first"), "OK"));
+    node_start(cluster_node(1));
+    run_for_ms(1000);
+    node_kill(cluster_node(3), false);
+    EXPECT(begins(loss_ask(2, 0, "SET key second"), "OK"));
+}
+
 static unsigned starved_from;
 
 static bool starves_node_1(unsigned from, unsigned to, const struct peer_message *message) {
