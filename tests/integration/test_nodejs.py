@@ -17,12 +17,12 @@ DIRECTORY = os.path.join(ROOT, "client/nodejs")
 TESTS = os.path.join(DIRECTORY, "test")
 PACKAGE = Package(DIRECTORY, node_minimum=20)
 # kv-suite starts early because it builds the addon that the other quick tests wait for.
-LONG = {"bad-input", "core", "kv-suite", "sandbox", "soak", "worker"}
+LONG = {"bad-input", "core", "fetch-suite", "kv-suite", "sandbox", "soak", "worker"}
 QUICK = {"keyv", "kv-suite"}
 SANITIZED_IN_GATE = "kv-suite"  # The soak runs the other sanitized variants.
 CACHING_COMPILER = "/usr/lib/ccache/cc"
 # What the addon does there, others do with AddressSanitizer.
-PLAIN = {"bundlers", "contract", "examples", "sandbox", "timers", "trace", "kv-local"}
+PLAIN = {"auth-fetch", "fetch-suite", "bundlers", "contract", "examples", "sandbox", "timers", "trace", "kv-local"}
 HEADERS = os.path.join(DIRECTORY, "node_modules/node-api-headers/include")
 CLIENTS = Package(os.path.join(ROOT, "tests/clients"), node_minimum=18)
 BUN = os.path.join(CLIENTS.directory, "node_modules/@oven/bun-linux-x64/bin/bun")
@@ -89,6 +89,7 @@ class NodePackage(ClusterTest):
             "--module nodenext --target es2022 --lib es2022,esnext.disposable --types node "
             "module.mts function.cts earlier.mts doubtful.mts",
             "--module commonjs --moduleResolution node10 --target es2022 --types node,invoke-kv/global global.ts",
+            "--module nodenext --target es2022 --lib es2022,webworker --typeRoots none edge.mts",
         ):
             result = subprocess.run(
                 [*tsc, *options.split()], cwd=folder, capture_output=True, text=True, timeout=240, check=False
@@ -160,6 +161,11 @@ class NodeClient(NodeTest):
         if sanitize:
             environment.update(sanitizer_environment())
         self.run_file(name, *command, prepare=prepare, environment=environment)
+
+    @big
+    def test_large_values_over_fetch(self):
+        self.timeout_s = 600
+        self.run_test_file("fetch-suite.test.mjs", IKV_LARGE_VALUES="1")
 
     @big
     def test_soak_for_5_minutes(self):

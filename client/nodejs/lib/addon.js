@@ -65,7 +65,7 @@ function find() {
     return path.resolve(process.env.IKV_ADDON);
   }
   if (process.platform !== 'linux') {
-    throw new Error(`invoke-kv: connect() needs the native addon, which runs only on Linux, not on ${process.platform}. createMemoryKv() works here.`);
+    throw new Error(`invoke-kv: connect() needs the native addon, which runs only on Linux, not on ${process.platform}. Pass the nodes' HTTP URLs instead, or use createMemoryKv().`);
   }
   if (!fs.existsSync(BUILT) && fs.existsSync(PREBUILT)) {
     return path.join(PREBUILT, `${process.platform}-${process.arch}${usesMusl() ? '-musl' : ''}`, 'invoke_kv.node');

@@ -7,9 +7,10 @@
 
 const { addon, FIELDS, Kind, META_FIELDS, META_RECORDS, STORE_EVENTS } = require('./native.js');
 const { errorOf, KvError, REQUEST_MAX, requestTooBig } = require('./errors.js');
-const { Call, isTraced } = require('./trace.js');
+const { Call, isTraced, textsInArena } = require('./trace.js');
 const { WatchGate } = require('./watch-gate.js');
 
+const LEVELS = { linearizable: 0, session: 1, eventual: 2 };
 const BATCH_OPERATIONS = 1024;
 const ARENA_SIZE = 64 * 1024;
 const ARENA_FULL = 1024 * 1024; // a batch with more bytes leaves at once
@@ -47,6 +48,7 @@ class Batch {
     this.held = new Map(); // by request number: requests that wait for a watch to start or a project to be confirmed
     this.heldBytes = 0;
     this.owners = []; // a WeakRef of each kv, by project number
+    this.dropped = new FinalizationRegistry((number) => this.handle !== null && addon.projectClose(this.handle, number));
     this.firstUses = []; // by project number, for projects that are created on first use
     this.retries = new Map(); // by request number, for requests to those projects
     // By number of the watch.
@@ -74,6 +76,20 @@ class Batch {
       this.closed = true;
       throw errorOf(number, message);
     }
+  }
+
+  // Returns what makeKv(number) returns. The project stays open until that is garbage-collected.
+  openProject({ name, token, consistency, maxStale, firstUse }, makeKv) {
+    const number = addon.projectOpen(this.handle, name, token, LEVELS[consistency], maxStale);
+    if (number < 0) {
+      throw errorOf(-number, number === -1 ? `invalid project name ${JSON.stringify(name)} or invalid project options` : '');
+    }
+    const kv = makeKv(number);
+    this.projects[number] = name;
+    this.firstUses[number] = firstUse;
+    this.owners[number] = new WeakRef(kv);
+    this.dropped.register(kv, number);
+    return kv;
   }
 
   // --- writing a request: texts first, then add() ----------------------------------------------
@@ -261,7 +277,7 @@ class Batch {
 
   // Tells how the request ends, before its caller learns it.
   trace(id, op, project, size) {
-    const call = new Call(op, this.projects[project], { bytes: this.arena, start: this.mark, size }, this.seeds);
+    const call = new Call(op, this.projects[project], textsInArena(op, this.arena, this.mark, size), this.seeds);
     const { [id]: resolve } = this.resolves;
     const { [id]: reject } = this.rejects;
     this.calls.set(id, call);

@@ -6,7 +6,7 @@ const { KvError } = require('./errors.js');
 
 const VERSION = 1;
 const NEWLINE = 10;
-const TEXT_MAX = 64 * 1024; // longer strings are sent in Base64, whose size does not depend on their content
+const KEPT_MAX = 64 * 1024; // a larger line buffer is freed after its message
 
 /**
  * @typedef {object} Channel
@@ -53,7 +53,7 @@ function overStream(stream, { maxBytes, onMessage, onEnd }) {
       if (newline >= 0) {
         const text = line.toString('utf8', 0, size);
         size = 0;
-        line = line.length > TEXT_MAX ? Buffer.alloc(0) : line;
+        line = line.length > KEPT_MAX ? Buffer.alloc(0) : line;
         onMessage(text);
       }
     }
@@ -115,39 +115,4 @@ function openChannel(carrier, receiver) {
   return has('write') ? overStream(carrier, receiver) : overPort(carrier, receiver);
 }
 
-/**
- * Converts a command or a reply to its JSON form.
- * @param {unknown} value
- * @returns {unknown}
- */
-function toWire(value) {
-  if (Buffer.isBuffer(value)) {
-    const text = value.length <= TEXT_MAX ? value.toString() : undefined;
-    return text === undefined || text.includes('\ufffd') ? { base64: value.toString('base64') } : text;
-  }
-  if (typeof value === 'bigint') {
-    return { integer: String(value) };
-  }
-  return Array.isArray(value) ? value.map(toWire) : value;
-}
-
-/**
- * @param {any} value
- * @param {boolean} asBytes whether strings become Buffers
- * @returns {any}
- */
-function fromWire(value, asBytes) {
-  if (typeof value === 'string') {
-    return asBytes ? Buffer.from(value) : value;
-  }
-  if (typeof value?.base64 === 'string') {
-    const bytes = Buffer.from(value.base64, 'base64');
-    return asBytes ? bytes : bytes.toString();
-  }
-  if (typeof value?.integer === 'string') {
-    return BigInt(value.integer);
-  }
-  return Array.isArray(value) ? value.map((element) => fromWire(element, asBytes)) : value;
-}
-
-module.exports = { closed, fromWire, openChannel, tooLong, toWire, VERSION };
+module.exports = { closed, openChannel, tooLong, VERSION };

@@ -2,6 +2,7 @@
 // or RangeError (right kind, impossible value).
 'use strict';
 
+const { isBuffer } = require('./bytes.js');
 const { classOf, hasPrivateState, warnOnce } = require('./lost-content.js');
 
 const TTL_MAX = 2 ** 52; // milliseconds; the servers add it to their clock
@@ -69,7 +70,7 @@ function sayWhatIsLost(root) {
     if (value === null || typeof value !== 'object') {
       continue;
     }
-    const kind = Buffer.isBuffer(value) ? 'Buffer' : Object.prototype.toString.call(value).slice(8, -1);
+    const kind = isBuffer(value) ? 'Buffer' : Object.prototype.toString.call(value).slice(8, -1);
     if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) {
       warnOnce(kind, `kv.get() cannot restore the ${kind} in a value: use setBytes() and getBytes() for binary data`);
       continue;
@@ -220,6 +221,13 @@ function addend(value) {
   return value;
 }
 
+function string(value, name) {
+  if (typeof value !== 'string') {
+    throw new TypeError(`${name} must be a string, not ${describe(value)}`);
+  }
+  return value;
+}
+
 function flag(value, name) {
   if (typeof value !== 'boolean') {
     throw new TypeError(`${name} must be true or false, not ${describe(value)}`);
@@ -253,6 +261,6 @@ function signal(value) {
 }
 
 module.exports = {
-  addend, bytes, describe, flag, form, integer, json, key, keys, KEYS_MAX, life, prefix, projectName, signal, source, text,
-  time, timeout, ttl, version,
+  addend, bytes, describe, flag, form, integer, json, key, keys, KEYS_MAX, life, prefix, projectName, signal, source, string,
+  text, time, timeout, ttl, version,
 };

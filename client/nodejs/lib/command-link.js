@@ -2,30 +2,47 @@
 // the C client library does.
 'use strict';
 
+const { copy, fromText, toText } = require('./bytes.js');
 const TABLE = require('./command-table.js');
 const { errorOf, REQUEST_MAX, requestTooBig } = require('./errors.js');
 const { KEY_MAX, Op, SetFlag } = require('./protocol.js');
 
 const PREFIX_MAX = 500;
 const ARGUMENTS_MAX = 65520;
+const NAME_MAX = 64;
+const EMPTY = fromText('');
+const CONTAINERS = new Set(Object.keys(TABLE).filter((name) => name.includes('|')).map((name) => name.split('|')[0]));
+
+/** @param {Uint8Array | undefined} word */
+const nameOf = (word) => (word === undefined ? '' : toText(word.subarray(0, NAME_MAX)).toLowerCase());
+
+/**
+ * Classifies a command like call_kind_of() in the C client.
+ * @param {Uint8Array[]} words
+ */
+function kindOf(words) {
+  const first = nameOf(words[0]);
+  const name = CONTAINERS.has(first) && words.length > 1 ? `${first}|${nameOf(words[1])}` : first;
+  if ((name === 'getex' && words.length === 2) || (name === 'project|token' && nameOf(words[2]) === 'list')) {
+    return 'read';
+  }
+  return Object.hasOwn(TABLE, name) ? TABLE[name][1] : 'action';
+}
 
 /**
  * Whether a command is about the connection; the client library refuses those.
- * @param {Buffer} word
+ * @param {Uint8Array} word
  */
-function isOfConnection(word) {
-  const name = word.toString('latin1').toLowerCase();
-  return name !== 'client' && Object.hasOwn(TABLE, name) && TABLE[name][1] === true;
-}
+const isOfConnection = (word) => nameOf(word) !== 'client' && kindOf([word]) === 'connection';
 
-/** @param {(string | number | Buffer)[]} words */
-const wordsOf = (...words) => words.map((word) => (Buffer.isBuffer(word) ? word : Buffer.from(String(word))));
+/** @param {(string | number | Uint8Array)[]} words */
+const wordsOf = (...words) => words.map((word) => (typeof word === 'object' ? word : fromText(String(word))));
 
-/** @param {Buffer} prefix */
-const patternOf = (prefix) => Buffer.from(`${prefix.toString('latin1').replace(/[*?[\]\\]/g, '\\$&')}*`, 'latin1');
+/** @param {Uint8Array} prefix */
+const patternOf = (prefix) => `${toText(prefix).replace(/[*?[\]\\]/g, '\\$&')}*`;
 
 class CommandLink {
-  /** @type {Buffer[]} */
+  /** @type {Uint8Array[]} */
   #parts = [];
   #size = 0;
   /** @type {number[]} */
@@ -39,20 +56,20 @@ class CommandLink {
       throw requestTooBig();
     }
     if (content.length > 0) {
-      this.#parts.push(Buffer.from(content));
+      this.#parts.push(copy(content));
     }
     return content.length;
   }
 
   /** @param {string} string */
   text(string) {
-    return this.bytes(Buffer.from(string));
+    return this.bytes(fromText(string));
   }
 
   /** @param {string | Uint8Array} content */
   piece(content) {
     if ((typeof content === 'string' ? this.text(content) : this.bytes(content)) === 0) {
-      this.#parts.push(Buffer.alloc(0));
+      this.#parts.push(EMPTY);
     }
   }
 
@@ -80,16 +97,16 @@ class CommandLink {
     this.#clear();
     if (op === Op.TRANSACTION) {
       let at = 0;
-      return { commands: counts.map((count) => parts.slice(at, (at += count))), asBytes: extra === 1 };
+      return { commands: counts.map((count) => parts.slice(at, (at += count))), asBytes: extra === 1, parts };
     }
     const commands = [this.#command(op, parts, size, valueSize, number, extra)];
-    return { commands, asBytes: op === Op.GET_BYTES || op === Op.COMMAND_BYTES };
+    return { commands, asBytes: op === Op.GET_BYTES || op === Op.COMMAND_BYTES, parts };
   }
 
   /**
    * What the client library makes of a request.
    * @param {number} op
-   * @param {Buffer[]} parts
+   * @param {Uint8Array[]} parts
    * @param {number} size
    * @param {number} valueSize
    * @param {number} number
@@ -98,6 +115,9 @@ class CommandLink {
   #command(op, parts, size, valueSize, number, extra) {
     if (op === Op.COMMAND || op === Op.COMMAND_BYTES) {
       return this.#anyCommand(parts);
+    }
+    if (op === Op.NODE_COMMAND) {
+      return this.#anyCommand(parts.slice(1)); // the first part names the node
     }
     if (op === Op.GET_MANY || op === Op.DELETE_MANY) {
       this.#checkKeys(parts);
@@ -108,8 +128,8 @@ class CommandLink {
       this.#checkKeys(keys);
       return wordsOf('MSET', ...keys.flatMap((key, i) => [key, parts[size + i]]));
     }
-    const key = size > 0 ? parts[0] : Buffer.alloc(0);
-    const value = valueSize > 0 ? parts[parts.length - 1] : Buffer.alloc(0);
+    const key = size > 0 ? parts[0] : EMPTY;
+    const value = valueSize > 0 ? parts[parts.length - 1] : EMPTY;
     if (op === Op.LIST) {
       if (key.length > PREFIX_MAX) {
         throw errorOf(23);
@@ -122,8 +142,8 @@ class CommandLink {
 
   /**
    * @param {number} op
-   * @param {Buffer} key
-   * @param {Buffer} value
+   * @param {Uint8Array} key
+   * @param {Uint8Array} value
    * @param {number} number
    * @param {number} extra
    */
@@ -161,14 +181,14 @@ class CommandLink {
     }
   }
 
-  /** @param {Buffer[]} keys */
+  /** @param {Uint8Array[]} keys */
   #checkKeys(keys) {
     if (keys.some((key) => key.length > KEY_MAX)) {
       throw errorOf(23);
     }
   }
 
-  /** @param {Buffer[]} words */
+  /** @param {Uint8Array[]} words */
   #anyCommand(words) {
     if (words.length > ARGUMENTS_MAX) {
       throw errorOf(23);
@@ -185,4 +205,4 @@ class CommandLink {
   rest() {}
 }
 
-module.exports = { CommandLink };
+module.exports = { CommandLink, kindOf };

@@ -1,6 +1,6 @@
 'use strict';
 
-const { ERRORS } = require('./protocol.js');
+const { ERROR_NUMBERS, ERRORS } = require('./protocol.js');
 const { reasonOf } = require('./reason.js');
 
 // What went wrong with a request. `code` is a word of ERRORS, or NOT_JSON; `retryable` tells
@@ -31,6 +31,9 @@ function errorOf(number, message) {
   return new KvError(code, message || text, retryable);
 }
 
+/** @type {(code: string, message: string) => KvError} */
+const errorFor = (code, message) => errorOf(ERROR_NUMBERS.get(code) ?? 0, message);
+
 const KEYS_TOLD = 5;
 const KEY_TOLD = 100; // characters
 
@@ -54,4 +57,4 @@ const REQUEST_MAX = 65 * 1024 * 1024; // more than any server takes
 const requestTooBig = () =>
   new KvError('TOO_BIG', `the request exceeds the maximum size of ${REQUEST_MAX} bytes`);
 
-module.exports = { errorOf, KvError, notJson, REQUEST_MAX, requestTooBig };
+module.exports = { errorFor, errorOf, KvError, notJson, REQUEST_MAX, requestTooBig };

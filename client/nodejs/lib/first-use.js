@@ -42,11 +42,14 @@ class FirstUse {
     return this.#waiting > 0 || (!this.#isConfirmed && !READS.has(op));
   }
 
-  /** @param {() => Promise<void>} confirmAndSend */
+  /** @param {() => Promise<unknown>} confirmAndSend */
   async wait(confirmAndSend) {
     this.#waiting++;
-    await confirmAndSend();
-    this.#waiting--;
+    try {
+      await confirmAndSend();
+    } finally {
+      this.#waiting--;
+    }
   }
 
   /**

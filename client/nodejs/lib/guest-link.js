@@ -1,19 +1,18 @@
 // The transport of a guest's kv: it sends requests to the host as commands. Calls beyond the host's limits wait here.
 'use strict';
 
-const { closed, fromWire, openChannel, tooLong, toWire, VERSION } = require('./channel.js');
+const { closed, openChannel, tooLong, VERSION } = require('./channel.js');
 const { CommandLink } = require('./command-link.js');
 const { errorOf, KvError } = require('./errors.js');
-const { ERRORS, EventType, Op } = require('./protocol.js');
+const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
+const { fromWire, toWire } = require('./wire.js');
 
 const LINEARIZABLE = 1; // the project number of the kv that reads at the leader
 const QUEUED_MAX = 100000;
 const QUEUED_BYTES_MAX = 256 * 1024 * 1024;
 const ENVELOPE_BYTES = 64; // for the ID and the timeout
-const PREFIX_BYTES_MAX = 2046;
 const GRACE_MS = 5000; // the host reports timeouts itself, so the guest gives up only on a host that stays silent
 const READS = new Set(/** @type {number[]} */ ([Op.GET, Op.GET_BYTES, Op.GET_MANY, Op.GET_VERSION, Op.HAS, Op.LIST, Op.TTL, Op.USAGE]));
-const ERROR_NUMBERS = new Map([...ERRORS].map(([number, [code]]) => [code, number]));
 const EVENT_TYPES = new Map(Object.entries(EventType).map(([name, number]) => [name.toLowerCase(), number]));
 
 // Captured before tests can install fake timers.
@@ -264,7 +263,7 @@ class GuestLink extends CommandLink {
    */
   openWatch(_project, prefix, from, barrier) {
     const message = { type: 'watch', id: ++this.#lastId, prefix, from, barrier };
-    if (Buffer.byteLength(prefix) > PREFIX_BYTES_MAX || Buffer.byteLength(JSON.stringify(message)) > this.#limits.maxMessageBytes) {
+    if (Buffer.byteLength(prefix) > WATCH_PREFIX_MAX || Buffer.byteLength(JSON.stringify(message)) > this.#limits.maxMessageBytes) {
       throw errorOf(1);
     }
     if (this.watches.size >= this.#limits.maxWatches) {

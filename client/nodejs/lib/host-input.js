@@ -1,8 +1,8 @@
 // Validates what an untrusted guest sends to its host.
 'use strict';
 
-const { fromWire } = require('./channel.js');
 const { KvError } = require('./errors.js');
+const { fromWire } = require('./wire.js');
 
 const ELEMENTS_MAX = 200000; // enough for the longest command
 const WORDS_MAX = 65536;

@@ -1,13 +1,14 @@
 // Serves one project's kv to an untrusted guest over a message channel. docs/sandboxes.md specifies the messages.
 'use strict';
 
-const { closed, openChannel, tooLong, toWire, VERSION } = require('./channel.js');
+const { closed, openChannel, tooLong, VERSION } = require('./channel.js');
 const check = require('./check.js');
 const { KvError } = require('./errors.js');
 const { parseCommand, parseMessage, parseTransaction } = require('./host-input.js');
 const { ForwardedWatch } = require('./host-watch.js');
 const { Kv } = require('./kv.js');
 const { refuseUnknown } = require('./options.js');
+const { toWire } = require('./wire.js');
 
 const DEFAULT_LIMITS = { maxMessageBytes: 32 * 1024 * 1024, maxCalls: 32, maxWatches: 32, maxLocks: 256 };
 const MESSAGE_BYTES_MIN = 4096; // the greeting and every error must fit

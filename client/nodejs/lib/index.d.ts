@@ -55,6 +55,8 @@ export interface SetOptions extends CallOptions {
 type PlainSetOptions = SetOptions & { ifMissing?: false; ifExists?: false };
 type ConditionalSetOptions = SetOptions & ({ ifMissing: true } | { ifExists: true });
 type Bytes = ArrayBufferView | ArrayBuffer;
+/** A Buffer in runtimes that have that class. */
+type StoredBytes = typeof globalThis extends { Buffer: { isBuffer(value: any): value is infer Type } } ? Type : Uint8Array;
 
 export interface ListOptions extends CallOptions {
   /** Resumes from the `cursor` of an earlier list. */
@@ -252,8 +254,8 @@ export interface Kv {
   setText(key: string, value: string, ttl: Ttl | undefined, options: ConditionalSetOptions): Promise<boolean>;
   setText(key: string, value: string, ttl: Ttl | undefined, options: SetOptions | undefined): Promise<any>;
   /** Reads the stored bytes without decoding them, or resolves to null for a missing key. */
-  getBytes(key: string): Promise<Buffer | null>;
-  getBytes(key: string, options?: CallOptions): Promise<Buffer | null>;
+  getBytes(key: string): Promise<StoredBytes | null>;
+  getBytes(key: string, options?: CallOptions): Promise<StoredBytes | null>;
   /** Stores the bytes unchanged. Read them with getBytes() or getStream(). */
   setBytes(key: string, value: Bytes, ttl?: Ttl, options?: PlainSetOptions): Promise<void>;
   setBytes(key: string, value: Bytes, ttl: Ttl | undefined, options: ConditionalSetOptions): Promise<boolean>;
@@ -401,7 +403,10 @@ export interface ProjectOptions {
 }
 
 export interface ConnectOptions {
-  /** Lists nodes as HOST, HOST:PORT, or redis:// and rediss:// URLs. The client discovers the other nodes from them. */
+  /**
+   * Lists nodes as HOST, HOST:PORT, or redis:// and rediss:// URLs. The client discovers the other nodes from them.
+   * HTTP URLs select the transport of invoke-kv/fetch instead.
+   */
   nodes: readonly string[] | string;
   /** Authenticates as 'service', 'admin' or a named credential. It requires `secret`. */
   user?: string;

@@ -9,7 +9,7 @@ require('./bundle.js');
 const { EventEmitter } = require('node:events');
 const check = require('./check.js');
 const { nearest, refuseUnknown } = require('./options.js');
-const { connect } = require('./store.js');
+const { connect } = require('./connect.js');
 
 const PAGE = 1000;
 const EXPIRES = /,?"expires":(\d+|null)\}$/; // the end of what JSON serializers make of an envelope

@@ -5,6 +5,7 @@
 // it also holds when a ticket is lost and with clients that know nothing of tickets.
 'use strict';
 
+const { fromText } = require('./bytes.js');
 const { digest } = require('./digest.js');
 const { KvError } = require('./errors.js');
 const { INTERNAL_PREFIX } = require('./internal-keys.js');
@@ -126,7 +127,7 @@ class Waiter {
   }
 
   async #prefix() {
-    const name = this.#name.length > NAME_MAX ? await digest(Buffer.from(this.#name)) : JSON.stringify(this.#name);
+    const name = this.#name.length > NAME_MAX ? await digest(fromText(this.#name)) : JSON.stringify(this.#name);
     return `${INTERNAL_PREFIX}lock:${name}:`;
   }
 

@@ -18,7 +18,11 @@ const privateFields = new WeakMap(); // by prototype
 function warnOnce(kind, text) {
   if (!warned.has(kind) && warned.size < WARNINGS_MAX) {
     warned.add(kind);
-    process.emitWarning(text, { type: 'KvWarning', code: 'KV_CONTENT_LOST' });
+    try {
+      globalThis.process.emitWarning(text, { type: 'KvWarning', code: 'KV_CONTENT_LOST' });
+    } catch {
+      console.warn(`[KV_CONTENT_LOST] ${text}`); // edge runtimes have no such function, or one that throws
+    }
   }
 }
 

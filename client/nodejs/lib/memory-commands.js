@@ -685,7 +685,7 @@ function unknownCommand(words) {
 function run(rows, words) {
   const name = words[0].toString('latin1').toLowerCase();
   const handler = HANDLERS.get(name);
-  if (!Object.hasOwn(TABLE, name)) {
+  if (!Object.hasOwn(TABLE, name) || name.includes('|')) {
     throw unknownCommand(words);
   }
   if (handler === undefined) {

@@ -9,7 +9,7 @@ const { errorOf } = require('./errors.js');
 const { run } = require('./memory-commands.js');
 const { Refusal, Rows } = require('./memory-rows.js');
 const { checkWords } = require('./memory-words.js');
-const { EventType, Op } = require('./protocol.js');
+const { EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
 
 /** @typedef {import('./memory-commands.js').Answer} Answer */
 /** @typedef {{resolve: (value: any) => void, reject: (error: any) => void, decode: (value: any) => any}} Waiting */
@@ -98,7 +98,7 @@ class MemoryLink extends CommandLink {
     const id = ++this.#lastId;
     this.#waiting.set(id, { resolve, reject, decode });
     try {
-      const { commands, asBytes } = this.takeRequest(op, size, valueSize, number, extra);
+      const { commands, asBytes } = /** @type {{ commands: Buffer[][], asBytes: boolean, parts: Buffer[] }} */ (this.takeRequest(op, size, valueSize, number, extra));
       this.#rows.begin();
       const value = valueOf(op === Op.TRANSACTION ? this.#transaction(commands) : this.#run(commands[0]), asBytes);
       this.#settle(id, ({ resolve: done, decode: made }) => done(made(value)));
@@ -174,7 +174,7 @@ class MemoryLink extends CommandLink {
    */
   openWatch(_project, prefix, from) {
     const bytes = Buffer.from(prefix);
-    if (bytes.length > 2046) {
+    if (bytes.length > WATCH_PREFIX_MAX) {
       return -1;
     }
     const number = ++this.#lastId;

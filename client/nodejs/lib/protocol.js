@@ -3,6 +3,7 @@
 'use strict';
 
 const KEY_MAX = 64 * 1024; // bytes
+const WATCH_PREFIX_MAX = 2046; // bytes
 
 const Op = Object.freeze({
   GET: 1,
@@ -61,4 +62,6 @@ const ERRORS = new Map([
   [40, ['UNKNOWN_OUTCOME', false, 'the write may or may not have been applied']],
 ]);
 
-module.exports = { ERRORS, EventType, KEY_MAX, Kind, Op, SetFlag, STORE_EVENTS, StoreEvent };
+const ERROR_NUMBERS = new Map([...ERRORS].map(([number, [code]]) => [code, number]));
+
+module.exports = { ERROR_NUMBERS, ERRORS, EventType, KEY_MAX, Kind, Op, SetFlag, STORE_EVENTS, StoreEvent, WATCH_PREFIX_MAX };

@@ -2,6 +2,7 @@
 // and JSON with tags, as docs/nodejs.md draws them; what JSON expresses whole is stored as JSON alone.
 'use strict';
 
+const { fromBase64, isBuffer, toBase64 } = require('./bytes.js');
 const { REQUEST_MAX, requestTooBig } = require('./errors.js');
 const { classOf, hasPrivateState, warnOnce } = require('./lost-content.js');
 const types = require('./types.js');
@@ -121,8 +122,7 @@ function taggedOf(writing, value) {
     return tag(writing, 'date', Number.isNaN(value.getTime()) ? null : value.toISOString());
   }
   if (types.isUint8Array(value)) {
-    const bytes = Buffer.from(value.buffer, value.byteOffset, value.byteLength);
-    return tag(writing, Buffer.isBuffer(value) ? 'buffer' : 'bytes', bytes.toString('base64'));
+    return tag(writing, isBuffer(value) ? 'buffer' : 'bytes', toBase64(value));
   }
   if (types.isMap(value)) {
     return tag(writing, 'map', arrayOf(writing, Array.from(value)));
@@ -268,8 +268,8 @@ const NUMBERS = new Map([['-0', -0], ['NaN', NaN], ['Infinity', Infinity], ['-In
 /** @type {[tag: string, make: (content: unknown, depth: number) => unknown][]} */
 const MAKERS = [
   ['$bigint', (content) => BigInt(textIn(content))],
-  ['$buffer', (content) => Buffer.from(textIn(content), 'base64')],
-  ['$bytes', (content) => Uint8Array.from(Buffer.from(textIn(content), 'base64'))],
+  ['$buffer', (content) => fromBase64(textIn(content))],
+  ['$bytes', (content) => Uint8Array.from(fromBase64(textIn(content)))],
   ['$date', (content) => new Date(content === null ? NaN : textIn(content))],
   ['$map', (content, depth) => new Map(arrayIn(content).map((pair) => {
     const [name, item] = arrayIn(pair);

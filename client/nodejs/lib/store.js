@@ -1,68 +1,17 @@
 // A cluster: opened by connect(), closed by close(); its projects are what requests go to.
 'use strict';
 
-const { EventEmitter } = require('node:events');
-
-const { Batch } = require('./batch.js');
 const check = require('./check.js');
 const { errorOf } = require('./errors.js');
 const { FirstUse } = require('./first-use.js');
 const { addAbortable, commandWords, Kv } = require('./kv.js');
-const { addon, Op, Option, StoreEvent } = require('./native.js');
 const { CALL, optionsOf, refuseUnknown } = require('./options.js');
 const { Projects } = require('./projects.js');
-const { isDebugged } = require('./trace.js');
+const { Op, StoreEvent } = require('./protocol.js');
 
-const DEFAULT_TIMEOUT = 5000; // the library's
-const LEVELS = { linearizable: 0, session: 1, eventual: 2 };
-const NUMBERS = [
-  'timeout', 'connectTimeout', 'probeInterval', 'stallTimeout', 'topologyInterval', 'maxRequests',
-  'maxBytes', 'maxReply',
-];
-const KNOWN = ['nodes', 'user', 'secret', 'tls', 'exactlyOnce', ...NUMBERS];
+const LEVELS = ['linearizable', 'session', 'eventual'];
 const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'create'];
 const COMMAND = [...CALL, 'node'];
-const TLS_FILES = ['ca', 'cert', 'key', 'servername'];
-
-function seedsOf(nodes, tls) {
-  const list = typeof nodes === 'string' ? nodes.split(',') : nodes;
-  if (!Array.isArray(list) || list.length === 0 || !list.every((node) => typeof node === 'string' && node)) {
-    throw new TypeError('nodes must list at least one address, such as 127.0.0.1:7101');
-  }
-  return list.map((node) => (tls && !node.includes('://') ? `rediss://${node}` : node)).join(',');
-}
-
-function text(value, name) {
-  if (typeof value !== 'string') {
-    throw new TypeError(`${name} must be a string, not ${check.describe(value)}`);
-  }
-  return value;
-}
-
-// [option, name, value, ...] for the addon.
-function settingsOf(options) {
-  refuseUnknown('connect()', options, KNOWN);
-  const settings = isDebugged ? [Option.debug, 'debug', 1] : [];
-  for (const name of NUMBERS) {
-    if (options[name] !== undefined) {
-      settings.push(Option[name], name, check.integer(options[name], name));
-    }
-  }
-  if (options.exactlyOnce !== undefined) {
-    settings.push(Option.exactlyOnce, 'exactlyOnce', options.exactlyOnce ? 1 : 0);
-  }
-  for (const name of ['user', 'secret']) {
-    if (options[name] !== undefined) {
-      settings.push(Option[name], name, text(options[name], name));
-    }
-  }
-  const tls = options.tls === true || !options.tls ? {} : options.tls;
-  refuseUnknown('tls', tls, TLS_FILES);
-  for (const name of Object.keys(tls)) {
-    settings.push(Option[name], `tls.${name}`, text(tls[name], `tls.${name}`));
-  }
-  return settings;
-}
 
 // Of an event of the store: its name, and what its listeners get.
 const EVENTS = new Map([
@@ -78,28 +27,25 @@ const firstUseOf = (projects, name, mayLag) => new FirstUse((timeout) => project
   return projects.create(name, { timeout });
 }), mayLag);
 
-class Store extends EventEmitter {
-  #batch = new Batch();
+// The base class is a parameter because some runtimes have no EventEmitter.
+const defineStore = (Emitter) => class Store extends Emitter {
+  #batch; // the transport
   #closing = null;
-  #projects = new Map(); // identity -> WeakRef of a Kv: equal handles are shared
-  #dropped = new FinalizationRegistry(({ identity, number }) => {
+  #projects = new Map(); // identity -> WeakRef of a Kv: equal handles are shared, if the runtime has weak references
+  #dropped = globalThis.FinalizationRegistry && new FinalizationRegistry((identity) => {
     if (this.#projects.get(identity)?.deref() === undefined) {
       this.#projects.delete(identity);
     }
-    if (this.#batch.handle !== null) {
-      addon.projectClose(this.#batch.handle, number);
-    }
   });
 
-  constructor(options) {
+  constructor(batch) {
     super();
+    this.#batch = batch;
     this.#batch.tell = (type, [, shard, , node, message]) => {
       const [name, make] = EVENTS.get(type);
       // What a listener throws is its own matter.
       queueMicrotask(() => this.closed || this.emit(name, make(shard, node, message)));
     };
-    this.#batch.timeout = options.timeout ?? DEFAULT_TIMEOUT;
-    this.#batch.open(seedsOf(options.nodes, options.tls), settingsOf(options));
     this.projects = new Projects(this, this.#batch.timeout);
   }
 
@@ -114,9 +60,9 @@ class Store extends EventEmitter {
     if (check.flag(create, 'create') && token) {
       throw new TypeError("the create option uses the store's credential and cannot be combined with a token");
     }
-    text(token ?? '', 'token');
-    if (!Object.hasOwn(LEVELS, consistency)) {
-      throw new TypeError(`consistency must be one of ${Object.keys(LEVELS).join(', ')}`);
+    check.string(token ?? '', 'token');
+    if (!LEVELS.includes(consistency)) {
+      throw new TypeError(`consistency must be one of ${LEVELS.join(', ')}`);
     }
     const timeoutMs = check.timeout(timeout);
     if (check.integer(maxStale, 'maxStale') < 0 || maxStale > 0xffffffff) {
@@ -131,18 +77,15 @@ class Store extends EventEmitter {
     if (this.#batch.closed) {
       throw errorOf(4);
     }
-    const number = addon.projectOpen(this.#batch.handle, name, token ?? '', LEVELS[consistency], maxStale);
-    if (number < 0) {
-      throw errorOf(-number, number === -1 ? `invalid project name ${JSON.stringify(name)} or invalid project options` : '');
-    }
-    this.#batch.projects[number] = name;
     const isLeading = consistency === 'linearizable';
-    this.#batch.firstUses[number] = create ? firstUseOf(this.projects, name, !isLeading) : undefined;
+    const firstUse = create ? firstUseOf(this.projects, name, !isLeading) : undefined;
     const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0 });
-    const kv = new Kv(this.#batch, number, name, timeoutMs, { values: form, leading });
-    this.#batch.owners[number] = new WeakRef(kv);
-    this.#projects.set(identity, this.#batch.owners[number]);
-    this.#dropped.register(kv, { identity, number });
+    const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading });
+    const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, firstUse }, makeKv);
+    if (this.#dropped) {
+      this.#projects.set(identity, new WeakRef(kv));
+      this.#dropped.register(kv, identity);
+    }
     return kv;
   }
 
@@ -158,7 +101,7 @@ class Store extends EventEmitter {
       const timeoutMs = check.timeout(timeout);
       const checked = check.signal(signal);
       const batch = this.#batch;
-      batch.piece(node === '' ? '' : `${text(node, 'node')}\0`);
+      batch.piece(node === '' ? '' : `${check.string(node, 'node')}\0`);
       texts.forEach((word) => batch.piece(word));
       const add = (done, failed) =>
         batch.add(Op.NODE_COMMAND, -1, timeoutMs, texts.length + 1, 0, 0, 0, done, failed, (value) => value);
@@ -179,20 +122,23 @@ class Store extends EventEmitter {
   [Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose')]() {
     return this.close();
   }
-}
+};
 
 // A node that asks for a token is there: tokens belong to projects, and are judged with their requests.
 function isAnswer(error, { secret, nodes }) {
   return error.code === 'AUTH' && secret === undefined && !/:\/\/((service|admin):|[^:/]+:ikc_)/.test(String(nodes));
 }
 
-// Resolves when a node has answered.
-async function connect(options) {
+function connectOptions(options) {
   const given = typeof options === 'string' || Array.isArray(options) ? { nodes: options } : options;
   if (given === null || typeof given !== 'object') {
     throw new TypeError('connect() needs { nodes: [...] }');
   }
-  const store = new Store(given);
+  return given;
+}
+
+// Resolves to the store when a node has answered.
+async function whenAnswered(store, given) {
   try {
     await store.ping();
   } catch (error) {
@@ -204,4 +150,4 @@ async function connect(options) {
   return store;
 }
 
-module.exports = { connect, Store };
+module.exports = { connectOptions, defineStore, whenAnswered };

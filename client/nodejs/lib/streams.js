@@ -5,6 +5,7 @@
 'use strict';
 
 const { abortable, onAbort } = require('./abort.js');
+const { concat, copy, equal, fromText } = require('./bytes.js');
 const check = require('./check.js');
 const { digest } = require('./digest.js');
 const { KvError } = require('./errors.js');
@@ -20,10 +21,10 @@ const CLEANUP_MS = 1000; // how long an aborted upload waits for the removal of 
 const { clearTimeout, setTimeout } = globalThis; // captured before tests can install fake timers
 
 /**
- * What streams need of a kv. Strings in answers are Buffers.
+ * What streams need of a kv. Strings in answers are bytes.
  * @typedef {object} Link
- * @property {(words: (string | Buffer)[]) => Promise<any>} ask
- * @property {(commands: (string | Buffer)[][]) => Promise<any>} transact null where a watched version is another one
+ * @property {(words: (string | Uint8Array)[]) => Promise<any>} ask
+ * @property {(commands: (string | Uint8Array)[][]) => Promise<any>} transact null where a watched version is another one
  * @property {(answers: any[]) => void} check throws what one of them tells
  */
 
@@ -36,7 +37,7 @@ const { clearTimeout, setTimeout } = globalThis; // captured before tests can in
  */
 async function look(link, key) {
   const [, [first]] = await link.ask(['BROWSE', key, 'COUNT', '1']);
-  return first !== undefined && first[0].equals(Buffer.from(key)) ? { size: first[1], version: first[3] } : null;
+  return first !== undefined && equal(first[0], fromText(key)) ? { size: first[1], version: first[3] } : null;
 }
 
 /**
@@ -45,7 +46,7 @@ async function look(link, key) {
  * @param {string} key
  * @param {number} version
  * @param {number} from
- * @returns {Promise<Buffer | null>}
+ * @returns {Promise<Uint8Array | null>}
  */
 async function readPiece(link, key, version, from) {
   const range = ['GETRANGE', key, String(from), String(from + READ - 1)];
@@ -67,7 +68,7 @@ class Download {
   #changes = 0;
   /** @type {string[]} */
   #digests = []; // of the pieces delivered so far
-  /** @type {Buffer | null} */
+  /** @type {Uint8Array | null} */
   #whole = null;
 
   /**
@@ -106,7 +107,7 @@ class Download {
     const from = index * READ;
     return this.#whole === null
       ? readPiece(this.#link, this.#key, this.#version, from)
-      : Buffer.from(this.#whole.subarray(from, from + READ));
+      : copy(this.#whole.subarray(from, from + READ));
   }
 
   // Returns the next piece, or null if the value is missing or has changed.
@@ -175,10 +176,7 @@ async function getStream(link, key, signal) {
 // --- writing -----------------------------------------------------------------------------------------------------
 
 /** @param {unknown} chunk */
-function bytesOf(chunk) {
-  const bytes = typeof chunk === 'string' ? Buffer.from(chunk) : check.bytes(chunk);
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-}
+const bytesOf = (chunk) => (typeof chunk === 'string' ? fromText(chunk) : check.bytes(chunk));
 
 /**
  * Pieces of equal size but for the last one, which may be empty.
@@ -186,7 +184,7 @@ function bytesOf(chunk) {
  * @param {AbortSignal | undefined} signal
  */
 async function* piecesOf(source, signal) {
-  /** @type {Buffer[]} */
+  /** @type {Uint8Array[]} */
   let parts = [];
   let size = 0;
   for await (const chunk of source) {
@@ -194,21 +192,21 @@ async function* piecesOf(source, signal) {
     let rest = bytesOf(chunk);
     while (size + rest.length >= WRITTEN) {
       const end = WRITTEN - size;
-      yield Buffer.concat([...parts, rest.subarray(0, end)]);
+      yield concat([...parts, rest.subarray(0, end)]);
       rest = rest.subarray(end);
       [parts, size] = [[], 0];
     }
-    parts.push(Buffer.from(rest)); // the source may write into it again
+    parts.push(copy(rest)); // the source may write into it again
     size += rest.length;
   }
-  yield Buffer.concat(parts);
+  yield concat(parts);
 }
 
 /**
  * No shorter than the key, so that the quota has room for the new name where it had it for this one.
  * @param {string} key
  */
-const unfinishedKey = (key) => Buffer.from(`${INTERNAL_PREFIX}${crypto.randomUUID()}:${key}`).subarray(0, KEY_MAX);
+const unfinishedKey = (key) => fromText(`${INTERNAL_PREFIX}${crypto.randomUUID()}:${key}`).subarray(0, KEY_MAX);
 
 /** @param {string} key */
 const gone = (key) =>
@@ -219,7 +217,7 @@ const gone = (key) =>
  * @param {string} key
  * @param {AsyncIterable<unknown> | Iterable<unknown>} source
  * @param {number} ttlMs
- * @param {(bytes: Buffer) => Promise<void>} setWhole for what is one piece
+ * @param {(bytes: Uint8Array) => Promise<void>} setWhole for what is one piece
  * @param {AbortSignal | undefined} signal
  */
 async function upload(link, key, source, ttlMs, setWhole, signal) {

@@ -2,11 +2,13 @@
 // credentials, or what a server wrote, which may repeat them.
 'use strict';
 
+const { toText } = require('./bytes.js');
 const { Op } = require('./protocol.js');
 
 const NAME = 'invoke-kv';
 const KEY_SHOWN = 100; // characters of a long key
 const PORT = 7101;
+const HTTP_PORTS = new Map([['http:', 80], ['https:', 443]]);
 
 // As they were when this file was loaded: tests put others in their places.
 const now = performance.now.bind(performance);
@@ -66,7 +68,15 @@ function isNamed(words = '') {
   );
 }
 
-const isDebugged = isNamed(process.env.DEBUG);
+function debugSetting() {
+  try {
+    return globalThis.process.env.DEBUG;
+  } catch {
+    return undefined; // the runtime has no environment, or denies access to it
+  }
+}
+
+const isDebugged = isNamed(debugSetting());
 
 /**
  * A text in quotes that can neither end a line nor steer a terminal.
@@ -81,7 +91,12 @@ function quote(text) {
 
 /** @param {string} text */
 function debug(text) {
-  process.stderr.write(`${new RealDate().toISOString()} ${NAME} ${text}\n`);
+  const line = `${new RealDate().toISOString()} ${NAME} ${text}`;
+  if (globalThis.process.stderr?.write) {
+    globalThis.process.stderr.write(`${line}\n`);
+  } else {
+    console.error(line);
+  }
 }
 
 /**
@@ -93,8 +108,8 @@ function addressOf(seed) {
   if (!URL.canParse(url)) {
     return {};
   }
-  const { hostname, port } = new URL(url);
-  return { 'server.address': hostname.replace(/^\[|\]$/g, ''), 'server.port': Number(port || PORT) };
+  const { hostname, port, protocol } = new URL(url);
+  return { 'server.address': hostname.replace(/^\[|\]$/g, ''), 'server.port': Number(port || HTTP_PORTS.get(protocol) || PORT) };
 }
 
 /** @returns {any} what makes spans, or undefined */
@@ -129,46 +144,38 @@ function tellFailure(error) {
 }
 
 /**
- * The bytes of a request's texts, as batch.js writes them.
- * @typedef {{ bytes: Buffer, start: number, size: number }} Texts
+ * The strings of a request. `size` is the size of its key, or the number of its keys or commands.
+ * @typedef {{ size: number, piece: (index: number) => Uint8Array }} Texts
  */
 
-/**
- * The piece behind `skipped` others: each has its size before it.
- * @param {Texts} texts
- * @param {number} skipped
- */
-function pieceOf({ bytes, start }, skipped) {
-  let at = start;
-  for (let i = 0; i < skipped; i++) {
-    at += 4 + bytes.readUInt32LE(at);
-  }
-  return textOf(bytes, at + 4, bytes.readUInt32LE(at));
-}
+/** @type {(parts: Uint8Array[], size: number) => Texts} */
+const textsOf = (parts, size) => ({ size, piece: (index) => (size > 0 && parts[index]) || new Uint8Array() });
 
 /**
- * @param {Buffer} bytes
+ * Reads the layout of batch.js: each piece follows its size, and a transaction starts with a number of words.
+ * @param {number} op
+ * @param {Buffer} arena
  * @param {number} start
  * @param {number} size
+ * @returns {Texts}
  */
-function textOf(bytes, start, size) {
-  return bytes.toString('utf8', start, start + Math.min(size, 4 * KEY_SHOWN));
+function textsInArena(op, arena, start, size) {
+  const key = OPERATIONS.get(op)?.key;
+  const piece = (/** @type {number} */ index) => {
+    let at = key === 'transaction' ? start + 4 : start;
+    for (let i = 0; i < index; i++) {
+      at += 4 + arena.readUInt32LE(at);
+    }
+    return arena.subarray(at + 4, at + 4 + arena.readUInt32LE(at));
+  };
+  return key === 'text' ? textsOf([arena.subarray(start, start + size)], size) : { size, piece };
 }
 
-/**
- * @param {{ key?: string }} operation
- * @param {Texts} texts
- */
-function keyOf({ key }, texts) {
-  if (key === 'text') {
-    return textOf(texts.bytes, texts.start, texts.size);
-  }
-  if (key === 'piece') {
-    return pieceOf(texts, 0);
-  }
-  // Behind the number of words and the word SET.
-  return key === 'transaction' ? pieceOf({ ...texts, start: texts.start + 4 }, 1) : undefined;
-}
+/** @type {(texts: Texts, index: number) => string} */
+const pieceOf = (texts, index) => toText(texts.piece(index).subarray(0, 4 * KEY_SHOWN));
+
+/** @type {(operation: { key?: string }, texts: Texts) => string | undefined} */
+const keyOf = ({ key }, texts) => key && pieceOf(texts, key === 'transaction' ? 1 : 0);
 
 /**
  * @param {{ name: string, key?: string, word?: number }} operation
@@ -176,8 +183,7 @@ function keyOf({ key }, texts) {
  */
 function nameOf({ name, key, word }, texts) {
   if (key === 'transaction') {
-    const first = pieceOf({ ...texts, start: texts.start + 4 }, 0);
-    return TRANSACTIONS.get(first) ?? 'setStream';
+    return TRANSACTIONS.get(pieceOf(texts, 0)) ?? 'setStream';
   }
   return word === undefined ? name : pieceOf(texts, word);
 }
@@ -275,4 +281,4 @@ function isTraced() {
   return isDebugged || tracerProvider() !== undefined;
 }
 
-module.exports = { Call, isDebugged, isTraced, tellWatch };
+module.exports = { Call, isDebugged, isTraced, tellWatch, textsInArena, textsOf };

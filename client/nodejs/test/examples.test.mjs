@@ -1,6 +1,6 @@
 // Every JavaScript example of the documentation compiles as strict TypeScript and runs on an empty project.
 // unit/docs.test.mjs checks their results, and test_nodejs_installed.py runs the programs of the README.
-// auth-projects.test.mjs runs the platform guide.
+// auth-projects.test.mjs runs the platform guide, and fetch-suite.test.mjs the examples for HTTP.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { createRequire } from 'node:module';
@@ -17,6 +17,7 @@ const require = createRequire(import.meta.url);
 const examples = examplesOf('../../../docs/nodejs.md');
 const sandboxExamples = examplesOf('../../../docs/sandboxes.md');
 const platformExamples = examplesOf('../../../docs/platforms.md');
+const fetchExamples = examplesOf('../../../docs/fetch.md');
 
 // The names that examples use without defining them.
 const CONTEXT = `
@@ -35,7 +36,7 @@ const CONTEXT = `
 
 test('the examples compile as strict TypeScript', () => {
   assert.ok(examples.length > 10);
-  const sources = new Map([CONTEXT, ...examples, ...sandboxExamples, ...platformExamples, ...examplesOf('../README.md')].map((code, i) => [
+  const sources = new Map([CONTEXT, ...examples, ...sandboxExamples, ...platformExamples, ...fetchExamples, ...examplesOf('../README.md')].map((code, i) => [
     path.join(import.meta.dirname, `example-${i}.mts`),
     code.replace(/const (.*) = require\((.*)\);/g, 'import $1 from $2;').replace('module.exports', 'handler'),
   ]));

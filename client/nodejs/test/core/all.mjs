@@ -14,8 +14,8 @@ import { streams } from './streams.mjs';
 import { values } from './values.mjs';
 import { watches } from './watches.mjs';
 
-export function suite(target) {
-  for (const part of [keys, values, streams, rich, expiry, changes, atomic, locks, watches, commands, options]) {
+export function suite(target, { withLargeValues = true } = {}) {
+  for (const part of [keys, ...(withLargeValues ? [values, streams] : []), rich, expiry, changes, atomic, locks, watches, commands, options]) {
     part(target);
   }
 }

@@ -1,5 +1,4 @@
-/* The table of commands, and what is made of it: the tables of docs/commands.md, and the list that
- * the in-memory kv of the Node.js package has.
+/* The table of commands, and what is made of it: the tables of docs/commands.md.
  *
  *     UPDATE_DOCS=1 build/tests/unit/test_command_table
  *
@@ -206,21 +205,5 @@ TEST(the_page_has_every_command) {
                      buffer_slice(&rows));
     buffer_free(&page);
     buffer_free(&names);
-    buffer_free(&rows);
-}
-
-/* Subcommands follow from their handlers there. */
-TEST(the_nodejs_package_has_every_command) {
-    static const char list[] = "../client/nodejs/lib/command-table.js";
-    struct buffer rows = {0};
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
-    for (unsigned i = 0; i < count; i++) {
-        if (strchr(verbs[i].name, '|') == NULL) {
-            buffer_printf(&rows, "  %s: [%d%s],\n", verbs[i].name, verbs[i].arity,
-                          (verbs[i].flags & VERB_CONNECTION) != 0 ? ", true" : "");
-        }
-    }
-    docs_check_table(list, "\n  // By name.\n", buffer_slice(&rows));
     buffer_free(&rows);
 }

@@ -1,0 +1,106 @@
+// One call over HTTP, across all its attempts.
+'use strict';
+
+const { kindOf } = require('./command-link.js');
+const { KvError } = require('./errors.js');
+const { Failure } = require('./fetch-failure.js');
+const { toWire } = require('./wire.js');
+
+class Call {
+  #queuing; // MULTI and the commands of a transaction
+  #last; // the command itself, or EXEC
+  /** @type {{ session: import('./fetch-sessions.js').Session, sequence: number } | undefined} */
+  once;
+  /** @type {string | undefined} */
+  pinnedNode;
+  /** @type {string | undefined} */
+  sentTo; // the node that has the attempt in flight
+  /** @type {(() => unknown) | undefined} */
+  cancelAttempt;
+  /** @type {Failure | undefined} */
+  failure; // of the latest attempt
+  attempts = 0;
+  #misconfigured = 0;
+  stalls = 0;
+  mayHaveRun = false;
+  isOver = false;
+
+  /**
+   * @param {Uint8Array[][]} commands
+   * @param {number} timeout
+   * @param {boolean} [isTransaction]
+   */
+  constructor(commands, timeout, isTransaction = false) {
+    const kinds = commands.map(kindOf);
+    const texts = commands.map((words) => JSON.stringify(toWire(words)));
+    // WATCHVER is the only connection command that a transaction contains, and it changes nothing.
+    const isAction = kinds.includes('action') || (!isTransaction && kinds[0] === 'connection');
+    /** @type {'read' | 'write' | 'action'} An action must not be repeated if it may have run. */
+    this.kind = kinds.includes('write') ? 'write' : 'read';
+    if (isAction) {
+      this.kind = 'action';
+    }
+    this.#queuing = isTransaction ? `["MULTI"],${texts.join()},` : '';
+    this.#last = isTransaction ? '["EXEC"]' : texts[0];
+    this.replyCount = isTransaction ? commands.length + 2 : 1;
+    this.size = this.#queuing.length + this.#last.length;
+    this.timeout = timeout;
+    this.needsLeader = isTransaction;
+    // A refused EXEC can leave its transaction open, which would swallow the commands of other calls.
+    this.isAlone = isTransaction || isAction;
+  }
+
+  // Returns the commands as JSON arrays, separated by commas.
+  encode() {
+    const prefix = this.once?.session.prefix(this.once.sequence).map((word) => `${JSON.stringify(word)},`).join('') ?? '';
+    return `${this.#queuing}[${prefix}${this.#last.slice(1)}`;
+  }
+
+  /**
+   * Records a failed attempt, and throws the call's error unless it should be repeated.
+   * @param {Failure} failure
+   * @param {number} nodes how many the store has
+   */
+  noteFailure(failure, nodes) {
+    this.sentTo = undefined;
+    this.cancelAttempt = undefined;
+    this.failure = failure;
+    this.stalls += failure.code === 'TIMEOUT' ? 1 : 0;
+    this.needsLeader ||= failure.code === 'STALE';
+    this.mayHaveRun = failure.mayHaveRun || (this.mayHaveRun && !failure.isResult);
+    if (failure.prefix === 'NOSESSION' && this.once !== undefined) {
+      this.once.session.isGone = true;
+      this.releaseNumber();
+    }
+    const isSafe = this.kind === 'read' || !this.mayHaveRun || this.once !== undefined;
+    if (!isSafe || !(failure.isTransient || (failure.isMisconfigured && ++this.#misconfigured <= nodes))) {
+      throw this.errorAfter(failure);
+    }
+  }
+
+  /** @param {Failure} failure why the call ends; a node's text is left out because this message is traced */
+  errorAfter(failure) {
+    return this.kind !== 'read' && (this.mayHaveRun || this.sentTo !== undefined)
+      ? new KvError('UNKNOWN_OUTCOME', `the write may or may not have been applied: ${failure.prefix || failure.message}`)
+      : failure.toError();
+  }
+
+  /** @returns {KvError} */
+  timeoutError() {
+    const opening = this.once?.session.id === '' ? this.once.session.opening : undefined;
+    return this.errorAfter(opening?.failure ?? this.failure ?? new Failure('TIMEOUT', `no answer from ${this.sentTo ?? 'the cluster'} by the deadline`));
+  }
+
+  releaseNumber() {
+    this.once?.session.release(this.once.sequence);
+    this.once = undefined;
+  }
+
+  end() {
+    this.isOver = true;
+    this.cancelAttempt?.();
+    this.releaseNumber();
+  }
+}
+
+module.exports = { Call };

@@ -1,0 +1,291 @@
+// The transport over fetch(). It gives each call a deadline, and repeats failed attempts where that is safe.
+'use strict';
+
+const { fromText, toText } = require('./bytes.js');
+const { CommandLink } = require('./command-link.js');
+const { errorOf, KvError } = require('./errors.js');
+const { Call } = require('./fetch-call.js');
+const { Failure } = require('./fetch-failure.js');
+const { backOff, Nodes } = require('./fetch-nodes.js');
+const { checkSecret } = require('./fetch-options.js');
+const { Pipeline } = require('./fetch-pipeline.js');
+const { Sessions } = require('./fetch-sessions.js');
+const { ChangeStream } = require('./fetch-watch.js');
+const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
+const { toResult } = require('./resp.js');
+const trace = require('./trace.js');
+const { WatchGate } = require('./watch-gate.js');
+
+// Captured before tests can install fake timers.
+const now = performance.now.bind(performance);
+const { clearTimeout, setTimeout } = globalThis;
+
+/** @typedef {{ pipeline: Pipeline, firstUse?: import('./first-use.js').FirstUse }} Project */
+
+class FetchLink extends CommandLink {
+  #settings;
+  #nodes;
+  /** @type {Project} */
+  #cluster;
+  #sessions = new Sessions((call, pipeline) => this.#supervise(call, () => this.#attempt(call, pipeline)));
+  #lastId = 0;
+  /** @type {Map<number, Call>} */
+  #calls = new Map(); // of the application
+  #size = 0;
+  /** @type {Map<Call, (error: unknown) => void>} */
+  #running = new Map(); // also those that open and close sessions
+  /** @type {Map<number, ChangeStream>} */
+  #streams = new Map();
+  #gate = new WatchGate((id) => Object.assign(this.watches.get(id) ?? {}, { isOvertaken: true }));
+  /** @type {Map<number, { told: (type: number, event: unknown[]) => void }>} */
+  watches = new Map();
+  /** @type {(type: number, event: unknown[]) => void} */
+  tell = () => {};
+  closed = false;
+
+  /** @param {import('./fetch-options.js').Settings} settings */
+  constructor(settings) {
+    super();
+    const { urls, user, secret, timeout } = settings;
+    this.#settings = settings;
+    this.#nodes = new Nodes(urls, settings.fetch, (type, node, reason) => this.tell(type, [0, 0, '', node, reason]));
+    this.#cluster = { pipeline: new Pipeline(this.#nodes, { user, secret }, settings) };
+    this.timeout = timeout;
+  }
+
+  /**
+   * @template Kv
+   * @param {{ name: string, token: string, consistency: string, maxStale: number, firstUse: Project['firstUse'] }} options
+   * @param {(project: Project) => Kv} makeKv
+   */
+  openProject({ name, token, consistency, maxStale, firstUse }, makeKv) {
+    const { user, secret } = this.#settings;
+    if (!/^\P{Cc}{1,128}$/u.test(name)) {
+      throw errorOf(1, `invalid project name ${JSON.stringify(name)}: it must have 1 to 128 characters and no control characters`);
+    }
+    if (token !== '' && secret !== '') {
+      throw errorOf(1, 'a store that has a user and a secret cannot use project tokens');
+    }
+    const login = secret === '' ? { user: name, secret: checkSecret(token, 'token'), isToken: true } : { user, secret };
+    return makeKv({ pipeline: new Pipeline(this.#nodes, { name, ...login, consistency, maxStale }, this.#settings), firstUse });
+  }
+
+  async close() {
+    const closed = new Failure('CLOSED', 'the client is closed');
+    this.closed = true;
+    this.#running.forEach((fail, call) => fail(call.errorAfter(closed)));
+    this.#streams.forEach((_, id) => this.#endWatch(id, closed));
+    await this.#sessions.close();
+  }
+
+  // --- calls ---------------------------------------------------------------------------------------------------------
+
+  /**
+   * @param {number} op
+   * @param {Project | -1} target
+   * @param {number} timeout
+   * @param {number} size
+   * @param {number} valueSize
+   * @param {number} number
+   * @param {number} extra
+   * @param {(value: unknown) => void} resolve
+   * @param {(error: unknown) => void} reject
+   * @param {(value: any) => unknown} decode
+   */
+  add(op, target, timeout, size, valueSize, number, extra, resolve, reject, decode) {
+    const id = ++this.#lastId;
+    const project = target === -1 ? this.#cluster : target;
+    try {
+      const { commands, asBytes, parts } = this.takeRequest(op, size, valueSize, number, extra);
+      const call = new Call(commands, timeout || this.timeout, op === Op.TRANSACTION);
+      if (call.kind === 'write' && !this.#settings.exactlyOnce) {
+        call.kind = 'action';
+      }
+      if (op === Op.NODE_COMMAND && parts[0].length > 0) {
+        this.#pin(call, toText(parts[0].subarray(0, -1)));
+      }
+      this.#admit(id, call);
+      const span = trace.isTraced() && new trace.Call(op, project.pipeline.scope.name, trace.textsOf(parts, size), this.#nodes.current);
+      /** @param {unknown} [error] */
+      const finish = (error) => {
+        this.#calls.delete(id);
+        this.#size -= call.size;
+        if (span) {
+          span.resent(Math.max(0, call.attempts - 1));
+          span.end(error);
+        }
+      };
+      this.#supervise(call, () => this.#run(op, call, project)).then((reply) => decode(toResult(reply, asBytes))).then((value) => {
+        finish();
+        resolve(value);
+      }, (error) => {
+        finish(error);
+        reject(error);
+      });
+    } catch (error) {
+      reject(error);
+    }
+    return id;
+  }
+
+  /**
+   * @param {number} id
+   * @param {unknown} reason
+   */
+  abandon(id, reason) {
+    const call = this.#calls.get(id);
+    if (call !== undefined) {
+      this.#running.get(call)?.(reason);
+    }
+  }
+
+  /**
+   * @param {Call} call
+   * @param {string} node
+   */
+  #pin(call, node) {
+    call.pinnedNode = this.#nodes.urls.find((url) => url === node || `${url}/` === node);
+    call.isAlone = true;
+    if (call.pinnedNode === undefined) {
+      throw errorOf(1, `the option node must be one of ${this.#nodes.urls.join(', ')}`);
+    }
+  }
+
+  /**
+   * @param {number} id
+   * @param {Call} call
+   */
+  #admit(id, call) {
+    const { maxRequests, maxBytes } = this.#settings;
+    if (this.closed) {
+      throw errorOf(4);
+    }
+    if (this.#calls.size >= maxRequests || (this.#calls.size > 0 && this.#size + call.size > maxBytes)) {
+      throw errorOf(3);
+    }
+    this.#calls.set(id, call);
+    this.#size += call.size;
+  }
+
+  /**
+   * Settles like `work`, unless the deadline, an abort or close() comes first. The call ends in the same step, so a
+   * write that was reported as not done cannot be sent afterwards.
+   * @param {Call} call
+   * @param {() => Promise<unknown>} work
+   */
+  #supervise(call, work) {
+    return new Promise((resolve, reject) => {
+      const timer = setTimeout(() => fail(call.timeoutError()), call.timeout);
+      const ending = (/** @type {(value: unknown) => void} */ settle) => (/** @type {unknown} */ value) => {
+        if (this.#running.delete(call)) {
+          clearTimeout(timer);
+          call.end();
+          settle(value);
+        }
+      };
+      const fail = ending(reject);
+      this.#running.set(call, fail);
+      work().then(ending(resolve), fail);
+    });
+  }
+
+  /**
+   * @param {number} op
+   * @param {Call} call
+   * @param {Project} project
+   */
+  async #run(op, call, { pipeline, firstUse }) {
+    const { name = '' } = pipeline.scope;
+    const recover = firstUse?.begin(call.timeout);
+    if (recover && firstUse?.blocks(op)) {
+      await firstUse.wait(recover);
+    }
+    if (this.#gate.blocks(name)) {
+      await new Promise((resolve) => this.#gate.delay(name, call.timeout, resolve));
+    }
+    for (;;) {
+      try {
+        return await this.#attempt(call, pipeline);
+      } catch (error) {
+        if (recover === undefined || call.isOver || !(error instanceof KvError)) {
+          throw error;
+        }
+        call.releaseNumber(); // the old number may have stored the error as its result
+        await recover(error);
+      }
+    }
+  }
+
+  /**
+   * @param {Call} call
+   * @param {Pipeline} pipeline
+   * @returns {Promise<unknown>}
+   */
+  async #attempt(call, pipeline) {
+    for (;;) {
+      if (call.kind === 'write') {
+        await this.#sessions.number(call, pipeline);
+      }
+      if (call.isOver) {
+        return undefined;
+      }
+      try {
+        const sentAt = now();
+        call.attempts++;
+        const reply = await pipeline.send(call);
+        call.cancelAttempt = undefined;
+        call.once?.session.noteUse(sentAt);
+        return reply;
+      } catch (error) {
+        const failure = /** @type {Failure} */ (error);
+        if (call.sentTo !== undefined && (failure.isTransient || failure.isMisconfigured)) {
+          this.#nodes.avoid(call.sentTo);
+        }
+        call.noteFailure(failure, this.#nodes.urls.length);
+      }
+      await backOff(call.attempts);
+    }
+  }
+
+  // --- watches -------------------------------------------------------------------------------------------------------
+
+  /**
+   * @param {Project} project
+   * @param {string} prefix
+   * @param {number} from
+   * @param {boolean} isBarrier
+   */
+  openWatch({ pipeline: { scope } }, prefix, from, isBarrier) {
+    if (fromText(prefix).length > WATCH_PREFIX_MAX) {
+      throw errorOf(1);
+    }
+    const id = ++this.#lastId;
+    const stream = new ChangeStream(this.#nodes, scope, prefix, from, (type, index, kind = '', key = '') => {
+      this.#gate.remove(id);
+      this.watches.get(id)?.told(type, [0, index, kind, key]);
+    });
+    this.#streams.set(id, stream);
+    if (isBarrier) {
+      this.#gate.add(id, scope.name ?? '');
+    }
+    stream.run(this.#settings.stallTimeout).catch((error) => this.#endWatch(id, error));
+    return id;
+  }
+
+  /** @param {number} id */
+  closeWatch(id) {
+    this.#gate.remove(id);
+    this.#streams.get(id)?.close();
+    this.#streams.delete(id);
+  }
+
+  /**
+   * @param {number} id
+   * @param {{ code: string, message: string }} error
+   */
+  #endWatch(id, { code, message }) {
+    this.watches.get(id)?.told(EventType.END, [ERROR_NUMBERS.get(code), 0, '', '', message]);
+  }
+}
+
+module.exports = { FetchLink };

@@ -1,0 +1,129 @@
+// HTTP requests to the nodes of a cluster. Every node forwards commands to the leader, so a store uses one node until
+// that node fails.
+'use strict';
+
+const { concat, toText } = require('./bytes.js');
+const { Failure } = require('./fetch-failure.js');
+const { StoreEvent } = require('./protocol.js');
+
+const ERROR_BYTES_MAX = 64 * 1024;
+const BACKOFF_FIRST_MS = 10;
+const BACKOFF_MAX_MS = 500;
+
+// Captured before tests can install fake timers.
+const { clearTimeout, setTimeout } = globalThis;
+
+/**
+ * @typedef {object} Request
+ * @property {string} path
+ * @property {Record<string, string>} headers
+ * @property {string} [body]
+ * @property {AbortController} abort ends the request with its reason, which must be a Failure
+ * @property {() => number} silenceMs how long the node may send nothing
+ * @property {(chunk: Uint8Array) => void} onData receives the body of a successful response
+ */
+
+/**
+ * Waits before a retry. The first retry is immediate.
+ * @param {number} failures
+ */
+async function backOff(failures) {
+  if (failures > 1) {
+    const ms = Math.min(BACKOFF_MAX_MS, BACKOFF_FIRST_MS * 2 ** (failures - 2));
+    await new Promise((resolve) => setTimeout(resolve, ms * (0.5 + Math.random() / 2)));
+  }
+}
+
+class Nodes {
+  #fetch;
+  #onEvent;
+  /** @type {Set<string>} */
+  #responding = new Set();
+
+  /**
+   * @param {string[]} urls
+   * @param {typeof fetch} send
+   * @param {(type: number, node: string, reason?: string) => void} onEvent
+   */
+  constructor(urls, send, onEvent) {
+    this.urls = urls;
+    this.current = urls[0];
+    this.#fetch = send;
+    this.#onEvent = onEvent;
+  }
+
+  /** @param {string} node */
+  after(node) {
+    return this.urls[(this.urls.indexOf(node) + 1) % this.urls.length];
+  }
+
+  /** @param {string} node one that failed; concurrent failures advance only once */
+  avoid(node) {
+    if (this.current === node) {
+      this.current = this.after(node);
+    }
+  }
+
+  /**
+   * Resolves at the end of a successful response, and rejects with a Failure otherwise.
+   * @param {string} node
+   * @param {Request} request
+   */
+  async request(node, request) {
+    const { abort, silenceMs } = request;
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer;
+    const restartTimer = () => {
+      const ms = silenceMs();
+      clearTimeout(timer);
+      timer = setTimeout(() => abort.abort(new Failure('TIMEOUT', `no answer from ${node} for ${ms} ms`, true)), ms);
+    };
+    try {
+      restartTimer();
+      await this.#transfer(node, request, restartTimer);
+    } catch (thrown) {
+      const error = abort.signal.aborted ? abort.signal.reason : thrown;
+      const failure = error instanceof Failure ? error : Failure.ofNetwork(node, error);
+      abort.abort(failure); // frees a response that was not read to its end
+      if (['TIMEOUT', 'UNREACHABLE', 'TLS'].includes(failure.code) && this.#responding.delete(node)) {
+        this.#onEvent(StoreEvent.DISCONNECT, node, failure.message);
+      }
+      throw failure;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /**
+   * @param {string} node
+   * @param {Request} request
+   * @param {() => void} onProgress
+   */
+  async #transfer(node, { path, headers, body, abort, onData }, onProgress) {
+    // Following a redirect could send the credential and the data to another server.
+    const response = await this.#fetch(node + path, { method: body ? 'POST' : 'GET', headers, body, signal: abort.signal, redirect: 'manual' });
+    if (response.status < 500 && !this.#responding.has(node)) {
+      this.#responding.add(node);
+      this.#onEvent(StoreEvent.CONNECT, node);
+    }
+    const reader = response.body?.getReader();
+    let errorBody = concat([]);
+    while (reader !== undefined && errorBody.length < ERROR_BYTES_MAX) {
+      const { done, value } = await reader.read();
+      if (done) {
+        break;
+      }
+      if (response.status === 200) {
+        onData(value);
+      } else {
+        errorBody = concat([errorBody, value]);
+      }
+      onProgress();
+    }
+    if (response.status !== 200) {
+      throw Failure.ofStatus(node, response.status, toText(errorBody));
+    }
+  }
+}
+
+module.exports = { backOff, Nodes };

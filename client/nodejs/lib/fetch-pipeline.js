@@ -1,0 +1,198 @@
+// Combines the concurrent calls of one kv into HTTP requests. Each call of send() is one attempt, without retries.
+'use strict';
+
+const { concat, toText } = require('./bytes.js');
+const { Failure } = require('./fetch-failure.js');
+const { parseReplies } = require('./resp.js');
+const { isUint8Array } = require('./types.js');
+
+const REQUESTS_MAX = 6; // in flight
+const BATCH_CALLS = 256;
+const BATCH_SIZE = 64 * 1024;
+const UPLOAD_BYTES_PER_MS = 1000; // fetch() does not report the progress of an upload, so this rate is assumed
+const DAY_MS = 86400000;
+
+/** @typedef {import('./fetch-call.js').Call} Call */
+/** @typedef {{ call: Call, resolve: (reply: unknown) => void, reject: (failure: Failure) => void }} Attempt */
+
+/**
+ * @typedef {object} Scope
+ * @property {string} [name] the project; absent for commands of the store
+ * @property {string} user
+ * @property {string} secret empty without a credential
+ * @property {boolean} [isToken] whether the login itself selects the project
+ * @property {string} [consistency]
+ * @property {number} [maxStale]
+ */
+
+const cancelled = () => new Failure('CLOSED', 'no caller is waiting for the reply', true);
+
+class Pipeline {
+  #nodes;
+  #settings;
+  /** @type {Set<Attempt>} */
+  #queued = new Set();
+  #inFlight = 0;
+  #isScheduled = false;
+  /** @type {Set<string>} */
+  #tokens = new Set(); // Session tokens are opaque, so those of concurrent requests are all sent with the next one.
+
+  /**
+   * @param {import('./fetch-nodes.js').Nodes} nodes
+   * @param {Scope} scope
+   * @param {{ stallTimeout: number, maxReply: number }} settings
+   */
+  constructor(nodes, scope, settings) {
+    this.#nodes = nodes;
+    this.#settings = settings;
+    this.scope = scope;
+  }
+
+  /**
+   * @param {Call} call
+   * @returns {Promise<any>} the reply; rejects with a Failure
+   */
+  send(call) {
+    return new Promise((resolve, reject) => {
+      const attempt = { call, resolve, reject };
+      this.#queued.add(attempt);
+      call.cancelAttempt = () => this.#queued.delete(attempt) && reject(cancelled());
+      this.#schedule();
+    });
+  }
+
+  #schedule() {
+    if (!this.#isScheduled) {
+      this.#isScheduled = true;
+      void Promise.resolve().then(() => {
+        this.#isScheduled = false;
+        while (this.#queued.size > 0 && this.#inFlight < REQUESTS_MAX) {
+          void this.#run(this.#takeBatch());
+        }
+      });
+    }
+  }
+
+  #takeBatch() {
+    const batch = [];
+    let size = 0;
+    for (const attempt of this.#queued) {
+      size += attempt.call.isAlone ? Infinity : attempt.call.size;
+      if (batch.length === BATCH_CALLS || (batch.length > 0 && size > BATCH_SIZE)) {
+        break;
+      }
+      this.#queued.delete(attempt);
+      batch.push(attempt);
+    }
+    return batch;
+  }
+
+  /** @param {Attempt[]} batch */
+  async #run(batch) {
+    const node = batch[0].call.pinnedNode ?? this.#nodes.current;
+    this.#inFlight++;
+    try {
+      const replies = await this.#exchange(node, batch.map(({ call }) => call));
+      for (const { call, resolve, reject } of batch) {
+        const own = replies.splice(0, call.replyCount);
+        // In a transaction, the first error explains why EXEC failed.
+        if (own.at(-1)?.error === undefined) {
+          resolve(own.at(-1));
+        } else {
+          const { error } = own.at(-1).error.startsWith('EXECABORT') ? own.find((reply) => reply?.error) : own.at(-1);
+          reject(Failure.ofReply(error));
+        }
+      }
+    } catch (error) {
+      const failure = /** @type {Failure} */ (error);
+      // One call can make a whole request fail, or its response too large. Alone, each call gets its own result.
+      const splits = batch.length > 1 && (['TOO_BIG', 'REFUSED'].includes(failure.code) || failure.prefix === 'UNCERTAIN');
+      for (const { call, reject } of batch) {
+        call.isAlone ||= splits;
+        reject(splits ? new Failure('BUSY', failure.message, failure.mayHaveRun) : failure);
+      }
+    }
+    this.#inFlight--;
+    this.#schedule();
+  }
+
+  /**
+   * Each request is a new session on the node, so it states its read consistency. The default is linearizable, which
+   * is also what a session read uses before it has a token.
+   * @param {string} node
+   * @param {Call[]} calls
+   */
+  async #exchange(node, calls) {
+    const { consistency, maxStale } = this.scope;
+    const tokens = [...this.#tokens];
+    const levels = consistency === 'eventual'
+      ? [['EVENTUAL', ...(maxStale ? ['MAXSTALE', String(maxStale)] : [])]]
+      : tokens.map((token) => ['SESSION', token]);
+    if (levels.length > 0 && calls.some((call) => call.needsLeader)) {
+      levels.push(['LINEARIZABLE']);
+    }
+    const before = levels.map((level) => JSON.stringify(['CONSISTENCY', ...level]));
+    const after = consistency === 'session' ? ['["TOKEN"]'] : [];
+    const body = await this.#post(node, `[${[...before, ...calls.map((call) => call.encode()), ...after].join()}]`, calls);
+    let replies;
+    try {
+      replies = parseReplies(body, calls.reduce((sum, call) => sum + call.replyCount, before.length + after.length));
+    } catch {
+      throw new Failure('PROTOCOL', `the response of ${node} is incomplete, or does not come from an invoke-kv node`, true);
+    }
+    if (after.length > 0 && isUint8Array(replies.at(-1))) {
+      tokens.forEach((token) => this.#tokens.delete(token));
+      this.#tokens.add(toText(replies.at(-1)));
+    }
+    return replies.slice(before.length);
+  }
+
+  /**
+   * @param {string} node
+   * @param {string} body
+   * @param {Call[]} calls
+   */
+  async #post(node, body, calls) {
+    const { name, user, secret } = this.scope;
+    const { stallTimeout, maxReply } = this.#settings;
+    const abort = new AbortController();
+    let waiting = calls.length;
+    for (const call of calls) {
+      call.sentTo = node;
+      call.cancelAttempt = () => {
+        if (--waiting === 0) {
+          this.#nodes.avoid(node); // otherwise, calls with a short timeout would never leave a silent node
+          abort.abort(cancelled());
+        }
+      };
+    }
+    // The wait doubles with each stall, so a slow request still finishes. A call that cannot be repeated waits until its deadline.
+    const stalls = Math.max(...calls.map((call) => (call.kind === 'action' ? Infinity : call.stalls)));
+    const silenceMs = Math.min(DAY_MS, (stallTimeout + Math.floor(body.length / UPLOAD_BYTES_PER_MS)) * 2 ** stalls);
+    /** @type {Uint8Array[]} */
+    const chunks = [];
+    let size = 0;
+    await this.#nodes.request(node, {
+      path: '/pipeline',
+      headers: {
+        Authorization: `Bearer ${encodeURIComponent(user)}:${secret}`,
+        'Content-Type': 'application/json',
+        'Upstash-Response-Format': 'resp2',
+        ...(name === undefined || this.scope.isToken ? {} : { 'X-Invoke-KV-Project': encodeURIComponent(name) }),
+      },
+      body,
+      abort,
+      silenceMs: () => silenceMs,
+      onData(chunk) {
+        size += chunk.length;
+        if (size > maxReply) {
+          throw new Failure('TOO_BIG', `the reply exceeds the maxReply limit of ${maxReply} bytes`, true);
+        }
+        chunks.push(chunk);
+      },
+    });
+    return concat(chunks);
+  }
+}
+
+module.exports = { Pipeline };

@@ -1,0 +1,155 @@
+// The idempotency sessions of a store that uses HTTP: one for each project and credential that writes.
+//
+// Functions often end without closing their store, and a shard has a limited number of sessions. A session therefore
+// lives only a few times as long as the calls that use it.
+'use strict';
+
+const { fromText } = require('./bytes.js');
+const { KvError } = require('./errors.js');
+const { Call } = require('./fetch-call.js');
+const { toResult } = require('./resp.js');
+
+const TTL_MIN_MS = 20000;
+const TTL_MAX_MS = 600000;
+const WINDOW = 60000; // of sequence numbers; the server's is 65,536
+const CLOSE_MS = 250;
+
+// Captured before tests can install fake timers.
+const now = performance.now.bind(performance);
+
+/** @typedef {import('./fetch-pipeline.js').Pipeline} Pipeline */
+
+/**
+ * Both commands are safe to repeat: a session whose ID is lost expires.
+ * @param {string[]} words
+ * @param {number} timeout
+ * @returns {Call}
+ */
+const onceCall = (words, timeout) => Object.assign(new Call([['ONCE', ...words].map(fromText)], timeout), { kind: 'read' });
+
+class Session {
+  #next = 1;
+  #lowest = 1; // All results below this number have been received or given up.
+  /** @type {Set<number>} */
+  #open = new Set();
+  #ttl;
+  id = '';
+  isGone = false;
+  #usedAt = now();
+
+  /**
+   * @param {Pipeline} pipeline
+   * @param {number} ttl
+   * @param {number} timeout
+   * @param {(call: Call, pipeline: Pipeline) => Promise<unknown>} run
+   */
+  constructor(pipeline, ttl, timeout, run) {
+    this.#ttl = ttl;
+    this.pipeline = pipeline;
+    this.opening = onceCall(['OPEN', 'TTL', String(ttl)], timeout);
+    this.opened = run(this.opening, pipeline).then((reply) => {
+      this.id = String(toResult(reply, false));
+      this.#usedAt = now();
+    }, (error) => {
+      this.isGone = true;
+      throw error;
+    });
+  }
+
+  /**
+   * Whether a write can be retried in this session for `ms`. A use guarantees only half of the TTL.
+   * @param {number} ms
+   */
+  lasts(ms) {
+    return !this.isGone && this.#next - this.#lowest < WINDOW && now() + ms <= this.#usedAt + this.#ttl / 2;
+  }
+
+  /** @param {number} sentAt when a write that succeeded was sent */
+  noteUse(sentAt) {
+    this.#usedAt = Math.max(this.#usedAt, sentAt);
+  }
+
+  take() {
+    this.#open.add(this.#next);
+    return this.#next++;
+  }
+
+  /** @param {number} sequence */
+  release(sequence) {
+    this.#open.delete(sequence);
+    while (this.#lowest < this.#next && !this.#open.has(this.#lowest)) {
+      this.#lowest++;
+    }
+  }
+
+  /** @param {number} sequence */
+  prefix(sequence) {
+    return ['ONCE', this.id, String(sequence), 'DONE', String(this.#lowest)];
+  }
+}
+
+class Sessions {
+  /** @type {Map<string, Session>} */
+  #sessions = new Map();
+  #sweptAt = now();
+  #run;
+
+  /** @param {(call: Call, pipeline: Pipeline) => Promise<unknown>} run */
+  constructor(run) {
+    this.#run = run;
+  }
+
+  /**
+   * Gives a write its sequence number, unless the call ends first.
+   * @param {Call} call
+   * @param {Pipeline} pipeline
+   */
+  async number(call, pipeline) {
+    while (!call.isOver && call.once === undefined) {
+      const session = this.#find(pipeline, call.timeout);
+      call.once = { session, sequence: session.take() };
+      try {
+        await session.opened;
+      } catch (error) {
+        call.releaseNumber();
+        call.failure = session.opening.failure;
+        // The session was opened within the deadline of another call, which may have been earlier.
+        if (!(error instanceof KvError) || !error.retryable || error.code === 'NO_SPACE') {
+          throw error;
+        }
+      }
+    }
+  }
+
+  /**
+   * @param {Pipeline} pipeline
+   * @param {number} timeout
+   */
+  #find(pipeline, timeout) {
+    const identity = `${pipeline.scope.name}\n${pipeline.scope.secret}`;
+    const ttl = Math.min(TTL_MAX_MS, Math.max(TTL_MIN_MS, 4 * timeout));
+    let session = this.#sessions.get(identity);
+    if (!session?.lasts(ttl / 4)) {
+      this.#sweep();
+      session = new Session(pipeline, ttl, timeout, this.#run);
+      this.#sessions.set(identity, session);
+    }
+    return session;
+  }
+
+  #sweep() {
+    if (now() - this.#sweptAt > TTL_MIN_MS) {
+      this.#sweptAt = now();
+      this.#sessions.forEach((session, identity) => session.lasts(0) || this.#sessions.delete(identity));
+    }
+  }
+
+  // A session that cannot be closed quickly expires.
+  async close() {
+    const open = [...this.#sessions.values()].filter((session) => session.id !== '' && session.lasts(0));
+    this.#sessions.clear();
+    await Promise.allSettled(open.map(({ id, pipeline }) => this.#run(onceCall(['CLOSE', id], CLOSE_MS), pipeline)));
+  }
+}
+
+module.exports = { Session, Sessions };

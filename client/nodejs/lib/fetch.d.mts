@@ -1,0 +1,3 @@
+export * from './fetch.js';
+import * as overFetch from './fetch.js';
+export default overFetch;
