@@ -193,7 +193,11 @@ static bool take_basic(struct exchange *exchange, struct slice text) {
         return api_fail(exchange, 401, "NOAUTH",
                         "Authorization: Basic requires a user and a secret");
     }
-    exchange->user_size = (size_t)(colon - login->data);
+    /* A project's name may contain colons, but its token cannot. */
+    const uint8_t *last = memrchr(login->data, ':', login->size);
+    size_t last_at = (size_t)(last - login->data);
+    bool is_token = slice_has_prefix(slice_make(last, login->size - last_at), ":ikv_");
+    exchange->user_size = is_token ? last_at : (size_t)(colon - login->data);
     return true;
 }
 
