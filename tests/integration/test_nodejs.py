@@ -22,7 +22,10 @@ QUICK = {"keyv", "kv-suite"}
 SANITIZED_IN_GATE = "kv-suite"  # The soak runs the other sanitized variants.
 CACHING_COMPILER = "/usr/lib/ccache/cc"
 # What the addon does there, others do with AddressSanitizer.
-PLAIN = {"auth-fetch", "fetch-suite", "bundlers", "contract", "examples", "sandbox", "timers", "trace", "kv-local"}
+PLAIN = {
+    "auth-fetch", "fetch-suite", "bundlers", "contract", "examples", "sandbox", "timers", "trace", "kv-local",
+    "tls-fetch",
+}
 HEADERS = os.path.join(DIRECTORY, "node_modules/node-api-headers/include")
 CLIENTS = Package(os.path.join(ROOT, "tests/clients"), node_minimum=18)
 BUN = os.path.join(CLIENTS.directory, "node_modules/@oven/bun-linux-x64/bin/bun")
