@@ -406,19 +406,17 @@ static void append_escaped(struct buffer *out, uint8_t c) {
             return;
         }
     }
-    char text[8];
-    snprintf(text, sizeof text, "\\u%04x", (unsigned)c);
-    buffer_put_text(out, text);
+    static const char digits[] = "0123456789abcdef";
+    const char text[] = {'\\', 'u', '0', '0', digits[c >> 4], digits[c & 15]};
+    buffer_append(out, text, sizeof text);
 }
 
 static bool needs_escape(uint8_t c) {
     return c < 0x20 || c == '"' || c == '\\' || c == 0x7F;
 }
 
-void json_append_string(struct buffer *out, struct slice text) {
+void json_append_string_part(struct buffer *out, struct slice text) {
     size_t plain = 0;
-    buffer_reserve(out, text.size + 2);
-    buffer_put_u8(out, '"');
     for (size_t at = 0; at < text.size; at++) {
         if (needs_escape(text.data[at])) {
             buffer_append(out, text.data + plain, at - plain);
@@ -429,6 +427,12 @@ void json_append_string(struct buffer *out, struct slice text) {
     if (text.size > plain) {
         buffer_append(out, text.data + plain, text.size - plain);
     }
+}
+
+void json_append_string(struct buffer *out, struct slice text) {
+    buffer_reserve(out, text.size + 2);
+    buffer_put_u8(out, '"');
+    json_append_string_part(out, text);
     buffer_put_u8(out, '"');
 }
 

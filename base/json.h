@@ -55,6 +55,8 @@ bool json_decode_string(struct slice raw, struct buffer *out);
 
 /* Appends a string in quotes; the text must be valid UTF-8. */
 void json_append_string(struct buffer *out, struct slice text);
+/* The same without the quotes, for a string that is written in parts. */
+void json_append_string_part(struct buffer *out, struct slice text);
 void json_append_integer(struct buffer *out, int64_t number);
 void json_append_double(struct buffer *out, double number);
 

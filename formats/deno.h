@@ -22,6 +22,7 @@ struct deno {
     struct buffer *out;        /* what is converted is appended */
     bool is_changed;           /* the value holds what JSON has no word for */
     const char *reason;        /* why it cannot be converted, for people; static */
+    void (*yield)(void);       /* optional; called before each nested value */
 };
 
 /* An array of parts. *is_typed: they are objects with their types, and so is the value. */

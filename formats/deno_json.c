@@ -277,6 +277,9 @@ static bool put_view_as_base64(struct deno *deno, const struct wrapper *wrapper)
 
 static bool put_value(struct deno *deno, struct slice typed) {
     struct wrapper wrapper;
+    if (deno->yield != NULL) {
+        deno->yield();
+    }
     if (!read_wrapper(typed, &wrapper)) {
         return fail(deno, "a Deno KV value has a missing or unknown type; export the database "
                           "again with @deno/kv-utils, or import its SQLite file");

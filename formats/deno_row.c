@@ -736,6 +736,9 @@ static bool put_value(struct v8 *v8) {
     if (v8->depth == DEPTH_MAX || v8->out->size > LIMIT_VALUE_SIZE_MAX) {
         return fail(v8->deno, "a Deno KV value is nested too deeply, or too large as JSON");
     }
+    if (v8->deno->yield != NULL) {
+        v8->deno->yield();
+    }
     pass(v8);
     v8->depth++;
     v8->is_undefined = false;

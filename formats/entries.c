@@ -413,7 +413,8 @@ static const char *read_members(struct entries *entries, struct json_cursor *cur
 
 /* Of Deno KV: JSON of its own when the key's parts have types, else any. */
 static const char *take_deno(struct entries *entries, const struct line *line) {
-    struct deno deno = {.out = &entries->key, .members = entries->deno_members};
+    struct deno deno = {
+        .out = &entries->key, .members = entries->deno_members, .yield = entries->window.yield};
     bool is_typed;
     entries->key.size = 0;
     entries->value.size = 0;

@@ -130,7 +130,7 @@ static enum error_code take_keyv(struct table *table, const struct window *windo
 static enum error_code take_deno(struct table *table, const struct window *window,
                                  struct slice *key, struct slice *value, struct error *error) {
     const size_t *places = table->columns.places;
-    struct deno deno = {.out = &table->key};
+    struct deno deno = {.out = &table->key, .yield = window->yield};
     int64_t encoding = 0;
     int64_t ends_ms = 0;
     (void)number_parse_integer(row_cell(&table->row, places[COLUMN_ENCODING]), &encoding);

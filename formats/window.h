@@ -23,6 +23,8 @@ struct window {
     enum resume resume; /* set by the reader that reports an error */
     window_read read;
     void *data;
+    /* Optional. Readers call it during slow conversions, so that an event loop can run. */
+    void (*yield)(void);
     size_t text_max;     /* most bytes that are not passed */
     struct buffer bytes; /* read and not passed */
     size_t at;           /* how many of them are passed */

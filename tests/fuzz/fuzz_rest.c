@@ -16,7 +16,7 @@ static void check_reply(struct slice reply) {
     struct buffer out = {0};
     for (int is_base64 = 0; is_base64 < 2; is_base64++) {
         struct slice rest = reply;
-        rest_put_reply(&out, &rest, is_base64);
+        rest_put_reply(&(struct rest_writer){.out = &out, .is_base64 = is_base64}, &rest);
         expect(rest.size == 0 && (json_is_value(buffer_slice(&out)) || reply.size > JSON_DEPTH));
         out.size = 0;
     }

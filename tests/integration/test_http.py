@@ -192,6 +192,20 @@ class HttpTest(ClusterTest):
             ptrace(detach, pid, None, None)
         self.assertIn(b"PONG", waiting.recv(1000))
 
+    def test_a_slow_import_does_not_block_health_checks(self):
+        node = self.start_cluster(1, shards=1)[1]
+        # The conversion rescans the text at each of 500 levels, so it needs many time slices.
+        value = b'{"type":"string","value":"%s"}' % (b"x" * 2**22)
+        value = b'{"type":"json_array","value":[' * 500 + value + b"]}" * 500
+        body = b'{"key":[{"type":"string","value":"k"}],"value":%s,"versionstamp":"1"}\n' % value
+        head = b"POST /api/v1/import?project=p&dry_run=1 HTTP/1.1\r\n" + HOST + MARK
+        importing = self.connect(node, head + b"Content-Length: %d\r\n\r\n" % len(body) + body)
+        before = node.cpu_seconds()
+        wait_for(lambda: node.cpu_seconds() > before + 0.4, "the conversion to begin")
+        self.assertEqual(Api(node).raw("GET", "/livez")[0], 200)
+        self.assertEqual(select.select([importing], [], [], 0)[0], [])
+        node.kill()
+
     @asan
     def test_a_large_value_over_tls(self):
         cluster = self.make_cluster(1, shards=1).use_tls(clients="required").start()

@@ -185,9 +185,9 @@ class LimitsTest(ClusterTest):
         for client in clients:
             client.send("PING")
         wait_for(lambda: "limit=descriptors" in node.log(), "a line about it")
-        started = _cpu_seconds(pid)
+        started = node.cpu_seconds()
         time.sleep(2)
-        used = _cpu_seconds(pid) - started
+        used = node.cpu_seconds() - started
         self.report(f"{used:.2f} s of processor time in 2 s without descriptors")
         self.assertLess(used, 1.5)
         self.assertEqual(calm.call("SET", "k", "v"), "OK")
@@ -240,10 +240,10 @@ class LimitsTest(ClusterTest):
         time.sleep(5)
         resting = node.rss_mib()
         alone = self._paced(node, 1, active // processes, 10)
-        started = _cpu_seconds(node.process.pid)
+        started = node.cpu_seconds()
         with self.sampling([node]) as sizes:
             latencies = self._paced(node, processes, active // processes, 20)
-        used = _cpu_seconds(node.process.pid) - started
+        used = node.cpu_seconds() - started
         self.report(f"memory: {before:.0f} MiB, with {idle} connections {connected:.0f}, idle for 5 s {resting:.0f}, "
                     f"with {active} active ones at most {max(sizes):.0f}; "
                     f"{(connected - before) * 1024 / idle:.1f} KiB a connection")
@@ -581,12 +581,6 @@ def _try_auth(node, project):
         return False
     finally:
         client.close()
-
-
-def _cpu_seconds(pid):
-    with open(f"/proc/{pid}/stat", encoding="ascii") as file:
-        fields = file.read().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def _run_briefly(command, until=None, timeout_s=30):

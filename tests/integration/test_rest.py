@@ -86,6 +86,43 @@ class RestTest(CommandLineTest):
 
     @asan
     @quick
+    def test_a_large_reply_is_encoded_in_parts(self):
+        node = self.start_cluster(1, shards=1)[1]
+        rest = Rest(self, node)
+        value = b"\xff\1" + "€".encode() * 400_000 + b"\xe2"  # Characters straddle the parts.
+        node.call("SET", "k", value)
+        for headers, text in (
+            ({}, value.decode(errors="replace")),
+            ({"Upstash-Encoding": "base64"}, base64.b64encode(value).decode()),
+        ):
+            for path, body, expected in (
+                ("/mget/k/none/k", None, {"result": [text, None, text]}),
+                ("/multi-exec", [["GET", "k"]] * 2, [{"result": text}] * 2),
+            ):
+                response = rest.open(path, body, headers)
+                self.assertTrue(response.chunked, path)
+                self.assertTrue(json.load(response) == expected, path)
+        self.assertEqual(rest.open("/get/k", method="HEAD").read(), b"")
+        raw = rest.open("/get/k", None, {"Upstash-Response-Format": "resp2"})
+        self.assertTrue(raw.read() == b"$%d\r\n%s\r\n" % (len(value), value))
+
+    @quick
+    def test_a_subscription_releases_the_memory_of_its_body(self):
+        node = self.start_cluster(1, shards=1, max_value=2**20)[1]
+        # Together, these bodies exceed the node's limit of 22 MiB.
+        streams = [Rest(self, node).open("/subscribe/c", b" " * 3 * 2**20) for _ in range(8)]
+        self.assertEqual([stream.status for stream in streams], [200] * 8)
+
+    @quick
+    def test_a_forwarded_client_is_never_local(self):
+        rest = Rest(self, self.start_protected(http_trusted_proxies="127.0.0.1")[1], None)
+        for client in ("192.0.2.1", "192.0.2.1:5000", "unix:"):
+            response = rest.open("/metrics", None, {"X-Forwarded-For": client}, method="GET")
+            response.read()
+            self.assertEqual(response.status, 401, client)
+
+    @asan
+    @quick
     def test_refused_requests_run_nothing(self):
         node = self.start_cluster(1, shards=1, max_value=2**20)[1]
         rest = Rest(self, node)

@@ -305,6 +305,7 @@ static bool read_entries(struct import *import) {
     bool found = true;
     bool is_good = true;
     while (is_good && found) {
+        fiber_yield_if_due();
         if (entries_next(&import->entries, &entry, &found, &error) != ERROR_NONE) {
             is_good = report_parse_error(import, &error);
             found = true; /* not the end of the file */
@@ -433,6 +434,7 @@ static bool choose_source(struct exchange *exchange, struct import *import) {
     }
     sql_writer_name(&import->entries.table.sql.writer, name != NULL ? name : "");
     import->entries.window.text_max = ESCAPED_MAX * exchange->http->max_value + MIB;
+    import->entries.window.yield = fiber_yield_if_due;
     return true;
 }
 

@@ -3,7 +3,7 @@
 #include "node/http/api/api.h"
 #include "node/http/api/rest_codec.h"
 
-enum { BUFFERED_MAX = 1024 * 1024 /* a longer response to a pipeline is streamed */ };
+enum { BUFFERED_MAX = 1024 * 1024 /* a longer response is streamed */ };
 
 struct rest {
     struct exchange *exchange;
@@ -11,6 +11,7 @@ struct rest {
     struct buffer project; /* empty if the login selects it */
     bool is_base64;
     bool is_resp;
+    bool is_abandoned; /* the rest of the response cannot be sent */
 };
 
 /* --- the request --- */
@@ -128,12 +129,36 @@ static bool receive(struct exchange *exchange, struct slice *reply) {
     return link_receive(&exchange->link, LINK_WAIT_MS, reply) || api_fail_link(exchange);
 }
 
+static bool stream_body(struct exchange *exchange) {
+    if (!exchange->streams) {
+        http_begin_stream(exchange);
+    }
+    bool is_sent = http_stream(exchange, buffer_slice(&exchange->reply.body));
+    buffer_free(&exchange->reply.body);
+    return is_sent;
+}
+
+static bool stream_if_long(void *data) {
+    struct rest *rest = data;
+    if (rest->exchange->reply.body.size > BUFFERED_MAX && !stream_body(rest->exchange)) {
+        rest->is_abandoned = true;
+    }
+    return !rest->is_abandoned;
+}
+
+static struct rest_writer writer_of(struct rest *rest) {
+    return (struct rest_writer){.out = &rest->exchange->reply.body,
+                                .is_base64 = rest->is_base64,
+                                .flush = stream_if_long,
+                                .data = rest};
+}
+
 static void put_reply(struct rest *rest, struct slice reply) {
-    struct buffer *out = &rest->exchange->reply.body;
+    const struct rest_writer writer = writer_of(rest);
     if (rest->is_resp) {
-        buffer_append_slice(out, reply);
+        rest_put_bytes(&writer, reply);
     } else {
-        rest_put_reply(out, &reply, rest->is_base64);
+        rest_put_reply(&writer, &reply);
     }
 }
 
@@ -152,15 +177,6 @@ static void answer_with(struct rest *rest, struct slice reply) {
     put_reply(rest, reply);
 }
 
-static bool stream_body(struct exchange *exchange) {
-    if (!exchange->streams) {
-        http_begin_stream(exchange);
-    }
-    bool is_sent = http_stream(exchange, buffer_slice(&exchange->reply.body));
-    buffer_free(&exchange->reply.body);
-    return is_sent;
-}
-
 /* Each of the following functions gets the first reply. */
 
 static void answer_pipeline(struct rest *rest, struct slice reply) {
@@ -168,18 +184,12 @@ static void answer_pipeline(struct rest *rest, struct slice reply) {
     bool is_connected = true;
     put_punctuation(rest, '[');
     put_reply(rest, reply);
-    for (unsigned i = 1; i < rest->commands.count; i++) {
-        if (exchange->reply.body.size > BUFFERED_MAX && !stream_body(exchange)) {
-            return;
-        }
+    for (unsigned i = 1; i < rest->commands.count && !rest->is_abandoned; i++) {
         is_connected = is_connected && link_receive(&exchange->link, LINK_WAIT_MS, &reply);
         put_punctuation(rest, ',');
         put_reply(rest, is_connected ? reply : slice_of("-UNCERTAIN " API_INTERRUPTED "\r\n"));
     }
     put_punctuation(rest, ']');
-    if (exchange->streams) {
-        (void)stream_body(exchange);
-    }
 }
 
 /* The first error explains why a transaction was discarded, which EXECABORT does not. */
@@ -193,11 +203,12 @@ static void answer_transaction(struct rest *rest, struct slice reply) {
         answer_with(rest, reply);
         return;
     }
-    struct buffer *out = &rest->exchange->reply.body;
+    const struct rest_writer writer = writer_of(rest);
+    struct buffer *out = writer.out;
     json_open(out, NULL, '[');
     for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
         json_put_name(out, NULL);
-        rest_put_reply(out, &reply, rest->is_base64);
+        rest_put_reply(&writer, &reply);
     }
     json_close(out, ']');
 }
@@ -225,6 +236,9 @@ static void answer(struct rest *rest, struct slice first) {
         answer_subscription(exchange, first);
     } else {
         answer_with(rest, first);
+    }
+    if (exchange->streams) {
+        (void)stream_body(exchange);
     }
 }
 

@@ -224,53 +224,81 @@ enum error_code rest_decode(struct slice path, struct slice query, struct slice 
 
 /* --- replies --- */
 
+enum { PART_SIZE = 48 * 1024 /* a multiple of 3, so that base64 pads only the last part */ };
+
+static struct slice first_part(struct slice bytes) {
+    return slice_make(bytes.data, bytes.size < PART_SIZE ? bytes.size : PART_SIZE);
+}
+
+static bool flush(const struct rest_writer *writer) {
+    fiber_yield_if_due();
+    return writer->flush == NULL || writer->flush(writer->data);
+}
+
+void rest_put_bytes(const struct rest_writer *writer, struct slice bytes) {
+    while (bytes.size > 0 && flush(writer)) {
+        struct slice part = first_part(bytes);
+        if (writer->is_base64) {
+            base64_encode(part, writer->out);
+        } else {
+            buffer_append_slice(writer->out, part);
+        }
+        bytes = slice_make(bytes.data + part.size, bytes.size - part.size);
+    }
+}
+
 /* Each byte that is not valid UTF-8 becomes U+FFFD. */
-static void put_string(struct buffer *out, struct slice bytes) {
-    struct buffer repaired = {0};
-    size_t valid;
-    while ((valid = utf8_valid_size(bytes)) < bytes.size) {
-        buffer_append(&repaired, bytes.data, valid);
-        utf8_append(&repaired, 0xfffd);
-        bytes = slice_make(bytes.data + valid + 1, bytes.size - valid - 1);
-        fiber_yield_if_due();
+static void put_string(const struct rest_writer *writer, struct slice bytes) {
+    buffer_put_u8(writer->out, '"');
+    while (bytes.size > 0 && flush(writer)) {
+        size_t size = utf8_valid_size(first_part(bytes));
+        if (size > 0) {
+            json_append_string_part(writer->out, slice_make(bytes.data, size));
+        } else {
+            utf8_append(writer->out, 0xfffd);
+            size = 1;
+        }
+        bytes = slice_make(bytes.data + size, bytes.size - size);
     }
-    if (repaired.size > 0) {
-        buffer_append_slice(&repaired, bytes);
-        bytes = buffer_slice(&repaired);
-    }
-    json_append_string(out, bytes);
-    buffer_free(&repaired);
+    buffer_put_u8(writer->out, '"');
+}
+
+static void put_error(const struct rest_writer *writer, struct slice text) {
+    buffer_put_text(writer->out, "{\"error\":");
+    put_string(writer, text);
+    buffer_put_u8(writer->out, '}');
 }
 
 void rest_put_error(struct buffer *out, struct slice text) {
-    buffer_put_text(out, "{\"error\":");
-    put_string(out, text);
-    buffer_put_u8(out, '}');
+    put_error(&(struct rest_writer){.out = out}, text);
 }
 
-static void put_scalar(struct buffer *out, const struct reply *reply, bool is_base64) {
+static void put_scalar(const struct rest_writer *writer, const struct reply *reply) {
+    struct buffer *out = writer->out;
     if (reply->kind == REPLY_NIL) {
         buffer_put_text(out, "null");
     } else if (reply->kind == REPLY_INTEGER) {
         json_append_integer(out, reply->integer);
     } else if (reply->kind == REPLY_ERROR) {
-        rest_put_error(out, reply->text);
-    } else if (is_base64) {
+        put_error(writer, reply->text);
+    } else if (writer->is_base64) {
         buffer_put_u8(out, '"');
-        base64_encode(reply->text, out);
+        rest_put_bytes(writer, reply->text);
         buffer_put_u8(out, '"');
     } else {
-        put_string(out, reply->text);
+        put_string(writer, reply->text);
     }
 }
 
 /* A script chooses how deeply its reply is nested, so this does not recurse. */
-static void put_value(struct buffer *out, struct slice *replies, bool is_base64) {
+static void put_value(const struct rest_writer *writer, struct slice *replies) {
+    struct buffer *out = writer->out;
     int64_t *left = NULL; /* the remaining elements of each open array */
     size_t depth = 0, capacity = 0;
     do {
         struct reply reply = reply_next(replies);
-        json_put_name(out, NULL);
+        json_put_name(out, NULL); /* examines the last byte, so it precedes the flush */
+        (void)flush(writer);
         if (depth > 0) {
             left[depth - 1]--;
         }
@@ -279,25 +307,26 @@ static void put_value(struct buffer *out, struct slice *replies, bool is_base64)
             left[depth++] = reply.integer;
             buffer_put_u8(out, '[');
         } else {
-            put_scalar(out, &reply, is_base64);
+            put_scalar(writer, &reply);
         }
         for (; depth > 0 && left[depth - 1] == 0; depth--) {
             buffer_put_u8(out, ']');
         }
-        fiber_yield_if_due();
     } while (depth > 0);
     mem_free(left);
 }
 
-void rest_put_reply(struct buffer *out, struct slice *replies, bool is_base64) {
+void rest_put_reply(const struct rest_writer *writer, struct slice *replies) {
     if (replies->data[0] == '-') {
-        rest_put_error(out, reply_next(replies).text);
+        put_error(writer, reply_next(replies).text);
         return;
     }
-    buffer_put_text(out, "{\"result\":");
     /* Clients expect a plain OK as the whole result, but decode one within an array. */
-    put_value(out, replies, is_base64 && !slice_has_prefix(*replies, "+OK\r\n"));
-    buffer_put_u8(out, '}');
+    struct rest_writer result = *writer;
+    result.is_base64 = writer->is_base64 && !slice_has_prefix(*replies, "+OK\r\n");
+    buffer_put_text(writer->out, "{\"result\":");
+    put_value(&result, replies);
+    buffer_put_u8(writer->out, '}');
 }
 
 /* @upstash/redis treats every line that starts with "data: " as an event of its own. Continuation

@@ -21,8 +21,20 @@ bool rest_knows_path(struct slice path);
 enum error_code rest_decode(struct slice path, struct slice query, struct slice body,
                             struct rest_commands *commands, struct error *error);
 
+/* As JSON, a reply can grow to six times its size, so it is encoded in parts. */
+struct rest_writer {
+    struct buffer *out;
+    bool is_base64;
+    /* Optional. It is called between parts and may empty `out`. If it returns false, the output is
+     * no longer needed, and stays incomplete. */
+    bool (*flush)(void *data);
+    void *data;
+};
+
 /* Consumes one reply, and appends {"result": ...} or {"error": ...}. */
-void rest_put_reply(struct buffer *out, struct slice *replies, bool is_base64);
+void rest_put_reply(const struct rest_writer *writer, struct slice *replies);
+/* Appends bytes that need no JSON escapes: in base64 if the writer says so, or else unchanged. */
+void rest_put_bytes(const struct rest_writer *writer, struct slice bytes);
 void rest_put_error(struct buffer *out, struct slice text);
 /* Appends a subscription's push, or an error, as a server-sent event. */
 void rest_put_event(struct buffer *out, struct slice push);

@@ -112,7 +112,14 @@ bool http_become_stream(struct exchange *exchange) {
     }
     release(&exchange->permit);
     release(&exchange->caller_permit);
-    exchange->connection->work = HTTP_WORK_STREAM;
+    /* A stream may last for days, and of its request only the headers are still in memory. */
+    struct http_connection *connection = exchange->connection;
+    size_t head_size = http_parser_head_size(connection->parser);
+    if (connection->held > head_size) {
+        http->held -= connection->held - head_size;
+        connection->held = head_size;
+    }
+    connection->work = HTTP_WORK_STREAM;
     http->n_requests--;
     http->n_streams++;
     return true;

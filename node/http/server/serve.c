@@ -138,8 +138,11 @@ bool http_serve(struct http_connection *connection) {
         http_reply_text(&exchange, status, reason);
     } else {
         memcpy(exchange.peer, connection->peer, sizeof exchange.peer);
-        exchange.is_forwarded =
-            connection->is_trusted_proxy && proxy_read_peer(request, exchange.peer);
+        /* A client whose address the proxy writes in an unknown form is still not local. */
+        exchange.is_forwarded = connection->is_trusted_proxy && request->forwarded_for.data != NULL;
+        if (exchange.is_forwarded) {
+            (void)proxy_read_peer(request, exchange.peer);
+        }
         proxy_strip_prefix(request, exchange.http->doors.public_url.path);
         exchange.keeps_alive = request->keeps_alive;
         route(&exchange);

@@ -191,6 +191,11 @@ class Node(Server):
 
     # --- what it uses --------------------------------------------------------------------------
 
+    def cpu_seconds(self) -> float:
+        with open(f"/proc/{self.process.pid}/stat", encoding="ascii") as file:
+            fields = file.read().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
     def rss_mib(self):
         with open(f"/proc/{self.process.pid}/status", encoding="ascii") as file:
             for line in file:
