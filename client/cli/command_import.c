@@ -195,8 +195,11 @@ static int check_quota(struct importing *importing, const struct replacement *al
         return cli_fail(cli, EXIT_REFUSED,
                         "%s has %" PRIu64
                         " bytes of keys and values, but the quota of project %s is %" PRIu64
-                        "; nothing was changed. Raise the quota: invoke-kv project quota",
-                        importing->file.name, all->bytes, ikv_project_name(cli->project), quota);
+                        "; nothing was changed. %s",
+                        importing->file.name, all->bytes, ikv_project_name(cli->project), quota,
+                        usage.is_missing && importing->file.is_dry
+                            ? "Create it with a larger quota: invoke-kv project create"
+                            : "Raise the quota: invoke-kv project quota");
     }
     return EXIT_OK;
 }

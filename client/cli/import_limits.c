@@ -82,6 +82,26 @@ static int create_project(struct import_limits *limits, ikv_project *project,
     return code;
 }
 
+/* Returns UINT64_MAX after a warning if the server does not report the setting. */
+static uint64_t request_default_quota(struct cli *cli) {
+    ikv_reply *reply = NULL;
+    ikv_bytes argv[] = {ikv_text("CONFIG"), ikv_text("GET"), ikv_text("default-quota")};
+    int error = ikv_node_command(cli->client, NULL, 3, argv, 0, &reply);
+    uint64_t quota = 0;
+    const char *cause = "the server is too old to report its default_quota";
+    if (error == IKV_OK) {
+        quota = cli_field_number(ikv_reply_value(reply), "default-quota");
+    } else {
+        cause = reply != NULL ? ikv_reply_message(reply) : ikv_strerror(error);
+    }
+    if (quota == 0) {
+        cli_note(cli, "warning: the quotas of new projects are not checked: %s", cause);
+        quota = UINT64_MAX;
+    }
+    ikv_reply_free(reply);
+    return quota;
+}
+
 int import_limits_get_usage(struct import_limits *limits, ikv_project *project, bool may_create,
                             struct import_usage *usage) {
     *usage = (struct import_usage){.quota_bytes = UINT64_MAX};
@@ -96,7 +116,11 @@ int import_limits_get_usage(struct import_limits *limits, ikv_project *project, 
         usage->used_bytes = cli_field_number(ikv_reply_value(reply), "used_bytes");
         usage->quota_bytes = cli_field_number(ikv_reply_value(reply), "quota_bytes");
     } else if (cli_reason(reply) == REASON_NO_PROJECT && limits->is_optional) {
+        if (limits->default_quota == 0) {
+            limits->default_quota = request_default_quota(limits->cli);
+        }
         usage->is_missing = true;
+        usage->quota_bytes = limits->default_quota;
     } else if (cli_reason(reply) == REASON_NO_PROJECT && may_create) {
         code = create_project(limits, project, usage);
     } else {

@@ -6,11 +6,12 @@
 /* Starts as {.cli = cli, .timeout_ms = ..., .is_optional = ...}. */
 struct import_limits {
     struct cli *cli;
-    uint32_t timeout_ms;   /* for requests that carry large values */
-    bool is_optional;      /* a dry run checks the file even if it cannot use the cluster */
-    bool is_unavailable;   /* in that case, every check passes from now on */
-    size_t accepted_bytes; /* the largest value size that is known to fit */
-    size_t refused_bytes;  /* the smallest that is known not to fit, or 0 */
+    uint32_t timeout_ms;    /* for requests that carry large values */
+    bool is_optional;       /* a dry run checks the file even if it cannot use the cluster */
+    bool is_unavailable;    /* in that case, every check passes from now on */
+    size_t accepted_bytes;  /* the largest value size that is known to fit */
+    size_t refused_bytes;   /* the smallest that is known not to fit, or 0 */
+    uint64_t default_quota; /* 0 until it is requested; UINT64_MAX if unknown */
 };
 
 struct import_usage {
@@ -19,7 +20,8 @@ struct import_usage {
     uint64_t quota_bytes; /* UINT64_MAX if unknown */
 };
 
-/* A dry run never creates a project. Both return 0, or print the error and return an exit code. */
+/* A dry run never creates a project, and gets the default quota for a missing one.
+ * Both return 0, or print the error and return an exit code. */
 int import_limits_check_value(struct import_limits *limits, size_t size, bool *fits);
 int import_limits_get_usage(struct import_limits *limits, ikv_project *project, bool may_create,
                             struct import_usage *usage);

@@ -138,9 +138,11 @@ static int check_quota(struct merge *merge, const struct queued *row, uint64_t o
         .size = size_of(row),
         .old_size = old_size};
     if (!quota_forecast_admit(&merge->forecast, &sizes, usage->quota_bytes, &usage->used_bytes)) {
-        return import_file_refuse(merge->file, EXIT_REFUSED, row->line,
-                                  "project %s would exceed its quota of %" PRIu64 " bytes",
-                                  row->target->name, usage->quota_bytes);
+        return import_file_refuse(
+            merge->file, EXIT_REFUSED, row->line,
+            "project %s would exceed its quota of %" PRIu64 " bytes%s", row->target->name,
+            usage->quota_bytes,
+            usage->is_missing ? " (default_quota); create it with a larger quota first" : "");
     }
     count_accepted(merge, row);
     return EXIT_OK;

@@ -11,6 +11,7 @@
 #include "node/sessions/call.h"
 #include "protocol/resp.h"
 
+#define DEFAULT_QUOTA "default-quota"
 #define EVENTS "notify-keyspace-events"
 #define HTTP_URL "http-url"
 #define SLOWER_THAN "slowlog-log-slower-than"
@@ -32,6 +33,7 @@ static const struct {
     {EVENTS, NULL},        {"save", ""},
     {SLOWER_THAN, NULL},   {"slowlog-max-len", "64"},
     {"timeout", "0"},      {HTTP_URL, NULL},
+    {DEFAULT_QUOTA, NULL},
 };
 static_assert(SLOW_KEPT == 64, "as slowlog-max-len says");
 
@@ -57,6 +59,10 @@ static const char *value_of(const struct call *call, unsigned setting, char text
     if (strcmp(settings[setting].name, HTTP_URL) == 0) {
         const char *url = call->session->host->limits.http_url;
         return url != NULL ? url : "";
+    }
+    if (strcmp(settings[setting].name, DEFAULT_QUOTA) == 0) {
+        snprintf(text, 24, "%llu", (unsigned long long)call->session->host->limits.default_quota);
+        return text;
     }
     return has_events(call) ? told_events : "";
 }

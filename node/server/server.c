@@ -200,6 +200,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
                                     .n_shards = config->shards,
                                     .slots = shards_slots(server->shards),
                                     .max_value = config->max_value,
+                                    .default_quota = config->default_quota,
                                     .max_pipeline = config->max_pipeline,
                                     .max_output = (size_t)config->max_output,
                                     .max_input = config->max_memory_inflight,

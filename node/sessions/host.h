@@ -133,6 +133,7 @@ struct session_limits {
     unsigned n_shards;            /* of the founding */
     const struct slot_map *slots; /* changes with splits; NULL: there are none */
     uint64_t max_value;           /* bytes */
+    uint64_t default_quota;       /* bytes; only reported here, and applied by the leader */
     unsigned max_pipeline;        /* operations of a session under way */
     size_t max_output;            /* bytes of unsent replies, plus one reply */
     uint64_t max_input;           /* bytes of half-received commands, all sessions together */

@@ -67,6 +67,36 @@ class ImportChecksTest(CliTest):
         self.run_cli(*MIGRATE, "--strategy", "replace", expect=USAGE)
 
     @quick
+    def test_dry_run_applies_the_default_quota_to_new_projects(self):
+        cluster = self.make_cluster(1, shards=1, default_quota=100)
+        cluster.require_authentication()
+        cluster.start()
+        self.use(cluster)
+        node = cluster[1]
+        node.call("PROJECT", "CREATE", "large", "QUOTA", 1000)
+        secret = node.call("CREDENTIAL", "CREATE", "invoke", "PLATFORM").decode()
+        migrate = (*MIGRATE, "--user", "invoke", "--secret-file", self.path("platform", secret))
+        # With its key and quotes, a value of 97 characters fills the default quota exactly.
+        sizes = (("a:k", 97), ("b:k", 98), ("a:l", 1), ("b:l", 97), ("large:k", 500))
+        data = table([(key, keyv("x" * size)) for key, size in sizes])
+        dry = self.run_cli(*migrate, "--dry-run", stdin=data, expect=REFUSED)
+        self.assertEqual(refused_lines(dry), [2, 3])
+        self.assertIn("100 bytes (default_quota)", dry.err)
+        self.assertEqual(node.call("PROJECT", "LIST")[1], [b"large"])
+        real = self.run_cli(*migrate, "--skip-refused", stdin=data, expect=NO)
+        self.assertEqual(refused_lines(real), [2, 3])
+
+    @quick
+    def test_dry_run_applies_the_default_quota_without_authentication(self):
+        node = self.start_node(default_quota=100)
+        for strategy in ("merge", "replace"):
+            dry = ("import", "-p", "new", "--dry-run", "--strategy", strategy)
+            self.run_cli(*dry, stdin=json.dumps({"k": "x" * 97}).encode())
+            result = self.run_cli(*dry, stdin=json.dumps({"k": "x" * 98}).encode(), expect=REFUSED)
+            self.assertIn("with a larger quota", result.err)
+        self.assertEqual(node.call("PROJECT", "LIST")[1], [])
+
+    @quick
     def test_a_namespace_column_may_contain_colons(self):
         node = self.start_node()
         header = ("key", "value", "namespace", "expires")
