@@ -99,9 +99,31 @@ static enum json_status skip_character(struct json_cursor *cursor, size_t *at) {
     return JSON_OK;
 }
 
+/* Skips unescaped ASCII characters. Callers scan a large document many times, so this tests eight
+ * bytes at once: a subtraction sets the high bit of a control character, a quote or a backslash. */
+static size_t skip_ascii(struct slice text, size_t at) {
+    const uint64_t ones = UINT64_MAX / 0xFF;
+    for (; text.size - at >= sizeof(uint64_t); at += sizeof(uint64_t)) {
+        uint64_t word;
+        memcpy(&word, text.data + at, sizeof word);
+        uint64_t special = word | (word - ones * 0x20) | ((word ^ (ones * '"')) - ones) |
+                           ((word ^ (ones * '\\')) - ones);
+        if ((special & (ones * 0x80)) != 0) {
+            break;
+        }
+    }
+    for (; at < text.size; at++) {
+        uint8_t c = text.data[at];
+        if (c < 0x20 || c >= 0x80 || c == '"' || c == '\\') {
+            break;
+        }
+    }
+    return at;
+}
+
 static enum json_status skip_string_at(struct json_cursor *cursor, size_t *at) {
     (*at)++; /* the quote */
-    while (*at < cursor->text.size) {
+    while ((*at = skip_ascii(cursor->text, *at)) < cursor->text.size) {
         if (cursor->text.data[*at] == '"') {
             (*at)++;
             return JSON_OK;

@@ -42,11 +42,22 @@ size_t utf8_character(struct slice text, bool *cut) {
     return size;
 }
 
+static size_t skip_ascii_words(struct slice text, size_t at) {
+    for (; text.size - at >= sizeof(uint64_t); at += sizeof(uint64_t)) {
+        uint64_t word;
+        memcpy(&word, text.data + at, sizeof word);
+        if ((word & UINT64_C(0x8080808080808080)) != 0) {
+            break;
+        }
+    }
+    return at;
+}
+
 size_t utf8_valid_size(struct slice text) {
     bool cut;
     size_t at = 0;
     size_t size = 1;
-    while (at < text.size && size > 0) {
+    while (size > 0 && (at = skip_ascii_words(text, at)) < text.size) {
         size = utf8_character(slice_make(text.data + at, text.size - at), &cut);
         at += size;
     }

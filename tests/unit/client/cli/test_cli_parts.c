@@ -191,6 +191,18 @@ TEST(json_in_pieces) {
     }
 }
 
+TEST(json_strings_are_validated_at_every_offset) {
+    for (size_t at = 1; at < 20; at++) {
+        for (unsigned c = 0; c <= UINT8_MAX; c++) {
+            uint8_t text[] = "\"vvvvvvvvvvvvvvvvvvvv\"";
+            text[at] = (uint8_t)c;
+            assert_int_equal(utf8_valid_size(slice_make(text, 20)), c < 0x80 ? 20 : at);
+            assert_int_equal(json_is_value(slice_make(text, sizeof text - 1)),
+                             c >= 0x20 && c < 0x80 && c != '"' && c != '\\');
+        }
+    }
+}
+
 TEST(json_depth) {
     struct buffer text = {0};
     for (int extra = 0; extra <= 1; extra++) {
