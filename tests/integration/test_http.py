@@ -156,6 +156,41 @@ class HttpTest(ClusterTest):
         node.resume()
         self.assertEqual({client.recv(1000).split()[1] for client in clients}, {b"200"})
 
+    @quick
+    def test_slow_uploads_leave_memory_for_other_projects(self):
+        cluster = self.make_cluster(1, shards=1, max_value=2**20)
+        cluster.require_authentication()
+        cluster.start()
+        node = cluster[1]
+        p, q = (
+            name + b":" + node.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE")
+            for name in (b"p", b"q")
+        )
+
+        def upload(path, login):
+            head = b"PUT %s HTTP/1.1\r\nAuthorization: %s\r\n" % (path, login) + HOST + MARK
+            head += b"Expect: 100-continue\r\nContent-Length: 1048576\r\n\r\n"
+            return int(self.connect(node, head).recv(1000).split()[1])
+
+        self.assertEqual([upload(b"/set/k", b"Bearer " + p) for _ in range(23)], [100] * 22 + [429])
+        self.assertEqual(upload(b"/set/k", b"Bearer " + q), 100)
+        # The token selects the share, even if the request names another project.
+        for token, status in ((p, 429), (q, 100)):
+            login = b"Basic " + base64.b64encode(token)
+            self.assertEqual(upload(b"/api/v1/key?project=q&key=k", login), status)
+
+    @quick
+    def test_slow_imports_leave_permits_for_other_projects(self):
+        node = self.start_cluster(1, shards=1)[1]
+        head = b"POST /api/v1/import?project=%s HTTP/1.1\r\n" + HOST + MARK
+        head += b"Content-Length: 9\r\n\r\n"
+        body = b'{"k":"v"}'
+        slow = [self.connect(node, head % b"p") for _ in range(70)]
+        self.assertEqual(self.connect(node, head % b"q" + body).recv(12), b"HTTP/1.1 200")
+        for client in slow:
+            client.sendall(body)
+        self.assertEqual({client.recv(12) for client in slow}, {b"HTTP/1.1 200"})
+
     @sanitizer
     def test_stalled_clients_block_neither_others_nor_a_shutdown(self):
         node = self.start_cluster(1, shards=1, http_max_connections=32)[1]

@@ -109,7 +109,7 @@ class RestTest(CommandLineTest):
     @quick
     def test_a_subscription_releases_the_memory_of_its_body(self):
         node = self.start_cluster(1, shards=1, max_value=2**20)[1]
-        # Together, these bodies exceed the node's limit of 22 MiB.
+        # Together, these bodies exceed the project's limit of 22 MiB.
         streams = [Rest(self, node).open("/subscribe/c", b" " * 3 * 2**20) for _ in range(8)]
         self.assertEqual([stream.status for stream in streams], [200] * 8)
 
@@ -233,10 +233,31 @@ class RestTest(CommandLineTest):
         wait_for(lambda: rest(*read)[0] == 401, "the node to apply the revocation", 5)
         rest.token = f"service:{cluster.service_secret}"
         self.assertEqual(rest(*read)[0], 200)
+        stream = Rest(self, node, rest.token).open("/subscribe/c", *read[1:])
+        self.assertEqual(next_event(stream), b"data: subscribe,c,1\n")
         cluster.require_authentication(admin=cluster.admin_secret)
         cluster.reload()
         node.wait_for_log("secrets reloaded")
         self.assertEqual(error(rest(*read)), (401, "WRONGPASS"))
+        # Like a RESP connection, a subscription outlasts the rotation of a secret file.
+        self.assertEqual(Rest(self, node, token)("/publish/c/m")[0], 200)
+        self.assertEqual(next_event(stream), b"data: message,c,m\n")
+
+    @quick
+    def test_a_script_cannot_cause_status_401(self):
+        node = self.start_protected()[1]
+        rest = Rest(self, node, self.create(node, "p"))
+        script = ["EVAL", "return redis.error_reply('NOAUTH mine')", 0]
+        for count in (1, 2):  # The second request uses the cached login.
+            self.assertEqual(
+                rest("/pipeline", [script, ["INCR", "k"]]),
+                (200, [{"error": "NOAUTH mine"}, {"result": count}]),
+            )
+        self.assertEqual(rest("/", script), (400, {"error": "NOAUTH mine"}))
+        self.assertEqual(rest("/get/k"), (200, {"result": "2"}))
+        node.call("PROJECT", "TOKEN", "REVOKE", "p", rest.token.split("_")[1])
+        self.assertNotIn("mine", rest("/", script)[1]["error"])
+        self.assertEqual(error(rest("/", script)), (401, "WRONGPASS"))
 
     @quick
     def test_project_limits(self):

@@ -342,10 +342,33 @@ bool api_check_login_early(struct exchange *exchange) {
     return is_valid;
 }
 
+bool api_join_share(struct exchange *exchange, struct slice project) {
+    const struct identity *who = &exchange->pass.who;
+    if (who->role == ROLE_TOKEN) {
+        project = slice_make(who->project, who->project_size);
+    } else if (exchange->login.size > 0) {
+        const struct login_attempt attempt = attempt_of(exchange);
+        project = token_text_id(attempt.secret) != 0 ? attempt.user : project;
+    }
+    return http_join_share(exchange, project);
+}
+
+static bool join_share_of_query(struct exchange *exchange) {
+    struct buffer project = {0};
+    (void)http_query_get(exchange->request->query, "project", &project);
+    bool has_joined = api_join_share(exchange, buffer_slice(&project));
+    buffer_free(&project);
+    return has_joined;
+}
+
+void api_forget_login(struct exchange *exchange) {
+    const struct login_attempt attempt = attempt_of(exchange);
+    login_cache_remove(exchange->http->logins, &attempt);
+}
+
 void api_recheck_login(struct exchange *exchange) {
     if (exchange->is_login_cached && exchange->reply.status == 401) {
-        const struct login_attempt attempt = attempt_of(exchange);
-        login_cache_remove(exchange->http->logins, &attempt);
+        api_forget_login(exchange);
         (void)api_connect(exchange);
     }
 }
@@ -528,8 +551,8 @@ void api_answer(struct exchange *exchange) {
             api_fail(exchange, 401, "NOAUTH",
                      "authentication required: sign in first, or send an Authorization header");
         exchange->may_cache_login = route->is_data_path;
-        if (may && api_check_login_early(exchange) && api_take_asked(exchange) &&
-            (route->is_data_path || http_take_permit(exchange, &exchange->http->bulk_requests))) {
+        if (may && api_check_login_early(exchange) && join_share_of_query(exchange) &&
+            api_take_asked(exchange) && (route->is_data_path || http_take_bulk_permit(exchange))) {
             begin_answer(exchange);
             (void)route->handle(exchange);
         }

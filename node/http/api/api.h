@@ -183,6 +183,10 @@ bool api_check_login_early(struct exchange *exchange);
 /* Call this after the handler. If a cached login has been revoked, it repeats the login, so that
  * the response and the audit log report a wrong secret. */
 void api_recheck_login(struct exchange *exchange);
+/* Removes the request's login from the cache, so that the next request verifies it. */
+void api_forget_login(struct exchange *exchange);
+/* Charges the request to its token's project, or to `project` if it has another credential. */
+bool api_join_share(struct exchange *exchange, struct slice project);
 /* Takes the next reply, whole. False, with the reply written: it is an error. */
 bool api_take(struct exchange *exchange, struct slice *reply);
 /* A number as a word of a command. */

@@ -97,6 +97,10 @@ static bool read_commands(struct rest *rest) {
     struct exchange *exchange = rest->exchange;
     const struct http_request *request = exchange->request;
     struct error error;
+    struct slice project = buffer_slice(&rest->project);
+    if (!api_join_share(exchange, project.size > 0 ? project : slice_of("default"))) {
+        return false;
+    }
     /* Escaping can double the size of a value that is JSON itself. */
     if (http_request_has_body(request) &&
         !http_take_body(exchange, 2 * exchange->http->max_value + MIB)) {
@@ -168,8 +172,15 @@ static void put_punctuation(struct rest *rest, char c) {
     }
 }
 
+/* Status 401 promises that nothing ran. A script can write and then return any error, so its NOAUTH
+ * proves nothing, and is passed on as an ordinary error. */
+static bool is_login_refused(const struct rest *rest, struct slice reply) {
+    return rest->exchange->is_login_cached && !rest->commands.has_script &&
+           slice_has_prefix(reply, "-NOAUTH ");
+}
+
 static void answer_with(struct rest *rest, struct slice reply) {
-    if (slice_has_prefix(reply, "-NOAUTH ")) {
+    if (is_login_refused(rest, reply)) {
         (void)api_fail_reply(rest->exchange, reply_next(&reply).text);
         return;
     }
@@ -228,7 +239,10 @@ static void answer(struct rest *rest, struct slice first) {
     rest->is_resp = rest->is_resp && kind != REST_TRANSACTION;
     exchange->reply.status = 200;
     exchange->reply.type = rest->is_resp ? "application/octet-stream" : "application/json";
-    if (kind == REST_PIPELINE && !slice_has_prefix(first, "-NOAUTH ")) {
+    if (exchange->is_login_cached && slice_has_prefix(first, "-NOAUTH ")) {
+        api_forget_login(exchange);
+    }
+    if (kind == REST_PIPELINE && !is_login_refused(rest, first)) {
         answer_pipeline(rest, first);
     } else if (kind == REST_TRANSACTION) {
         answer_transaction(rest, first);

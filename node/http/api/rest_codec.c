@@ -75,6 +75,9 @@ static bool end_command(struct decoder *decoder) {
         strchr(verb->name, '|') != NULL) {
         commands->has_local = true;
     }
+    if (verb != NULL && ((verb->flags & VERB_SCRIPT) != 0 || strcmp(verb->name, "once") == 0)) {
+        commands->has_script = true;
+    }
     resp_write_array(&commands->resp, decoder->argc);
     buffer_append_slice(&commands->resp, buffer_slice(&decoder->arguments));
     commands->count++;

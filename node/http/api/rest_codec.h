@@ -13,6 +13,7 @@ struct rest_commands {
     struct buffer resp; /* the caller frees it, also after an error */
     unsigned count;     /* without the MULTI and EXEC of a transaction */
     bool has_local;     /* the node may answer some command without asking a shard */
+    bool has_script;    /* or ONCE, which may wrap one */
 };
 
 /* Returns true if the first segment of the path is an endpoint or the name of a command. */

@@ -1,5 +1,5 @@
-/* The limits on concurrent HTTP requests and their memory. Per-project limits are not here, because
- * each request's session enforces them. */
+/* The limits on concurrent HTTP requests and their memory, and each project's share of them. The
+ * request's session enforces the limits that also apply to RESP. */
 #include "base/crc32c.h"
 #include "node/http/server/http_internal.h"
 
@@ -8,6 +8,7 @@ enum {
     REQUESTS_MAX = 10000,
     STREAMS_MAX = 10000,
     BULK_REQUESTS = 64, /* each may use several megabytes */
+    SHARE_BULK_REQUESTS = 48,
     SCRAPES = 64,
     CALLER_SESSIONS = 1024,
     HELD_MIN = 16 * 1024 * 1024
@@ -15,7 +16,12 @@ enum {
 
 void http_bounds_init(struct http *http, const struct config *config) {
     http->max_connections = config->http_max_connections;
-    http->held_max = HELD_MIN + 6 * config->max_value;
+    http->share_held_max = HELD_MIN + 6 * config->max_value;
+    /* A full share leaves room for another project's largest value or batch of keys. */
+    http->held_max = http->share_held_max + HELD_MIN / 2 + 2 * config->max_value;
+    for (unsigned i = 0; i < HTTP_SHARES; i++) {
+        semaphore_init(&http->shares[i].bulk_requests, SHARE_BULK_REQUESTS);
+    }
     semaphore_init(&http->bulk_requests, BULK_REQUESTS);
     semaphore_init(&http->scrapes, SCRAPES);
     semaphore_init(&http->searches, 1);
@@ -26,23 +32,26 @@ void http_bounds_init(struct http *http, const struct config *config) {
     }
 }
 
-bool http_hold(struct http_connection *connection, uint64_t size) {
+static void set_held(struct http_connection *connection, uint64_t size) {
     struct http *http = connection->http;
-    bool fits = size <= http->held_max && http->held <= http->held_max - size;
-    if (fits) {
-        http->held += size;
-        connection->held += size;
-    } else {
-        http->held -= connection->held;
-        connection->held = 0;
-    }
+    struct http_share *share = &http->shares[connection->share];
+    http->held = http->held - connection->held + size;
+    share->held = share->held - connection->held + size;
+    connection->held = size;
+}
+
+bool http_hold(struct http_connection *connection, uint64_t size) {
+    const struct http *http = connection->http;
+    bool fits = size <= http->held_max - http->held &&
+                size <= http->share_held_max - http->shares[connection->share].held;
+    set_held(connection, fits ? connection->held + size : 0);
     return fits;
 }
 
 void http_release(struct http_connection *connection) {
     struct http *http = connection->http;
-    http->held -= connection->held;
-    connection->held = 0;
+    set_held(connection, 0);
+    connection->share = 0;
     http->n_requests -= connection->work == HTTP_WORK_REQUEST;
     http->n_streams -= connection->work == HTTP_WORK_STREAM;
     connection->work = HTTP_WORK_NONE;
@@ -87,6 +96,23 @@ bool http_take_permit(struct exchange *exchange, struct semaphore *semaphore) {
     return acquire(exchange, semaphore, &exchange->permit);
 }
 
+bool http_join_share(struct exchange *exchange, struct slice project) {
+    struct http_connection *connection = exchange->connection;
+    uint64_t for_headers = connection->held;
+    set_held(connection, 0);
+    connection->share =
+        project.size > 0 ? 1 + crc32c(0, project.data, project.size) % (HTTP_SHARES - 1) : 0;
+    return http_hold(connection, for_headers) ||
+           refuse_busy(exchange, "memory limit for long headers reached; try again later");
+}
+
+bool http_take_bulk_permit(struct exchange *exchange) {
+    struct http *http = exchange->http;
+    struct http_share *share = &http->shares[exchange->connection->share];
+    return acquire(exchange, &share->bulk_requests, &exchange->share_permit) &&
+           http_take_permit(exchange, &http->bulk_requests);
+}
+
 bool http_open_link(struct exchange *exchange) {
     struct http *http = exchange->http;
     struct slice caller = exchange->login.size > 0 ? buffer_slice(&exchange->login)
@@ -112,12 +138,12 @@ bool http_become_stream(struct exchange *exchange) {
     }
     release(&exchange->permit);
     release(&exchange->caller_permit);
+    release(&exchange->share_permit);
     /* A stream may last for days, and of its request only the headers are still in memory. */
     struct http_connection *connection = exchange->connection;
     size_t head_size = http_parser_head_size(connection->parser);
     if (connection->held > head_size) {
-        http->held -= connection->held - head_size;
-        connection->held = head_size;
+        set_held(connection, head_size);
     }
     connection->work = HTTP_WORK_STREAM;
     http->n_requests--;
@@ -128,5 +154,6 @@ bool http_become_stream(struct exchange *exchange) {
 void http_end_request(struct exchange *exchange) {
     http_close_link(exchange);
     release(&exchange->permit);
+    release(&exchange->share_permit);
     http_release(exchange->connection);
 }

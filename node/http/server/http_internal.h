@@ -21,7 +21,14 @@ enum {
     HTTP_SMALL = 16 * 1024,  /* headers and bodies up to this size need no http_hold() */
     HTTP_RECEIVE_MS = 10000, /* for the headers to arrive, and for a pause within a body */
     HTTP_QUEUE_MS = 10000,   /* for a request to wait for a permit */
-    HTTP_CALLER_QUEUES = 256
+    HTTP_CALLER_QUEUES = 256,
+    HTTP_SHARES = 1024
+};
+
+/* What the requests of a project use. Projects whose names hash alike have one share together. */
+struct http_share {
+    uint64_t held;
+    struct semaphore bulk_requests;
 };
 
 struct exchange;
@@ -47,6 +54,7 @@ struct http {
     uint32_t node_id;
     uint64_t max_value;
     uint64_t held_max;
+    uint64_t share_held_max;
     unsigned max_connections; /* without event streams, which count as RESP connections */
     struct config_ips trusted_proxies;
     bool is_insecure; /* insecure_listen: health and metrics need no credential */
@@ -59,6 +67,7 @@ struct http {
     struct semaphore scrapes;
     struct semaphore searches;
     struct semaphore callers[HTTP_CALLER_QUEUES];
+    struct http_share shares[HTTP_SHARES];
 
     struct gzip_time gzip_time;
     struct login_cache *logins;
@@ -91,7 +100,8 @@ struct http_connection {
     struct fiber *fiber;        /* NULL until the headers are complete */
     uint64_t until_ms;          /* when to close a connection that has no fiber */
     enum http_work work;
-    uint64_t held; /* its part of http->held */
+    uint64_t held;  /* its part of http->held */
+    unsigned share; /* an index into http->shares; 0 while the request has no project */
 };
 
 /* A request and its response. */
@@ -104,6 +114,7 @@ struct exchange {
     bool is_rest;
     struct semaphore *permit;
     struct semaphore *caller_permit;
+    struct semaphore *share_permit;
 
     const struct api_route *route; /* NULL outside /api/ */
     struct api_value *asked;       /* the values of the route's fields */
@@ -155,6 +166,10 @@ void http_release(struct http_connection *connection);
 bool http_begin_request(struct exchange *exchange);
 /* Waits for a permit, which the request keeps until http_end_request(). */
 bool http_take_permit(struct exchange *exchange, struct semaphore *semaphore);
+/* Charges the request to the share of a project, whose name is empty if there is none. */
+bool http_join_share(struct exchange *exchange, struct slice project);
+/* Waits until both the request's share and the node have room for another bulk request. */
+bool http_take_bulk_permit(struct exchange *exchange);
 /* Opens exchange->link as exchange->pass.who. */
 bool http_open_link(struct exchange *exchange);
 void http_close_link(struct exchange *exchange);

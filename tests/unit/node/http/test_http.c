@@ -254,7 +254,7 @@ TEST(lists_of_tags_are_checked) {
 
 /* Bodies that grow together until nothing fits: one of them gives way, and the others get on. */
 TEST(who_finds_no_room_makes_some) {
-    struct http http = {.held_max = 100};
+    struct http http = {.held_max = 100, .share_held_max = 100};
     struct http_connection one = {.http = &http};
     struct http_connection other = {.http = &http};
     assert_true(http_hold(&one, 50));
