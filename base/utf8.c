@@ -58,7 +58,7 @@ size_t utf8_valid_size(struct slice text) {
     size_t at = 0;
     size_t size = 1;
     while (size > 0 && (at = skip_ascii_words(text, at)) < text.size) {
-        size = utf8_character(slice_make(text.data + at, text.size - at), &cut);
+        size = utf8_character((struct slice){.data = text.data + at, .size = text.size - at}, &cut);
         at += size;
     }
     return at;
