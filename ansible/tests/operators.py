@@ -358,7 +358,8 @@ def step_moment(context: Context) -> None:
     context.play("site.yml", "--diff")
     unchanged(context)
     host = context.host(1)
-    modes = host.execute("sh", "-c", "stat -c '%a %U:%G' /etc/invoke-kv/backup.*").splitlines()
+    files = [f"/etc/invoke-kv/backup.{kind}" for kind in ("conf", "credentials", "key", "secret")]
+    modes = host.execute("stat", "-c", "%a %U:%G", *files).splitlines()
     assert modes == ["640 root:invoke-kv"] * 4, modes
     host.execute("systemctl", "start", "invoke-kv-backup.service", timeout_s=300)
     host.cli("project", "create", "shop", check=False)

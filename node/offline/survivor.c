@@ -152,6 +152,10 @@ static enum error_code look(struct gathering *all, unsigned shard, struct error 
                          shard);
     }
     enum error_code code = open_shard(all, shard, error);
+    if (code == ERROR_CORRUPT) {
+        const struct error cause = *error;
+        (void)error_set(error, code, "%s: " ELSEWHERE, cause.message);
+    }
     found->lacks_state = code == ERROR_NONE && is_child && can_be_made(all, shard);
     if (found->lacks_state && found->split > 0) {
         all->found[found->parent].apply_to = found->split;

@@ -192,7 +192,8 @@ class DataDirectoryTest(SplitBackups):
         for path in glob.glob(f"{self.cluster[2].data}/shard-2.db*"):
             os.remove(path)
         self.assertIn("shard 2: CORRUPT", self.tool("verify", self.cluster[2].data, status=2))
-        self.assertIn("shard 2 is missing or incomplete", self.recover(self.cluster[2], status=1))
+        self.assertIn("shard-2.db is missing or empty: recover from another node",
+                      self.recover(self.cluster[2], status=1))
 
         self.recover(node)
         self.assert_goes_on_alone(node, 3)
