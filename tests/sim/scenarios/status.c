@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/mem.h"
 #include "node/cluster/state/registry.h"
 #include "protocol/cluster_health.h"
@@ -104,12 +105,12 @@ static void read_report(struct node_info *node, unsigned id, const char *health)
     char *rest;
     snprintf(head, sizeof head, "[id, %u, age_ms, ", id);
     const char *at = strstr(health, head);
-    EXPECT(at != NULL);
+    ASSERT(at != NULL);
     long age_ms = strtol(at + strlen(head), &rest, 10);
     if (age_ms >= 0) {
         const char *report = rest + strlen(field);
         const char *end = strstr(report, "\n]");
-        EXPECT(end != NULL);
+        ASSERT(end != NULL);
         node_info_parse(node, slice_make(report, (size_t)(end - report)));
         node->is_up = node->is_reached = age_ms <= REPORT_OLD_MS;
     }
