@@ -174,6 +174,8 @@ void peers_flush(struct peers *peers);
 
 /* State for routing, INFO and tests. */
 bool peers_is_up(const struct peers *peers, uint64_t node);
+/* Whether the node's own connection to this node is up. */
+bool peers_has_incoming(struct peers *peers, uint64_t node);
 /* More has arrived than the last loop iteration read. */
 bool peers_have_unread(const struct peers *peers);
 uint64_t peers_epoch(const struct peers *peers, uint64_t node); /* of the outgoing link, or 0 */

@@ -404,6 +404,11 @@ bool peers_is_up(const struct peers *peers, uint64_t node) {
     return up_link(peers, node) != NULL;
 }
 
+bool peers_has_incoming(struct peers *peers, uint64_t node) {
+    const struct peer *peer = peers != NULL ? peers_find(peers, node) : NULL;
+    return peer != NULL && peer->in != NULL;
+}
+
 bool peers_have_unread(const struct peers *peers) {
     for (unsigned i = 0; i < peers->n_nodes; i++) {
         const struct in_link *link = peers->nodes[i].in;

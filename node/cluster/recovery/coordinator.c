@@ -109,8 +109,11 @@ static enum error_code check_complete(const struct coordinator *coordinator, str
     const struct config *config = coordinator->local->config;
     for (unsigned i = 0; i < config->n_nodes; i++) {
         uint64_t id = config->nodes[i].id;
-        if ((id == config->node_id || registry_is_connected(coordinator->registry, id)) &&
-            census_find(&coordinator->census, id) == NULL) {
+        /* A node that has just restarted is connected in one direction first. It is not lost. */
+        bool is_alive = id == config->node_id || registry_is_connected(coordinator->registry, id) ||
+                        (coordinator->phase == PHASE_PLANNING &&
+                         peers_has_incoming(registry_peers(coordinator->registry), id));
+        if (is_alive && census_find(&coordinator->census, id) == NULL) {
             return REFUSE(error, REASON_RECOVERY_WAITING, .node = id);
         }
     }
