@@ -145,7 +145,9 @@ class UpgradeTest(ClusterTest):
             code, out, _ = invoke_kv([first], "cluster", "level")
             self.assertEqual(code, 0, out)
             self.assertRegex(out, r"level 4 waits for node 1 \(release \S+\), node 3 \(release \S+\)\n")
-            for node, binary in ((third, None), (second, old), (second, None), (first, None)):
+            # A leader retains its log for a minute after it has sent a snapshot. The others restart
+            # after the first node, so that they retain nothing for it below.
+            for node, binary in ((first, None), (second, old), (second, None), (third, None)):
                 move(node, binary)
             self.assertGreater(self.waiting(first)["rises_in_ms"], 80000000)
             for binary in (old, None):
