@@ -1,36 +1,30 @@
-/* What the three processes of bench-bare share. Whatever goes wrong ends them. */
+/* Declarations shared by the files of bench-bare. Any error ends the process. */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
-#include <sys/types.h>
 
 #include "base/bytes.h"
 
-enum { FOLLOWERS = 2 };
+enum { NODES = 3 };
 
-/* Between leader and followers, which send back the headers of what they have done. */
-struct bare_message {
-    uint32_t size;  /* of the writes behind it; 0: the leader asks for a read */
-    uint32_t round; /* counts writes and reads together */
-};
-
-_Noreturn void bare_give_up(const char *what);
-void bare_send(int file, const void *data, size_t size);
-/* Small messages do not wait for more. */
-void bare_hurry(int file);
-/* On 127.0.0.1; port 0: any. */
+_Noreturn void bare_fail(const char *what);
+void bare_send(int file, struct slice bytes);
+void bare_disable_nagle(int file);
+/* Listens on 127.0.0.1. Port 0 selects any free port. */
 int bare_listen(uint16_t port);
 
-/* A file that is written over again and again, so that it need not grow. */
+/* A circular log file. It is preallocated, so a sync writes no metadata. */
+struct bare_log;
 
-struct bare_disk {
-    int file;
-    off_t at;
-};
+struct bare_log *bare_log_open(const char *directory, unsigned node, bool has_thread);
+/* Writes and syncs the bytes. Returns false if the log's thread does that instead: the bytes must
+ * then stay valid until bare_log_finish(). */
+bool bare_log_write(struct bare_log *log, struct slice bytes);
+/* Returns a descriptor that is readable when the thread has finished a write. */
+int bare_log_descriptor(const struct bare_log *log);
+void bare_log_finish(const struct bare_log *log);
 
-void disk_open(struct bare_disk *disk, const char *directory, unsigned number);
-/* Returns when it is on the disk. */
-void disk_write(struct bare_disk *disk, const void *data, size_t size);
-
-_Noreturn void follower_run(int leader, const char *directory, unsigned number);
-_Noreturn void leader_run(uint16_t port, const int *followers, const char *directory);
+/* `links` has a connection to each of the other nodes. Every GET returns `value`. */
+_Noreturn void bare_node_run(unsigned self, int listening, const int links[NODES],
+                             struct bare_log *log, struct slice value);

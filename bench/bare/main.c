@@ -1,6 +1,6 @@
-/* bench-bare: what a write costs that is on the disks of two nodes of three, and a read that two of
- * them agree on, when nothing else is done. Three processes copy bytes: they know no keys, no terms
- * and no clients but bench-load. No replicated store can be much faster on the same machine. */
+/* bench-bare: the minimum work of a replicated store. Three processes sync each write on two disks
+ * and confirm each read with two nodes. They only copy bytes, have no keys or terms, and serve only
+ * bench-load. No replicated store can be much faster on the same machine. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/tcp.h>
@@ -15,27 +15,25 @@
 #include "base/number.h"
 #include "bench/bare/bare.h"
 
-_Noreturn void bare_give_up(const char *what) {
+_Noreturn void bare_fail(const char *what) {
     fprintf(stderr, "bench-bare: %s: %s\n", what, strerror(errno));
     exit(1);
 }
 
-void bare_send(int file, const void *data, size_t size) {
-    const uint8_t *bytes = data;
-    while (size > 0) {
-        ssize_t n = send(file, bytes, size, MSG_NOSIGNAL);
+void bare_send(int file, struct slice bytes) {
+    for (size_t sent = 0; sent < bytes.size;) {
+        ssize_t n = send(file, bytes.data + sent, bytes.size - sent, MSG_NOSIGNAL);
         if (n <= 0) {
-            bare_give_up("send");
+            bare_fail("send");
         }
-        bytes += n;
-        size -= (size_t)n;
+        sent += (size_t)n;
     }
 }
 
-void bare_hurry(int file) {
+void bare_disable_nagle(int file) {
     int on = 1;
     if (setsockopt(file, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) != 0) {
-        bare_give_up("TCP_NODELAY");
+        bare_fail("TCP_NODELAY");
     }
 }
 
@@ -46,7 +44,7 @@ int bare_listen(uint16_t port) {
     int file = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (file < 0 || setsockopt(file, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
         bind(file, (struct sockaddr *)&address, sizeof address) != 0 || listen(file, 1024) != 0) {
-        bare_give_up("listen");
+        bare_fail("listen");
     }
     return file;
 }
@@ -57,46 +55,69 @@ static int connect_to(int listening) {
     int file = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (getsockname(listening, (struct sockaddr *)&address, &size) != 0 || file < 0 ||
         connect(file, (struct sockaddr *)&address, size) != 0) {
-        bare_give_up("connect");
+        bare_fail("connect");
     }
-    bare_hurry(file);
+    bare_disable_nagle(file);
     return file;
 }
 
-/* The leader's end of a connection to a new process, which ends with this one. */
-static int start_follower(const char *directory, unsigned number) {
+static void connect_nodes(int links[NODES][NODES]) {
     int listening = bare_listen(0);
-    pid_t leader = getpid();
-    pid_t child = fork();
-    if (child < 0) {
-        bare_give_up("fork");
-    }
-    if (child == 0) {
-        if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != leader) {
-            exit(1);
+    for (unsigned i = 0; i < NODES; i++) {
+        links[i][i] = -1;
+        for (unsigned k = 0; k < i; k++) {
+            links[i][k] = connect_to(listening);
+            links[k][i] = accept(listening, NULL, NULL);
+            bare_disable_nagle(links[k][i]);
         }
-        follower_run(connect_to(listening), directory, number);
-    }
-    int file = accept(listening, NULL, NULL);
-    if (file < 0) {
-        bare_give_up("accept");
     }
     (void)close(listening);
-    bare_hurry(file);
-    return file;
+}
+
+/* Returns the number of the node in each process. The other nodes end with node 0. */
+static unsigned fork_nodes(void) {
+    pid_t parent = getpid();
+    for (unsigned i = 1; i < NODES; i++) {
+        pid_t child = fork();
+        if (child < 0 ||
+            (child == 0 && (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent))) {
+            bare_fail("fork");
+        }
+        if (child == 0) {
+            return i;
+        }
+    }
+    return 0;
+}
+
+static _Noreturn void usage(void) {
+    fputs("Usage: bench-bare PORT DIRECTORY [VALUE_BYTES inline|thread PORT PORT]\n"
+          "Serves the SETs and GETs of bench-load on 127.0.0.1. The optional arguments set the\n"
+          "size of a value (100), where the log is synced, and the ports of the other nodes.\n",
+          stderr);
+    exit(2);
+}
+
+static uint16_t parse_number(const char *text) {
+    int64_t number = 0;
+    if (!number_parse_integer(slice_of(text), &number) || number < 1 || number > UINT16_MAX) {
+        usage();
+    }
+    return (uint16_t)number;
 }
 
 int main(int argc, char **argv) {
-    int64_t port = 0;
-    if (argc != 3 || !number_parse_integer(slice_of(argv[1]), &port) || port < 1 ||
-        port > UINT16_MAX) {
-        fprintf(stderr, "Usage: bench-bare PORT DIRECTORY\n"
-                        "Answers SETs and GETs of bench-load on 127.0.0.1.\n");
-        return 2;
+    static const uint8_t value[UINT16_MAX];
+    bool is_long = argc == 7;
+    if (argc != 3 && !is_long) {
+        usage();
     }
-    int followers[FOLLOWERS];
-    for (unsigned i = 0; i < FOLLOWERS; i++) {
-        followers[i] = start_follower(argv[2], i + 1);
-    }
-    leader_run((uint16_t)port, followers, argv[2]);
+    const uint16_t ports[NODES] = {parse_number(argv[1]), is_long ? parse_number(argv[5]) : 0,
+                                   is_long ? parse_number(argv[6]) : 0};
+    size_t value_size = is_long ? parse_number(argv[3]) : 100;
+    int links[NODES][NODES];
+    connect_nodes(links);
+    unsigned self = fork_nodes();
+    struct bare_log *log = bare_log_open(argv[2], self, is_long && strcmp(argv[4], "thread") == 0);
+    bare_node_run(self, bare_listen(ports[self]), links[self], log, slice_make(value, value_size));
 }

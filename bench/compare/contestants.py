@@ -5,7 +5,7 @@ import os
 import socket
 import subprocess
 import time
-from typing import Iterator
+from typing import Iterator, Sequence
 
 from common import (
     ROOT,
@@ -151,10 +151,10 @@ def _leads(port: int) -> bool:
 
 
 @contextlib.contextmanager
-def etcd(directory: str) -> Iterator[Contestant]:
+def etcd(directory: str, any_member: bool = False) -> Iterator[Contestant]:
     with ThreeMembers(directory) as members:
-        port = next(port for port in members.clients if _leads(port))
-        yield Contestant(ETCD, _pids(members.processes), "--port", str(port), "--etcd")
+        ports = [f"--port={port}" for port in members.clients if any_member or _leads(port)]
+        yield Contestant(ETCD, _pids(members.processes), *ports, "--etcd")
 
 
 def _serves(port: int) -> bool:
@@ -163,16 +163,25 @@ def _serves(port: int) -> bool:
 
 
 @contextlib.contextmanager
-def bare(directory: str) -> Iterator[Contestant]:
-    """Three processes that copy bytes, write and sync, and do nothing else: bench/bare."""
-    (port,) = free_ports(1)
+def bare(
+    directory: str,
+    name: str = BARE,
+    logins: Sequence[str] = (),
+    value_bytes: int = 100,
+    has_thread: bool = False,
+) -> Iterator[Contestant]:
+    """Three processes that only copy, write and sync bytes: see bench/bare. With the `logins`
+    option of bench-load, each of them has clients and leads a third of the projects."""
+    ports = free_ports(3)
     processes = Processes(directory)
+    arguments = [ports[0], directory, value_bytes, "thread" if has_thread else "inline", *ports[1:]]
     try:
-        processes.start("bare", [f"{ROOT}/build/bench/bare/bench-bare", str(port), directory])
-        wait_until(lambda: _serves(port), "bench-bare to serve")
+        processes.start("bare", [f"{ROOT}/build/bench/bare/bench-bare", *map(str, arguments)])
+        wait_until(lambda: all(map(_serves, ports)), "bench-bare to serve")
         leader = processes.running[0].pid
         with open(f"/proc/{leader}/task/{leader}/children", encoding="ascii") as file:
             followers = [int(pid) for pid in file.read().split()]
-        yield Contestant(BARE, [leader, *followers], "--port", str(port))
+        used = [f"--port={port}" for port in (ports if logins else ports[:1])]
+        yield Contestant(name, [leader, *followers], *used, *logins)
     finally:
         processes.stop()

@@ -1,7 +1,7 @@
 /* What a connection of the load says to a server, and how it counts the answers. Pure.
  *
- * Answers are counted, not matched: a connection asks for nothing but SETs, or for nothing but GETs
- * of keys that are there, and any other answer is an error. */
+ * Answers are counted, not matched: a connection sends only SETs and GETs of existing keys,
+ * and any other answer is an error. */
 #pragma once
 
 #include <stdbool.h>

@@ -1,22 +1,20 @@
 #include "bench/load/load.h"
 
 #include <errno.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <sys/epoll.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/mem.h"
 #include "base/prng.h"
+#include "bench/load/channel.h"
 
-enum { EVENTS = 256, READ_SIZE = 64 * 1024 };
+enum { EVENTS = 256 };
 
 /* A server that says nothing for so long has lost a request, or refused it in silence. */
 static const uint64_t silence_max_ns = UINT64_C(20000000000);
 
 struct connection {
-    int fd;
+    struct channel channel;
     struct buffer in;
     struct buffer out;
     uint64_t n_due;      /* answers that are to come */
@@ -30,6 +28,7 @@ struct load {
     struct connection *connections;
     struct connection **idle; /* a stack */
     uint32_t n_idle;
+    uint32_t n_busy;
     struct prng prng;
     uint8_t *value;
     uint64_t n_started; /* batches */
@@ -57,7 +56,13 @@ static uint64_t shuffled(uint64_t number, uint64_t n, uint64_t seed) {
     return number;
 }
 
-static uint64_t next_number(struct load *load) {
+static uint64_t next_number(struct load *load, const struct connection *connection) {
+    const struct load_options *options = load->options;
+    if (options->has_own_keys && options->keys != KEYS_NEW) {
+        uint64_t first = (uint64_t)(connection - load->connections) * options->n_keys;
+        return first + (options->keys == KEYS_EACH ? connection->n_asked
+                                                   : prng_below(&load->prng, options->n_keys));
+    }
     switch (load->options->keys) {
     case KEYS_ANY:
         return prng_below(&load->prng, load->options->n_keys);
@@ -70,11 +75,11 @@ static uint64_t next_number(struct load *load) {
 }
 
 /* "key:" and twelve digits, as redis-benchmark names its keys; sixteen other ones for new keys. */
-static void write_key(struct load *load, char *key) {
+static void write_key(struct load *load, const struct connection *connection, char *key) {
     static const char name[KEY_SIZE] = "key:";
     bool is_new = load->options->keys == KEYS_NEW;
     uint64_t base = is_new ? 16 : 10;
-    uint64_t number = next_number(load);
+    uint64_t number = next_number(load, connection);
     for (unsigned i = KEY_SIZE; i > 0; i--) {
         bool is_digit = is_new || i > 4;
         key[i - 1] = is_digit ? "0123456789abcdef"[number % base] : name[i - 1];
@@ -85,25 +90,32 @@ static void write_key(struct load *load, char *key) {
 
 static bool has_keys_left(const struct load *load) {
     const struct load_options *options = load->options;
-    return load->n_keys_used < (options->keys == KEYS_EACH ? options->n_keys : options->n_requests);
+    uint64_t n_keys = options->n_keys * (options->has_own_keys ? options->connections : 1);
+    return load->n_keys_used < (options->keys == KEYS_EACH ? n_keys : options->n_requests);
+}
+
+static bool has_filled(const struct load_options *options, const struct connection *connection) {
+    return options->has_own_keys && options->keys == KEYS_EACH &&
+           connection->n_asked == options->n_keys;
 }
 
 static void put_batch(struct load *load, struct connection *connection) {
     const struct load_options *options = load->options;
-    for (uint32_t i = 0; i < options->pipeline && has_keys_left(load); i++) {
+    bool is_get = prng_below(&load->prng, 100) < options->read_percent;
+    for (uint32_t i = 0;
+         i < options->pipeline && has_keys_left(load) && !has_filled(options, connection); i++) {
         char key[KEY_SIZE];
-        write_key(load, key);
-        struct request request = {.token = options->token,
-                                  .is_get = options->is_get,
+        write_key(load, connection, key);
+        struct request request = {.token = options->token, .is_get = is_get,
                                   .key = key,
                                   .value = slice_make(load->value, options->value_size),
-                                  .ttl_s = options->ttl_s,
+                                  .ttl_s = is_get ? 0 : options->ttl_s,
                                   .number = connection->n_asked++};
         options->dialect->ask(&connection->out, &request);
         load->figures->requests++;
         connection->n_due++;
     }
-    if (options->behind.size > 0) {
+    if (options->behind.size > 0 && !is_get) {
         buffer_append_slice(&connection->out, options->behind);
         connection->n_due++;
     }
@@ -111,35 +123,41 @@ static void put_batch(struct load *load, struct connection *connection) {
 
 /* --- connections ------------------------------------------------------------------------------ */
 
-/* A batch is far smaller than what the kernel keeps for a socket: this never waits for the server.
- */
 static enum error_code send_all(struct connection *connection, struct error *error) {
-    for (size_t sent = 0; sent < connection->out.size;) {
-        ssize_t n = send(connection->fd, connection->out.data + sent, connection->out.size - sent,
-                         MSG_NOSIGNAL);
-        if (n < 0 && errno != EINTR) {
-            return error_set_errno(error, errno, "sending a request");
+    return channel_send(&connection->channel, &connection->out, error);
+}
+
+static enum error_code log_in(struct connection *connection, struct slice login,
+                              struct error *error) {
+    uint64_t replies = 0;
+    size_t used = 0;
+    buffer_append_slice(&connection->out, login);
+    enum error_code code = send_all(connection, error);
+    while (code == ERROR_NONE && replies == 0) {
+        code = channel_receive(&connection->channel, &connection->in, error);
+        if (code == ERROR_NONE) {
+            code = dialect_redis.take(buffer_slice(&connection->in), &used, &replies, NULL, error);
         }
-        sent += n > 0 ? (size_t)n : 0;
     }
-    connection->out.size = 0;
-    return ERROR_NONE;
+    buffer_consume(&connection->in, used);
+    return code;
 }
 
 static enum error_code connect_one(struct load *load, struct connection *connection,
                                    struct error *error) {
-    struct sockaddr_in address = {.sin_family = AF_INET,
-                                  .sin_port = htons(load->options->port),
-                                  .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    int on = 1;
-    connection->fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (connection->fd < 0 ||
-        connect(connection->fd, (struct sockaddr *)&address, sizeof address) != 0 ||
-        setsockopt(connection->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) != 0) {
-        return error_set_errno(error, errno, "connecting to port %u", load->options->port);
+    const struct load_options *options = load->options;
+    size_t number = (size_t)(connection - load->connections);
+    enum error_code code = channel_open(
+        &connection->channel, options->ports[number % options->n_ports], options->has_tls, error);
+    if (code == ERROR_NONE && options->n_logins > 0) {
+        code =
+            log_in(connection, buffer_slice(&options->logins[number % options->n_logins]), error);
+    }
+    if (code != ERROR_NONE) {
+        return code;
     }
     struct epoll_event event = {.events = EPOLLIN, .data.ptr = connection};
-    if (epoll_ctl(load->epoll, EPOLL_CTL_ADD, connection->fd, &event) != 0) {
+    if (epoll_ctl(load->epoll, EPOLL_CTL_ADD, connection->channel.fd, &event) != 0) {
         return error_set_errno(error, errno, "epoll_ctl");
     }
     connection->n_due = load->options->dialect->greet(&connection->out, load->options->token);
@@ -151,15 +169,9 @@ static enum error_code connect_one(struct load *load, struct connection *connect
 static enum error_code receive(struct load *load, struct connection *connection,
                                struct error *error) {
     struct buffer *in = &connection->in;
-    buffer_reserve(in, READ_SIZE);
-    ssize_t n = recv(connection->fd, in->data + in->size, READ_SIZE, MSG_DONTWAIT);
-    if (n < 0 && (errno == EAGAIN || errno == EINTR)) {
-        return ERROR_NONE;
+    if (channel_receive(&connection->channel, in, error) != ERROR_NONE) {
+        return error->code;
     }
-    if (n <= 0) {
-        return error_set(error, ERROR_IO, "the server closed a connection");
-    }
-    in->size += (size_t)n;
 
     size_t used;
     uint64_t answers = 0;
@@ -176,7 +188,10 @@ static enum error_code receive(struct load *load, struct connection *connection,
         load->heard_ns = now_ns();
         histogram_add(&load->figures->batch_ns, load->heard_ns - connection->started_ns);
         longest_note(&load->figures->longest, connection->started_ns, load->heard_ns);
-        load->idle[load->n_idle++] = connection;
+        load->n_busy--;
+        if (!has_filled(load->options, connection)) {
+            load->idle[load->n_idle++] = connection;
+        }
     }
     return send_all(connection, error);
 }
@@ -201,6 +216,7 @@ static enum error_code start_batches(struct load *load, struct error *error) {
         struct connection *connection = load->idle[--load->n_idle];
         connection->started_ns = load->options->rate > 0 ? next_start_ns(load) : now;
         load->n_started++;
+        load->n_busy++;
         put_batch(load, connection);
         if (send_all(connection, error) != ERROR_NONE) {
             return error->code;
@@ -225,7 +241,7 @@ static int wait_for_events(const struct load *load, struct epoll_event *events) 
 static enum error_code run_connected(struct load *load, struct error *error) {
     struct epoll_event events[EVENTS];
     load->started_ns = load->heard_ns = now_ns();
-    while (load->n_idle < load->options->connections || !is_over(load, now_ns())) {
+    while (load->n_busy > 0 || !is_over(load, now_ns())) {
         if (start_batches(load, error) != ERROR_NONE) {
             return error->code;
         }
@@ -235,8 +251,7 @@ static enum error_code run_connected(struct load *load, struct error *error) {
                 return error->code;
             }
         }
-        if (load->n_idle < load->options->connections &&
-            now_ns() > load->heard_ns + silence_max_ns) {
+        if (load->n_busy > 0 && now_ns() > load->heard_ns + silence_max_ns) {
             return error_set(error, ERROR_GENERIC, "the server has stopped to answer");
         }
     }
@@ -262,9 +277,7 @@ enum error_code load_run(const struct load_options *options, struct load_figures
         code = run_connected(&load, error);
     }
     for (uint32_t i = 0; i < options->connections; i++) {
-        if (load.connections[i].fd > 0) {
-            close(load.connections[i].fd);
-        }
+        channel_close(&load.connections[i].channel);
         buffer_free(&load.connections[i].in);
         buffer_free(&load.connections[i].out);
     }

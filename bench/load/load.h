@@ -12,19 +12,26 @@ enum keys {
     KEYS_NEW   /* keys that nobody has used */
 };
 
+enum { LOAD_PORTS_MAX = 16, LOAD_LOGINS_MAX = 1024 };
+
 struct load_options {
     const struct dialect *dialect;
-    uint16_t port; /* on 127.0.0.1 */
+    /* Connections take the ports on 127.0.0.1, and the encoded AUTH commands, in turn. */
+    uint16_t ports[LOAD_PORTS_MAX];
+    unsigned n_ports;
+    struct buffer logins[LOAD_LOGINS_MAX];
+    unsigned n_logins;
+    bool has_tls;
     uint32_t connections;
     uint32_t pipeline; /* requests in a batch */
     enum keys keys;
     uint64_t n_keys;
     const char *token;
-    bool is_get;
+    bool has_own_keys;     /* Each connection has `n_keys` of its own. */
+    unsigned read_percent; /* of the batches */
     size_t value_size;
     int64_t ttl_s;
-    struct slice
-        behind; /* one more request at the end of each batch, as it is sent; may be empty */
+    struct slice behind; /* one more request after each batch of writes, encoded; may be empty */
     uint64_t duration_ns;
     uint64_t n_requests; /* the load ends with whichever is over first */
     /* Requests a second, 0: as many as it can. With a rate a batch is late when no connection is

@@ -15,6 +15,9 @@ static const char usage[] =
     "Usage: bench-load --port N [OPTION]...\n"
     "Sends SETs or GETs to a server on 127.0.0.1 and prints rate and latencies as JSON.\n"
     "\n"
+    "  --port N          may be repeated to spread the connections over several servers\n"
+    "  --logins FILE     spreads the connections over its lines of PROJECT SECRET\n"
+    "  --tls             uses TLS, without verifying the certificate\n"
     "  --etcd            speaks gRPC to etcd, not RESP\n"
     "  --rest            uses the Upstash REST protocol\n"
     "  --api             uses /api/v1/value\n"
@@ -22,7 +25,9 @@ static const char usage[] =
     "  --connections N   (50)\n"
     "  --pipeline N      requests that a connection sends at once (1)\n"
     "  --get             GETs; else SETs\n"
+    "  --reads PERCENT   makes this share of the batches GETs\n"
     "  --keys N          how many there are (100000)\n"
+    "  --own-keys        gives each connection that many keys of its own\n"
     "  --fill            each key once, in no order\n"
     "  --new             keys that nobody has used\n"
     "  --value BYTES     size of the values (100)\n"
@@ -56,10 +61,40 @@ static void put_waitaof(struct buffer *out) {
 
 static const char *disk; /* NULL: nobody asks */
 
-static void set_option(struct load_options *options, struct buffer *behind, int option) {
+static void read_logins(struct load_options *options, const char *path) {
+    char project[256];
+    char secret[256];
+    FILE *file = fopen(path, "re");
+    if (file == NULL) {
+        complain("cannot open", path);
+    }
+    while (fscanf(file, "%255s %255s", project, secret) == 2) {
+        if (options->n_logins == LOAD_LOGINS_MAX) {
+            complain("there are more than 1024 logins in", path);
+        }
+        struct buffer *login = &options->logins[options->n_logins++];
+        resp_write_array(login, 3);
+        resp_write_bulk(login, slice_of("AUTH"));
+        resp_write_bulk(login, slice_of(project));
+        resp_write_bulk(login, slice_of(secret));
+    }
+    (void)fclose(file);
+}
+
+/* Returns false if the option does not concern the connections. */
+static bool set_connection_option(struct load_options *options, int option) {
     switch (option) {
     case 'p':
-        options->port = (uint16_t)parse_number("--port", optarg, UINT16_MAX);
+        if (options->n_ports == LOAD_PORTS_MAX) {
+            complain("the limit of 16 ports is exceeded by", optarg);
+        }
+        options->ports[options->n_ports++] = (uint16_t)parse_number("--port", optarg, UINT16_MAX);
+        break;
+    case 'l':
+        read_logins(options, optarg);
+        break;
+    case 's':
+        options->has_tls = true;
         break;
     case 'e':
         options->dialect = &dialect_etcd;
@@ -76,11 +111,25 @@ static void set_option(struct load_options *options, struct buffer *behind, int 
     case 'c':
         options->connections = (uint32_t)parse_number("--connections", optarg, 10000);
         break;
+    default:
+        return false;
+    }
+    return true;
+}
+
+static void set_option(struct load_options *options, struct buffer *behind, int option) {
+    switch (option) {
     case 'P':
         options->pipeline = (uint32_t)parse_number("--pipeline", optarg, 1000);
         break;
     case 'g':
-        options->is_get = true;
+        options->read_percent = 100;
+        break;
+    case 'G':
+        options->read_percent = (unsigned)parse_number("--reads", optarg, 100);
+        break;
+    case 'o':
+        options->has_own_keys = true;
         break;
     case 'k':
         options->n_keys = (uint64_t)parse_number("--keys", optarg, INT64_C(999999999999));
@@ -131,6 +180,10 @@ static const struct option options_known[] = {
     {"connections", required_argument, NULL, 'c'},
     {"pipeline", required_argument, NULL, 'P'},
     {"get", no_argument, NULL, 'g'},
+    {"logins", required_argument, NULL, 'l'},
+    {"tls", no_argument, NULL, 's'},
+    {"reads", required_argument, NULL, 'G'},
+    {"own-keys", no_argument, NULL, 'o'},
     {"keys", required_argument, NULL, 'k'},
     {"fill", no_argument, NULL, 'f'},
     {"new", no_argument, NULL, 'n'},
@@ -167,18 +220,19 @@ int main(int argc, char **argv) {
     static struct syncs syncs;
     struct buffer behind = {0};
     struct error error = {0};
-    struct load_options options = {.dialect = &dialect_redis,
-                                   .token = "",
-                                   .connections = 50,
-                                   .pipeline = 1,
-                                   .n_keys = 100000,
-                                   .value_size = 100,
-                                   .n_requests = UINT64_MAX,
-                                   .duration_ns = 1000000000};
+    static struct load_options options = {.dialect = &dialect_redis,
+                                          .token = "", .connections = 50,
+                                          .pipeline = 1,
+                                          .n_keys = 100000,
+                                          .value_size = 100,
+                                          .n_requests = UINT64_MAX,
+                                          .duration_ns = 1000000000};
     for (int c; (c = getopt_long(argc, argv, "h", options_known, NULL)) != -1;) {
-        set_option(&options, &behind, c);
+        if (!set_connection_option(&options, c)) {
+            set_option(&options, &behind, c);
+        }
     }
-    if (optind < argc || options.port == 0) {
+    if (optind < argc || options.n_ports == 0) {
         complain("without --port, or with more than options:", optind < argc ? argv[optind] : "");
     }
     if (getrandom(&options.seed, sizeof options.seed, 0) != (ssize_t)sizeof options.seed) {
