@@ -135,12 +135,13 @@ void *mem_zalloc(size_t count, size_t size) {
 }
 
 void *mem_realloc(void *pointer, size_t size) {
+    if (pointer == NULL) {
+        return mem_alloc(size);
+    }
     size_t old_size = keeps_large ? malloc_usable_size(pointer) : 0;
     if (keeps_large && size >= MEM_LARGE && old_size < MEM_LARGE) {
         void *large = mem_alloc(size);
-        if (old_size > 0) {
-            memcpy(large, pointer, old_size);
-        }
+        memcpy(large, pointer, old_size);
         free(pointer);
         return large;
     }

@@ -12,6 +12,9 @@ void machine_events_free(struct machine_events *events) {
     buffer_free(&events->bytes);
 }
 
+/* The events of a small batch fit without a reallocation. */
+enum { FIRST_CAPACITY = 512 };
+
 static void put_event(struct buffer *bytes, enum machine_event_kind kind, struct slice key) {
     buffer_put_u8(bytes, (uint8_t)kind);
     buffer_put_bytes(bytes, key);
@@ -79,7 +82,7 @@ static void put(struct machine_events *events, struct project *project,
     struct slice name = project_name(project);
     size_t before = events->bytes.size;
     bool same_project = is_told_project(events, name);
-    buffer_reserve(&events->bytes, size_of(project, key));
+    buffer_reserve(&events->bytes, size_of(project, key) + (before == 0 ? FIRST_CAPACITY : 0));
     if (before == 0 || events->told_index != events->index) {
         put_index(events);
     }

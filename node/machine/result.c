@@ -94,6 +94,7 @@ struct result_view result_view_of(const struct result *result) {
  *     u64  integer
  *     u32+ data */
 void result_encode(struct buffer *out, const struct result *result) {
+    buffer_reserve(out, RESULT_HEADER_SIZE + result->data.size);
     buffer_put_u8(out, (uint8_t)result->kind);
     buffer_put_u8(out, (uint8_t)result->code);
     buffer_put_u64(out, (uint64_t)result->integer);

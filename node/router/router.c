@@ -165,13 +165,13 @@ static bool may_send(struct route *route, const struct op *next, uint64_t leader
 bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
                  const struct forward *forward) {
     struct router_port *port = &route->router->options.port;
-    struct buffer header = {0};
+    struct buffer *header = &route->router->header;
     struct payload *attachment = NULL;
     struct peer_message message;
-    forward_encode(forward, (uint16_t)route->number, &header, &attachment, &message);
+    header->size = 0;
+    forward_encode(forward, (uint16_t)route->number, header, &attachment, &message);
     bool sent = port->send(port->data, to, priority, &message);
     payload_unref(attachment);
-    buffer_free(&header);
     return sent;
 }
 
@@ -486,6 +486,7 @@ void router_free(struct router *router) {
     }
     router_hand_out(router);
     outcomes_free(router->outcomes);
+    buffer_free(&router->header);
     mem_free(router->routes);
     mem_free(router->slots);
     mem_free(router);

@@ -172,6 +172,7 @@ struct router {
     unsigned remote_reads;
     struct outcomes *outcomes;
     struct router_stats stats;
+    struct buffer header; /* Forwarded operations and their replies are encoded here. */
 
     struct shard_set gathering;    /* may have commands that were not proposed yet */
     struct shard_set ticking;      /* all but those that are far and without operations */

@@ -11,14 +11,14 @@
 
 static void send_reply(struct route *route, uint64_t node, const struct forward_reply *reply) {
     struct router_port *port = &route->router->options.port;
-    struct buffer header = {0};
+    struct buffer *header = &route->router->header;
     struct payload *attachment = NULL;
     struct peer_message message;
+    header->size = 0;
     enum peer_priority priority =
-        forward_reply_encode(reply, (uint16_t)route->number, &header, &attachment, &message);
+        forward_reply_encode(reply, (uint16_t)route->number, header, &attachment, &message);
     (void)port->send(port->data, node, priority, &message);
     payload_unref(attachment);
-    buffer_free(&header);
 }
 
 void lead_reply(struct route *route, const struct job_result *result) {

@@ -11,6 +11,9 @@
 #include "node/worker/quarantine_dir.h"
 #include "os/files.h"
 
+/* Most jobs have few reads or results, and malloc() is much faster for blocks of up to 1 KiB. */
+enum { FIRST_CAPACITY = 8 };
+
 struct job *job_new(enum job_kind kind, unsigned shard, void (*done)(struct job *job), void *data) {
     struct job *job = mem_zalloc(1, sizeof *job);
     list_init(&job->link);
@@ -48,7 +51,7 @@ void job_free(struct job *job) {
 }
 
 void job_add_read(struct job *job, struct slice command, uint64_t index, void *data) {
-    ARRAY_GROW(job->reads, job->n_reads, job->reads_capacity, 16);
+    ARRAY_GROW(job->reads, job->n_reads, job->reads_capacity, FIRST_CAPACITY);
     job->reads[job->n_reads++] = (struct job_read){.command = command, .data = data};
     job->read_index = index > job->read_index ? index : job->read_index;
 }
@@ -75,7 +78,7 @@ static void keep_result(void *data, uint64_t index, struct command_origin origin
     if ((!is_awaited && !is_kept) || index <= job->settled) {
         return;
     }
-    ARRAY_GROW(job->results, job->n_results, job->results_capacity, 64);
+    ARRAY_GROW(job->results, job->n_results, job->results_capacity, FIRST_CAPACITY);
     struct job_result *kept = &job->results[job->n_results++];
     kept->index = index;
     kept->term = term;

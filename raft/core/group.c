@@ -429,7 +429,8 @@ static uint64_t probes_due_ms(const struct group *group) {
 static void send_probes(struct group *group, bool again) {
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(group, voters);
-    struct raft_wire wire = {.kind = PEER_MESSAGE_PROBE};
+    struct raft_wire wire;
+    wire.kind = PEER_MESSAGE_PROBE;
     wire.probe.round = group->reads.started;
     group->reads_sent_ms = group->now_ms;
     group->reads_asked_all = again || !group_has_open_clock(group);

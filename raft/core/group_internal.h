@@ -221,7 +221,7 @@ void group_send_message(struct group *group, const struct raft_message *message)
 bool group_has_open_clock(const struct group *group);
 /* GROUP_SNAPSHOT_NEEDED for that follower. */
 void group_note_snapshot_needed(struct group *group, uint64_t to);
-void group_send_wire(struct group *group, uint64_t to, const struct raft_wire *wire);
+void group_send_wire(struct group *group, uint64_t to, struct raft_wire *wire);
 /* Sends what waits in the append queues, as far as the peers' queues have room. */
 void group_pump(struct group *group);
 void group_forget_sends(struct group *group);

@@ -430,7 +430,8 @@ static void receive_probe(struct group *group, uint64_t from, const struct raft_
         return;
     }
     port->clock(port->data, group->options.number, &clock);
-    struct raft_wire answer = {.kind = PEER_MESSAGE_PROBE_ACK};
+    struct raft_wire answer;
+    answer.kind = PEER_MESSAGE_PROBE_ACK;
     answer.probe_ack.round = wire->probe.round;
     answer.probe_ack.time_ms = clock.time_ms;
     answer.probe_ack.wall_ms = clock.wall_ms;

@@ -5,6 +5,8 @@
 #include "base/threshold.h"
 #include "raft/core/group_internal.h"
 
+enum { USUAL_HEADER_SIZE = 128 };
+
 static uint8_t sender_flags(const struct group *group) {
     const struct group_port *port = &group->options.port;
     unsigned flags = port->disk_low(port->data, group->options.number) ? RAFT_SENDER_DISK_LOW : 0;
@@ -16,12 +18,12 @@ static uint8_t sender_flags(const struct group *group) {
     return (uint8_t)flags;
 }
 
-static bool send_with_payloads(struct group *group, uint64_t to, enum peer_priority priority,
-                               struct raft_wire *wire, struct payload **payloads, unsigned n) {
+static bool send_encoded(struct group *group, uint64_t to, enum peer_priority priority,
+                         struct raft_wire *wire, struct payload **payloads, unsigned n) {
     struct group_port *port = &group->options.port;
-    struct buffer header = {0};
-    wire->term = raft_current_term(&group->raft);
     wire->sender_flags = sender_flags(group);
+    struct buffer header = {0};
+    buffer_reserve(&header, USUAL_HEADER_SIZE);
     raft_wire_encode(&header, wire);
     struct peer_message message = {.type = wire->kind,
                                    .group = (uint16_t)group->options.number,
@@ -33,24 +35,21 @@ static bool send_with_payloads(struct group *group, uint64_t to, enum peer_prior
     return sent;
 }
 
-void group_send_wire(struct group *group, uint64_t to, const struct raft_wire *wire) {
-    struct raft_wire copy = *wire;
-    (void)send_with_payloads(group, to, PEER_PRIORITY_URGENT, &copy, NULL, 0);
+static bool send_with_payloads(struct group *group, uint64_t to, enum peer_priority priority,
+                               struct raft_wire *wire, struct payload **payloads, unsigned n) {
+    wire->term = raft_current_term(&group->raft);
+    return send_encoded(group, to, priority, wire, payloads, n);
+}
+
+void group_send_wire(struct group *group, uint64_t to, struct raft_wire *wire) {
+    (void)send_with_payloads(group, to, PEER_PRIORITY_URGENT, wire, NULL, 0);
 }
 
 /* Messages other than APPEND keep the term that libraft gave them, which may be the one asked about
  * rather than the current one (pre-votes). */
 static void send_plain(struct group *group, uint64_t to, uint64_t term, struct raft_wire *wire) {
-    struct group_port *port = &group->options.port;
-    struct buffer header = {0};
     wire->term = term;
-    wire->sender_flags = sender_flags(group);
-    raft_wire_encode(&header, wire);
-    struct peer_message message = {.type = wire->kind,
-                                   .group = (uint16_t)group->options.number,
-                                   .header = buffer_slice(&header)};
-    (void)port->send(port->data, to, PEER_PRIORITY_URGENT, &message);
-    buffer_free(&header);
+    (void)send_encoded(group, to, PEER_PRIORITY_URGENT, wire, NULL, 0);
 }
 
 /* 0 until this leader has opened its clock. */
@@ -368,7 +367,8 @@ static void send_heartbeat(struct group *group, struct group_peer *peer, uint64_
         prev = match;
         prev_term = term;
     }
-    struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND};
+    struct raft_wire wire;
+    wire.kind = PEER_MESSAGE_APPEND;
     wire.append.prev_index = prev;
     wire.append.prev_term = prev_term;
     wire.append.commit = raft_commit_index(&group->raft);

@@ -51,7 +51,7 @@ struct raft_wire_entry {
     uint8_t kind;
 };
 
-/* One decoded header. */
+/* One decoded header. An initializer would clear 4 KiB, so frequent senders assign the fields. */
 struct raft_wire {
     uint8_t kind; /* enum raft_message_kind */
     uint8_t sender_flags;
