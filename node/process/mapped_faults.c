@@ -69,7 +69,7 @@ static void on_fault(int number, siginfo_t *info, void *context) {
         mmap(page, page_size, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED, -1, 0) ==
             MAP_FAILED) {
         (void)sigaction(number, &previous, NULL);
-        /* A faulting instruction raises the signal again by itself, with the right address. */
+        /* On return, a faulting instruction runs again and raises the signal with its address. */
         if (info->si_code != BUS_ADRERR) {
             (void)raise(number);
         }

@@ -59,7 +59,7 @@ struct cluster_options {
     uint64_t split_load;        /* ... _load and ... */
     uint64_t split_after_ms;    /* ... _after; 0: shards do not split by themselves */
     uint64_t scrub_interval_ms; /* 0: the default */
-    bool upgrades;              /* it begins with the release before: upgrades.h */
+    bool upgrades;              /* The cluster starts on the previous release: upgrades.h */
     bool auth;                  /* clients must show a token, or one of the secrets above */
 };
 

@@ -30,7 +30,7 @@ struct recovery_plan {
 /* Returns NULL if the node has not answered. */
 const struct inventory *census_find(const struct census *census, uint64_t node);
 
-/* Returns ERROR_BUSY if the situation may still change by itself. */
+/* Returns ERROR_BUSY if the obstacle may be temporary. */
 enum error_code recovery_decide(const struct census *census, bool allows_empty,
                                 struct recovery_plan *plan, struct error *error);
 /* Chooses an index that the lost replicas cannot have reached, and a term above the survivors'. */
