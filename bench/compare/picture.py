@@ -5,6 +5,7 @@
 
 import json
 import sys
+from collections.abc import Sequence
 
 from compare.figures import Samples, median
 from compare.works import ETCD, OWN, REDIS, VALKEY
@@ -60,11 +61,11 @@ def _bar(y: float, name: str, rate: float, most: float, kind: str) -> list[str]:
     ]
 
 
-def draw(samples: Samples) -> str:
+def draw(samples: Samples, groups: Sequence[tuple[str, str]] = GROUPS) -> str:
     """Each work has a scale of its own: its longest bar is as wide as there is room."""
     parts: list[str] = []
     y = GAP
-    for work, title in GROUPS:
+    for work, title in groups:
         rates = [(who, name, median(samples, work, who, "rate")) for who, name in BARS]
         known = [(who, name, rate) for who, name, rate in rates if rate is not None]
         if not known:

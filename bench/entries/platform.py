@@ -8,9 +8,10 @@ import os
 import statistics
 from collections.abc import Iterator
 
-from common import Cluster, say, serving, verdict
+from common import Cluster, give_up, say, serving, verdict
 from compare.contestants import Contestant, bare, etcd, redis, valkey
 from compare.figures import Samples, median, middle_half, ratios
+from compare.picture import draw
 from compare.precedence import before_others
 from compare.turns import Turns, load, rest
 from compare.works import AGAINST, ETCD, OWN, REDIS, VALKEY, Work
@@ -38,6 +39,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=5, help="number of rounds (default: 5)")
     parser.add_argument("--first", action="store_true", help="run at top priority (requires root)")
     parser.add_argument("--against", metavar="DIRECTORY", help="compare with another build")
+    parser.add_argument("--svg", metavar="FILE", help="save a chart of the 50-connection results")
 
 
 def write_logins(directory: str, tokens: list[str]) -> list[str]:
@@ -131,7 +133,7 @@ def judge(samples: Samples, mix: str) -> bool:
 
 
 def measure_commands(directory: str, options: argparse.Namespace) -> bool:
-    turns = Turns(directory, 0.5 if options.quick else 1.5, is_quick=True)
+    turns = Turns(directory, 0.5 if options.quick else 1, is_quick=True)
     with servers(directory, options) as started:
         names = tuple(server.name for server in started)
         for count in (50,) if options.quick else (50, 500):
@@ -146,11 +148,16 @@ def measure_commands(directory: str, options: argparse.Namespace) -> bool:
             turns.run(started, works, options.rounds, deadline=float("inf"))
             for work in works:
                 print_work(turns.samples, work.key)
+    if options.svg is not None:
+        with open(options.svg, "w", encoding="utf-8") as file:
+            file.write(draw(turns.samples, [(title(mix, 50), title(mix, 50)) for mix in MIXES]))
     say("")
     return all([judge(turns.samples, mix) for mix in MIXES])
 
 
 def measure(directory: str, options: argparse.Namespace) -> bool:
+    if options.rounds < 1:
+        give_up("--rounds must be at least 1")
     with before_others() if options.first else contextlib.nullcontext():
         is_met = measure_commands(directory, options)
         if not options.quick:

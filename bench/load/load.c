@@ -106,7 +106,8 @@ static void put_batch(struct load *load, struct connection *connection) {
          i < options->pipeline && has_keys_left(load) && !has_filled(options, connection); i++) {
         char key[KEY_SIZE];
         write_key(load, connection, key);
-        struct request request = {.token = options->token, .is_get = is_get,
+        struct request request = {.token = options->token,
+                                  .is_get = is_get,
                                   .key = key,
                                   .value = slice_make(load->value, options->value_size),
                                   .ttl_s = is_get ? 0 : options->ttl_s,

@@ -221,7 +221,8 @@ int main(int argc, char **argv) {
     struct buffer behind = {0};
     struct error error = {0};
     static struct load_options options = {.dialect = &dialect_redis,
-                                          .token = "", .connections = 50,
+                                          .token = "",
+                                          .connections = 50,
                                           .pipeline = 1,
                                           .n_keys = 100000,
                                           .value_size = 100,
