@@ -389,19 +389,38 @@ void router_tick(struct router *router, uint64_t now_ms) {
     }
 }
 
-uint64_t router_flush(struct router *router) {
+static bool delays_round(struct router *router, uint64_t now_ms) {
+    const struct group *group = router->routes[router->round_shard].shard->group;
+    unsigned waiting = 0;
+    SHARD_SET_EACH (i, &router->gathering) {
+        waiting += router->routes[i].batch_commands;
+    }
+    return commit_delay_holds(&router->commit_delay, waiting,
+                              group_commit(group) >= router->round_index, now_ms);
+}
+
+uint64_t router_flush(struct router *router, uint64_t now_ms) {
+    uint64_t delay_until_ms = delays_round(router, now_ms) ? router->commit_delay.until_ms : 0;
     uint64_t due_ms = UINT64_MAX;
+    struct commit_round round = {0};
     SHARD_SET_EACH (i, &router->gathering) {
         struct route *route = &router->routes[i];
-        if (!lead_gathers(route)) {
-            shard_set_remove(&router->gathering, i);
-            (void)lead_flush(route);
-        } else {
-            uint64_t until_ms = route->gather_until_ms > route->hold_until_ms
-                                    ? route->gather_until_ms
-                                    : route->hold_until_ms;
+        uint64_t until_ms = lead_gathers_until_ms(route, delay_until_ms);
+        unsigned writes = route->batch_commands;
+        if (now_ms < until_ms) {
             due_ms = until_ms < due_ms ? until_ms : due_ms;
+            continue;
         }
+        shard_set_remove(&router->gathering, i);
+        if (lead_flush(route) && writes > 0) {
+            round.writes += writes;
+            round.shards++;
+            router->round_shard = i;
+            router->round_index = group_last(route->shard->group);
+        }
+    }
+    if (round.writes > 0) {
+        commit_delay_on_proposed(&router->commit_delay, round, now_ms);
     }
     return due_ms;
 }
@@ -505,9 +524,5 @@ uint64_t router_led(const struct router *router, unsigned shard) {
 }
 
 struct router_stats router_stats(const struct router *router) {
-    struct router_stats stats = router->stats;
-    for (unsigned i = 0; i < router->options.n_shards; i++) {
-        stats.uncommitted_bytes += router->routes[i].uncommitted_bytes;
-    }
-    return stats;
+    return router->stats;
 }

@@ -101,7 +101,7 @@ bool router_receive(struct router *router, uint64_t from, const struct peer_mess
 void router_hand_out(struct router *router);
 /* Proposes what was gathered, or goes on gathering. Both are called at the end of each loop
  * iteration. Returns when the next call is due at the latest. */
-uint64_t router_flush(struct router *router);
+uint64_t router_flush(struct router *router, uint64_t now_ms);
 /* Time passed: deadlines and retries. About every 20 ms. */
 void router_tick(struct router *router, uint64_t now_ms);
 

@@ -1,6 +1,7 @@
 /* Shared by router*.c only. */
 #pragma once
 
+#include "node/router/commit_delay.h"
 #include "node/router/forward.h"
 #include "node/router/outcomes.h"
 #include "node/router/router.h"
@@ -174,6 +175,10 @@ struct router {
     struct router_stats stats;
     struct buffer header; /* Forwarded operations and their replies are encoded here. */
 
+    struct commit_delay commit_delay;
+    unsigned round_shard; /* The previous round counts as committed once this shard ... */
+    uint64_t round_index; /* ... has committed this entry. */
+
     struct shard_set gathering;    /* may have commands that were not proposed yet */
     struct shard_set ticking;      /* all but those that are far and without operations */
     struct shard_set with_scripts; /* may have some for router_take_script() */
@@ -313,8 +318,9 @@ enum lead_answer lead_submit(struct route *route, struct op *op);
 void lead_receive(struct route *route, uint64_t from, const struct forward *forward);
 /* A read of another node, which is answered there when it is finished; NULL: it was refused. */
 struct op *lead_take_read(struct route *route, uint64_t from, const struct forward *forward);
-/* What was gathered waits for more. */
-bool lead_gathers(const struct route *route);
+/* Returns until when the open batch waits for more writes. `delay_until_ms` is the end of the
+ * node's commit delay, or 0. */
+uint64_t lead_gathers_until_ms(const struct route *route, uint64_t delay_until_ms);
 /* False when what was gathered could not be proposed: it is parked or refused. */
 bool lead_flush(struct route *route);
 /* This node does not lead (or is not ready): nothing gathered can be proposed, no read be run. */

@@ -143,6 +143,13 @@ static void add_to_batch(struct route *route, struct command_origin origin, stru
     }
 }
 
+/* Every request checks the total of all shards, so it is kept up to date. */
+static void set_uncommitted(struct route *route, uint64_t bytes) {
+    route->router->stats.uncommitted_bytes -= route->uncommitted_bytes;
+    route->router->stats.uncommitted_bytes += bytes;
+    route->uncommitted_bytes = bytes;
+}
+
 /* An operation closes at most one batch besides its own, and the flush one more. */
 static bool has_slots(const struct route *route) {
     return route->gathered.n_closed + 2 < ROUTER_BATCHES;
@@ -203,21 +210,23 @@ static void mark_proposed(struct route *route) {
     }
 }
 
-/* Writes that come while others are under way mostly wait for the disks that write those. They
- * gather here meanwhile, until they are as many: then for a few of them nothing changes, and for
- * many every node has few messages, syncs and wake-ups of threads. Slow disks and far nodes hold
- * them up for a moment only. */
-bool lead_gathers(const struct route *route) {
+/* Writes that arrive while others are in flight would wait for the same disks anyway. They are
+ * batched until they are as large as those in flight, which saves messages, syncs and wakeups. The
+ * deadline limits the delay with slow disks or distant peers. */
+uint64_t lead_gathers_until_ms(const struct route *route, uint64_t delay_until_ms) {
     const struct group *group = route->shard->group;
-    uint64_t now_ms = router_now(route->router);
     if (route->batch_commands == 0 || route->gathered.n_closed > 0 ||
         !shard_is_ready(route->shard)) {
-        return false;
+        return 0;
     }
-    return now_ms < route->hold_until_ms ||
-           (route->batch.size < THRESHOLD(ROUTER_ALONE) &&
-            route->batch.size < route->uncommitted_bytes && now_ms < route->gather_until_ms &&
-            group_commit(group) < group_last(group));
+    if (route->batch.size >= THRESHOLD(ROUTER_ALONE)) {
+        return route->hold_until_ms;
+    }
+    bool follows_larger =
+        route->batch.size < route->uncommitted_bytes && group_commit(group) < group_last(group);
+    uint64_t until_ms = follows_larger ? route->gather_until_ms : delay_until_ms;
+    until_ms = until_ms < route->gather_until_ms ? until_ms : route->gather_until_ms;
+    return until_ms > route->hold_until_ms ? until_ms : route->hold_until_ms;
 }
 
 bool lead_flush(struct route *route) {
@@ -238,7 +247,7 @@ bool lead_flush(struct route *route) {
         return false;
     }
     mark_proposed(route);
-    route->uncommitted_bytes += gathered->bytes;
+    set_uncommitted(route, route->uncommitted_bytes + gathered->bytes);
     gathered->n_remotes = 0;
     release_closed(gathered);
     return true;
@@ -253,7 +262,7 @@ bool lead_propose(struct route *route, struct payload *batch, uint64_t *index) {
     if (!group_propose(group, router_now(route->router), &batch, 1, index)) {
         return false;
     }
-    route->uncommitted_bytes += batch->size;
+    set_uncommitted(route, route->uncommitted_bytes + batch->size);
     return true;
 }
 
@@ -510,7 +519,7 @@ void lead_abandon(struct route *route) {
     while (!list_empty(&route->reading)) {
         lead_return_read(route, LIST_ENTRY(list_first(&route->reading), struct op, link));
     }
-    route->uncommitted_bytes = 0;
+    set_uncommitted(route, 0);
 }
 
 void lead_on_applied(struct route *route, const struct job *job, uint64_t index) {
@@ -521,8 +530,8 @@ void lead_on_applied(struct route *route, const struct job *job, uint64_t index)
                        size > COMMAND_BATCH_HEADER_SIZE &&
                        !machine_entry_purges(payload_slice(job->entries[i].payload));
         if (counted && job->entries[i].term == shard_lead_term(route->shard)) {
-            route->uncommitted_bytes -=
-                size < route->uncommitted_bytes ? size : route->uncommitted_bytes;
+            uint64_t before = route->uncommitted_bytes;
+            set_uncommitted(route, size < before ? before - size : 0);
         }
     }
 }

@@ -116,7 +116,7 @@ static uint64_t settle(struct server *server, uint64_t now_ms) {
         router_hand_out(server->router);
         scripts_run(server->scripts);
         if (server->local.is_started) {
-            flush_ms = router_flush(server->router);
+            flush_ms = router_flush(server->router, now_ms);
         }
         ask_for_reads(server, now_ms);
     } while (take_group_events(server, now_ms) ||

@@ -1,0 +1,43 @@
+#include "node/router/commit_delay.h"
+
+/* A wait was wasted if no write joined during its last QUIET_MS. That adds a penalty, and a useful
+ * wait takes 1 off, so the limit is reached if more than one wait in five is wasted. */
+enum { QUIET_MS = 2, WASTE_PENALTY = 4, PENALTY_LIMIT = 16 };
+
+static void end_wait(struct commit_delay *delay, uint64_t now_ms) {
+    if (now_ms < delay->joined_ms + QUIET_MS) {
+        delay->penalty -= delay->penalty > 0 ? 1 : 0;
+    } else if (delay->penalty < PENALTY_LIMIT) {
+        delay->penalty += WASTE_PENALTY;
+    } else {
+        delay->suspended_until_ms = now_ms + COMMIT_DELAY_SUSPEND_MS;
+    }
+}
+
+void commit_delay_on_proposed(struct commit_delay *delay, struct commit_round round,
+                              uint64_t now_ms) {
+    /* A single shard batches its own writes, so a lone client of one project never waits. */
+    bool may_wait = round.shards > 1 && now_ms >= delay->suspended_until_ms;
+    delay->in_flight = round.writes;
+    delay->until_ms = may_wait ? now_ms + COMMIT_DELAY_MS : 0;
+    delay->held = 0;
+}
+
+bool commit_delay_holds(struct commit_delay *delay, unsigned waiting, bool is_committed,
+                        uint64_t now_ms) {
+    if (delay->in_flight > 0) {
+        /* Rounding down lets the target shrink to a single write when the load falls. */
+        unsigned target = (delay->in_flight + waiting) * 9 / 10;
+        delay->target = target < COMMIT_DELAY_FULL_ROUND ? target : COMMIT_DELAY_FULL_ROUND;
+        delay->in_flight = is_committed ? 0 : delay->in_flight;
+    }
+    if (waiting > delay->held) {
+        delay->joined_ms = now_ms;
+    }
+    bool holds = waiting > 0 && waiting < delay->target && now_ms < delay->until_ms;
+    if (delay->held > 0 && !holds) {
+        end_wait(delay, now_ms);
+    }
+    delay->held = holds ? waiting : 0;
+    return holds;
+}

@@ -1,0 +1,82 @@
+/* Group commit across shards: see node/router/commit_delay.h. */
+#include <stdio.h>
+
+#include "node/router/router_internal.h"
+#include "node/server/server_internal.h"
+#include "tests/sim/scenario.h"
+
+enum { CLIENTS = 48, SHARDS = 8 };
+
+struct writer {
+    struct talk *talk;
+    unsigned acknowledged;
+};
+
+static struct writer writers[CLIENTS];
+
+static void start_writers(void) {
+    found_cluster((struct cluster_options){.n_nodes = 3, .n_shards = SHARDS});
+    settle_levels();
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        writers[i].talk = talk_to(1 + i % 3);
+        EXPECT_OF("OK", writers[i].talk, "AUTH project-%u any", i);
+    }
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        talk_send(writers[i].talk, "INCR counter");
+    }
+}
+
+static void expect_next_count(struct writer *writer) {
+    char expected[16];
+    snprintf(expected, sizeof expected, "%u", ++writer->acknowledged);
+    EXPECT_NEXT(expected, writer->talk);
+}
+
+/* Returns a node that is delaying writes, or NULL. */
+static struct node *continue_writing(void) {
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        if (talk_answers(writers[i].talk) > 0) {
+            expect_next_count(&writers[i]);
+            talk_send(writers[i].talk, "INCR counter");
+        }
+    }
+    for (unsigned id = 1; id <= 3; id++) {
+        if (cluster_node(id)->server->router->commit_delay.held > 0) {
+            return cluster_node(id);
+        }
+    }
+    return NULL;
+}
+
+static void finish_writing(void) {
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        expect_next_count(&writers[i]);
+        talk_send(writers[i].talk, "INCR counter");
+        expect_next_count(&writers[i]);
+    }
+}
+
+SCENARIO_SEEDS(delayed_writes_commit_when_no_more_arrive, 2) {
+    struct node *node;
+    start_writers();
+    UNTIL((node = continue_writing()) != NULL);
+    run_for_ms(2 * ROUTER_GATHER_MS);
+    EXPECT(node->server->router->commit_delay.held == 0);
+    finish_writing();
+}
+
+static void transfer_all(void *data) {
+    const struct node *node = data;
+    for (unsigned shard = 0; shard < SHARDS; shard++) {
+        (void)group_transfer(group_of(node, shard), router_now(node->server->router), 0);
+    }
+}
+
+SCENARIO_SEEDS(delayed_writes_apply_once_across_a_leader_transfer, 3) {
+    struct node *node;
+    start_writers();
+    UNTIL((node = continue_writing()) != NULL);
+    run_in_node(node, transfer_all, node);
+    UNTIL(shards_count_led(node->server->shards) == 0);
+    finish_writing();
+}

@@ -1,0 +1,67 @@
+#include "node/router/commit_delay.h"
+#include "tests/unit/test.h"
+
+enum { START_MS = 1000 };
+
+static void commit(struct commit_delay *delay, unsigned writes, unsigned shards, uint64_t now_ms) {
+    commit_delay_on_proposed(delay, (struct commit_round){writes, shards}, now_ms);
+    assert_false(commit_delay_holds(delay, 0, true, now_ms));
+}
+
+TEST(an_idle_node_and_a_single_shard_do_not_wait) {
+    struct commit_delay delay = {0};
+    assert_false(commit_delay_holds(&delay, 1, true, START_MS));
+    commit(&delay, 20, 1, START_MS);
+    assert_false(commit_delay_holds(&delay, 1, true, START_MS));
+}
+
+TEST(a_round_waits_for_most_recent_writers) {
+    struct commit_delay delay = {0};
+    commit_delay_on_proposed(&delay, (struct commit_round){12, 3}, START_MS);
+    assert_true(commit_delay_holds(&delay, 5, false, START_MS));
+    assert_true(commit_delay_holds(&delay, 8, true, START_MS));
+    assert_true(commit_delay_holds(&delay, 17, true, START_MS));
+    assert_false(commit_delay_holds(&delay, 18, true, START_MS));
+}
+
+TEST(a_full_round_does_not_wait) {
+    struct commit_delay delay = {0};
+    commit(&delay, 1000, 3, START_MS);
+    assert_true(commit_delay_holds(&delay, COMMIT_DELAY_FULL_ROUND - 1, true, START_MS));
+    assert_false(commit_delay_holds(&delay, COMMIT_DELAY_FULL_ROUND, true, START_MS));
+}
+
+TEST(the_wait_ends_even_if_the_previous_round_never_commits) {
+    struct commit_delay delay = {0};
+    commit_delay_on_proposed(&delay, (struct commit_round){12, 3}, START_MS);
+    assert_true(commit_delay_holds(&delay, 1, false, START_MS + COMMIT_DELAY_MS - 1));
+    assert_false(commit_delay_holds(&delay, 1, false, START_MS + COMMIT_DELAY_MS));
+}
+
+TEST(the_target_shrinks_when_writes_no_longer_overlap) {
+    struct commit_delay delay = {0};
+    for (unsigned writes = COMMIT_DELAY_FULL_ROUND; writes > 1; writes--) {
+        commit(&delay, writes, 2, START_MS);
+        assert_false(commit_delay_holds(&delay, writes - 1, true, START_MS));
+    }
+}
+
+/* A client alternates between a burst and one write that depends on it. Each takes 1 ms. */
+TEST(wasted_waits_take_a_small_share_of_the_time) {
+    enum { DURATION_MS = 10000 };
+    struct commit_delay delay = {0};
+    unsigned waited_ms = 0;
+    uint64_t now_ms = START_MS;
+    while (now_ms < START_MS + DURATION_MS) {
+        commit(&delay, 10, 3, now_ms++);
+        for (; commit_delay_holds(&delay, 1, true, now_ms); now_ms++) {
+            waited_ms++;
+        }
+        commit(&delay, 1, 1, now_ms++);
+    }
+    assert_in_range(waited_ms, 1, DURATION_MS / 25);
+
+    now_ms += COMMIT_DELAY_SUSPEND_MS;
+    commit(&delay, 10, 3, now_ms);
+    assert_true(commit_delay_holds(&delay, 1, true, now_ms));
+}
