@@ -3,9 +3,6 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
-/* A typical reply fits without a reallocation. */
-enum { FIRST_CAPACITY = 512 };
-
 struct output_chunk {
     struct output_chunk *next;
     struct buffer bytes;
@@ -28,7 +25,6 @@ struct buffer *output_tail(struct output *output) {
     struct output_chunk *last = output->last;
     if (last == NULL || last->is_linked || last->bytes.size >= OUTPUT_CHUNK_SIZE) {
         last = output_add(output, false);
-        buffer_reserve(&last->bytes, FIRST_CAPACITY);
     }
     return &last->bytes;
 }
