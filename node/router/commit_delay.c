@@ -16,7 +16,7 @@ static void end_wait(struct commit_delay *delay, uint64_t now_ms) {
 
 void commit_delay_on_proposed(struct commit_delay *delay, struct commit_round round,
                               uint64_t now_ms) {
-    /* A single shard batches its own writes, so a lone client of one project never waits. */
+    /* If only one shard is active, its own batching is enough. */
     bool may_wait = round.shards > 1 && now_ms >= delay->suspended_until_ms;
     delay->in_flight = round.writes;
     delay->until_ms = may_wait ? now_ms + COMMIT_DELAY_MS : 0;
@@ -32,7 +32,7 @@ bool commit_delay_holds(struct commit_delay *delay, unsigned waiting, bool is_co
         delay->in_flight = is_committed ? 0 : delay->in_flight;
     }
     if (waiting > delay->held) {
-        delay->joined_ms = now_ms;
+        delay->joined_ms = delay->held > 0 ? now_ms : 0;
     }
     bool holds = waiting > 0 && waiting < delay->target && now_ms < delay->until_ms;
     if (delay->held > 0 && !holds) {

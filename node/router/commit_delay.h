@@ -28,7 +28,7 @@ struct commit_delay {
     unsigned target;    /* the number of writes that the next round waits for */
     uint64_t until_ms;
     unsigned held;      /* the number of writes that are being delayed */
-    uint64_t joined_ms; /* when the last of them arrived */
+    uint64_t joined_ms; /* when a write last joined them, or 0 */
     unsigned penalty;
     uint64_t suspended_until_ms;
 };

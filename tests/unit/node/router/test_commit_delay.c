@@ -65,3 +65,15 @@ TEST(wasted_waits_take_a_small_share_of_the_time) {
     commit(&delay, 10, 3, now_ms);
     assert_true(commit_delay_holds(&delay, 1, true, now_ms));
 }
+
+TEST(a_short_wait_that_no_write_joins_is_wasted) {
+    struct commit_delay delay = {0};
+    unsigned waits = 0;
+    for (unsigned i = 0; i < 20; i++) {
+        uint64_t end_ms = START_MS + i * COMMIT_DELAY_MS;
+        commit(&delay, 10, 3, end_ms - COMMIT_DELAY_MS);
+        waits += commit_delay_holds(&delay, 1, true, end_ms - 1) ? 1 : 0;
+        assert_false(commit_delay_holds(&delay, 1, true, end_ms));
+    }
+    assert_in_range(waits, 1, 5);
+}
