@@ -214,6 +214,10 @@ static void stream_tidy(struct tls_stream *stream) {
     }
 }
 
+static bool has_input(const struct tls_stream *stream) {
+    return stream->taken < stream->input.size || SSL_has_pending(stream->ssl);
+}
+
 enum tls_stream_state tls_stream_shake(struct tls_stream *stream) {
     if (stream->state != TLS_STREAM_SHAKING || stream->starved) {
         return stream->state;
@@ -228,7 +232,7 @@ enum tls_stream_state tls_stream_shake(struct tls_stream *stream) {
     if (result == 1) {
         stream->state = TLS_STREAM_UP;
         /* Data may stand right behind the handshake. */
-        stream->starved = stream->taken == stream->input.size && !SSL_has_pending(stream->ssl);
+        stream->starved = !has_input(stream);
     } else {
         stream_note(stream, result);
     }
@@ -247,6 +251,10 @@ size_t tls_stream_read(struct tls_stream *stream, void *plain, size_t size) {
     int result = SSL_read(stream->ssl, plain, size < INT_MAX ? (int)size : INT_MAX);
     if (result <= 0) {
         stream_note(stream, result);
+        stream_tidy(stream);
+    } else if (!has_input(stream)) {
+        /* Another SSL_read() would allocate and wipe a 16 KiB buffer only to report the same. */
+        stream->starved = true;
         stream_tidy(stream);
     }
     return result > 0 ? (size_t)result : 0;
