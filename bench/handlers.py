@@ -29,6 +29,7 @@ def measure_handlers(directory: str, n_rounds: int) -> None:
             "the package": ["package", *ports],
             "ioredis to invoke-kv": ["ioredis", *ports],
             REFERENCE: ["redis", peer.arguments(False)[-1]],
+            "the same, shared": ["shared", peer.arguments(False)[-1]],
         }
         rounds = [
             {name: run_client(*arguments) for name, arguments in clients.items()}

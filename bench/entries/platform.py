@@ -121,19 +121,19 @@ def judge(samples: Samples, mix: str) -> bool:
     ceiling = max(ratio(name, REDIS) for name in BASELINES)
     rows = [
         (
-            f"of Redis (ceiling {ceiling:.2f})",
+            f"of Redis (target {MIXES[mix][1]}, baseline {ceiling:.2f})",
             ratio(OWN, REDIS),
             min(MIXES[mix][1], GOAL_OF_CEILING * ceiling),
         ),
         ("of that with 64 shards", ratio(MANY_SHARDS, OWN), GOAL_OF_MANY_SHARDS),
     ]
     for text, value, goal in rows:
-        say(f"{mix:18}{value:.2f} {text:26} goal {goal:.2f}: {verdict(value >= goal > 0)}")
+        say(f"{mix:18}{value:.2f} {text:37} goal {goal:.2f}: {verdict(value >= goal > 0)}")
     return all(value >= goal > 0 for _, value, goal in rows)
 
 
 def measure_commands(directory: str, options: argparse.Namespace) -> bool:
-    turns = Turns(directory, 0.5 if options.quick else 1, is_quick=True)
+    turns = Turns(directory, 0.5 if options.quick else 1, is_quick=options.quick)
     with servers(directory, options) as started:
         names = tuple(server.name for server in started)
         for count in (50,) if options.quick else (50, 500):

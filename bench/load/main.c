@@ -79,6 +79,9 @@ static void read_logins(struct load_options *options, const char *path) {
         resp_write_bulk(login, slice_of(secret));
     }
     (void)fclose(file);
+    if (options->n_logins == 0) {
+        complain("there are no logins in", path);
+    }
 }
 
 /* Returns false if the option does not concern the connections. */
@@ -235,6 +238,9 @@ int main(int argc, char **argv) {
     }
     if (optind < argc || options.n_ports == 0) {
         complain("without --port, or with more than options:", optind < argc ? argv[optind] : "");
+    }
+    if (options.n_logins > 0 && options.dialect != &dialect_redis) {
+        complain("only the Redis protocol supports", "--logins");
     }
     if (getrandom(&options.seed, sizeof options.seed, 0) != (ssize_t)sizeof options.seed) {
         complain("there are no random numbers for", "keys");

@@ -1,6 +1,6 @@
 // Runs session and rate-limit handlers for 50 projects, each of which awaits one call at a time.
 //
-//     node handlers.mjs package|ioredis|redis PORT...
+//     node handlers.mjs package|ioredis|redis|shared PORT...
 //
 // It prints the invocations per second, and the median time from connecting to the first reply.
 import { randomUUID } from 'node:crypto';
@@ -30,22 +30,30 @@ async function openPackage(projects) {
   return { kvs: projects.map((name) => store.project(name)), close: () => store.close() };
 }
 
-/** Opens a connection for each project. Redis has no projects, so a key prefix stands in for them.
+let connectionCount = 0;
+
+/** Opens a connection for each project, or one shared connection with automatic pipelining. Redis
+ * has no projects, so a key prefix stands in for them.
  * @param {string[]} projects @returns {Promise<Client>} */
 async function openIoredis(projects) {
-  const connections = projects.map(
-    (name, i) =>
+  const isShared = clientName === 'shared';
+  const connections = (isShared ? projects.slice(0, 1) : projects).map(
+    (name) =>
       new Redis({
         host: '127.0.0.1',
-        port: Number(ports[i % ports.length]),
-        ...(clientName === 'redis' ? { keyPrefix: `${name}:` } : { username: name, password: '-' }),
+        port: Number(ports[connectionCount++ % ports.length]),
+        enableAutoPipelining: isShared,
+        ...(clientName === 'ioredis' ? { username: name, password: '-' } : {}),
       }),
   );
   return {
-    kvs: connections.map((redis) => ({
-      get: async (key) => JSON.parse(await redis.get(key)),
-      set: (key, value, ttlMs) => redis.set(key, JSON.stringify(value), 'PX', ttlMs),
-    })),
+    kvs: projects.map((name, i) => {
+      const redis = connections[i % connections.length];
+      return {
+        get: async (key) => JSON.parse(await redis.get(`${name}:${key}`)),
+        set: (key, value, ttlMs) => redis.set(`${name}:${key}`, JSON.stringify(value), 'PX', ttlMs),
+      };
+    }),
     close: () => Promise.all(connections.map((redis) => redis.quit())),
   };
 }

@@ -33,6 +33,24 @@ class BenchLoadTest(ClusterTest):
         self.assertEqual(self.node.call("DBSIZE"), 1000 + new["requests"])
 
     @quick
+    def test_connections_have_their_own_projects_and_keys(self):
+        self.node = self.start_cluster(1, shards=1)[1]
+        logins = os.path.join(self.node.directory, "logins")
+        with open(logins, "w", encoding="ascii") as file:
+            file.write("one -\ntwo -\n")
+        options = ["--logins", logins, "--connections", 4, "--own-keys", "--keys", 10]
+        self.assertEqual(self._load(*options, "--fill", "--value", 1)["requests"], 40)
+        self._load(*options, "--reads", 80, "--value", 2, "--requests", 200)
+        sizes = set()
+        for project in ("one", "two"):
+            with self.node.client(project) as client:
+                self.assertEqual(client.call("DBSIZE"), 20)
+                sizes.update(map(len, client.call("MGET", *client.call("KEYS", "*"))))
+        self.assertEqual(sizes, {1, 2})
+        self.assertIn("only the Redis protocol", self._run(*options, "--rest").stderr)
+        self.assertIn("no logins", self._run("--logins", os.devnull).stderr)
+
+    @quick
     def test_a_rate_is_not_exceeded(self):
         self.node = self.start_cluster(1, shards=1)[1]
         figures = self._load("--rate", 300, "--requests", 100)
