@@ -4,12 +4,14 @@ often arrive together, which saves a third of its system calls."""
 
 import json
 import os
+import subprocess
 import time
 
 from harness.case import ClusterTest, quick
 from harness.cluster import Options
 from harness.cost import Instructions, SystemCalls
 from harness.wait import wait_for
+from test_bench_load import PROGRAM as BENCH_LOAD
 
 BOUNDS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "cost.json")
 
@@ -81,6 +83,32 @@ class CostTest(ClusterTest):
         """Of all three nodes together."""
         cluster = self.start_cluster(**CALM)
         self._judge("system calls", cluster, SystemCalls(cluster))
+
+    def test_system_calls_with_many_projects(self):
+        """Counts all three nodes under the load of `bench/run platform`."""
+        requests = 10000
+        cluster = self.start_cluster(**{**CALM, "shards": 8})
+        cluster.wait_settled()
+        logins = os.path.join(cluster.directory, "logins")
+        with open(logins, "w", encoding="ascii") as file:
+            file.writelines(f"project-{number} -\n" for number in range(50))
+        command = [BENCH_LOAD, "--logins", logins, *(f"--port={n.port}" for n in cluster.nodes)]
+        command += "--own-keys --keys 20 --value 300 --ttl 3600".split()
+
+        def load(*options):
+            subprocess.run([*command, *options], check=True, stdout=subprocess.DEVNULL, timeout=120)
+
+        def cost_of(options):
+            count, _ = SystemCalls(cluster).during(lambda: load(f"--requests={requests}", *options))
+            return count / requests
+
+        with open(BOUNDS, encoding="ascii") as file:
+            bounds = json.load(file)["system calls with 50 projects"]
+        load("--fill")
+        for name, options in {"GET": ["--get"], "80% GET": ["--reads=80"], "SET": []}.items():
+            cost = cost_of(options)
+            self.report(f"system calls per request, {name}: {cost:.2f}")
+            self.assertLessEqual(cost, bounds[name] * MARGIN, name)
 
     @quick
     def test_instructions(self):
