@@ -14,10 +14,20 @@ static void end_wait(struct commit_delay *delay, uint64_t now_ms) {
     }
 }
 
+void commit_round_add(struct commit_round *round, unsigned writes) {
+    round->writes += writes;
+    round->most_writes = writes > round->most_writes ? writes : round->most_writes;
+}
+
+/* A shard that dominates a round batches well enough alone, and its quiet neighbors must not have
+ * to wait for it. */
+static bool is_spread(struct commit_round round) {
+    return round.most_writes < COMMIT_DELAY_FULL_ROUND && 5 * round.most_writes <= 4 * round.writes;
+}
+
 void commit_delay_on_proposed(struct commit_delay *delay, struct commit_round round,
                               uint64_t now_ms) {
-    /* If only one shard is active, its own batching is enough. */
-    bool may_wait = round.shards > 1 && now_ms >= delay->suspended_until_ms;
+    bool may_wait = is_spread(round) && now_ms >= delay->suspended_until_ms;
     delay->in_flight = round.writes;
     delay->until_ms = may_wait ? now_ms + COMMIT_DELAY_MS : 0;
     delay->held = 0;

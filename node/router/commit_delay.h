@@ -19,8 +19,11 @@ enum {
 
 struct commit_round {
     unsigned writes;
-    unsigned shards;
+    unsigned most_writes; /* of one shard */
 };
+
+/* Adds the batch of one shard. */
+void commit_round_add(struct commit_round *round, unsigned writes);
 
 /* The zero value is an idle node. */
 struct commit_delay {

@@ -413,8 +413,7 @@ uint64_t router_flush(struct router *router, uint64_t now_ms) {
         }
         shard_set_remove(&router->gathering, i);
         if (lead_flush(route) && writes > 0) {
-            round.writes += writes;
-            round.shards++;
+            commit_round_add(&round, writes);
             router->round_shard = i;
             router->round_index = group_last(route->shard->group);
         }

@@ -4,7 +4,7 @@
 enum { START_MS = 1000 };
 
 static void commit(struct commit_delay *delay, unsigned writes, unsigned shards, uint64_t now_ms) {
-    commit_delay_on_proposed(delay, (struct commit_round){writes, shards}, now_ms);
+    commit_delay_on_proposed(delay, (struct commit_round){writes, writes / shards}, now_ms);
     assert_false(commit_delay_holds(delay, 0, true, now_ms));
 }
 
@@ -15,9 +15,21 @@ TEST(an_idle_node_and_a_single_shard_do_not_wait) {
     assert_false(commit_delay_holds(&delay, 1, true, START_MS));
 }
 
+TEST(a_quiet_shard_does_not_wait_for_a_busy_one) {
+    static const unsigned batches[][2] = {{10, 1}, {20, COMMIT_DELAY_FULL_ROUND}};
+    for (unsigned i = 0; i < 2; i++) {
+        struct commit_delay delay = {0};
+        struct commit_round round = {0};
+        commit_round_add(&round, batches[i][0]);
+        commit_round_add(&round, batches[i][1]);
+        commit_delay_on_proposed(&delay, round, START_MS);
+        assert_false(commit_delay_holds(&delay, 1, true, START_MS));
+    }
+}
+
 TEST(a_round_waits_for_most_recent_writers) {
     struct commit_delay delay = {0};
-    commit_delay_on_proposed(&delay, (struct commit_round){12, 3}, START_MS);
+    commit_delay_on_proposed(&delay, (struct commit_round){12, 4}, START_MS);
     assert_true(commit_delay_holds(&delay, 5, false, START_MS));
     assert_true(commit_delay_holds(&delay, 8, true, START_MS));
     assert_true(commit_delay_holds(&delay, 17, true, START_MS));
@@ -26,14 +38,14 @@ TEST(a_round_waits_for_most_recent_writers) {
 
 TEST(a_full_round_does_not_wait) {
     struct commit_delay delay = {0};
-    commit(&delay, 1000, 3, START_MS);
+    commit(&delay, 1000, 100, START_MS);
     assert_true(commit_delay_holds(&delay, COMMIT_DELAY_FULL_ROUND - 1, true, START_MS));
     assert_false(commit_delay_holds(&delay, COMMIT_DELAY_FULL_ROUND, true, START_MS));
 }
 
 TEST(the_wait_ends_even_if_the_previous_round_never_commits) {
     struct commit_delay delay = {0};
-    commit_delay_on_proposed(&delay, (struct commit_round){12, 3}, START_MS);
+    commit_delay_on_proposed(&delay, (struct commit_round){12, 4}, START_MS);
     assert_true(commit_delay_holds(&delay, 1, false, START_MS + COMMIT_DELAY_MS - 1));
     assert_false(commit_delay_holds(&delay, 1, false, START_MS + COMMIT_DELAY_MS));
 }
