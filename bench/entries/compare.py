@@ -13,7 +13,7 @@ import math
 import os
 import sys
 import time
-from typing import Iterator
+from typing import Callable, Iterator
 
 from common import give_up
 from compare.contestants import Contestant, bare, etcd, invoke_kv, redis, valkey
@@ -49,7 +49,8 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--svg", metavar="FILE", help="draws the rates there")
 
 
-STARTS = {REDIS: redis, VALKEY: valkey, ETCD: etcd, BARE: bare}
+Start = Callable[[str], contextlib.AbstractContextManager[Contestant]]
+STARTS: dict[str, Start] = {REDIS: redis, VALKEY: valkey, ETCD: etcd, BARE: bare}
 
 
 @dataclasses.dataclass(frozen=True)
