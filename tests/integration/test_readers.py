@@ -172,7 +172,20 @@ class ReadersTest(CommandLineTest):
                 file.write(" reader\n")
             status, out, err = run_server("restore", backup, "--config", node.config_path)
             self.assertEqual(status, 0, out + err)
+        # The read replica cannot complete its restore while it cannot save its progress.
+        obstacle = os.path.join(reader.data, "restore.tmp")
+        os.mkdir(obstacle)
+        for node in cluster.nodes:
             node.start()
+        wait_for(lambda: cluster[1].call("GET", "a"), "the restored cluster")
+
+        def refusal():
+            with cluster[1].client() as client:
+                text = str(client.pipeline([("CLUSTER", "ADD", 4)])[0])
+            return "node_not_connected" not in text and text
+
+        self.assertRegex(wait_for(refusal, "node 4 to connect"), r"^BUSY .*\[node_restoring")
+        os.rmdir(obstacle)
         self.succeeds(cluster, "cluster", "add", "4")
         self.assertEqual({shard["voters"] for shard in cluster[1].shards().values()}, {3})
         with reader.client() as client:

@@ -402,6 +402,10 @@ static enum error_code check_add(const struct cluster_view *view, uint64_t node,
     if (!view_node(view, node)->is_connected) {
         return REFUSE(error, REASON_NODE_NOT_CONNECTED, .node = node);
     }
+    /* Its cluster ID is provisional until the restore is complete. */
+    if (view_node(view, node)->handshake.is_restoring) {
+        return REFUSE(error, REASON_NODE_RESTORING, .node = node);
+    }
     if (cluster_id != 0 && cluster_id != view_node(view, view->self)->handshake.cluster_id) {
         return REFUSE(error, REASON_FOREIGN_NODE, .node = node);
     }
