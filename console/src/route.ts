@@ -65,6 +65,7 @@ export function usePage(): Page {
     useEffect(() => {
         const listen = (): void => setHash(location.hash);
         addEventListener("hashchange", listen);
+        listen(); // Effects run after the paint, so the address may have changed since the render.
         return () => removeEventListener("hashchange", listen);
     }, []);
     return parse(hash);

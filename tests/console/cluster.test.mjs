@@ -1,5 +1,6 @@
 // The whole way of an administrator through the console, on three nodes with an address each.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -141,24 +142,23 @@ test("what changes while the list is read is in it, with its size also after a r
     /** @type {(value?: unknown) => void} */
     let release = () => undefined;
     const released = new Promise((resolve) => (release = resolve));
-    const held = new Promise((resolve) => {
-        let has_refused = false;
-        void page.route(/\/keys\?/, async (route) => {
-            const query = new URL(route.request().url()).searchParams;
-            if (query.get("prefix") === "new" && !has_refused) {
-                has_refused = true;
-                return route.fulfill({ status: 503, json: { error: { code: "NOLEADER", message: "later" } } });
-            }
-            const response = await route.fetch();
-            if ((await response.text()).includes('"old"')) {
-                resolve(undefined);
-                await released;
-            }
-            return route.fulfill({ response });
-        });
+    const listing = new EventTarget();
+    let has_refused = false;
+    await page.route(/\/keys\?/, async (route) => {
+        const query = new URL(route.request().url()).searchParams;
+        if (query.get("prefix") === "new" && !has_refused) {
+            has_refused = true;
+            return route.fulfill({ status: 503, json: { error: { code: "NOLEADER", message: "later" } } });
+        }
+        const response = await route.fetch();
+        if ((await response.text()).includes('"old"')) {
+            listing.dispatchEvent(new Event("held"));
+            await released;
+        }
+        return route.fulfill({ response });
     });
-    await page.goto(url(1, "#/projects/racing"));
-    await held;
+    const held = once(listing, "held", { signal: AbortSignal.timeout(30_000) });
+    await Promise.all([held, page.goto(url(1, "#/projects/racing"))]);
     await page.getByRole("status").getByText("live").waitFor();
     await ask("DELETE", "key", { project: "racing", key: "old" });
     await set("racing", "new", "22");
@@ -186,7 +186,10 @@ test("no change is missed while every node in turn dies and comes back", async (
             } while (!answer?.ok);
             (await answer.json()).entries.forEach(({ key }) => told.add(key));
         });
-        return new Promise((resolve) => source.addEventListener("progress", resolve, { once: true }));
+        return new Promise((resolve, reject) => {
+            source.addEventListener("progress", resolve);
+            source.addEventListener("error", () => reject(new Error("the watch did not start")));
+        });
     });
     const keys = [];
     for (const id of [1, 2, 3]) {

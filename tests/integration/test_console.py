@@ -56,6 +56,10 @@ class Pages(unittest.TestCase):
         self.run_pages("work.test.mjs")
 
     @long
+    def test_events_at_inconvenient_moments(self):
+        self.run_pages("timing.test.mjs")
+
+    @long
     def test_what_the_first_screen_answers(self):
         self.run_pages("situations.test.mjs")
 

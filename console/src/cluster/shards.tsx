@@ -1,4 +1,4 @@
-import type { JSX } from "preact";
+import type { JSX, TargetedMouseEvent } from "preact";
 import { useState } from "preact/hooks";
 
 import type { Cluster, Replica, Shard } from "../api/types";
@@ -133,17 +133,25 @@ function worstFirst(wrong: Shard[], fine: Shard[]): Shard[] {
 /** Who leads what, and who is behind; those that need a look first. While all are fine, in one line. */
 export function Shards({ cluster }: { cluster: Cluster }): JSX.Element {
     const [all, setAll] = useState(false);
+    // A fault opens the table while it lasts. Its end must not close a table that the user opened.
+    const [is_pinned, setPinned] = useState(false);
     const nodes = cluster.nodes.map((node) => node.id);
     const wrong = cluster.shards.filter((shard) => !isFine(cluster, shard));
     const fine = cluster.shards.filter((shard) => isFine(cluster, shard));
     const are_many = cluster.shards.length > FEW;
     const ordered = are_many ? worstFirst(wrong, fine) : [...wrong, ...fine];
     const shown = all ? ordered : ordered.slice(0, are_many ? SHOWN : Math.max(SHOWN, wrong.length));
+    const toggle = (event: TargetedMouseEvent<HTMLElement>): void => {
+        const details = event.currentTarget.parentElement as HTMLDetailsElement;
+        event.preventDefault(); // The browser's own toggle would follow the render and undo it.
+        details.open = !details.open;
+        setPinned(details.open);
+    };
     return (
         <section aria-labelledby="shards">
             <h2 id="shards">Shards</h2>
-            <details class="card" open={wrong.length > 0}>
-                <summary>{summaryOf(cluster, wrong.length)}</summary>
+            <details class="card" open={is_pinned || wrong.length > 0}>
+                <summary onClick={toggle}>{summaryOf(cluster, wrong.length)}</summary>
                 <div class="scrolls" tabIndex={0} role="region" aria-label="Leaders and replicas">
                     <table class="shards">
                         <thead>

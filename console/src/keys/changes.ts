@@ -13,7 +13,7 @@ export interface Change {
 export interface Follower {
     onConnected: () => void;
     onChange: (change: Change) => void;
-    /** Some changes were missed: what was read before may be wrong. */
+    /** Changes up to now will not be reported, so the keys must be read. A read before this call could miss some. */
     onGap: () => void;
     onSilent: () => void;
 }
@@ -77,6 +77,9 @@ async function followOnce(project: string, place: Place, follower: Follower, sig
         for await (const { id, event, data } of messages(response.body ?? new ReadableStream(), hear)) {
             if (event === "progress") {
                 follower.onConnected();
+                if (place.complete === null) {
+                    follower.onGap();
+                }
                 place.complete = id;
                 place.seen = 0;
                 place.skipped = 0;
@@ -112,9 +115,11 @@ export async function follow(project: string, follower: Follower, signal: AbortS
         } catch (error) {
             if (error instanceof ApiError && error.code === "GONE") {
                 place = new Place();
-                follower.onGap();
             } else if (error instanceof ApiError && error.status >= 400 && error.status < 500 && error.status !== 429) {
                 follower.onSilent();
+                if (place.complete === null) {
+                    follower.onGap();
+                }
                 return;
             }
         }

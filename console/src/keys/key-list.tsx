@@ -63,12 +63,12 @@ function makeTree(
     });
 }
 
-/** A tree that redraws who uses it. `round` makes it anew. */
+/** Returns a tree that redraws its user. A new `round` reloads it, and nothing is read while `round` is null. */
 export function useTree(
     project: string,
     filter: string,
     delimiter: string,
-    round: number,
+    round: number | null,
     chosen: Bytes | null,
 ): Tree {
     const [, draw] = useReducer<number, undefined>((count) => count + 1, 0);
@@ -81,6 +81,9 @@ export function useTree(
     before.current = { view, tree };
     const chosen_id = chosen === null ? null : toQuery(chosen);
     useEffect(() => {
+        if (round === null) {
+            return;
+        }
         const is_read = tree.root.state === "idle" ? Promise.resolve() : tree.more(tree.root);
         void is_read.then(() => (chosen === null ? undefined : tree.reveal(chosen)));
     }, [tree, chosen_id]);

@@ -1,6 +1,6 @@
 /** The keys of a project on the left, one of them on the right. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 
 import type { Bytes } from "../api/bytes";
 import { get } from "../api/client";
@@ -8,7 +8,7 @@ import type { Project, Session } from "../api/types";
 import { ProjectHead } from "../projects/project-head";
 import { go, link, type Shown } from "../route";
 import { useLoaded, useSettled, useTitle } from "../ui/hooks";
-import { Empty, Failure, Icon } from "../ui/parts";
+import { Empty, Failure, Icon, Waiting } from "../ui/parts";
 import { ChangesView } from "./changes-view";
 import { NewKey } from "./editor";
 import { DeleteMany } from "./delete-many";
@@ -18,6 +18,8 @@ import { Export, Import } from "./transfer";
 import { type Live, useChanges } from "./use-changes";
 
 const EVERY_MS = 5000;
+/** The first read waits this long for the watch. If the watch starts later, the keys are read again. */
+const WATCH_START_MS = 1000;
 const DELIMITERS = [
     [":", "Group by :"],
     ["/", "Group by /"],
@@ -31,7 +33,7 @@ function Beside(props: {
     session: Session;
     live: Live;
     is_on: boolean;
-    round: number;
+    round: number | null;
 }): JSX.Element {
     const { project, shown, live } = props;
     const close = (): void => go({ name: "keys", project });
@@ -41,7 +43,9 @@ function Beside(props: {
         );
     }
     if (typeof shown === "object") {
-        return (
+        return props.round === null ? (
+            <Waiting />
+        ) : (
             <KeyPanel
                 project={project}
                 name={shown.key}
@@ -104,12 +108,16 @@ export function KeysPage(props: { name: string; shown: Shown | undefined; sessio
     const project = useLoaded(name, (signal) => get<Project>("project", { name }, { signal }), EVERY_MS);
     const [filter, setFilter] = useState("");
     const [delimiter, setDelimiter] = useState<string>(":");
-    const [round, setRound] = useState(0);
+    const [round, setRound] = useState<number | null>(null);
     const [is_on, setOn] = useState(true);
     const [dialog, setDialog] = useState<"import" | "export" | "delete" | null>(null);
     const [folder, setFolder] = useState<Bytes | null>(null);
     const settled = useSettled(filter.trim());
-    const reread = (): void => setRound((count) => count + 1);
+    const reread = (): void => setRound((count) => (count === null ? 0 : count + 1));
+    useEffect(() => {
+        const timer = setTimeout(() => setRound((count) => count ?? 0), WATCH_START_MS);
+        return () => clearTimeout(timer);
+    }, []);
     const chosen = typeof shown === "object" ? shown.key : null;
     const tree = useTree(name, settled, delimiter, round, chosen);
     const live = useChanges({ project: name, is_on, tree, chosen, reread });

@@ -17,8 +17,8 @@ export interface Live {
     of_chosen: Change | null;
 }
 
-/** Not while the page is out of sight, since that costs a connection of the node. When it listens again,
- * `reread` is called, as after a gap. */
+/** A hidden page does not watch, because that occupies a connection. `reread` is called whenever a watch starts
+ * without resuming an earlier one. */
 export function useChanges(options: {
     project: string;
     is_on: boolean;
@@ -33,20 +33,15 @@ export function useChanges(options: {
     useEffect(() => {
         const listen = (): void => setHidden(document.hidden);
         document.addEventListener("visibilitychange", listen);
+        listen(); // The visibility may have changed since the render.
         return () => document.removeEventListener("visibilitychange", listen);
     }, []);
-    const was_off = useRef(false);
     const { project, is_on } = options;
 
     useEffect(() => {
         if (!is_on || is_hidden) {
-            was_off.current = true;
             setLive((before) => ({ ...before, is_connected: false }));
             return undefined;
-        }
-        if (was_off.current) {
-            was_off.current = false;
-            latest.current.reread();
         }
         let waiting: Change[] = [];
         const tell = (): void => {
