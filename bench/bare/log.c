@@ -43,7 +43,8 @@ static void *run_thread(void *data) {
 }
 
 struct bare_log *bare_log_open(const char *directory, unsigned node, bool has_thread) {
-    static const uint8_t zeros[MIB];
+    /* The server preallocates with writes of this size too. It affects the cost of later syncs. */
+    static const uint8_t zeros[64 * KIB];
     struct bare_log *log = mem_zalloc(1, sizeof *log);
     char path[PATH_MAX];
     pthread_t thread;
@@ -51,7 +52,7 @@ struct bare_log *bare_log_open(const char *directory, unsigned node, bool has_th
     log->file = open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     log->has_thread = has_thread;
     log->finished = eventfd(0, EFD_CLOEXEC);
-    for (unsigned i = 0; i < LOG_MIB; i++) {
+    for (size_t size = 0; size < LOG_MIB * MIB; size += sizeof zeros) {
         if (log->file < 0 || write(log->file, zeros, sizeof zeros) != (ssize_t)sizeof zeros) {
             bare_fail(path);
         }
