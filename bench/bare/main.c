@@ -109,7 +109,9 @@ static uint16_t parse_number(const char *text) {
 int main(int argc, char **argv) {
     static const uint8_t value[UINT16_MAX];
     bool is_long = argc == 7;
-    if (argc != 3 && !is_long) {
+    const char *mode = is_long ? argv[4] : "inline";
+    bool has_thread = strcmp(mode, "thread") == 0;
+    if ((argc != 3 && !is_long) || (!has_thread && strcmp(mode, "inline") != 0)) {
         usage();
     }
     const uint16_t ports[NODES] = {parse_number(argv[1]), is_long ? parse_number(argv[5]) : 0,
@@ -118,6 +120,6 @@ int main(int argc, char **argv) {
     int links[NODES][NODES];
     connect_nodes(links);
     unsigned self = fork_nodes();
-    struct bare_log *log = bare_log_open(argv[2], self, is_long && strcmp(argv[4], "thread") == 0);
+    struct bare_log *log = bare_log_open(argv[2], self, has_thread);
     bare_node_run(self, bare_listen(ports[self]), links[self], log, slice_make(value, value_size));
 }

@@ -195,7 +195,8 @@ static size_t read_requests(int client, struct slice in) {
     struct error error;
     uint64_t count = 0;
     size_t used = 0;
-    if (dialect_redis.take(in, &used, &count, NULL, &error) != ERROR_NONE || count == 0) {
+    if (in.size <= COMMAND_AT ||
+        dialect_redis.take(in, &used, &count, NULL, &error) != ERROR_NONE || count == 0) {
         return 0;
     }
     enum kind kind = in.data[COMMAND_AT] == 'G' ? READ : WRITE;

@@ -53,7 +53,7 @@ static void ask_api(struct buffer *out, const struct request *request) {
 /* Returns 0 if the response is incomplete. The server sends Content-Length as the last header. */
 static size_t response_size(struct slice in) {
     const char *start = (const char *)in.data;
-    const char *end = memmem(start, in.size, "\r\n\r\n", 4);
+    const char *end = in.size > 0 ? memmem(start, in.size, "\r\n\r\n", 4) : NULL;
     const char *length = end != NULL ? memrchr(start, ' ', (size_t)(end - start)) : NULL;
     size_t size = length != NULL ? (size_t)(end - start) + 4 + strtoul(length, NULL, 10) : 0;
     return size <= in.size ? size : 0;

@@ -62,13 +62,23 @@ static void put_waitaof(struct buffer *out) {
 static const char *disk; /* NULL: nobody asks */
 
 static void read_logins(struct load_options *options, const char *path) {
-    char project[256];
-    char secret[256];
+    char *line = NULL;
+    size_t capacity = 0;
     FILE *file = fopen(path, "re");
     if (file == NULL) {
         complain("cannot open", path);
     }
-    while (fscanf(file, "%255s %255s", project, secret) == 2) {
+    while (getline(&line, &capacity, file) >= 0) {
+        static const char blanks[] = " \t\r\n";
+        char *rest = NULL;
+        const char *project = strtok_r(line, blanks, &rest);
+        if (project == NULL) {
+            continue;
+        }
+        const char *secret = strtok_r(NULL, blanks, &rest);
+        if (secret == NULL || strtok_r(NULL, blanks, &rest) != NULL) {
+            complain("each line must have the form PROJECT SECRET in", path);
+        }
         if (options->n_logins == LOAD_LOGINS_MAX) {
             complain("there are more than 1024 logins in", path);
         }
@@ -78,6 +88,7 @@ static void read_logins(struct load_options *options, const char *path) {
         resp_write_bulk(login, slice_of(project));
         resp_write_bulk(login, slice_of(secret));
     }
+    free(line);
     (void)fclose(file);
     if (options->n_logins == 0) {
         complain("there are no logins in", path);

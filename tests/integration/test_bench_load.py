@@ -37,7 +37,7 @@ class BenchLoadTest(ClusterTest):
         self.node = self.start_cluster(1, shards=1)[1]
         logins = os.path.join(self.node.directory, "logins")
         with open(logins, "w", encoding="ascii") as file:
-            file.write("one -\ntwo -\n")
+            file.write("one -\r\n\ntwo -")
         options = ["--logins", logins, "--connections", 4, "--own-keys", "--keys", 10]
         self.assertEqual(self._load(*options, "--fill", "--value", 1)["requests"], 40)
         self._load(*options, "--reads", 80, "--value", 2, "--requests", 200)
@@ -49,6 +49,10 @@ class BenchLoadTest(ClusterTest):
         self.assertEqual(sizes, {1, 2})
         self.assertIn("only the Redis protocol", self._run(*options, "--rest").stderr)
         self.assertIn("no logins", self._run("--logins", os.devnull).stderr)
+        for text in ("one -\ntwo", "one\ntwo\n", "one - two -\n"):
+            with open(logins, "w", encoding="ascii") as file:
+                file.write(text)
+            self.assertIn("PROJECT SECRET", self._run(*options).stderr)
 
     @quick
     def test_a_rate_is_not_exceeded(self):
