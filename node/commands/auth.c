@@ -30,6 +30,9 @@ struct auth_step {
 /* Somebody may have given the secret in the place of the name. */
 static bool may_be_secret(const struct credentials *credentials, struct slice user) {
     static const char prefix[] = "ikv_";
+    if (user.size == 0) {
+        return false;
+    }
     bool is_token =
         user.size >= sizeof prefix - 1 && memcmp(user.data, prefix, sizeof prefix - 1) == 0;
     return is_token ||

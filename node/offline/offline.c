@@ -316,7 +316,7 @@ int offline_restore(const struct source_wish *wish, uint64_t versions_above,
     struct restore_floor floor = {.index = versions_above};
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
     struct error error = {0};
-    struct layout layout;
+    struct layout layout = {0};
     char scratch[CONFIG_PATH_SIZE + 16];
     int lock = -1;
     bool is_backup = wish->until == NULL && source_is_backup(wish->place);
