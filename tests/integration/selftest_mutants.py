@@ -2,7 +2,9 @@
 
 import os
 import sys
+import tempfile
 import unittest
+from unittest import mock
 
 from harness.cluster import ROOT
 
@@ -14,6 +16,13 @@ from bugs import CAUGHT, INCONCLUSIVE, SURVIVED, run_test  # noqa: E402
 class VerdictTest(unittest.TestCase):
     def test_a_timeout_does_not_catch_a_mutant(self):
         self.assertEqual(run_test(["sleep", "600"], 0.01).outcome, INCONCLUSIVE)
+
+    def test_the_results_of_a_mutant_are_not_counted_for_the_stage(self):
+        command = [os.path.join(ROOT, "build/tests/sim/sim"), "--list", os.devnull]
+        with tempfile.TemporaryDirectory() as directory:
+            with mock.patch.dict(os.environ, COUNTS=os.path.join(directory, "counts")):
+                self.assertEqual(run_test(command).outcome, SURVIVED)
+            self.assertEqual(os.listdir(directory), [])
 
     def test_only_a_failed_check_catches_a_mutant(self):
         for output, status, outcome in (

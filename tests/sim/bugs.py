@@ -626,8 +626,10 @@ class Verdict(NamedTuple):
 
 def run_test(command: list[str], timeout_s: float | None = None) -> Verdict:
     """Only a failure that the test reports catches a mutant. A timeout proves nothing."""
+    # The simulator writes its failures to $COUNTS, where they would fail the calling soak stage.
+    env = {name: value for name, value in os.environ.items() if name != "COUNTS"}
     try:
-        result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=env,
                                 text=True, errors="replace", timeout=timeout_s, check=False)
     except subprocess.TimeoutExpired:
         return Verdict(INCONCLUSIVE, f"the test timed out after {timeout_s} s")
