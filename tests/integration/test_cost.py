@@ -7,7 +7,7 @@ import os
 import subprocess
 import time
 
-from harness.case import ClusterTest, quick
+from harness.case import ClusterTest, alone, quick
 from harness.cluster import Options
 from harness.cost import Instructions, SystemCalls
 from harness.wait import wait_for
@@ -84,8 +84,10 @@ class CostTest(ClusterTest):
         cluster = self.start_cluster(**CALM)
         self._judge("system calls", cluster, SystemCalls(cluster))
 
+    @alone
     def test_system_calls_with_many_projects(self):
-        """Counts all three nodes under the load of `bench/run platform`."""
+        """Counts all three nodes under the load of `bench/run platform`. The count depends on the
+        size of the batches, and therefore on how the nodes and the clients are scheduled."""
         requests = 10000
         cluster = self.start_cluster(**{**CALM, "shards": 8})
         cluster.wait_settled()
