@@ -1,11 +1,11 @@
-/* As much of gRPC as a call of etcdserverpb.KV/Put needs. Each request is a stream of its own:
+/* The subset of gRPC that the Put and Range calls of etcdserverpb.KV need. Each request is one
+ * stream with two frames:
  *
  *     HEADERS  the call, without HPACK's dynamic table or Huffman codes (RFC 7541, 6.1 and 6.2.2)
- *     DATA     u8 0, u32 big-endian size, PutRequest {bytes key = 1; bytes value = 2}; ends the
- * stream
+ *     DATA     u8 0, u32 big-endian size, {bytes key = 1; bytes value = 2, only in a Put}
  *
- * and so is its answer: HEADERS, DATA, HEADERS that end the stream. A refusal has no DATA: the load
- * waits for its answer in vain, and says so. */
+ * A reply consists of HEADERS, DATA and trailers. An error is a single HEADERS frame. Range is
+ * linearizable by default. */
 #include "bench/load/dialect.h"
 
 /* A frame of HTTP/2 (RFC 9113, 4.1): u24 size, u8 type, u8 flags, u32 stream, payload. */
@@ -25,6 +25,12 @@ enum {
 
 /* All that a connection receives: no more is granted later. */
 enum { WINDOW_GRANTED = 0x7fffffff - 65535 };
+
+enum { HPACK_STATUS_200 = 0x88, GRPC_PREFIX = 5 };
+
+/* Client streams have odd, increasing IDs. This bit marks reads, so that a reply can be checked
+ * without remembering its request. */
+enum { STREAM_IS_READ = 2 };
 
 static void put_big(struct buffer *out, uint32_t value, unsigned bytes) {
     for (unsigned i = bytes; i > 0; i--) {
@@ -56,9 +62,9 @@ static void put_field(struct buffer *out, const char *index, const char *value) 
     buffer_append_slice(out, slice_of(value));
 }
 
-static void put_call(struct buffer *out) {
+static void put_call(struct buffer *out, bool is_get) {
     buffer_append_slice(out, slice_of("\x83\x86")); /* :method POST, :scheme http */
-    put_field(out, "\x04", "/etcdserverpb.KV/Put");
+    put_field(out, "\x04", is_get ? "/etcdserverpb.KV/Range" : "/etcdserverpb.KV/Put");
     put_field(out, "\x01", "localhost");
     put_field(out, "\x0f\x10", "application/grpc");
     buffer_put_u8(out, 0); /* a name of its own */
@@ -87,10 +93,10 @@ static void set_big(struct buffer *out, size_t place, unsigned bytes, size_t sta
 }
 
 static void ask(struct buffer *out, const struct request *request) {
-    uint32_t stream = 2 * request->number + 1;
+    uint32_t stream = 4 * request->number + 1 + (request->is_get ? STREAM_IS_READ : 0);
     size_t at = out->size;
     put_frame_head(out, 0, FRAME_HEADERS, FLAG_END_HEADERS, stream);
-    put_call(out);
+    put_call(out, request->is_get);
     set_big(out, at, 3, at + FRAME_HEAD);
 
     at = out->size;
@@ -99,7 +105,9 @@ static void ask(struct buffer *out, const struct request *request) {
     put_big(out, 0, 4);
     size_t message = out->size;
     put_field_bytes(out, 1, slice_make(request->key, KEY_SIZE));
-    put_field_bytes(out, 2, request->value);
+    if (!request->is_get) {
+        put_field_bytes(out, 2, request->value);
+    }
     set_big(out, message - 4, 4, message);
     set_big(out, at, 3, at + FRAME_HEAD);
 }
@@ -107,6 +115,7 @@ static void ask(struct buffer *out, const struct request *request) {
 struct frame {
     uint8_t type;
     uint8_t flags;
+    bool is_read;
     struct slice payload;
 };
 
@@ -118,6 +127,7 @@ static bool next_frame(struct slice in, struct frame *frame, size_t *size) {
     *size = FRAME_HEAD + payload;
     frame->type = in.data[3];
     frame->flags = in.data[4];
+    frame->is_read = (in.data[8] & STREAM_IS_READ) != 0;
     frame->payload = slice_make(in.data + FRAME_HEAD, payload);
     return in.size >= *size;
 }
@@ -130,6 +140,18 @@ static void answer_settings_or_ping(const struct frame *frame, struct buffer *ou
     }
 }
 
+/* Trailers also end a stream, but have no HTTP status. */
+static bool is_rejection(const struct frame *frame) {
+    return (frame->flags & FLAG_END_STREAM) != 0 && frame->payload.size > 0 &&
+           frame->payload.data[0] == HPACK_STATUS_200;
+}
+
+/* A RangeResponse without a match has only its header field: a tag, a size byte and the header. */
+static bool has_match(struct slice reply) {
+    size_t header = GRPC_PREFIX + 2;
+    return reply.size > header && reply.size > header + reply.data[header - 1];
+}
+
 static enum error_code take(struct slice in, size_t *used, uint64_t *n, struct buffer *out,
                             struct error *error) {
     struct frame frame;
@@ -139,7 +161,15 @@ static enum error_code take(struct slice in, size_t *used, uint64_t *n, struct b
         *used += size;
         switch (frame.type) {
         case FRAME_DATA:
+            if (frame.is_read && !has_match(frame.payload)) {
+                return error_set(error, ERROR_GENERIC, "etcd did not find a key");
+            }
             ++*n;
+            break;
+        case FRAME_HEADERS:
+            if (is_rejection(&frame)) {
+                return error_set(error, ERROR_GENERIC, "etcd rejected a request");
+            }
             break;
         case FRAME_SETTINGS:
         case FRAME_PING:

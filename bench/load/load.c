@@ -10,7 +10,7 @@
 
 enum { EVENTS = 256 };
 
-/* A server that says nothing for so long has lost a request, or refused it in silence. */
+/* A server that does not reply within this time has lost a request. */
 static const uint64_t silence_max_ns = UINT64_C(20000000000);
 
 struct connection {
@@ -253,7 +253,7 @@ static enum error_code run_connected(struct load *load, struct error *error) {
             }
         }
         if (load->n_busy > 0 && now_ns() > load->heard_ns + silence_max_ns) {
-            return error_set(error, ERROR_GENERIC, "the server has stopped to answer");
+            return error_set(error, ERROR_GENERIC, "the server stopped responding");
         }
     }
     load->figures->elapsed_ns = load->heard_ns - load->started_ns;

@@ -31,7 +31,7 @@ static const char usage[] =
     "  --fill            each key once, in no order\n"
     "  --new             keys that nobody has used\n"
     "  --value BYTES     size of the values (100)\n"
-    "  --ttl SECONDS     of SETs\n"
+    "  --ttl SECONDS     the TTL of SETs; only RESP sends it\n"
     "  --waitaof         WAITAOF 1 1 behind each batch: on disk here and on one replica\n"
     "  --milliseconds N  how long (1000); --fill ends with the last key\n"
     "  --requests N      so many, however long it takes\n"

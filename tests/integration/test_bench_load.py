@@ -3,9 +3,13 @@
 import json
 import os
 import subprocess
+import tempfile
+import urllib.request
 
 from harness.case import ClusterTest, big, quick
-from harness.cluster import ROOT
+from harness.cluster import ROOT, free_port
+from harness.server import end_with_parent
+from harness.wait import wait_for
 
 PROGRAM = os.path.join(ROOT, "build/bench/load/bench-load")
 
@@ -79,3 +83,49 @@ class BenchLoadTest(ClusterTest):
             result = self._run(*options)
             self.assertEqual(result.returncode, 1)
             self.assertRegex(result.stderr, f"the server says: {reason}")
+
+
+class EtcdLoadTest(ClusterTest):
+    def setUp(self):
+        super().setUp()
+        self.port = free_port()
+        self.url = f"http://127.0.0.1:{self.port}"
+        directory = self.enterContext(tempfile.TemporaryDirectory())
+        process = subprocess.Popen(
+            ["etcd", "--data-dir", directory, "--max-request-bytes", "500",
+             "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
+             "--listen-peer-urls", f"http://127.0.0.1:{free_port()}"],
+            stderr=subprocess.DEVNULL,
+            preexec_fn=end_with_parent,
+        )
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        wait_for(self._revision, "etcd to serve")
+
+    def _revision(self):
+        with urllib.request.urlopen(f"{self.url}/v3/maintenance/status", b"{}", 30) as response:
+            return int(json.load(response)["header"]["revision"])
+
+    def _run(self, options):
+        command = [PROGRAM, "--etcd", f"--port={self.port}", "--keys=10", *options.split()]
+        return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+
+    def _count_writes(self, options):
+        before = self._revision()
+        result = self._run(options)
+        self.assertEqual(result.returncode, 0, result.stderr)
+        return self._revision() - before
+
+    @quick
+    def test_reads_do_not_write(self):
+        self.assertEqual(self._count_writes("--fill --value 300"), 10)
+        self.assertEqual(self._count_writes("--get --requests 200 --pipeline 4"), 0)
+        self.assertIn(self._count_writes("--reads 80 --requests 500"), range(50, 150))
+
+    @quick
+    def test_missing_keys_and_rejected_requests_are_errors(self):
+        for options, reason in (("--get", "did not find a key"), ("--value 1000", "rejected")):
+            with self.subTest(options):
+                result = self._run(f"{options} --requests 1")
+                self.assertEqual(result.returncode, 1)
+                self.assertIn(reason, result.stderr)
