@@ -49,15 +49,15 @@ def load(contestant: Contestant, *options: str, through_follower: bool = False) 
     return figures
 
 
-def fill(contestant: Contestant, keys: int = KEYS) -> None:
+def fill(contestant: Contestant, options: str = f"--pipeline 16 --keys {KEYS}") -> None:
     """Each key has a value, so that each GET finds one."""
     for _ in range(FILL_ATTEMPTS):
         try:
-            load(contestant, "--fill", "--pipeline", "16", "--keys", str(keys))
+            load(contestant, "--fill", *options.split())
             return
         except Failed as error:
-            reason = error
-    give_up(f"cannot set the keys: {reason}")
+            say(f"loading the keys failed: {error}")
+    give_up(f"cannot load the keys into {contestant.name}")
 
 
 def warm_up(contestant: Contestant) -> None:

@@ -13,7 +13,7 @@ from compare.contestants import Contestant, bare, etcd, redis, valkey
 from compare.figures import Samples, median, middle_half, ratios
 from compare.picture import draw
 from compare.precedence import before_others
-from compare.turns import Turns, load, rest
+from compare.turns import Turns, fill, rest
 from compare.works import AGAINST, ETCD, OWN, REDIS, VALKEY, Work
 from entries.compare import find_other
 from handlers import measure_handlers
@@ -143,7 +143,7 @@ def measure_commands(directory: str, options: argparse.Namespace) -> bool:
                 for mix, (words, _) in MIXES.items()
             ]
             for server in started:
-                load(server, *shared.split(), "--fill", "--pipeline", "4")
+                fill(server, shared)
             rest(started)
             turns.run(started, works, options.rounds, deadline=float("inf"))
             for work in works:
