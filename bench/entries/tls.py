@@ -1,5 +1,5 @@
 """GET and SET with and without TLS, for clients and between nodes: three nodes on this machine, 50
-connections, without and with pipelining.
+connections to a follower, without and with pipelining.
 
 Client, nodes and their encryption share the processors of this machine.
 """
@@ -7,6 +7,9 @@ Client, nodes and their encryption share the processors of this machine.
 import argparse
 
 from common import redis_benchmark, say, serving
+from compare.contestants import Contestant
+from compare.turns import fill
+from compare.works import KEYS, OWN
 
 GOAL = 0.6  # of the rate in plaintext, without pipelining
 
@@ -20,10 +23,14 @@ def rates(directory: str, has_tls: bool, requests: int) -> dict[tuple[str, int],
     found = {}
     with serving(directory, has_tls=has_tls) as cluster:
         words = ["--tls", "--cacert", cluster.certificate("ca.pem")] if has_tls else []
+        leader = cluster.leader_of()
+        # A GET of a missing key would count as a success, and has no value to encrypt.
+        fill(Contestant(OWN, [], f"--port={leader.port}", *(["--tls"] if has_tls else [])))
+        port = cluster.others(leader)[0].port
         for depth in (1, 16):
             count = requests * (1 if depth == 1 else 4)
             more = ["-P", str(depth), "-t", "set,get", *words]
-            for test, figures in redis_benchmark(cluster[1].port, 50, 100000, count, *more).items():
+            for test, figures in redis_benchmark(port, 50, KEYS, count, *more).items():
                 found[test, depth] = figures.rate
     return found
 

@@ -81,7 +81,9 @@ async function measure(call, total) {
 
 const { set, get, end } = await clients[client]();
 await measure(set, KEYS); // every key is there, and the code is warm
-await measure(get, KEYS);
+await measure(async (key) => {
+  if ((await get(key))?.text !== value.text) throw new Error(`${key} has the wrong value`);
+}, KEYS);
 const figures = { set: await measure(set, calls), get: await measure(get, calls * 2) };
 await end();
 console.log(JSON.stringify(figures));
