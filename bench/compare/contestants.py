@@ -15,6 +15,7 @@ from common import (
     etcdctl,
     free_ports,
     lift_quota,
+    processor_seconds,
     serving,
     wait_until,
 )
@@ -38,13 +39,25 @@ class Contestant:
         return self._arguments
 
     def cpu_s(self) -> float:
-        """Processor time of all its processes so far, with that of children which have ended."""
-        return sum(_cpu_s(pid) for pid in self.pids)
+        """Processor time of all its processes and their children so far."""
+        return sum(self._children_cpu_s(pid) + _cpu_s(pid) for pid in self.pids)
+
+    def _children_cpu_s(self, pid: int) -> float:
+        """Redis and Valkey rewrite their log in a child process, which can exit at any time."""
+        try:
+            return processor_seconds([child for child in _children(pid) if child not in self.pids])
+        except (FileNotFoundError, ProcessLookupError):
+            return 0
 
     def switches(self) -> int:
         """Context switches so far, of threads that had to wait. Those that others forced on them
         tell of the machine."""
         return sum(_switches(pid) for pid in self.pids)
+
+
+def _children(pid: int) -> list[int]:
+    with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as file:
+        return [int(child) for child in file.read().split()]
 
 
 def _cpu_s(pid: int) -> float:
@@ -144,7 +157,7 @@ def _replicas_sync(port: int) -> bool:
     return _redis_cli(port, "INFO", "replication").count("state=online") == 2
 
 
-def _leads(port: int) -> bool:
+def is_etcd_leader(port: int) -> bool:
     """Of "endpoint, id, version, size, whether it leads, ..."."""
     fields = etcdctl(f"http://127.0.0.1:{port}", "endpoint", "status").stdout.split(", ")
     return len(fields) > 4 and fields[4] == "true"
@@ -153,7 +166,7 @@ def _leads(port: int) -> bool:
 @contextlib.contextmanager
 def etcd(directory: str, any_member: bool = False) -> Iterator[Contestant]:
     with ThreeMembers(directory) as members:
-        ports = [f"--port={port}" for port in members.clients if any_member or _leads(port)]
+        ports = [f"--port={port}" for port in members.clients if any_member or is_etcd_leader(port)]
         yield Contestant(ETCD, _pids(members.processes), *ports, "--etcd")
 
 
@@ -179,9 +192,7 @@ def bare(
         processes.start("bare", [f"{ROOT}/build/bench/bare/bench-bare", *map(str, arguments)])
         wait_until(lambda: all(map(_serves, ports)), "bench-bare to serve")
         leader = processes.running[0].pid
-        with open(f"/proc/{leader}/task/{leader}/children", encoding="ascii") as file:
-            followers = [int(pid) for pid in file.read().split()]
         used = [f"--port={port}" for port in (ports if logins else ports[:1])]
-        yield Contestant(name, [leader, *followers], *used, *logins)
+        yield Contestant(name, [leader, *_children(leader)], *used, *logins)
     finally:
         processes.stop()

@@ -203,6 +203,13 @@ class Turns:
             sample = {}
         self._note(work.key, contestant.name, sample)
 
+    def check_complete(self) -> bool:
+        """A failed turn has no sample, so the goals alone would not reveal it."""
+        failed = sum(each.count({}) for work in self.samples.values() for each in work.values())
+        if failed:
+            say(f"The results are incomplete. Failed turns: {failed}")
+        return failed == 0
+
     def _round(self, everybody: Sequence[Contestant], works: Sequence[Work], number: int) -> None:
         """Each work by all who do it, one right after the other; every other round backwards."""
         for work in works:

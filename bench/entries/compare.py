@@ -110,10 +110,8 @@ def measure_turns(turns: Turns, options: argparse.Namespace, against: str | None
     with everybody(turns.directory, against, works) as started:
         turns.samples.update(measure_idle(started, length.idle_s))
         for contestant in started:
-            # To some a new value is the same as a first one.
-            if contestant.name not in (ETCD, BARE):
-                fill(contestant)
-                warm_up(contestant)
+            fill(contestant)
+            warm_up(contestant)
         rest(started)
         turns.run(started, works, options.rounds or length.rounds, deadline)
 
@@ -155,4 +153,4 @@ def measure(directory: str, options: argparse.Namespace) -> bool:
         measure_turns(turns, options, against)
         if options.long:
             measure_long(turns)
-    return report(turns.samples, options)
+    return all([report(turns.samples, options), turns.check_complete()])

@@ -9,6 +9,7 @@ import subprocess
 
 from common import Figures, Processes, ThreeMembers, free_ports, give_up, say, serving, verdict
 from common import wait_until
+from compare.contestants import is_etcd_leader
 from entries.nodejs import call, prepare, show
 
 GOAL = 3.0  # times the rate of kv.set to that of either
@@ -78,7 +79,7 @@ def measure(directory: str, options: argparse.Namespace) -> bool:
     finally:
         postgres.processes.stop()
     with ThreeMembers(os.path.join(directory, "etcd")) as etcd:
-        run("@keyv/etcd", etcd.clients[0])
+        run("@keyv/etcd", next(filter(is_etcd_leader, etcd.clients)))
     return report(rounds)
 
 

@@ -152,7 +152,7 @@ def measure_commands(directory: str, options: argparse.Namespace) -> bool:
         with open(options.svg, "w", encoding="utf-8") as file:
             file.write(draw(turns.samples, [(title(mix, 50), title(mix, 50)) for mix in MIXES]))
     say("")
-    return all([judge(turns.samples, mix) for mix in MIXES])
+    return all([judge(turns.samples, mix) for mix in MIXES] + [turns.check_complete()])
 
 
 def measure(directory: str, options: argparse.Namespace) -> bool:
