@@ -29,6 +29,12 @@ enum error_code database_error(const struct database *database, int rc, struct e
                          "%s is corrupt: its schema or header is invalid; see docs/corruption.md",
                          database->path);
     }
+    /* Callers pass this code only when a query that must return a row has returned none. */
+    if (primary == SQLITE_DONE) {
+        return error_set(error, ERROR_CORRUPT,
+                         "%s is corrupt: a required row is missing; see docs/corruption.md",
+                         database->path);
+    }
     if (primary == SQLITE_BUSY || primary == SQLITE_LOCKED) {
         return error_set(error, ERROR_LOCKED, "%s is in use by another process", database->path);
     }

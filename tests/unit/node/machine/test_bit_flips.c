@@ -3,6 +3,7 @@
  *
  * IKV_TEST_SEED and FLIPS (for each file) select another or a longer run. */
 #include "base/prng.h"
+#include "node/lsm/file/database.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
 #include "os/files.h"
@@ -278,4 +279,15 @@ TEST_WITH(in_a_legacy_file_that_only_holds_values, setup_shard, teardown) {
         assert_int_equal(machine_save_manifest(f.machine, NULL), ERROR_NONE);
     }
     flip_in_files("-values-0");
+}
+
+/* Few flips make a query return nothing, so the default seed does not cover this result. */
+TEST(a_missing_required_row_is_corruption) {
+    char path[] = ":memory:";
+    struct database database = {.path = path};
+    int64_t number = 0;
+    assert_int_equal(sqlite3_open(path, &database.handle), SQLITE_OK);
+    enum error_code code = database_query(&database, "SELECT 1 WHERE 0", &number, NULL);
+    assert_int_equal(sqlite3_close(database.handle), SQLITE_OK);
+    assert_int_equal(code, ERROR_CORRUPT);
 }
