@@ -1,5 +1,7 @@
 /* Exports, verifies and links the files of one version while the shard continues. */
+#include <errno.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/threshold.h"
 #include "node/lsm/iterator/merging_iterator.h"
@@ -286,6 +288,9 @@ enum error_code lsm_snapshot_share(struct lsm_snapshot *snapshot, const char *pa
         char *from = lsm_file_path(snapshot->lsm, parts.items[i].kind, parts.items[i].number);
         char *to = bundle_path(path, parts.items[i].kind, parts.items[i].number);
         code = files_share(from, to, error);
+        if (code == ERROR_IO && access(from, F_OK) != 0) {
+            code = database_read_error(from, errno, error);
+        }
         mem_free(from);
         mem_free(to);
     }

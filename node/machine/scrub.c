@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -15,18 +14,11 @@ bool machine_verifies_reads(struct machine *machine) {
     return !lsm_has_legacy_rows(machine->lsm);
 }
 
-static enum error_code unreadable(const char *path, int number, struct error *error) {
-    /* File systems report their own checksum failures as EIO, EBADMSG or EUCLEAN. */
-    bool is_lost = number == ENOENT || number == EIO || number == EBADMSG || number == EUCLEAN;
-    return is_lost ? error_set(error, ERROR_CORRUPT, "cannot read %s: %s", path, strerror(number))
-                   : error_set_errno(error, number, "read %s", path);
-}
-
 /* A new connection is needed because the machine's own has most pages in its cache. */
 static enum error_code verify_metadata(const char *path, struct scrub_cursor *cursor,
                                        struct error *error) {
     if (access(path, F_OK) != 0) {
-        return unreadable(path, errno, error);
+        return database_read_error(path, errno, error);
     }
     struct database database = {.path = mem_strdup(path)};
     bool has_checksum = false;
@@ -58,7 +50,7 @@ static enum error_code reload_range(const char *path, struct scrub_cursor *curso
                                     struct error *error) {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return unreadable(path, errno, error);
+        return database_read_error(path, errno, error);
     }
     (void)posix_fadvise(fd, (off_t)cursor->offset, STEP_BYTES, POSIX_FADV_DONTNEED);
     uint8_t *piece = mem_alloc(PIECE_BYTES);
@@ -67,7 +59,7 @@ static enum error_code reload_range(const char *path, struct scrub_cursor *curso
         n = fs_read_at(fd, cursor->offset + cursor->step_bytes, piece, PIECE_BYTES);
         cursor->step_bytes += n > 0 ? (uint64_t)n : 0;
     }
-    enum error_code code = n >= 0 ? ERROR_NONE : unreadable(path, errno, error);
+    enum error_code code = n >= 0 ? ERROR_NONE : database_read_error(path, errno, error);
     cursor->offset += cursor->step_bytes;
     mem_free(piece);
     (void)close(fd);

@@ -10,6 +10,7 @@ from harness.cli import invoke_kv
 from harness.cluster import run_server
 from harness.segments import flip_bit
 from harness.wait import wait_for
+from test_splits import ask_for_split
 
 VALUES = {f"key:{i:04}": b"value-%d-end" % i * 10 for i in range(500)}
 VALUES["large"] = b"large-value" * 3000
@@ -64,6 +65,28 @@ class CorruptionTest(ClusterTest):
         self.read_locally(node)
         node.stop()
         self.assertEqual(run_server("verify", node.data)[0], 0)
+
+    def split_after(self, kind, damage):
+        cluster = self.start_with_cold_data(3, scrub_interval=0)
+        node = cluster.leader_of()
+        self.read_locally(node)
+        for path in files_of(node, kind):
+            damage(path)
+        ask_for_split(node, "SPLIT", 0)
+        node.wait_for_log("corrupt replica rebuilt")
+        status, out, err = invoke_kv(cluster.nodes, "cluster", "status", "--wait-healthy")
+        self.assertEqual(status, 0, out + err)
+        self.assertEqual(len(node.shards()), 2)
+        self.read_locally(node)
+
+    def test_a_split_finds_an_sstable_missing(self):
+        self.split_after("rows", os.unlink)
+
+    def test_a_split_finds_a_blob_file_missing(self):
+        self.split_after("values", os.unlink)
+
+    def test_a_split_finds_an_sstable_truncated(self):
+        self.split_after("rows", lambda path: os.truncate(path, 4096))
 
     def test_the_scrub_finds_cold_corruption_and_reports_the_disk(self):
         cluster = self.start_with_cold_data(3, scrub_interval="200ms", quarantine_size="400KiB")

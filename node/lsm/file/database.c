@@ -48,6 +48,13 @@ enum error_code database_error(const struct database *database, int rc, struct e
     return error_set(error, ERROR_IO, "%s: %s", database->path, sqlite3_errstr(rc));
 }
 
+enum error_code database_read_error(const char *path, int number, struct error *error) {
+    /* File systems report their own checksum failures as EIO, EBADMSG or EUCLEAN. */
+    bool is_lost = number == ENOENT || number == EIO || number == EBADMSG || number == EUCLEAN;
+    return is_lost ? error_set(error, ERROR_CORRUPT, "cannot read %s: %s", path, strerror(number))
+                   : error_set_errno(error, number, "cannot read %s", path);
+}
+
 /* Path as a URI that tells SQLite to take the file as it is; mem_free() it. */
 static char *immutable_uri(const char *path) {
     struct buffer uri = {0};
