@@ -43,6 +43,10 @@ static int open_client(struct cli *cli, ikv_options *options) {
     if (error != IKV_OK) {
         return cli_fail(cli, EXIT_USAGE, "--timeout must be from 1ms to 24h");
     }
+    /* Commands that address each node, such as the archiver, get no redirect to reveal a new one.
+     */
+    enum { TOPOLOGY_REFRESH_MS = 5000 };
+    (void)ikv_options_set_number(options, IKV_OPTION_TOPOLOGY_MS, TOPOLOGY_REFRESH_MS);
     if (connection->user != NULL) {
         set_text(options, IKV_OPTION_USER, connection->user);
         set_text(options, IKV_OPTION_SECRET, connection->secret);

@@ -180,7 +180,7 @@ static bool take_nodes(struct cluster_info *cluster, const ikv_value *map) {
     return true;
 }
 
-static bool take_topology(struct cluster_info *cluster, const ikv_value *map) {
+bool cluster_parse_topology(struct cluster_info *cluster, const ikv_value *map) {
     const ikv_value *name = cli_field(map, "cluster");
     uint64_t n_shards = cli_field_number(map, "shards");
     if (name == NULL || n_shards == 0 || n_shards > INFO_SHARDS || !take_nodes(cluster, map)) {
@@ -197,7 +197,7 @@ static int learn_topology(struct cli *cli, struct cluster_info *cluster) {
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("TOPOLOGY")};
     ikv_reply *reply = NULL;
     int code = cli_call_node(cli, 2, words, &reply);
-    if (code == EXIT_OK && !take_topology(cluster, ikv_reply_value(reply))) {
+    if (code == EXIT_OK && !cluster_parse_topology(cluster, ikv_reply_value(reply))) {
         code = cli_fail(cli, EXIT_UNREACHABLE, "unexpected reply to CLUSTER TOPOLOGY");
     }
     ikv_reply_free(reply);

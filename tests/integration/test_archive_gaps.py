@@ -3,6 +3,7 @@
 import glob
 import os
 import shutil
+import signal
 import time
 
 from harness.case import long
@@ -30,6 +31,13 @@ def plan_of(node):
 class MovesTest(Archives):
     def begin(self, n, **settings):
         """Starts a cluster whose archiver dies before an important write and a FLUSHDB."""
+        archiver = self.start_archiving(n, **settings)
+        archiver.process.kill()
+        archiver.process.wait()
+        self.write_and_clear()
+        return self.voters()
+
+    def start_archiving(self, n, **settings):
         cluster = self.start_cluster(n, shards=2, snapshot_log_bytes="1MiB", **settings)
         self.cluster, self.place = cluster, os.path.join(cluster.directory, "place")
         cluster.wait_newest_level()
@@ -43,14 +51,22 @@ class MovesTest(Archives):
 
         wait_for(is_truncated, "a truncated log, so that new replicas need snapshots", 60, 1)
         self.wait_archived(cluster)
-        archiver.process.kill()
-        archiver.process.wait()
+        return archiver
+
+    def write_and_clear(self):
+        cluster = self.cluster
         cluster[1].call("SET", "key", "unarchived", project=PROJECT)
         margin = clocks_apart(cluster) + 0.2
         self.moment = time.time() + margin
         wait_for(lambda: time.time() > self.moment + margin, "the recovery target to pass")
         cluster[1].call("FLUSHDB", project=PROJECT)
-        return self.voters()
+
+    def add_node(self):
+        node = self.cluster.add_node()
+        self.cluster.reload()
+        node.start()
+        self.change("add", node)
+        return node
 
     def write_padding(self, mib=2):
         with self.cluster.nodes[-1].client(PROJECT) as client:
@@ -118,10 +134,7 @@ class MovesTest(Archives):
     @long
     def test_a_new_node_replaces_the_only_one(self):
         (old,) = self.begin(1)
-        new = self.cluster.add_node()
-        self.cluster.reload()
-        new.start()
-        self.change("add", new)
+        new = self.add_node()
         wait_for(lambda: archive_state(new)["place"], "the new node to learn of the archive")
         self.begin_change("REMOVE", old, f"the removal of node {old.id} waits for the archiver")
         wait_for(lambda: new.shards()[1]["voters"] == 1, "the old node to leave shard 1")
@@ -129,6 +142,22 @@ class MovesTest(Archives):
         Archiver(self, self.cluster, self.place)
         self.change("remove", old)
         self.cluster.drop_node(old)
+        self.assert_no_gap()
+
+    @long
+    def test_only_nodes_that_the_archiver_has_not_discovered_have_the_entries(self):
+        archiver = self.start_archiving(3, replicas=3)
+        archiver.process.send_signal(signal.SIGSTOP)
+        old = self.voters()
+        new = [self.add_node() for _ in range(3)]
+        self.change("drain", *old)
+        self.succeeds(self.cluster, "cluster", "split", 1)
+        self.write_and_clear()
+        self.change("add", old[0])
+        self.change("drain", new[0])
+        first, *_, split_index = archive_state(old[0])["shards"][2]
+        self.assertGreater(first, split_index + 1, "the old node has all entries of the child")
+        archiver.process.send_signal(signal.SIGCONT)
         self.assert_no_gap()
 
     @long

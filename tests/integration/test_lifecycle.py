@@ -195,7 +195,8 @@ class LifecycleTest(Archives):
 
     def stop_archiver(self):
         self.wait_archived(self.cluster, PATIENCE_S)
-        self.assertEqual(metric(self.cluster[1], "invokekv_archive_gaps_total"), 0)
+        with open(self.archiver.log, encoding="utf-8") as log:
+            self.assertEqual(metric(self.cluster[1], "invokekv_archive_gaps_total"), 0, log.read())
         self.archiver.process.kill()
         # The only backup is from the start, so a restore replays the upgrade and all splits.
         self.assertEqual(len(glob.glob(f"{self.archive}/backups/*/*/backup.json")), 1)

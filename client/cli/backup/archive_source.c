@@ -7,6 +7,7 @@
 
 #include "backup/format/archive.h"
 #include "base/mem.h"
+#include "client/cli/gather.h"
 #include "os/clock.h"
 
 enum {
@@ -68,6 +69,7 @@ bool source_find_nodes(struct source *source) {
             const ikv_value *address = &nodes->elements[i].elements[1];
             snprintf(source->nodes[i], SOURCE_ADDRESS_SIZE, "%.*s", (int)address->size,
                      address->data);
+            source->node_ids[i] = (uint64_t)nodes->elements[i].elements[0].integer;
         }
         source->at = source->has_chosen ? source->at % source->n_nodes : find_first(source);
         source->has_chosen = true;
@@ -77,6 +79,24 @@ bool source_find_nodes(struct source *source) {
     }
     ikv_reply_free(reply);
     return good;
+}
+
+bool source_confirm_nodes(struct source *source, unsigned node) {
+    const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("TOPOLOGY")};
+    ikv_reply *reply;
+    if (!call(source, node, 2, words, STATE_MS, &reply)) {
+        return false;
+    }
+    struct cluster_info cluster = {0};
+    bool is_valid = cluster_parse_topology(&cluster, ikv_reply_value(reply));
+    unsigned n_listed = 0;
+    for (unsigned i = 0; i < source->n_nodes; i++) {
+        n_listed += cluster_find_node(&cluster, source->node_ids[i]) != NULL;
+    }
+    bool has_all = is_valid && n_listed == cluster.n_nodes;
+    cluster_free(&cluster);
+    ikv_reply_free(reply);
+    return has_all;
 }
 
 static bool take_split(const ikv_value *told, unsigned number, struct source_shard *shard) {

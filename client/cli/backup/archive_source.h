@@ -19,6 +19,7 @@ struct source {
     unsigned at;     /* the node that is asked first: to begin with the one that is named first */
     bool has_chosen; /* ... which was looked for */
     char nodes[LIMIT_NODES][SOURCE_ADDRESS_SIZE];
+    uint64_t node_ids[LIMIT_NODES];
     char failure[SOURCE_FAILURE_SIZE]; /* of the newest call that returned false */
 };
 
@@ -45,6 +46,9 @@ struct source_state {
 
 /* Learns the nodes' addresses. */
 bool source_find_nodes(struct source *source);
+/* The list of nodes is cached, so it can lack recently added ones. Returns true if `node` confirms
+ * that the list has every node that it knows. */
+bool source_confirm_nodes(struct source *source, unsigned node);
 /* Of the node that is asked first; if that fails, of the quickest, which takes its place. */
 bool source_ask(struct source *source, struct source_state *state);
 /* Takes from other nodes what they tell of shards that are missing or old in `state`, or whose

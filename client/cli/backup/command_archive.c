@@ -272,16 +272,21 @@ static bool has_gap(const struct archiver *archiver, const struct source_state *
     return there->commit > 0 && there->first > archiver->file.parts[shard].last + 1;
 }
 
-/* A gap is permanent, and the only node that has the entries may just be restarting. While a node
- * does not answer, the affected shards are skipped for a limited time. */
+/* A gap is permanent, and the only node that has the entries may be restarting or not yet
+ * discovered. Until all nodes have answered, the affected shards are skipped for a limited time. */
 static void postpone_gaps(struct archiver *archiver, struct source_state *state,
                           bool all_answered) {
     uint64_t since_ms = archiver->missing_ms != 0 ? archiver->missing_ms : clock_monotonic_ms();
-    bool may_wait = !all_answered && clock_monotonic_ms() < since_ms + GAP_DELAY_MS;
+    bool may_wait = clock_monotonic_ms() < since_ms + GAP_DELAY_MS;
     bool is_logged = archiver->missing_ms != 0;
     archiver->missing_ms = 0;
     for (unsigned i = 0; i < state->n_shards && may_wait; i++) {
-        if (has_gap(archiver, state, i)) {
+        if (!has_gap(archiver, state, i)) {
+            continue;
+        }
+        all_answered =
+            all_answered && source_confirm_nodes(&archiver->source, state->shards[i].node);
+        if (!all_answered) {
             state->shards[i].commit = 0;
             archiver->missing_ms = since_ms;
         }
