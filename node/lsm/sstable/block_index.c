@@ -209,7 +209,7 @@ enum error_code block_index_open(struct block_index *index, const struct databas
     }
     *index = (struct block_index){.fd = open(file->path, O_RDONLY | O_CLOEXEC), .n = n_blocks};
     if (index->fd < 0) {
-        return database_read_error(file->path, errno, error);
+        return error_set_errno(error, errno, "cannot open %s", file->path);
     }
     index->common = key_common(first, last);
     index->n_groups = (n_blocks + GROUP - 1) / GROUP;

@@ -190,7 +190,7 @@ enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct 
     enum { PIECE_BYTES = 128 << 10 };
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return database_read_error(path, errno, error);
+        return error_set_errno(error, errno, "cannot open %s", path);
     }
     uint8_t *piece = mem_alloc(PIECE_BYTES);
     uint32_t crc = 0;
@@ -198,7 +198,8 @@ enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct 
     while ((n = read(fd, piece, PIECE_BYTES)) > 0) {
         crc = crc32c(crc, piece, (size_t)n);
     }
-    enum error_code code = n == 0 ? ERROR_NONE : database_read_error(path, errno, error);
+    enum error_code code =
+        n == 0 ? ERROR_NONE : error_set_errno(error, errno, "cannot read %s", path);
     mem_free(piece);
     (void)close(fd);
     uint64_t found = UINT64_C(1) << 32 | crc; /* The extra bit keeps it from being 0. */
