@@ -18,7 +18,8 @@ static bool unfinished_path(char path[PATH_MAX], const char *dir, const char *na
     return log_path(path, dir, unfinished);
 }
 
-/* The file handle, or -errno. *fill: the blocks could not be reserved. */
+/* Creates and allocates the temporary file. Returns its descriptor or -errno. Sets *fill if the
+ * file system cannot preallocate blocks. */
 static int begin_file(const char *dir, const char *name, uint64_t size, bool *fill) {
     char path[PATH_MAX];
     if (!unfinished_path(path, dir, name)) {
@@ -39,9 +40,9 @@ static int begin_file(const char *dir, const char *name, uint64_t size, bool *fi
     return file;
 }
 
-/* Writing zeros costs now what every sync into merely reserved blocks would cost later: the file
- * system has to note that the block is in use. Synced, no step is ahead of others' syncs for long.
- */
+/* The first write to a preallocated block also updates file system metadata. Writing zeros now
+ * takes that cost off later log syncs. Each step is synced, so that it delays other syncs only
+ * briefly. */
 static int fill_step(int file, uint64_t size, uint64_t *filled) {
     uint64_t left = size - *filled;
     uint64_t step = left < THRESHOLD(LOG_FILL_STEP) ? left : THRESHOLD(LOG_FILL_STEP);
@@ -68,7 +69,7 @@ void log_file_abandon(const char *dir, struct log_spare *spare) {
     close(spare->file);
     spare->file = -1;
     if (unfinished_path(path, dir, spare->name)) {
-        (void)fs_unlink(path); /* or the next start does */
+        (void)fs_unlink(path); /* on failure, the next startup removes it */
     }
 }
 
@@ -161,7 +162,7 @@ static int recycle(const struct log_files *files, const char *path, struct log_s
     }
     int result = fs_status(fs_rename(path, to));
     if (result == 0) {
-        /* The old name must be gone for good before the header under it changes. */
+        /* The rename must be durable before the file's header is overwritten. */
         result = fs_status(fs_sync_directory(files->dir));
     }
     if (result != 0) {
@@ -170,7 +171,7 @@ static int recycle(const struct log_files *files, const char *path, struct log_s
     int file = fs_status(fs_open(to));
     if (file < 0) {
         (void)fs_unlink(to);
-        return 0; /* it is no segment any more, it merely could not become a spare */
+        return 0; /* the segment is removed, although it was not recycled */
     }
     spare->file = file;
     return 0;
@@ -190,10 +191,10 @@ int log_file_retire(const struct log_files *files, uint64_t number, struct log_s
     } else {
         result = fs_status(fs_unlink(path));
         if (result == 0) {
-            /* Before the next segment goes: a crash must not leave a gap. */
+            /* Sync before the next segment is removed, so that a crash cannot leave a gap. */
             result = fs_status(fs_sync_directory(files->dir));
         }
     }
-    /* An earlier attempt got as far as taking the name away. */
+    /* ENOENT means that an earlier attempt already removed or renamed the file. */
     return result == -ENOENT ? fs_status(fs_sync_directory(files->dir)) : result;
 }

@@ -156,8 +156,8 @@ struct log_remains log_remains_find(struct slice segment, uint64_t offset, uint3
     if (segment.size < LOG_RECORD_HEADER) {
         return remains;
     }
-    /* No more batches than this fit, so a higher sequence cannot be one of this segment. It spares
-     * almost every place the checksum. */
+    /* A segment holds at most this many batches, which bounds its sequence numbers. Checking that
+     * first avoids the checksum at almost every offset. */
     uint64_t most = segment.size / LOG_RECORD_HEADER;
     for (; offset <= segment.size - LOG_RECORD_HEADER; offset += 8) {
         uint64_t distance = bytes_get_u64(segment.data + offset + 16) - sequence;

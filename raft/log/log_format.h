@@ -1,4 +1,4 @@
-/* What the log looks like on disk: segments, batches and records. Pure: bytes in, bytes out.
+/* The on-disk format of the log's segments, batches and records.
  *
  * A segment is a file of a fixed size (a multiple of LOG_BLOCK) whose first block is its header:
  *
@@ -12,9 +12,10 @@
  *     48  CRC-32C of bytes 0 to 47               u32
  *     52  zeros up to LOG_BLOCK
  *
- * Batches follow, each a run of records with the same sequence; sequences grow by one from batch to
- * batch, across segments. One batch is one write and one sync, so it is there as a whole or it was
- * never promised: its last record says that it is the last. A record starts at a multiple of 8:
+ * Batches follow the header. A batch is a series of records with the same sequence number, which
+ * increases by one per batch, across segments. Each batch takes one write and one sync, so an
+ * incomplete batch was never acknowledged. A flag marks its last record. Records are 8-byte
+ * aligned:
  *
  *      0  header CRC-32C, see below              u32
  *      4  CRC-32C of the payload                 u32
@@ -27,9 +28,9 @@
  *     32  index                                  u64
  *     40  payload, then zeros up to a multiple of 8
  *
- * The header CRC covers identity, segment number and the record's offset, none of which is stored,
- * and then bytes 4 to 39. So the copy of a record, be it a value that a client stored or the
- * leftover of a recycled segment, is not a record anywhere else. */
+ * The header CRC covers the directory identity, the segment number and the record's offset, none of
+ * which is stored in the record, followed by bytes 4 to 39. A record is therefore valid only at its
+ * original location, and not inside a client's value or in a recycled segment. */
 #pragma once
 
 #include <stdbool.h>
@@ -49,22 +50,22 @@ enum {
 };
 
 enum log_record_type {
-    LOG_RECORD_ENTRY = 1,     /* appends (group, index, term); drops what was at index and behind */
+    LOG_RECORD_ENTRY = 1,     /* appends an entry; discards entries at or after index */
     LOG_RECORD_VOTE = 2,      /* term; index is the node voted for */
-    LOG_RECORD_RESET = 3,     /* the group goes on behind (index, term) */
-    LOG_RECORD_CUT = 4,       /* entries up to (index, term) are not needed */
+    LOG_RECORD_RESET = 3,     /* the group's log continues after (index, term) */
+    LOG_RECORD_CUT = 4,       /* truncates the log up to (index, term) */
     LOG_RECORD_STATE = 5,     /* state of every group; starts each segment */
-    LOG_RECORD_RELOCATED = 6, /* the entry (group, index, term) at a new place */
+    LOG_RECORD_RELOCATED = 6, /* a copy of an entry from an older segment */
     LOG_RECORD_PAD = 7,       /* fills space */
-    LOG_RECORD_SEAL = 8       /* proves that the batch before was synced */
+    LOG_RECORD_SEAL = 8       /* proves that the previous batch was synced */
 };
 
 struct log_record {
     enum log_record_type type;
-    bool last; /* of its batch */
+    bool last; /* the last record of its batch */
     enum log_entry_kind kind;
     unsigned group;
-    uint32_t size; /* of the payload */
+    uint32_t size; /* payload size */
     uint32_t payload_crc;
     uint64_t sequence;
     uint64_t term;
@@ -90,24 +91,24 @@ static inline uint64_t log_round_up(uint64_t size) {
 
 /* `out` has LOG_BLOCK bytes. */
 void log_segment_header_encode(const struct log_segment_header *header, uint8_t *out);
-/* Checks magic, CRC and version and fills `header`; the caller compares the rest with what it
- * expects. ERROR_CORRUPT or ERROR_VERSION. */
+/* Decodes a segment header and validates its magic, CRC and version. The caller validates the other
+ * fields. Fails with ERROR_CORRUPT or ERROR_VERSION. */
 enum error_code log_segment_header_decode(struct slice bytes, struct log_segment_header *header,
                                           struct error *error);
 
-/* Start of the header CRC of every record in this segment. */
+/* Returns the initial value for the header CRC of every record in the segment. */
 uint32_t log_record_seed(uint64_t identity, uint64_t segment_number);
 /* `out` has LOG_RECORD_HEADER bytes. */
 void log_record_encode(const struct log_record *record, uint32_t seed, uint64_t offset,
                        uint8_t *out);
-/* Reads the header at `offset` of `segment`. False when it is damaged, makes no sense or its
- * payload would not end within the segment. The payload's CRC is not looked at. */
+/* Decodes the record header at `offset`. Returns false if it is corrupt or invalid, or if the
+ * payload would extend past the segment. Does not verify the payload's CRC. */
 bool log_record_decode(struct slice segment, uint64_t offset, uint32_t seed,
                        struct log_record *record);
-/* The same, when `bytes` is what the segment has from `offset` on. */
+/* Like log_record_decode(), but `bytes` starts at `offset` of the segment. */
 bool log_record_decode_at(struct slice bytes, uint64_t offset, uint32_t seed,
                           struct log_record *record);
-/* The payload of a decoded record, and whether it is intact. */
+/* Return a decoded record's payload, and verify its CRC. */
 struct slice log_record_payload(struct slice segment, uint64_t offset,
                                 const struct log_record *record);
 bool log_record_intact(struct slice segment, uint64_t offset, const struct log_record *record);
@@ -116,14 +117,14 @@ bool log_record_intact(struct slice segment, uint64_t offset, const struct log_r
 bool log_batch_find(struct slice segment, uint64_t offset, uint32_t seed, uint64_t sequence,
                     uint64_t *end);
 
-/* What lies behind the end of the last whole batch. */
+/* Describes the records found after the last complete batch. */
 struct log_remains {
-    bool later;            /* a record of a batch behind `sequence` */
-    uint64_t later_offset; /* of the first such record */
-    bool same;             /* a record of batch `sequence` itself */
+    bool later;            /* found a record of a batch later than `sequence` */
+    uint64_t later_offset; /* offset of the first such record */
+    bool same;             /* found a record of batch `sequence` itself */
 };
 
-/* Looks at every possible place from `offset` on for records of batch `sequence` and later ones. */
+/* Scans every aligned position from `offset` for records of batch `sequence` or later batches. */
 struct log_remains log_remains_find(struct slice segment, uint64_t offset, uint32_t seed,
                                     uint64_t sequence);
 
@@ -136,7 +137,7 @@ enum { LOG_SEGMENT_NAME = 21 };
 void log_segment_name(uint64_t number, char name[LOG_SEGMENT_NAME]);
 bool log_segment_name_parse(const char *name, uint64_t *number);
 
-/* What every message about a damaged log ends with. */
+/* The common suffix of error messages about a corrupt log. */
 #define LOG_REBUILD                                                                                \
     "acknowledged data may be lost, so this node cannot start: rebuild it from its peers "         \
     "(replace the node)"
@@ -148,7 +149,7 @@ struct log_inspector {
     ssize_t (*read_at)(int fd, uint64_t offset, void *data, size_t size);
 };
 
-/* The directory and what its segments have in common. */
+/* The log directory and the parameters that all its segments share. */
 struct log_files {
     const char *dir;
     uint64_t identity;
@@ -161,5 +162,6 @@ struct log_files {
 int log_files_open(const struct log_files *files, const char *path);
 ssize_t log_files_read(const struct log_files *files, int file, void *data, size_t size);
 
-/* `out` has room for PATH_MAX bytes; false when the path is too long. */
+/* Joins `dir` and `name` into `out`, which has PATH_MAX bytes. Returns false if the path is too
+ * long. */
 bool log_path(char *out, const char *dir, const char *name);

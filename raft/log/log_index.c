@@ -12,17 +12,17 @@ static_assert(sizeof(struct log_index_entry) <= 32, "the promise of at most 32 b
 
 struct group {
     struct log_group_state state;
-    uint64_t expected; /* entries from here on will soon be read */
-    uint64_t bytes;    /* of the records of all entries that are on the disk */
-    /* chunks[k] holds entries (chunk_first + k) * CHUNK_ENTRIES and the following; NULL: all of
-     * them are unknown. */
+    uint64_t expected; /* first index that will be read soon; see log_expect() */
+    uint64_t bytes;    /* total record size of the durable entries */
+    /* chunks[k] starts at entry (chunk_first + k) * CHUNK_ENTRIES. It is NULL until recovery finds
+     * one of its entries. */
     struct log_index_entry **chunks;
     uint64_t chunk_first;
     uint64_t n_chunks;
     uint64_t chunk_capacity;
 };
 
-/* An entry's turn to be evicted. It is stale when the entry has another payload by now, or none. */
+/* An item in the eviction queue. It is stale if the entry no longer has this payload. */
 struct cached {
     const struct payload *payload;
     uint64_t i;
@@ -41,12 +41,12 @@ struct log_index {
 
     uint64_t cache_size;
     uint64_t cache_bytes;
-    struct cached *queue; /* ring of the cached entries in the order in which they came */
+    struct cached *queue; /* ring buffer of cached entries, oldest first */
     uint64_t queue_capacity;
     uint64_t queue_head;
     uint64_t queue_size;
 
-    struct segment_use *segments; /* of segment_oldest and the following */
+    struct segment_use *segments; /* indexed by segment number - segment_oldest */
     uint32_t segment_oldest;
     uint32_t n_segments;
     uint32_t segment_capacity;
@@ -109,7 +109,8 @@ static void group_reserve_chunks(struct group *group, uint64_t n) {
     group->chunk_capacity = capacity;
 }
 
-/* Makes room for the chunk of entry `i`, which is at most one behind the last. */
+/* Returns the slot for entry `i`, allocating its chunk if needed. That chunk may be at most one
+ * past the last. */
 static struct log_index_entry *group_slot(struct group *group, uint64_t i) {
     uint64_t chunk = i / CHUNK_ENTRIES;
     if (group->n_chunks == 0) {
@@ -184,7 +185,7 @@ static void entry_vacate(struct log_index *index, unsigned group,
     use->by_group[group]--;
 }
 
-/* What an entry costs in memory while it is cached. */
+/* Returns the memory that a cached entry uses. */
 static uint64_t cache_cost(const struct log_index_entry *entry) {
     return entry->size + sizeof(struct payload) + sizeof(struct cached);
 }
@@ -216,7 +217,7 @@ static void drop_range(struct log_index *index, unsigned group, uint64_t from, u
         if (entry != NULL) {
             entry_drop(index, group, entry);
         } else {
-            /* A chunk that was never filled: go to its last entry. */
+            /* Skip the rest of an unallocated chunk. */
             i |= CHUNK_ENTRIES - 1;
         }
     }
@@ -258,7 +259,7 @@ void log_index_set_vote(struct log_index *index, unsigned group, uint64_t term,
     g->state.voted_for = voted_for;
 }
 
-/* Drops entry `i` and what follows. */
+/* Discards entry `i` and all later entries. */
 static void truncate_from(struct log_index *index, unsigned group, uint64_t i) {
     struct group *g = group_of(index, group);
     if (i > g->state.last) {
@@ -274,7 +275,8 @@ static bool queue_is_stale(const struct log_index *index, const struct cached *c
     return entry == NULL || entry->payload != cached->payload;
 }
 
-/* Moves the ring to a larger array, or only drops what is stale when that is half of it. */
+/* Drops stale items from the eviction queue, and doubles its capacity if it is still more than half
+ * full. */
 static void queue_grow(struct log_index *index) {
     uint64_t capacity = index->queue_capacity;
     struct cached *kept = mem_alloc((size_t)(capacity == 0 ? 1024 : capacity * 2) * sizeof *kept);
@@ -330,9 +332,9 @@ void log_index_evict(struct log_index *index) {
             }
             struct log_index_entry *entry = group_find(group_of(index, head->group), head->i);
             if (entry->pending) {
-                return; /* what follows is pending as well */
+                return; /* all later entries are pending too */
             }
-            /* Configurations stay: whoever starts or follows the log needs them at once. */
+            /* Configurations stay cached, because groups read them synchronously. */
             if (entry->kind != LOG_ENTRY_CHANGE) {
                 entry_uncache(index, entry);
             }

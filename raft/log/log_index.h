@@ -1,9 +1,10 @@
-/* Where every retained log entry is: per group a map from index to term, kind, place on disk and,
- * for recent entries, the payload. Pure. Also counts how much of each segment is still needed.
+/* The in-memory index of the log. For each group, it maps an entry's index to its term, kind, disk
+ * location and, for recent entries, payload. It also counts the live data in each segment. It does
+ * no I/O.
  *
- * An entry is pending from log_index_append() until log_index_durable() tells its place; a pending
- * entry always has its payload. 32 bytes for each entry, in chunks, so that cutting the front and
- * growing the end cost little. */
+ * An entry is pending from log_index_append() until log_index_durable() supplies its location, and
+ * its payload stays cached during that time. Entries take 32 bytes each and are stored in chunks,
+ * so that appending and truncating are cheap. */
 #pragma once
 
 #include <stdbool.h>
@@ -15,7 +16,7 @@
 struct log_index;
 
 struct log_location {
-    uint32_t segment; /* number of the segment, from 1 on */
+    uint32_t segment; /* segment number, starting at 1 */
     uint32_t unit;    /* offset of the record in units of 8 bytes */
 };
 
@@ -26,14 +27,14 @@ static inline uint64_t log_location_offset(struct log_location location) {
 struct log_index_entry {
     uint64_t term;
     struct payload *payload;      /* NULL when not cached */
-    struct log_location location; /* while pending: the ticket of its append */
-    uint32_t size;                /* of the payload */
-    uint8_t kind;                 /* enum log_entry_kind; 0: place unknown (only in recovery) */
+    struct log_location location; /* holds the append's ticket while pending */
+    uint32_t size;                /* payload size */
+    uint8_t kind;                 /* enum log_entry_kind, or 0 until recovery finds the entry */
     bool pending;
 };
 
 struct log_index *log_index_new(unsigned n_groups, uint64_t cache_size);
-/* There are so many from now on, at least. */
+/* Raises the number of groups to at least `n_groups`. */
 void log_index_add_groups(struct log_index *index, unsigned n_groups);
 unsigned log_index_groups(const struct log_index *index);
 void log_index_free(struct log_index *index);
@@ -44,27 +45,29 @@ const struct log_index_entry *log_index_get(const struct log_index *index, unsig
                                             uint64_t i);
 
 void log_index_set_vote(struct log_index *index, unsigned group, uint64_t term, uint64_t voted_for);
-/* See log_append(). The entries are pending under `ticket`; a ticket is never used twice. */
+/* See log_append(). `ticket` identifies this append in log_index_durable() and must be unique. */
 void log_index_append(struct log_index *index, unsigned group, uint64_t first,
                       const struct log_entry *entries, unsigned n, uint64_t ticket);
-/* The entry reached the disk. Ignored when it was replaced, reset or cut since. */
+/* Records that the entry is durable at `location`. Does nothing if the entry has since been
+ * replaced or discarded. */
 void log_index_durable(struct log_index *index, unsigned group, uint64_t i, uint64_t ticket,
                        struct log_location location);
-/* The entry was copied to another place. Ignored when it is not at `from` any more. */
+/* Records that the entry was copied to `to`. Does nothing if it is no longer at `from`. */
 void log_index_relocated(struct log_index *index, unsigned group, uint64_t i,
                          struct log_location from, struct log_location to);
 void log_index_reset(struct log_index *index, unsigned group, uint64_t i, uint64_t term);
-/* `i` must be retained. Returns the term of entry `i`. */
+/* Discards the entries up to and including `i`, which must exist. Returns the term of entry `i`. */
 uint64_t log_index_cut(struct log_index *index, unsigned group, uint64_t i);
 /* See log_expect(). */
 void log_index_expect(struct log_index *index, unsigned group, uint64_t i);
-/* Drops cached payloads, oldest first, until the cache is within its size; never configurations,
- * and what is expected to be read only when that exceeds LOG_AHEAD_SIZE. */
+/* Evicts payloads, oldest first, until the cache fits its limit. Configurations are never evicted.
+ * Entries declared by log_expect() are evicted only if the excess is above LOG_AHEAD_SIZE. */
 void log_index_evict(struct log_index *index);
-/* Of the records of the group's entries that are on the disk. */
+/* Returns the total record size of the group's durable entries. */
 uint64_t log_index_group_bytes(const struct log_index *index, unsigned group);
 uint64_t log_index_cache_bytes(const struct log_index *index);
-/* Slots of the queue of cached entries: bounded by twice what is cached, and a small constant. */
+/* Returns the capacity of the eviction queue, which stays proportional to the number of cached
+ * entries. */
 uint64_t log_index_queue_capacity(const struct log_index *index);
 
 /* Segments: consecutive numbers, added at the end and removed at the front. */
@@ -73,15 +76,15 @@ void log_index_segment_add(struct log_index *index, uint32_t number);
 void log_index_segment_remove(struct log_index *index);
 uint32_t log_index_segment_oldest(const struct log_index *index);
 uint32_t log_index_segment_newest(const struct log_index *index);
-/* Live entries of `group`, or of all groups, in the oldest segment, and bytes of all of them. */
+/* Return the oldest segment's live entry count for one group or all groups, and its live bytes. */
 uint64_t log_index_oldest_live(const struct log_index *index, unsigned group);
 uint64_t log_index_oldest_live_total(const struct log_index *index);
 uint64_t log_index_oldest_live_bytes(const struct log_index *index);
 
-/* For recovery. A state brings entries whose places are not known yet; more than
- * LOG_INDEX_RESTORE_MAX of them are refused (false). */
+/* During recovery, log_index_restore() creates entries whose locations are not known yet. It
+ * returns false if the state has more entries than this. */
 #define LOG_INDEX_RESTORE_MAX ((uint64_t)1 << 28)
-/* No log gets this far; it spares the arithmetic on indexes every thought of overflow. */
+/* An upper limit that no real log reaches. It rules out overflow in index arithmetic. */
 #define LOG_INDEX_MAX ((uint64_t)1 << 62)
 bool log_index_restore(struct log_index *index, unsigned group,
                        const struct log_group_state *state);
@@ -93,8 +96,8 @@ bool log_index_replace(struct log_index *index, unsigned group, uint64_t i, uint
                        enum log_entry_kind kind, uint32_t size, struct log_location location);
 /* Replays a cut. False when it lies outside the log. */
 bool log_index_replay_cut(struct log_index *index, unsigned group, uint64_t i, uint64_t term);
-/* The payload of a configuration (LOG_ENTRY_CHANGE) that was just placed or replaced: it stays in
- * memory as long as the entry is retained, as does that of one that was appended. */
+/* Caches the payload of a configuration entry (LOG_ENTRY_CHANGE) that was just replayed. Like an
+ * appended configuration, it stays in memory as long as the entry is retained. */
 void log_index_keep(struct log_index *index, unsigned group, uint64_t i, struct slice bytes);
-/* First entry of the group whose place is unknown, or 0. */
+/* Returns the index of the group's first entry that recovery has not found, or 0. */
 uint64_t log_index_unplaced(const struct log_index *index, unsigned group);

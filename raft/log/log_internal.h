@@ -27,18 +27,19 @@ struct segment_list {
     unsigned n;
 };
 
-/* The next spare on its way, when nothing was there to recycle; file -1: none. */
+/* A new spare that is being zero-filled because no segment could be recycled. spare.file is -1 if
+ * there is none. */
 struct log_filling {
     struct log_spare spare;
     uint64_t filled;
 };
 
-/* What the threads exchange. */
+/* State shared by the event loop and the log thread, protected by `mutex`. */
 struct shared {
     uv_mutex_t mutex;
     uv_cond_t wake;
     struct log_op_list queued;
-    bool urgent; /* something in `queued` is waited for */
+    bool urgent; /* a caller is waiting for an operation in `queued` */
     bool closing;
     struct log_op_list completed;
     struct segment_list started; /* new segments that the loop has not seen */
@@ -46,7 +47,7 @@ struct shared {
     unsigned n_spares;
     uint64_t room; /* bytes left in the current segment */
     struct log_writer_stats stats;
-    uint64_t starved_ns; /* since when the thread has been waiting for space, 0: it is not */
+    uint64_t starved_ns; /* when the log thread began to wait for disk space, or 0 */
     bool exited;
 };
 
@@ -59,35 +60,35 @@ struct log {
     uint64_t segment_bytes;
     uint64_t next_ticket;
 
-    struct log_op_list pending; /* not yet handed over */
+    struct log_op_list pending; /* not yet submitted to the log thread */
     bool pending_urgent;
     uint64_t queued_bytes;
     uint64_t room;
-    /* What was written and is not known here yet, lies in this segment or behind it. */
+    /* Writes whose completions the event loop has not seen are in this segment or a later one. */
     uint32_t settled_segment;
 
     uv_thread_t thread;
     bool thread_running;
-    struct log_writer *writer; /* the thread's */
+    struct log_writer *writer; /* owned by the log thread */
     struct waker *waker;
     struct shared shared;
 
     /* Housekeeping. */
-    struct segment_list retiring; /* needed by nobody, but that is not on disk yet */
+    struct segment_list retiring; /* unused, but the truncation is not durable yet */
     struct segment_list retired;  /* to be recycled or removed, oldest first */
     bool job_running;
-    bool prepare_failed;   /* and there is no spare */
+    bool prepare_failed;   /* preparing a spare failed, and none is left */
     bool is_stalled;       /* see log_set_stalled() */
     bool is_short_of_room; /* see log_set_short_of_room() */
     bool starved;          /* the log thread waits for space, as last seen in `shared` */
     unsigned n_spares;     /* as last seen in `shared` */
     uint32_t next_spare;
     struct log_filling filling;
-    uv_timer_t retry; /* active: no new attempt before it fires */
+    uv_timer_t retry; /* delays the next housekeeping job while active */
 
     bool relocating;
     unsigned relocations;   /* queued and not yet on disk */
-    struct list_node reads; /* under way */
+    struct list_node reads; /* reads in progress */
 
     bool closing;
     unsigned open_handles;
@@ -97,7 +98,8 @@ struct log {
 
 /* log_uv.c */
 void log_push(struct log *log, struct log_op *op, bool urgent);
-/* What nobody waits for need not wait for the next kick, unless it would take along what does. */
+/* Submits pending background operations without waiting for log_kick(). Does nothing if urgent
+ * operations are pending too, so that those still share one sync. */
 void log_hand_over_lazy(struct log *log);
 void log_maybe_closed(struct log *log);
 
@@ -110,7 +112,7 @@ struct segment *log_segment_find(const struct log *log, uint32_t number);
 void log_segment_release(struct segment *segment);
 void log_segments_adopt(struct log *log, struct segment *segment);
 void log_segment_retired(struct log *log, uint64_t number);
-/* Everything that keeps the set of segments small and the next one ready. */
+/* Retires unused segments, starts relocations, and keeps a spare file ready. */
 void log_service(struct log *log);
 
 /* log_reads_uv.c */

@@ -42,8 +42,8 @@ enum error_code log_newest_decode(struct slice bytes, struct log_newest *newest,
     return ERROR_NONE;
 }
 
-/* The larger number of the intact slots. A slot that is not intact was never written, or torn by a
- * crash, and then its number was not relied on yet. */
+/* Selects the highest number among the valid slots. An invalid slot was either never written, or
+ * torn by a crash before anything depended on it. */
 static enum error_code choose_slot(const struct log_files *files, struct slice bytes,
                                    uint64_t *number, struct error *error) {
     for (size_t k = 0; k < LOG_NEWEST_SLOTS && k * LOG_BLOCK < bytes.size; k++) {
@@ -68,7 +68,7 @@ static enum error_code choose_slot(const struct log_files *files, struct slice b
     return ERROR_NONE;
 }
 
-/* A file handle, or -errno. */
+/* Returns a file descriptor or -errno. */
 static int open_file(const struct log_files *files, bool creates) {
     char path[PATH_MAX];
     if (!log_path(path, files->dir, file_name)) {
@@ -114,7 +114,7 @@ static int write_slot(const struct log_files *files, int file, uint64_t number) 
     return result == 0 ? fs_status(fs_sync_data(file)) : result;
 }
 
-/* The first segment of a directory. */
+/* Creates the `newest` file when the directory's first segment is recorded. */
 static int create_file(const struct log_files *files, uint64_t number) {
     int file = open_file(files, true);
     if (file < 0) {

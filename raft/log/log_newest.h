@@ -1,8 +1,9 @@
-/* The number of the newest segment, written down apart from the segments: nothing else would miss
- * that one when its file is lost, and the node would come back without the votes and entries in it.
+/* Records the number of the newest segment in a separate file. Without it, the loss of that segment
+ * would go undetected, and the node would restart without some of its votes and entries.
  *
- * The file `newest` beside the segments has two slots, LOG_BLOCK bytes apart. Segment N is recorded
- * in slot N modulo 2, so that a torn write leaves the other slot with the number before:
+ * The file `newest` in the log directory has two slots, LOG_BLOCK bytes apart. Segment N is
+ * recorded in slot N modulo 2, so that a torn write leaves the previous number intact in the other
+ * slot:
  *
  *      0  magic "IKVNEWS\n"                      8 bytes
  *      8  format version                         u32
@@ -29,14 +30,15 @@ struct log_newest {
 
 /* `out` has LOG_NEWEST_SLOT bytes. */
 void log_newest_encode(const struct log_newest *newest, uint8_t *out);
-/* ERROR_CORRUPT when it was never written, is torn or damaged; ERROR_VERSION. */
+/* Fails with ERROR_CORRUPT if the slot is unwritten, torn or corrupt, or with ERROR_VERSION. */
 enum error_code log_newest_decode(struct slice bytes, struct log_newest *newest,
                                   struct error *error);
 
-/* The number that was recorded last, 0 when there is none, which is ERROR_CORRUPT when
- * `must_exist`. Also ERROR_MISMATCH (the file of another directory), ERROR_VERSION, ERROR_IO. */
+/* Loads the most recently recorded segment number. If there is none, sets *number to 0, or fails
+ * with ERROR_CORRUPT if `must_exist` is set. Can also fail with ERROR_MISMATCH (the file belongs to
+ * another data directory), ERROR_VERSION or ERROR_IO. */
 enum error_code log_newest_load(const struct log_files *files, bool must_exist, uint64_t *number,
                                 struct error *error);
-/* Records `number`, durably when it returns 0; else -errno. The name of the segment must be durable
- * by now. */
+/* Durably records `number`. The segment's file name must already be durable. Returns 0 or
+ * -errno. */
 int log_newest_store(const struct log_files *files, uint64_t number);

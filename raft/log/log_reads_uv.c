@@ -1,5 +1,5 @@
-/* Reads of entries that are not in memory, in libuv's pool; and the moving of a few last entries
- * out of old segments, so that these can go. */
+/* Reads uncached entries in libuv's thread pool, and relocates the remaining entries of old
+ * segments so that those segments can be removed. */
 
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -9,12 +9,12 @@
 #include "os/fs.h"
 #include "raft/log/log_internal.h"
 
-/* --- in the pool ------------------------------------------------------------------------------ */
+/* ---- Thread pool ---- */
 
-/* Reading log entries back from their segments, checked against their checksums. Synchronous and
- * free of libuv: runs in a background thread and touches nothing but its batch. */
+/* These functions read entries from their segments and verify the checksums. They are synchronous
+ * and access only their batch. */
 
-/* One entry. When entry.payload is set already (from the cache) nothing is read. */
+/* An entry to read. It is skipped if entry.payload was already set from the cache. */
 struct log_read_item {
     unsigned group;
     uint64_t index;
@@ -26,12 +26,13 @@ struct log_read_item {
 
 struct log_read_batch {
     uint64_t identity;
-    enum error_code code; /* when not ERROR_NONE before the run, the run only returns it */
+    enum error_code code; /* if already an error, nothing is read */
     unsigned n;
     struct log_read_item *items;
 };
 
-/* Records of a group lie between those of others: one read over a gap is cheaper than two. */
+/* The records of different groups are interleaved. One read across a gap is cheaper than two
+ * reads. */
 #define GAP_MAX (64 * KIB)
 #define SPAN_MAX (4 * MIB)
 
@@ -81,7 +82,7 @@ static bool record_matches(const struct log_record *record, const struct log_rea
            record->size == item->size;
 }
 
-/* `bytes` is what the segment has at the item's offset. */
+/* Verifies a record and copies its payload. `bytes` starts at the item's offset. */
 static bool item_parse(struct log_read_item *item, struct slice bytes, uint32_t seed) {
     struct log_record record;
     if (!log_record_decode_at(bytes, item_offset(item), seed, &record) ||
@@ -120,7 +121,8 @@ static enum error_code span_read(struct log_read_batch *batch, unsigned from, un
     return ERROR_NONE;
 }
 
-/* Fills in every payload. ERROR_CORRUPT when a record is not what it should be, ERROR_IO. */
+/* Reads every missing payload. Fails with ERROR_IO, or with ERROR_CORRUPT if a record is invalid or
+ * does not match the index. */
 static enum error_code log_read_batch_run(struct log_read_batch *batch) {
     struct buffer buffer = {.data = NULL};
     enum error_code code = batch->code;
@@ -138,16 +140,16 @@ static enum error_code log_read_batch_run(struct log_read_batch *batch) {
     return code;
 }
 
-/* --- on the loop ------------------------------------------------------------------------------ */
+/* ---- Event loop ---- */
 
 enum {
-    /* With more segments than this, the last entries of the oldest one are moved. The caller of
-     * log_pinned_by(log, 4, ...) gets to cut the log before. */
+    /* Relocation starts above this many segments. The caller of log_pinned_by(log, 4, ...) thus has
+     * a chance to truncate the log first. */
     RELOCATE_SEGMENTS = 5,
-    /* Entries are moved when they fill less than an eighth of a segment, or less than half of it
-     * once the log is as long as this. */
+    /* Entries are relocated if they fill at most an eighth of their segment, or at most half of it
+     * once the log has more segments than this. */
     RELOCATE_SEGMENTS_LATE = 16,
-    /* So much at a time. */
+    /* The maximum number of entries per relocation. */
     RELOCATE_ENTRIES = 256
 };
 #define RELOCATE_BYTES (1 * MIB)
@@ -156,12 +158,12 @@ struct read {
     struct list_node node;
     struct log *log;
     unsigned group;
-    uint64_t first;     /* of a client's read; a relocation has an index in every item */
-    log_read_done done; /* NULL: relocation */
+    uint64_t first;     /* first index for log_read(); unused by relocations */
+    log_read_done done; /* NULL for a relocation */
     void *data;
     enum error_code code;
     struct log_read_batch batch;
-    struct segment **segments; /* one for each item, with a reader counted; NULL: cached */
+    struct segment **segments; /* a segment reference per item, or NULL if cached */
 };
 
 static void read_work(uv_work_t *work) {
@@ -224,7 +226,7 @@ static void read_start(struct read *read, uv_after_work_cb after) {
     ASSERT(result == 0);
 }
 
-/* True when the log still holds what was read. */
+/* Returns true if the log still contains all entries that were read. */
 static bool read_still_valid(const struct read *read) {
     for (unsigned k = 0; k < read->batch.n; k++) {
         const struct log_read_item *item = &read->batch.items[k];
@@ -237,8 +239,8 @@ static bool read_still_valid(const struct read *read) {
     return true;
 }
 
-/* True when an item that was read from the disk has its bytes elsewhere by now: the place that was
- * read may have been overwritten by a newer segment. */
+/* Returns true if an entry moved during the read. Its old segment may then have been recycled and
+ * overwritten. */
 static bool read_was_moved(const struct read *read) {
     for (unsigned k = 0; k < read->batch.n; k++) {
         const struct log_read_item *item = &read->batch.items[k];
@@ -324,7 +326,7 @@ static bool is_mostly_garbage(const struct log *log) {
 }
 
 bool log_relocation_is_due(const struct log *log) {
-    /* What is moved must not need the file that a full disk has no room for. */
+    /* On a nearly full disk, relocate early only if a spare exists to take the copies. */
     bool is_early = log->is_short_of_room && log->n_spares > 0;
     if (log->relocating || log->relocations > 0 || log->closing ||
         log->segments.n <= (is_early ? 1 : THRESHOLD(RELOCATE_SEGMENTS))) {
@@ -356,7 +358,7 @@ static void relocate_after(uv_work_t *work, int status) {
         const struct log_index_entry *entry = log_index_get(log->index, item->group, item->index);
         if (entry == NULL || entry->pending || entry->location.segment != item->location.segment ||
             entry->location.unit != item->location.unit) {
-            continue; /* replaced or cut meanwhile */
+            continue; /* replaced or truncated during the read */
         }
         struct log_op *op = log_op_new(LOG_OP_RELOCATE, item->group, item->index, 0, 1);
         op->from = item->location;

@@ -165,7 +165,7 @@ enum error_code log_replay_segment(struct log_index *index, const struct log_seg
     return ERROR_NONE;
 }
 
-/* What the directory holds. */
+/* The files found in the log directory. */
 struct listing {
     uint64_t *numbers;
     unsigned n_numbers;
@@ -197,7 +197,7 @@ static void listing_free(struct listing *listing) {
     mem_free(listing->others);
 }
 
-/* Keeps spares of the right size, removes what a crash left unfinished. */
+/* Keeps spares of the right size, and removes other spares and partially prepared files. */
 static enum error_code recover_spares(const struct log_files *files, const struct listing *listing,
                                       struct log_recovery *recovery, struct error *error) {
     for (unsigned k = 0; k < listing->n_others; k++) {
@@ -261,15 +261,15 @@ static enum error_code check_header(const struct log_files *files, uint64_t numb
     return ERROR_NONE;
 }
 
-/* Work in progress of log_recover(). */
+/* The working state of log_recover(). */
 struct recover {
     const struct log_files *files;
     struct log_index *index;
     struct log_recovery *recovery;
     struct error *error;
-    struct buffer bytes; /* of the segment at hand */
+    struct buffer bytes; /* contents of the current segment */
     struct log_replay_end end;
-    uint64_t recorded; /* as the newest segment */
+    uint64_t recorded; /* the segment number stored in the `newest` file */
 };
 
 static enum error_code read_segment(struct recover *recover, uint64_t number, const char *path,
@@ -314,7 +314,8 @@ static enum error_code read_segment(struct recover *recover, uint64_t number, co
     return ERROR_NONE;
 }
 
-/* A segment exists, so everything before it was synced: nothing before may be missing. */
+/* A segment is created only after all earlier batches are synced, so it must continue their
+ * sequence without a gap. */
 static enum error_code check_continues(struct recover *recover,
                                        const struct log_segment_header *header) {
     const struct log_replay_end *before = &recover->end;
@@ -353,9 +354,10 @@ static enum error_code recover_segment(struct recover *recover, uint64_t number,
     return ERROR_NONE;
 }
 
-/* Puts a batch of one record in the place of a torn one, in memory. What is left of the torn one
- * can then never complete a later batch, as its number is used up. (Zeros over it would not do:
- * when their sync failed, the next start would read them and find nothing to wipe.) */
+/* Replaces a torn batch, in memory, with a batch of one record. This consumes the sequence number,
+ * so that leftovers of the torn batch can never complete a later one. Zeroing them would not be
+ * enough: if that sync failed, the next startup would read the zeros from the page cache and find
+ * nothing to erase. */
 static void replace_torn_batch(struct recover *recover, uint64_t segment) {
     const struct log_files *files = recover->files;
     struct log_replay_end *end = &recover->end;
@@ -382,10 +384,10 @@ static void replace_torn_batch(struct recover *recover, uint64_t segment) {
     end->sealed = false;
 }
 
-/* Writes the blocks of the last batch again, the only one of which no later one proves that it was
- * synced: after a failed sync the kernel takes for written what never reached the disk, a start
- * reads it from memory, and a sync alone would claim success. Where the batch is on the disk the
- * bytes stay the same, so a torn write takes nothing away. */
+/* Rewrites the last batch, which is the only one that may not have been synced. After a failed
+ * sync, the kernel marks unwritten pages as clean, so recovery can read them from the page cache
+ * and a new sync would succeed without writing them. Bytes that are already on disk do not change,
+ * so a torn rewrite loses nothing. */
 static int write_last_batch(const struct recover *recover, int file) {
     const struct log_replay_end *end = &recover->end;
     uint64_t from = end->last / LOG_BLOCK * LOG_BLOCK;
@@ -403,15 +405,15 @@ static int persist_tail(const struct recover *recover, const struct log_segment_
         result = fs_status(fs_sync_directory(files->dir));
     }
     if (result == 0) {
-        /* Only now, as its name is durable; and again when it is recorded, for the same reason as
-         * the last batch. */
+        /* The segment's name is now durable. Write the record even if it exists; see
+         * write_last_batch() for the reason. */
         result = log_newest_store(files, newest->number);
     }
     return result;
 }
 
-/* The newest segment: decides whether what follows its last whole batch is a torn tail or damage,
- * replaces a torn tail, and makes sure that what was found is on disk and not only in memory. */
+/* Decides whether the data after the newest segment's last complete batch is a torn tail or
+ * corruption. Replaces a torn tail, and makes the recovered state durable. */
 static enum error_code recover_tail(struct recover *recover) {
     const struct log_files *files = recover->files;
     struct log_recovery *recovery = recover->recovery;

@@ -10,18 +10,18 @@
 
 enum {
     RETRY_MS = 1000,
-    REST_MS = 20, /* between two steps of a fill, while it is not needed soon */
+    REST_MS = 20, /* pause between fill steps if the spare is not urgent */
 };
 
 struct job {
     uv_work_t work;
     struct log *log;
-    struct segment_list retired; /* what could not be handled stays in here */
+    struct segment_list retired; /* segments to remove; failures remain in the list */
     struct log_spare spares[LOG_SPARES_MAX];
     unsigned n_spares;    /* made by this job */
-    unsigned have_spares; /* there were before */
+    unsigned have_spares; /* spares that existed before the job */
     unsigned max_spares;
-    struct log_spare excess; /* to be removed; no file: none is */
+    struct log_spare excess; /* a surplus spare to remove, unless its file is -1 */
     struct log_filling filling;
     uint32_t next_spare;
     bool failed;
@@ -110,13 +110,14 @@ static void job_remove_excess(struct job *job) {
     if (job->excess.file >= 0) {
         close(job->excess.file);
         if (log_path(path, job->log->dir, job->excess.name)) {
-            (void)fs_unlink(path); /* the next start takes it up again */
+            (void)fs_unlink(path); /* on failure, the next startup finds it again */
         }
     }
 }
 
-/* Begins a spare when there is none. It is finished although another comes meanwhile: where each
- * segment is recycled a moment late, a file would else be made and removed for each. */
+/* Starts a new spare if there is none, or continues filling one. The fill continues even if a
+ * recycled spare appears. Otherwise, if segments are always recycled slightly late, a file would be
+ * created and removed for each. */
 static void job_fill(struct job *job) {
     struct log *log = job->log;
     struct log_filling *filling = &job->filling;
@@ -229,9 +230,9 @@ static void job_maybe_start(struct log *log) {
     ASSERT(result == 0);
 }
 
-/* Lets go of the oldest segments as far as they hold nothing that is needed, not even entries of
- * which the log thread has not told yet. Their files stay until what made them dispensable is on
- * disk: that is what the queued operation waits for. */
+/* Retires the oldest segments that contain no live entries and no writes with undelivered
+ * completions. A file is removed only when its LOG_OP_RETIRE completes, which means that the
+ * preceding truncations are durable. */
 static void collect_dead(struct log *log) {
     if (log->queued_bytes == 0) {
         log->settled_segment = log_index_segment_newest(log->index);
@@ -257,7 +258,7 @@ void log_segment_retired(struct log *log, uint64_t number) {
     if (idle) {
         mem_free(segment); /* the job closes the file */
     }
-    uv_timer_stop(&log->retry); /* a file to recycle: worth an attempt now */
+    uv_timer_stop(&log->retry); /* retry now, since there is a file to recycle */
 }
 
 void log_service(struct log *log) {

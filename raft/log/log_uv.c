@@ -1,10 +1,8 @@
-/* The log as its users see it: the loop's side, the log thread, background reads, and the
- * housekeeping of segment files. See raft/log/log.h.
+/* Implements raft/log/log.h: the event loop's side of the log, and the log thread.
  *
- * The loop thread owns `struct log`, the index and the segment table. The log thread owns the
- * writer. They exchange lists of operations and spare files through `struct shared` under one
- * mutex, which nobody holds during I/O. Files are created, recycled and removed by one job at a
- * time in libuv's pool: log_segments_uv.c. */
+ * The event loop owns `struct log`, the index and the segment table. The log thread owns the
+ * writer. They exchange operations and spare files through `struct shared`, whose mutex is never
+ * held during I/O. log_segments_uv.c creates, recycles and removes files in libuv's thread pool. */
 #include <inttypes.h>
 #include <unistd.h>
 #include <uv.h>
@@ -18,8 +16,8 @@
 
 enum {
     SEAL_AFTER_MS = 100,
-    STARVED_RETRY_MS = 50, /* the log thread's attempts to get the next segment on a full disk */
-    STARVED_MAX_S = 60,    /* and for how long */
+    STARVED_RETRY_MS = 50, /* retry interval for a new segment on a full disk */
+    STARVED_MAX_S = 60,    /* time after which those retries stop */
 };
 #define NS_PER_S UINT64_C(1000000000)
 
@@ -76,8 +74,8 @@ static void thread_completed(void *context, struct log_op_list *ops) {
     waker_wake(log->waker);
 }
 
-/* Waits for work. True: take what is queued (possibly nothing, then it is time to seal). Called and
- * returns with the mutex held. */
+/* Waits for urgent work, for the log to close, or until background work or a seal is due. The
+ * caller must hold the mutex. */
 static void thread_wait(struct log *log) {
     struct shared *shared = &log->shared;
     bool sealed = log_writer_sealed(log->writer);
@@ -140,7 +138,7 @@ static void log_hand_over(struct log *log, bool closing) {
     shared->urgent = shared->urgent || log->pending_urgent;
     shared->closing = closing;
     uv_mutex_unlock(&shared->mutex);
-    uv_cond_signal(&shared->wake); /* before that the thread would wait for the mutex */
+    uv_cond_signal(&shared->wake); /* after unlocking, so that the thread need not block */
     log->pending_urgent = false;
 }
 
@@ -252,8 +250,8 @@ bool log_has_space(const struct log *log) {
     if (!log->prepare_failed) {
         return true;
     }
-    /* An eighth of the segment is for terms and votes; and one value of the default size that is
-     * accepted now must not need the segment that is missing. */
+    /* Reserve an eighth of the segment for terms and votes. A value of the default maximum size
+     * that is accepted now must also fit without a new segment. */
     uint64_t reserve = vote_reserve(log);
     uint64_t largest = LIMIT_VALUE_SIZE_DEFAULT + 1 * MIB;
     if (largest > log->files.segment_size / 2) {

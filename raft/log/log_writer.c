@@ -16,13 +16,13 @@
 
 /* A batch takes no more records once it is this large. */
 #define BATCH_SIZE_MAX (32 * MIB)
-/* Payloads up to this size are copied beside their header: fewer pieces for the kernel. */
+/* Payloads up to this size are copied into the batch buffer to reduce the number of iovecs. */
 #define COPY_MAX (8 * KIB)
-/* The batch buffer is given back when a batch made it larger than this. */
+/* The batch buffer is freed if it has grown beyond this size. */
 #define BUFFER_KEEP (4 * MIB)
-/* A part of the batch: a stretch of the buffer, or a payload. */
+/* A part of the batch: either a range of the batch buffer or an external payload. */
 struct piece {
-    const uint8_t *payload; /* NULL: in the buffer at `at` */
+    const uint8_t *payload; /* NULL if the data is in the buffer at offset `at` */
     size_t at;
     size_t size;
 };
@@ -44,7 +44,7 @@ struct log_writer {
     struct iovec *vectors;
     size_t vector_capacity;
     uint64_t batch_size;
-    size_t last_header; /* of the last record, in the buffer */
+    size_t last_header; /* buffer offset of the last record's header */
     uint64_t last_offset;
     struct log_record last_record;
 };
@@ -134,7 +134,7 @@ static struct piece *piece_add(struct log_writer *writer) {
     return &writer->pieces[writer->n_pieces++];
 }
 
-/* Puts bytes behind what the batch has so far. */
+/* Appends bytes to the batch. */
 static void batch_put(struct log_writer *writer, const void *data, size_t size) {
     size_t at = writer->buffer.size;
     buffer_append(&writer->buffer, data, size);
@@ -263,7 +263,7 @@ static void batch_commit(struct log_writer *writer) {
     tail->sealed = false;
 }
 
-/* A file for the next segment: 0, or -errno. */
+/* Takes a spare or creates a file for the next segment. Returns 0 or -errno. */
 static int segment_prepare(struct log_writer *writer, uint32_t number, uint64_t size,
                            struct log_spare *spare) {
     if (size == writer->files.segment_size &&
@@ -275,14 +275,14 @@ static int segment_prepare(struct log_writer *writer, uint32_t number, uint64_t 
     return spare->file < 0 ? spare->file : 0;
 }
 
-/* What is queued was accepted before the disk was known to be full. Nobody was promised anything of
- * it yet, so it can wait, as on a slow disk. */
+/* Waits if the disk is full, and returns true to retry. The queued operations have not been
+ * acknowledged, so they can wait as they would on a slow disk. */
 static bool worth_waiting(const struct log_writer *writer, int result) {
     return (result == -ENOSPC || result == -EDQUOT) && writer->host.wait_for_space != NULL &&
            writer->host.wait_for_space(writer->host.context);
 }
 
-/* Goes on in a new segment that has room for a record with this payload. */
+/* Starts a new segment that is large enough for a record with this payload. */
 static void segment_switch(struct log_writer *writer, uint64_t payload_size) {
     uint64_t needed = LOG_BLOCK + log_record_size((uint64_t)writer->n_groups * LOG_STATE_SIZE) +
                       log_record_size(payload_size);
@@ -314,7 +314,7 @@ static void segment_switch(struct log_writer *writer, uint64_t payload_size) {
     writer->host.segment_started(writer->host.context, number, spare.file, size);
 }
 
-/* A group that was added begins with its first record. */
+/* Returns a group's state, and creates it at the first record of a newly added group. */
 static struct log_group_state *state_of(struct log_writer *writer, unsigned group) {
     while (group >= writer->n_groups) {
         writer->states = mem_realloc(writer->states, (group + 1) * sizeof *writer->states);
@@ -406,7 +406,7 @@ static bool batch_add_op(struct log_writer *writer, struct log_op *op) {
     return false;
 }
 
-/* Payload of the record that `op` has to write next. */
+/* Returns the payload size of the next record of `op`. */
 static uint64_t op_next_size(const struct log_op *op) {
     return op->n_written < op->n ? op->entries[op->n_written].payload->size : 0;
 }
@@ -451,12 +451,12 @@ void log_writer_seal(struct log_writer *writer) {
     if (writer->tail.sealed) {
         return;
     }
-    /* The seal goes into a block of its own: damage to the block in which the last batch ends must
-     * not take the proof with it. */
+    /* The seal gets its own block, so that it survives corruption of the block in which the last
+     * batch ends. */
     uint64_t record = log_record_size(0);
     uint64_t seal_at = log_round_up(writer->tail.offset + record);
     if (seal_at + record > writer->tail.size) {
-        segment_switch(writer, 0); /* its header is proof as well */
+        segment_switch(writer, 0); /* a new segment header also acts as a seal */
     }
     batch_start_with_state(writer);
     if (writer->batch_size == 0) {

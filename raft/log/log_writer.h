@@ -1,8 +1,8 @@
-/* The writing half of the log: puts queued operations into batches, writes and syncs each batch,
- * starts new segments. Synchronous and free of libuv: the log thread runs it.
+/* Groups queued operations into batches, writes and syncs each batch, and starts new segments. The
+ * writer is synchronous, does not use libuv, and runs on the log thread.
  *
- * Any failed write or sync ends the process (assert_fatal); lack of space for a new segment does
- * when the host has waited for it in vain. */
+ * A failed write or sync terminates the process. So does a lack of space for a new segment, once
+ * the host has stopped waiting for it. */
 #pragma once
 
 #include <stdbool.h>
@@ -24,13 +24,13 @@ enum log_op_type {
 };
 
 struct log_op_entry {
-    struct payload *payload; /* a reference of the operation's own */
+    struct payload *payload; /* the operation owns one reference */
     uint64_t term;
     struct log_location location; /* set when it is written */
     enum log_entry_kind kind;
 };
 
-/* One operation on its way to the disk. Whoever made it frees it with log_op_free(). */
+/* A queued log operation. Its creator frees it with log_op_free(). */
 struct log_op {
     struct log_op *next;
     struct log_request *request;
@@ -38,9 +38,9 @@ struct log_op {
     unsigned group;
     uint64_t index; /* first entry; vote: node id; retire: segment number */
     uint64_t term;
-    uint64_t ticket;          /* of an append */
-    uint64_t bytes;           /* counted as queued */
-    struct log_location from; /* of a relocation */
+    uint64_t ticket;          /* identifies an append; see log_index_append() */
+    uint64_t bytes;           /* contribution to the log's queued_bytes */
+    struct log_location from; /* old location of a relocated entry */
     unsigned n;
     unsigned n_written;
     struct log_op_entry entries[];
@@ -48,7 +48,7 @@ struct log_op {
 
 struct log_op *log_op_new(enum log_op_type type, unsigned group, uint64_t index, uint64_t term,
                           unsigned n_entries);
-/* Entry k of the operation; takes a reference of its own. */
+/* Sets entry `k` of the operation and takes a reference to `payload`. */
 void log_op_set_entry(struct log_op *op, unsigned k, uint64_t term, enum log_entry_kind kind,
                       struct payload *payload);
 void log_op_free(struct log_op *op);
@@ -67,36 +67,36 @@ void log_op_list_move(struct log_op_list *to, struct log_op_list *from);
 struct log_writer_stats {
     uint64_t syncs;
     uint64_t batches;
-    struct histogram sync; /* how long each took, us */
+    struct histogram sync; /* sync durations in microseconds */
 };
 
-/* What the writer needs of its surroundings; called on the writer's thread. */
+/* Callbacks to the writer's owner. They run on the log thread. */
 struct log_writer_host {
     void *context;
-    /* Hands over a prepared file, or returns false. */
+    /* Supplies a prepared file, or returns false if there is none. */
     bool (*take_spare)(void *context, struct log_spare *spare);
-    /* There is no room for the next segment. Waits a little; false: it is not worth another
-     * attempt. NULL: it never is. */
+    /* Waits briefly when the disk has no space for the next segment. Returns true to retry and
+     * false to give up. If NULL, the writer never retries. */
     bool (*wait_for_space)(void *context);
-    /* Writing goes on in a new segment. The host closes `file`, but not while it is the newest. */
+    /* Reports a new segment. The host owns `file`, and must keep it open while it is the newest. */
     void (*segment_started)(void *context, uint32_t number, int file, uint64_t size);
-    /* These operations are durable. The host takes them over. */
+    /* Reports that `ops` are durable, and passes their ownership to the host. */
     void (*completed)(void *context, struct log_op_list *ops);
 };
 
-/* Where writing goes on. */
+/* The position of the next write. */
 struct log_tail {
     uint32_t number;
     int file;
-    uint64_t size;     /* of the segment */
+    uint64_t size;     /* segment size */
     uint64_t offset;   /* end of its last batch */
-    uint64_t sequence; /* of the next batch */
-    bool sealed;       /* nothing to lose behind an unproven last batch */
+    uint64_t sequence; /* sequence number of the next batch */
+    bool sealed;       /* no data has been written since the last seal */
 };
 
 struct log_writer;
 
-/* Copies `dir` and the states of the groups (n_groups of them, no fewer than those of `files`). */
+/* Copies files->dir and the `n_groups` states. `n_groups` must be at least files->n_groups. */
 struct log_writer *log_writer_new(const struct log_files *files, const struct log_writer_host *host,
                                   const struct log_tail *tail, const struct log_group_state *states,
                                   unsigned n_groups);
@@ -105,7 +105,7 @@ void log_writer_free(struct log_writer *writer);
 /* Makes all of `ops` durable, in one batch or several, and completes them batch by batch. */
 void log_writer_write(struct log_writer *writer, struct log_op_list *ops);
 bool log_writer_sealed(const struct log_writer *writer);
-/* Proves on disk that the last batch was synced. */
+/* Writes a seal record, which shows recovery that the last batch was synced. */
 void log_writer_seal(struct log_writer *writer);
 /* Bytes left in the current segment. */
 uint64_t log_writer_room(const struct log_writer *writer);

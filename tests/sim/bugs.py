@@ -403,7 +403,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "recycled-too-soon": (
         "a segment is written over before its old name is gone for good",
         "scenario/log_keeps", "raft/log/log_files.c",
-        "        /* The old name must be gone for good before the header under it changes. */\n"
+        "        /* The rename must be durable before the file's header is overwritten. */\n"
         "        result = fs_status(fs_sync_directory(files->dir));\n",
         "        result = 0;\n"),
     "newest-segment-unseen": (
