@@ -1,4 +1,4 @@
-/* Several keys, all or none: typed parts become the words of ATOMIC. */
+/* Implements ikv_atomic() by encoding its parts as the arguments of an ATOMIC command. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,7 +8,7 @@
 
 enum { PARTS_MAX = 1000, PART_WORDS = 5, NUMBER_SIZE = 24 };
 
-/* Room for all words, with that of a number for each part. */
+/* The command's arguments, with a buffer for one formatted number per part. */
 struct atomic_words {
     size_t argc;
     ikv_bytes argv[1 + PARTS_MAX * PART_WORDS];

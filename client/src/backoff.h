@@ -1,12 +1,10 @@
-/* How long to wait before trying again: longer each time, and never the same for two clients. Pure.
- */
+/* Exponential backoff with jitter, so that clients do not retry at the same time. */
 #pragma once
 
 #include <stdint.h>
 
 #include "base/prng.h"
 
-/* Milliseconds before attempt number `attempt` (from 1): between half and the whole of
- * first_ms * 2^(attempt - 1), which is at most max_ms. Never 0. first_ms and max_ms are positive.
- */
+/* Returns the delay before the given attempt, counted from 1. The delay is a random 50-100% of
+ * min(first_ms * 2^(attempt - 1), max_ms), and is never 0. Both arguments must be positive. */
 uint64_t backoff_ms(struct prng *prng, unsigned attempt, uint64_t first_ms, uint64_t max_ms);

@@ -10,7 +10,7 @@
 #include "client/src/project.h"
 #include "protocol/verb.h"
 
-/* A reply of its own; NULL without memory. */
+/* Creates an error reply that is not part of a request. Returns NULL if out of memory. */
 static ikv_reply *reply_new_error(int error, const char *text) {
     ikv_reply *reply = calloc(1, sizeof *reply);
     if (reply != NULL) {
@@ -20,7 +20,7 @@ static ikv_reply *reply_new_error(int error, const char *text) {
     return reply;
 }
 
-/* --- kinds of commands ------------------------------------------------------------------------ */
+/* --- command classification ------------------------------------------------------------------- */
 
 static const struct known_command {
     const char *name; /* "name" or "container|name" */
@@ -41,7 +41,7 @@ static const struct known_command *find_command(struct slice name) {
     return NULL;
 }
 
-/* NULL: it is none that the library knows. */
+/* Returns NULL if the subcommand is unknown. */
 static const struct known_command *find_subcommand(const struct known_command *container,
                                                    const ikv_bytes *word) {
     char name[64];
@@ -51,8 +51,8 @@ static const struct known_command *find_subcommand(const struct known_command *c
     return size < (int)sizeof name ? find_command(slice_make(name, (size_t)size)) : NULL;
 }
 
-/* Two whose options decide: GETEX writes only when it is told an expiry, and PROJECT TOKEN LIST is
- * the one subcommand of two words that only asks. */
+/* Detects the read-only forms of two write commands: GETEX without options, and PROJECT TOKEN
+ * LIST. */
 static bool only_looks(const char *name, size_t argc, const ikv_bytes *argv) {
     return (strcmp(name, "getex") == 0 && argc == 2) ||
            (strcmp(name, "project|token") == 0 && argc > 2 &&
@@ -86,11 +86,11 @@ enum call_kind call_kind_of(size_t argc, const ikv_bytes *argv) {
                                               : kind_of(leaf->flags | shared, leaf->has_keys);
 }
 
-/* --- waiting ---------------------------------------------------------------------------------- */
+/* --- blocking calls --------------------------------------------------------------------------- */
 
 struct waiter {
     pthread_t thread;
-    bool answered_itself; /* the caller ran the client's loop, and its own callback */
+    bool answered_itself; /* the caller ran the loop, so the callback ran on its own thread */
     pthread_mutex_t mutex;
     pthread_cond_t arrived;
     ikv_reply *reply;
@@ -110,10 +110,10 @@ static void arrive(void *data, ikv_reply *reply) {
     waiter->reply = reply;
     waiter->done = true;
     pthread_cond_signal(&waiter->arrived);
-    pthread_mutex_unlock(&waiter->mutex); /* the waiter, and its memory, may be gone now */
+    pthread_mutex_unlock(&waiter->mutex); /* `waiter` may be destroyed from here on */
 }
 
-/* By this thread, if the loop is to be had; else by the client's. */
+/* Executes the request on this thread if the loop can be borrowed, and queues it otherwise. */
 static int carry_out(ikv_client *client, struct request *request, uint32_t timeout_ms,
                      struct waiter *waiter) {
     int error = request_admit(client, request, timeout_ms, arrive, waiter);
@@ -152,8 +152,8 @@ static int wait_for(ikv_client *client, struct request *request, struct call *ca
     if (client_is_own_thread(client)) {
         return IKV_ERR_DEADLOCK;
     }
-    /* A thread that ended in here would leave the loop without anybody, or an answer without a
-     * place. */
+    /* Cancelling this thread could leave the loop without an owner, or destroy `waiter` before the
+     * reply arrives. */
     pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
     pthread_mutex_init(&waiter.mutex, NULL);
     pthread_cond_init(&waiter.arrived, NULL);
@@ -210,7 +210,7 @@ int call_request(ikv_client *client, struct request *request, struct call *call)
     return call_refuse(call, message_set(error, NULL));
 }
 
-/* --- checking --------------------------------------------------------------------------------- */
+/* --- argument validation ---------------------------------------------------------------------- */
 
 int call_check_arguments(size_t argc, const ikv_bytes *argv) {
     size_t size = 0;

@@ -1,43 +1,43 @@
-/* What the functions of the API share: checking, submitting, waiting. */
+/* Code shared by the API functions: validates arguments, submits a request and waits for it. */
 #pragma once
 
 #include "client/src/request.h"
 
-/* How a caller wants its answer. */
+/* Describes how the caller of an API function receives the result. */
 struct call {
     uint32_t timeout_ms;
-    bool is_async; /* else the caller waits */
+    bool is_async; /* false for a blocking call */
     ikv_callback callback;
     void *data;
-    ikv_reply *reply; /* of one that waits: set by call_command() and the like, or NULL */
+    ikv_reply *reply; /* the result of a blocking call, or NULL */
 };
 
-/* What the library has to know of a command to route and repeat it. */
+/* Classifies a command for routing and retries. */
 enum call_kind {
     CALL_READS,  /* reads keys */
-    CALL_WRITES, /* writes keys: to be numbered */
-    CALL_ASKS,   /* asks a node, changes nothing */
-    CALL_ACTS,   /* not known, or changes something else: never sent twice */
-    CALL_REFUSED /* changes the connection, which others share */
+    CALL_WRITES, /* writes keys, and is sent as an idempotent write */
+    CALL_ASKS,   /* queries a node and changes nothing */
+    CALL_ACTS,   /* is unknown or changes something other than keys; never sent twice */
+    CALL_REFUSED /* would change the state of a shared connection */
 };
 
-/* argc >= 1. */
+/* Classifies a command. `argc` must be at least 1. */
 enum call_kind call_kind_of(size_t argc, const ikv_bytes *argv);
-/* Checks and encodes a command and carries it out as the call wants it. Returns the error, of the
- * request when the caller waited. */
+/* Validates, encodes and submits a command. A blocking call returns the request's error code; an
+ * asynchronous call only reports errors in submitting it. */
 int call_command(ikv_project *project, enum call_kind kind, size_t argc, const ikv_bytes *argv,
                  struct call *call);
-/* The same for a request that is made already, which this consumes; NULL: IKV_ERR_NOMEM. Not in a
- * forked process, where locks may be held for ever. */
+/* Like call_command(), but takes ownership of an encoded request. A NULL request yields
+ * IKV_ERR_NOMEM. Must not be called after fork(), because inherited locks may never be released. */
 int call_request(ikv_client *client, struct request *request, struct call *call);
-/* IKV_OK, IKV_ERR_INVALID or IKV_ERR_TOO_BIG, with the reason in ikv_last_message(). */
+/* These return IKV_OK, IKV_ERR_INVALID or IKV_ERR_TOO_BIG. Errors set ikv_last_message(). */
 int call_check_arguments(size_t argc, const ikv_bytes *argv);
 int call_check_key(ikv_bytes key);
-/* Ends a call with an error that no request carries, and returns it: a caller that waits wants a
- * reply all the same. The text is what message_set() noted last. */
+/* Fails a call whose request was not submitted, and returns `error`. A blocking caller still
+ * expects a reply, so this creates one with the text of the last message_set(). */
 int call_refuse(struct call *call, int error);
-/* The server answered, but not as it answers this command: the reply becomes IKV_ERR_PROTOCOL,
- * which is returned. */
+/* Replaces a reply of an unexpected type with IKV_ERR_PROTOCOL, and returns that error. */
 int call_mismatch(struct call *call);
-/* Gives a caller that waited its reply, unless `reply` is NULL; returns the error. */
+/* Stores the reply of a blocking call in *reply, or frees it if `reply` is NULL. Returns
+ * `error`. */
 int call_hand_out(struct call *call, int error, ikv_reply **reply);

@@ -27,11 +27,11 @@ static void close_fd(int fd) {
 }
 
 static void client_free(ikv_client *client) {
-    for (unsigned i = 0; i < client->n_nodes; i++) { /* of a client whose thread never ran */
+    for (unsigned i = 0; i < client->n_nodes; i++) { /* nodes remain only if the loop never ran */
         free(client->nodes[i]);
     }
     for (struct list_node *at = client->resolved.next; at != &client->resolved;) {
-        struct list_node *answer = at; /* that nobody took; a struct resolution begins with it */
+        struct list_node *answer = at; /* the first member of an unclaimed struct resolution */
         at = at->next;
         free(answer);
     }
@@ -96,7 +96,7 @@ void client_wake(ikv_client *client) {
     }
     client->awake = true;
     while (write(client->wake_fd, &one, sizeof one) < 0) {
-        /* Interrupted: an eventfd that is read after each wake-up is never full. */
+        /* Retry after EINTR. The eventfd cannot overflow, because every wake-up resets it. */
     }
 }
 
@@ -141,7 +141,7 @@ static bool start_detached(void *(*run)(void *data), void *data) {
 bool thread_start(pthread_t *thread, void *(*run)(void *data), void *data) {
     sigset_t all;
     sigset_t before;
-    /* The new thread inherits the mask: set later, a signal could slip in. */
+    /* The new thread inherits this mask. If it set the mask itself, a signal could arrive first. */
     sigfillset(&all);
     if (pthread_sigmask(SIG_SETMASK, &all, &before) != 0) {
         return false;

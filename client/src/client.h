@@ -1,16 +1,18 @@
-/* The state of a client. Everything here belongs to the client's thread (loop.c) unless it says
- * otherwise; other threads reach it through the inbox only, or take that thread's place (loop.h).
+/* The state of a client. Unless noted otherwise, only the thread that runs the event loop may
+ * access it. Other threads submit work through the inbox, or borrow the loop (see loop.h).
  *
- * A request's way:  operations.c   (caller's thread) checks what is asked for
- *                   request.c      makes the request, puts it into the inbox
- *                   route.c        picks node and purpose; parks it when there is none
- *                   once.c         numbers a write
- *                   pipeline.c     authorises its project, writes it
- *                   connection.c   reads its reply
- *                   route.c        looks at the reply: the request is over, or goes again
+ * A request passes through these files:
  *
- * Only route.c decides what becomes of a request. The files below it hand requests back in
- * `returned`, which the thread looks through before it sleeps. */
+ *   operations.c   validates the arguments, on the caller's thread
+ *   request.c      creates the request and adds it to the inbox
+ *   route.c        selects a node and a connection, or delays the request
+ *   once.c         assigns a sequence number to a write
+ *   pipeline.c     authenticates the project and sends the request
+ *   connection.c   reads the reply
+ *   route.c        completes or retries the request
+ *
+ * Only route.c routes and completes requests. The lower layers pass requests back to it through the
+ * `returned` list, which the loop drains before it sleeps. */
 #pragma once
 
 #include <pthread.h>
@@ -27,159 +29,165 @@
 
 enum {
     CLIENT_SHARDS = LIMIT_SHARDS,
-    CLIENT_NODES = 164, /* known at a time: 132 members, and 32 seeds by other names */
+    CLIENT_NODES = 164, /* 132 members, plus 32 seeds that use other addresses */
     CLIENT_WATCHES = 1000,
-    CLIENT_NAME_SIZE = 272, /* "host:port" */
+    CLIENT_NAME_SIZE = 272, /* buffer size for "host:port" */
     CLIENT_KEY_SIZE = 64 * 1024,
-    CLIENT_ARGUMENTS = 65536 - 16, /* of a command; the server's limit less what ONCE adds */
+    CLIENT_ARGUMENTS = 65536 - 16, /* the server's argument limit, minus room for ONCE */
     CLIENT_TEXT_SIZE = 256,
-    CLIENT_PATH_SIZE = 256, /* of a file that a text names */
+    CLIENT_PATH_SIZE = 256, /* space for a file path in an error message */
     CLIENT_SCRATCH = 64 * 1024
 };
-/* All arguments of a request together: the largest value with names and options. */
+/* Limits the total size of a request's arguments. The largest value fits with its key and
+ * options. */
 #define CLIENT_REQUEST_SIZE ((size_t)65 * 1024 * 1024)
 
-/* A node has up to one connection for each purpose. They keep apart what would wait for each other
- * on one connection (the server begins a write once the reads before it are answered), and what
- * needs another state of the connection. */
+/* The client opens at most one connection per node for each class of traffic. This separates
+ * requests that would block each other (the server starts a write only after it has answered the
+ * preceding reads) and requests that need different connection settings. */
 enum purpose {
-    PURPOSE_WRITE,    /* writes, with redirects instead of forwarding where the leader is known */
+    PURPOSE_WRITE,    /* writes; uses redirects instead of forwarding if the leader is known */
     PURPOSE_READ,     /* linearizable reads */
     PURPOSE_BULK,     /* large writes */
-    PURPOSE_SESSION,  /* reads and writes of handles at level session */
-    PURPOSE_EVENTUAL, /* reads of handles at level eventual */
-    PURPOSE_CONTROL,  /* topology, probes, node commands */
+    PURPOSE_SESSION,  /* reads and writes of IKV_SESSION handles */
+    PURPOSE_EVENTUAL, /* reads of IKV_EVENTUAL handles */
+    PURPOSE_CONTROL,  /* topology queries, probes and node commands */
     PURPOSE_COUNT
 };
 
-/* What CLUSTER TOPOLOGY told. */
+/* The parsed reply to CLUSTER TOPOLOGY. */
 struct topology {
     bool known;
-    bool unsupported; /* the server does not have it: seeds are all there is */
+    bool unsupported; /* the server lacks the command, so the client uses only its seeds */
     char cluster[CLIENT_TEXT_SIZE];
-    unsigned n_shards;               /* of the founding, and from splits */
-    struct slot_map slots;           /* its splits are from malloc(): topology_free() */
-    uint32_t leaders[CLIENT_SHARDS]; /* node ids, 0: none known */
+    unsigned n_shards;               /* includes shards created by splits */
+    struct slot_map slots;           /* topology_free() frees its `splits` array */
+    uint32_t leaders[CLIENT_SHARDS]; /* each shard's leader ID, or 0 if unknown */
 };
 
-/* Who runs the loop; loop.h. */
+/* Identifies the thread that currently runs the event loop. See loop.h. */
 enum turn {
-    TURN_THREAD, /* the client's thread */
-    TURN_FREE,   /* nobody: who has something to do takes it */
-    TURN_CALLER  /* a thread that called a function of the API */
+    TURN_THREAD, /* the client's background thread */
+    TURN_FREE,   /* no thread; the next one that has work takes the loop */
+    TURN_CALLER  /* an application thread inside an API function */
 };
 
+/* The client's idempotency session for one shard. */
 struct shard_writes {
-    ikv_client *client;       /* NULL: nothing was written to this shard yet */
-    struct once *once;        /* newest session, or NULL */
-    struct list_node waiting; /* writes that wait for it */
+    ikv_client *client;       /* NULL until the first write to this shard */
+    struct once *once;        /* the current session, or NULL */
+    struct list_node waiting; /* writes that wait for a session or a sequence number */
     bool opening;
 };
 
 struct ikv_client {
-    atomic_uint refs; /* the opener's, and one for each project handle and watch */
+    atomic_uint refs; /* one for ikv_open(), and one for each project handle and watch */
 
-    /* Constant. */
+    /* These fields do not change after ikv_open(). */
     struct ikv_options options;
-    char *default_name;  /* from the seeds' URL, or NULL */
-    char *default_token; /* or NULL */
+    char *default_name;  /* the project name in the seed URLs, or NULL */
+    char *default_token; /* the project token in the seed URLs, or NULL */
     bool tls;
     struct tls_context *tls_context;
-    unsigned char *fork_guard; /* a page that the kernel zeroes in a child; holds 1 */
-    pthread_t thread;          /* unless options.thread is 0 */
+    unsigned char *fork_guard; /* points to a 1 in a page that the kernel zeroes after fork() */
+    pthread_t thread;          /* unused if options.thread is 0 */
 
-    /* Shared, under the mutex. */
+    /* These fields are shared between threads and protected by `mutex`. */
     pthread_mutex_t mutex;
     enum turn turn;
     pthread_cond_t turn_changed;
-    unsigned turns_taken;      /* by callers */
-    unsigned calls_in_a_row;   /* that waited, while nothing else was under way */
-    bool urgent;               /* somebody waits for a request in the inbox: corks do not count */
-    struct list_node inbox;    /* requests, by their `link` */
-    struct list_node orders;   /* watches that begin or end: struct ikv_watch */
-    struct list_node resolved; /* struct resolution */
-    bool awake;                /* who runs the loop will look into the inbox before it sleeps */
+    unsigned turns_taken;      /* how often callers have borrowed the loop */
+    unsigned calls_in_a_row;   /* consecutive blocking calls with no other request in flight */
+    bool urgent;               /* the inbox holds a blocking call, which overrides ikv_cork() */
+    struct list_node inbox;    /* submitted requests that the loop has not seen yet */
+    struct list_node orders;   /* watches that the loop must start or stop */
+    struct list_node resolved; /* completed DNS lookups (struct resolution) */
+    bool awake;                /* the loop will check the inbox before it sleeps */
     unsigned corked;
     bool closing;
     unsigned n_watches;
     struct identity **identities; /* hash table */
     size_t n_identities;
-    size_t identity_slots; /* a power of two, or 0 */
+    size_t identity_slots; /* number of hash buckets: a power of two, or 0 */
     uint64_t next_identity;
     int wake_fd;
 
-    /* Atomic. */
+    /* The number and total size of the requests in flight. Any thread may update them. */
     atomic_size_t n_requests;
     atomic_size_t n_bytes;
 
-    /* The thread's own. */
+    /* Only the thread that runs the loop may access the remaining fields. */
     int epoll_fd;
-    int alarm_fd;      /* a timer, for who polls epoll_fd; -1 where a thread does */
-    uint64_t alarm_ms; /* when it rings; 0: not set */
+    int alarm_fd;      /* a timerfd that wakes the application's loop; -1 with a thread */
+    uint64_t alarm_ms; /* when alarm_fd expires, or 0 if it is not armed */
     uint64_t now_ms;
     struct wheel wheel;
     struct prng prng;
-    struct list_node live;     /* all requests it has taken */
-    struct list_node returned; /* requests that route.c has to look at */
+    struct list_node live;     /* all requests that the loop has accepted and not completed */
+    struct list_node returned; /* requests that route.c must route or complete */
     struct list_node unrouted; /* requests that wait for the first topology */
     struct node *nodes[CLIENT_NODES];
     unsigned n_nodes;
-    unsigned next_node; /* round robin */
+    unsigned next_node; /* start position for round-robin node selection */
     struct topology topology;
-    uint64_t slots_changes; /* times that a topology brought other slots than the one before */
-    uint64_t leaderless_since_ms[CLIENT_SHARDS]; /* by the topologies in a row; 0: has a leader */
-    bool topology_wanted;                        /* it may have changed: to be asked for, soon */
-    unsigned topology_asking;                    /* questions under way */
+    uint64_t slots_changes; /* incremented whenever the slot map changes */
+    /* When each shard was first reported to have no leader, or 0 if it has one. */
+    uint64_t leaderless_since_ms[CLIENT_SHARDS];
+    bool topology_wanted;     /* the topology may be outdated and needs a refresh */
+    unsigned topology_asking; /* number of topology queries in flight */
     unsigned topology_failures;
-    bool topology_needs_auth;             /* the server answers only those who are authorised */
-    struct ikv_project *topology_project; /* one that is, or NULL; one reference */
-    uint64_t topology_at_ms;              /* of the newest answer */
-    uint64_t topology_next_ms;            /* no question before */
+    bool topology_needs_auth; /* the server requires authentication for topology queries */
+    /* The project that authenticates topology queries, or NULL. Holds a reference. */
+    struct ikv_project *topology_project;
+    uint64_t topology_at_ms;   /* when the last topology arrived */
+    uint64_t topology_next_ms; /* earliest time for the next topology query */
     struct timer topology_timer;
     struct node
-        *nearest[PURPOSE_COUNT]; /* for PURPOSE_SESSION, PURPOSE_EVENTUAL; NULL: not chosen */
+        /* The node that serves PURPOSE_SESSION or PURPOSE_EVENTUAL, or NULL if none is chosen
+         * yet. */
+        *nearest[PURPOSE_COUNT];
     struct list_node near_waiting[PURPOSE_COUNT];
-    bool session_used; /* a connection of PURPOSE_SESSION has been ready before */
+    bool session_used; /* a PURPOSE_SESSION connection has been established before */
     bool once_unsupported;
     struct shard_writes shards[CLIENT_SHARDS];
     struct list_node connections;
-    struct list_node dirty;     /* connections with something to write */
+    struct list_node dirty;     /* connections that have output to flush */
     struct list_node graveyard; /* closed connections, freed at the end of the iteration */
     struct list_node watches;
     bool stopping;
-    bool called_back; /* in this iteration */
-    int last_error;   /* of a connection that could not be made or used */
+    bool called_back; /* an application callback ran in this iteration */
+    int last_error;   /* the most recent connection error */
     char last_text[CLIENT_TEXT_SIZE];
-    char *scratch; /* CLIENT_SCRATCH bytes for reading */
+    char *scratch; /* a read buffer of CLIENT_SCRATCH bytes */
 };
 
 void client_ref(ikv_client *client);
 void client_unref(ikv_client *client);
-/* True in a process that forked from the client's. Any thread. */
+/* Returns true if this process inherited the client through fork(). Thread-safe. */
 bool client_is_forked(const ikv_client *client);
-/* A stretch of time in which a thread runs the client's loop. */
+/* Records that the current thread is running a client's loop. The records form a per-thread
+ * stack. */
 struct client_run {
     const ikv_client *client;
-    struct client_run *outer; /* of another client, one of whose callbacks called this one */
+    struct client_run *outer; /* set if a callback of another client called into this client */
 };
 void client_begin_run(struct client_run *run, const ikv_client *client);
 void client_end_run(const struct client_run *run);
-/* True on the thread that runs the client's loop: in callbacks. */
+/* Returns true if the current thread is running the client's loop, as it is in a callback. */
 bool client_is_own_thread(const ikv_client *client);
-/* Has the loop run. Under the mutex. */
+/* Wakes the event loop. The caller must hold the client's mutex. */
 void client_wake(ikv_client *client);
 uint64_t clock_now_ms(void);
-/* A line for IKV_LOG_*, if anybody wants it. */
+/* Passes a message to the application's log callback, if one is set. */
 void client_log(const ikv_client *client, enum ikv_log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* Tells the program of a node that comes or goes, or of a leader, if it wants to know. */
+/* Reports a connect, disconnect or leader change to the notice callback, if one is set. */
 void client_notify(ikv_client *client, enum ikv_notice_type type, const char *node, uint32_t shard,
                    const char *message);
-/* Remembers why connections fail, for requests that find no node by their deadline. */
+/* Records a connection error, to be reported by requests that time out without reaching a node. */
 void client_note_failure(ikv_client *client, int error, const char *text);
 
-/* Threads of the library: signals are for the threads of the process that it is a guest in. */
-
-/* Starts a thread that blocks all signals, so that each one reaches a thread that wants it, or
- * waits for signalfd() or sigwait(). `thread` NULL: a detached one. False without memory. */
+/* Starts a thread with all signals blocked, so that signals reach the application's threads or stay
+ * pending for signalfd() or sigwait(). If `thread` is NULL, the thread is detached. Returns false
+ * if the thread cannot be created. */
 bool thread_start(pthread_t *thread, void *(*run)(void *data), void *data);

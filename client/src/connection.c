@@ -14,17 +14,17 @@
 #include "protocol/reason.h"
 
 enum {
-    READS_PER_EVENT = 16,    /* then the others have their turn */
-    FEED_SIZE = 16 * 1024,   /* the reader moves what is left after each reply: keep that small */
-    WATCH_SILENCE_MS = 6000, /* the server tells its progress every 5 s */
-    NO_NODE_MS = 10000       /* until a server for HTTP is tried again: after all other seeds */
+    READS_PER_EVENT = 16,    /* keeps one connection from starving the others */
+    FEED_SIZE = 16 * 1024,   /* small, because hiredis moves the unparsed input after each reply */
+    WATCH_SILENCE_MS = 6000, /* the server sends a progress event every 5 s */
+    NO_NODE_MS = 10000       /* long enough to try all other seeds before retrying an HTTP port */
 };
 
 static void connect_first(struct connection *connection);
 static void connect_next(struct connection *connection);
 static void fire(struct timer *timer, uint64_t now_ms);
 
-/* --- making ----------------------------------------------------------------------------------- */
+/* --- creation --------------------------------------------------------------------------------- */
 
 static struct connection *make(struct node *node, enum purpose purpose, struct ikv_watch *watch) {
     ikv_client *client = node->client;
@@ -80,7 +80,7 @@ struct connection *connection_get(struct node *node, enum purpose purpose) {
     }
     node->connections[purpose] = connection;
     begin(connection);
-    return node->connections[purpose]; /* NULL when it failed at once */
+    return node->connections[purpose]; /* NULL if the attempt failed immediately */
 }
 
 struct connection *connection_new_watch(struct node *node, struct ikv_watch *watch) {
@@ -91,7 +91,7 @@ struct connection *connection_new_watch(struct node *node, struct ikv_watch *wat
     return connection;
 }
 
-/* --- the end ---------------------------------------------------------------------------------- */
+/* --- closing ---------------------------------------------------------------------------------- */
 
 static const char *purpose_of(const struct connection *connection) {
     static const char *const purposes[] = {
@@ -102,7 +102,7 @@ static const char *purpose_of(const struct connection *connection) {
     return purposes[connection->purpose];
 }
 
-/* Requests that were not written go elsewhere, or share the blame when the greeting was refused. */
+/* Reroutes the requests that were not sent, or fails them if the credential was rejected. */
 static void release_unsent(struct connection *connection) {
     struct list_node unsent;
     list_init(&unsent);
@@ -161,7 +161,7 @@ static void end(struct connection *connection, int error, const char *text) {
     list_remove(&connection->dirty_link);
     socket_close(connection);
     list_move(&client->graveyard, &connection->link);
-    if (error != IKV_ERR_CLOSED) { /* else it is nobody's fault */
+    if (error != IKV_ERR_CLOSED) { /* IKV_ERR_CLOSED is a deliberate close */
         log_failure(connection, was_ready);
         if (!was_ready || error == IKV_ERR_PROTOCOL) {
             node_penalise(node, error, connection->is_refused, connection->error_text);
@@ -169,7 +169,7 @@ static void end(struct connection *connection, int error, const char *text) {
         client_note_failure(client, error, connection->error_text);
         client->topology_wanted = true;
     }
-    if (connection->purpose < PURPOSE_COUNT) { /* else a watch's */
+    if (connection->purpose < PURPOSE_COUNT) { /* watches use PURPOSE_COUNT */
         node_lost_connection(node, connection->purpose, connection->error_text);
     }
     release_sent(connection);
@@ -228,7 +228,8 @@ static void connect_first(struct connection *connection) {
 
 void connection_resolved(struct node *node) {
     struct list_node *connections = &node->client->connections;
-    LIST_EACH_SAFE(struct connection, connection, connections, link) { /* it may fail at once */
+    /* connect_first() may fail and remove the connection from the list. */
+    LIST_EACH_SAFE(struct connection, connection, connections, link) {
         if (connection->node == node && connection->state == CONNECTION_RESOLVING) {
             connect_first(connection);
         }
@@ -242,7 +243,7 @@ static void connect_failed(struct connection *connection, const struct socket_fa
         node->next_address = (node->next_address + 1) % node->n_addresses;
     }
     if (connection->addresses_left == 0) {
-        node->resolved_until_ms = 0; /* the name may stand for other addresses by now */
+        node->resolved_until_ms = 0; /* resolve again, because the DNS records may have changed */
         connection->is_refused = failure->is_refused;
         connection_fail(connection, failure->error, failure->text);
         return;
@@ -271,7 +272,7 @@ static void greet(struct connection *connection) {
     pipeline_mark_dirty(connection);
 }
 
-/* What TLS does not accept, neither side will accept later. */
+/* Treats TLS errors as permanent, because a retry would be rejected in the same way. */
 static void fail_socket(struct connection *connection, const struct socket_failure *failure) {
     if (failure->error == IKV_ERR_TLS) {
         connection_refuse(connection, failure->error, failure->text);
@@ -362,7 +363,7 @@ static void ready(struct connection *connection) {
     pipeline_mark_dirty(connection);
 }
 
-/* PING may be refused for want of authentication, which is an answer as well. */
+/* A -NOAUTH reply to PING also proves that the node is responding. */
 static void answer_ping(struct connection *connection) {
     const ikv_value *value = &connection->builder.root;
     if (value_is_text(value, "PONG") || value_has_prefix(value, "NOAUTH")) {
@@ -383,7 +384,7 @@ static void answer_greeting(struct connection *connection) {
     }
 }
 
-/* All requests for a name: those of one identity, and the others. */
+/* Moves a project's requests out of `from`: those of `identity` to `own`, the rest to `others`. */
 static void take_of_name(struct list_node *from, uint64_t name, uint64_t identity,
                          struct list_node *own, struct list_node *others) {
     LIST_EACH_SAFE(struct request, request, from, link) {
@@ -408,7 +409,8 @@ static void push_back(struct connection *connection, struct list_node *requests)
     }
 }
 
-/* NOPERM is said to whom shows no token where others have shown theirs. */
+/* The server replies -NOPERM if a project has no token and other projects have authenticated on the
+ * connection. The client reports that as an authentication error. */
 static void refuse_identity(struct connection *connection, struct list_node *requests) {
     const ikv_value *value = &connection->builder.root;
     while (value_has_prefix(value, "NOPERM") && !list_empty(requests)) {
@@ -429,7 +431,7 @@ static void answer_authorise(struct connection *connection, uint64_t name) {
     identity_map_remove(&connection->authorising, name);
     take_of_name(&connection->unauthorised, name, identity, &waiting, &others);
     if (value->type != IKV_ERROR) {
-        /* Without memory the identity is asked for again by the next request. */
+        /* If this allocation fails, the next request authenticates again. */
         bool known = identity_map_put(&connection->authorised, name, identity);
         if (known && connection->newest_switch == identity) {
             connection->current = identity;
@@ -453,7 +455,8 @@ static void answer_prime(struct connection *connection, uint64_t slot) {
     if (connection->builder.root.type == IKV_ERROR) {
         list_take(&connection->refused, &waiting);
     } else {
-        (void)identity_map_put(&connection->primed, slot, 1); /* else it is primed again */
+        /* If this allocation fails, the slot is primed again. */
+        (void)identity_map_put(&connection->primed, slot, 1);
         push_back(connection, &waiting);
     }
 }
@@ -465,7 +468,7 @@ static void note_queue_error(struct connection *connection) {
     }
 }
 
-/* EXEC's error only says that there was one; the first refusal of a command says which. */
+/* Replaces the generic error of EXEC with the error of the first rejected command. */
 static void tell_queue_error(struct connection *connection) {
     ikv_value *value = &connection->builder.root;
     if (connection->queue_error == NULL) {
@@ -480,7 +483,7 @@ static void tell_queue_error(struct connection *connection) {
     }
 }
 
-/* Takes the reply in the builder; returns the request that it answers, or NULL. */
+/* Processes the reply in the builder. Returns the request that it answers, or NULL. */
 static struct request *take_reply(struct connection *connection) {
     if (connection->ring_head == connection->ring_tail) {
         fail_with_reply(connection, IKV_ERR_PROTOCOL,
@@ -497,10 +500,10 @@ static struct request *take_reply(struct connection *connection) {
     connection->owing_since_ms = connection->client->now_ms;
     switch (done.kind) {
     case ENTRY_REQUEST:
-        connection->node->failures = 0; /* it does more than greet */
+        connection->node->failures = 0; /* a handshake alone does not reset the backoff */
         tell_queue_error(connection);
         if (done.request != NULL) {
-            done.request->state = REQUEST_WAITING; /* for what becomes of it */
+            done.request->state = REQUEST_WAITING; /* the request has left the ring */
         }
         return done.request;
     case ENTRY_GREETING:
@@ -541,7 +544,7 @@ static bool receive(struct connection *connection) {
     switch (socket_receive(connection, client->scratch, CLIENT_SCRATCH, &got, &failure)) {
     case SOCKET_OK:
         if (got < CLIENT_SCRATCH && connection->tls == NULL) {
-            connection->reads_left = 0; /* a short read from a plain socket has emptied it */
+            connection->reads_left = 0; /* without TLS, a short read means the socket is drained */
         }
         connection->heard_at_ms = client->now_ms;
         connection->unread = client->scratch;
@@ -567,7 +570,7 @@ static bool speaks_http(const struct connection *connection) {
            memcmp(connection->unread, start, strlen(start)) == 0;
 }
 
-/* Gives the reader more; false when there is nothing for now, or the connection has failed. */
+/* Passes more input to the parser. Returns false if there is none or the connection has failed. */
 static bool feed(struct connection *connection) {
     if (connection->unread_size == 0 && !receive(connection)) {
         return false;
@@ -662,7 +665,7 @@ void connection_event(struct connection *connection, uint32_t events) {
     if ((events & (EPOLLIN | EPOLLERR | EPOLLHUP)) != 0) {
         connection->reads_left = READS_PER_EVENT;
     }
-    pipeline_mark_dirty(connection); /* room in the socket, or in the ring */
+    pipeline_mark_dirty(connection); /* the socket or the ring may have space again */
 }
 
 void connection_flush(struct connection *connection) {
@@ -683,7 +686,7 @@ static void end_probe(void *data, ikv_reply *reply) {
     char text[CLIENT_TEXT_SIZE];
     node->probing = false;
     if (error == IKV_ERR_CLOSED || error == IKV_OK || error == IKV_ERR_AUTH) {
-        return; /* it lives; a refusal proves that as well */
+        return; /* even an authentication error proves that the node is alive */
     }
     snprintf(text, sizeof text, "%.120s does not answer: %.100s", node->name,
              ikv_reply_message(reply));
@@ -695,7 +698,7 @@ static void end_probe(void *data, ikv_reply *reply) {
     }
 }
 
-/* A connection hears nothing: asks over another one whether the node lives. */
+/* Pings the node over the control connection, because another connection has gone silent. */
 static void probe(struct node *node) {
     ikv_client *client = node->client;
     ikv_bytes words[] = {ikv_text("PING")};
@@ -729,13 +732,13 @@ static void check_health(struct connection *connection, uint64_t now_ms) {
                  (unsigned long long)silence);
         connection_fail(connection, IKV_ERR_TIMEOUT, text);
     } else if (owes && silence >= patience && connection->purpose != PURPOSE_CONTROL) {
-        client->topology_wanted = true; /* it may wait for a leader */
+        client->topology_wanted = true; /* the node may be waiting for a new leader */
         probe(connection->node);
     }
 }
 
-/* A node passes over an empty line; to a server for HTTP it is the end of a request, which it has
- * waited for and now answers. */
+/* Sends an empty line to detect an HTTP port. A node ignores the line, but an HTTP server treats it
+ * as the end of the request headers and responds. */
 static void nudge(struct connection *connection) {
     connection->nudged = true;
     wheel_arm(&connection->client->wheel, &connection->timer, connection->greets_by_ms);

@@ -1,29 +1,32 @@
-/* Life of a connection: made, greeted, read, ended. */
+/* The life cycle of a connection: connecting, the handshake, reading replies and closing. */
 #pragma once
 
 #include "client/src/connection_state.h"
 #include "client/src/request.h"
 
-/* The node's connection for the purpose, begun if need be; NULL without memory or descriptors,
- * which has been noted. */
+/* Returns the node's connection for `purpose`, and starts connecting if there is none. If that
+ * fails immediately, records the error in the client and returns NULL. */
 struct connection *connection_get(struct node *node, enum purpose purpose);
-/* One for a watch; NULL without memory. */
+/* Opens a dedicated connection for a watch. Returns NULL if out of memory. */
 struct connection *connection_new_watch(struct node *node, struct ikv_watch *watch);
-/* Ends it: its requests go on elsewhere. It is freed at the end of the iteration. */
+/* Closes the connection and retries its requests where that is safe. The connection is freed at the
+ * end of the loop iteration. */
 void connection_fail(struct connection *connection, int error, const char *text);
-/* The same, when another attempt would end alike: certificates, credentials, a name without
- * address. */
+/* Like connection_fail(), for errors that a retry cannot fix, such as a bad certificate, a wrong
+ * credential or an unknown host name. */
 void connection_refuse(struct connection *connection, int error, const char *text);
-/* Ends it without anybody's fault, when it is of no more use. */
+/* Closes a connection that is no longer needed, without counting a failure. */
 void connection_drop(struct connection *connection);
-/* Looking the node's name up has ended: its connections that wait for that go on. */
+/* Resumes the connections that were waiting for the node's DNS lookup. */
 void connection_resolved(struct node *node);
-/* An event of epoll. What can be read then is read by the next two. */
+/* Handles an epoll event. The caller then reads the input with the two functions below. */
 void connection_event(struct connection *connection, uint32_t events);
-/* The next request that is answered, by the reply in connection->builder; NULL: none for now. */
+/* Returns the next request whose reply has arrived, or NULL. The reply is in
+ * connection->builder. */
 struct request *connection_next_answer(struct connection *connection);
-/* Whether there is a next reply in connection->builder. For the owner of a watch. */
+/* Reads the next reply into connection->builder, or returns false if none is available. Watches
+ * call this directly. */
 bool connection_next_reply(struct connection *connection);
-/* Writes what can be written. */
+/* Sends as much pending output as the socket accepts. */
 void connection_flush(struct connection *connection);
 void connection_free(struct connection *connection);

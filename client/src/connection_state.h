@@ -1,11 +1,11 @@
-/* One connection to a node: greeting, authorisation of projects, the pipeline.
+/* The state of one connection to a node.
  *
- * Requests stand in `pending` until their bytes are put into the output, then in the ring until
- * their replies come. Between them the connection puts what changes its state: PROJECT USE when the
- * next request is of another project, CLUSTER REDIRECT, CONSISTENCY. A project that the connection
- * has not authorised yet is never assumed to be: its requests wait for the answer to AUTH or
- * PROJECT USE, since were that refused, the commands behind it would hit the project that was in
- * use before. */
+ * A request waits in `pending` until it is written to the output buffer, and then in the ring until
+ * its reply arrives. Between requests, the client inserts commands that change the connection's
+ * state: PROJECT USE, CLUSTER REDIRECT and CONSISTENCY.
+ *
+ * The first requests of a project wait for the reply to AUTH or PROJECT USE. If they were pipelined
+ * and that command failed, they would run in the previously selected project. */
 #pragma once
 
 #include "client/src/identity_map.h"
@@ -24,86 +24,87 @@ enum connection_state {
 
 enum entry_kind {
     ENTRY_REQUEST,
-    ENTRY_GREETING, /* must succeed */
-    ENTRY_PING,     /* ends the greeting, whatever it says */
+    ENTRY_GREETING, /* the AUTH of the handshake; an error closes the connection */
+    ENTRY_PING,     /* the PING that completes the handshake */
     ENTRY_AUTHORISE,
-    ENTRY_USE,     /* must succeed: it is sure to */
-    ENTRY_SETTING, /* without it the answers are as good, only slower */
-    ENTRY_PRIME    /* a read that raises what the session has seen */
+    ENTRY_USE,     /* selects a project that is already authorized, so it must succeed */
+    ENTRY_SETTING, /* changes a setting; errors are ignored because they only cost speed */
+    ENTRY_PRIME    /* a linearizable read that advances the session token; see put_prime() */
 };
 
-/* An answer that the node owes. */
+/* A command or transaction that is waiting for its reply. */
 struct entry {
     enum entry_kind kind;
-    uint32_t replies;        /* still to come */
-    uint64_t start;          /* where its bytes begin in all that was written */
-    struct request *request; /* ENTRY_REQUEST; NULL: nobody waits any more */
-    uint64_t subject;        /* ENTRY_AUTHORISE: name; ENTRY_PRIME: slot + 1 */
+    uint32_t replies;        /* number of replies still expected */
+    uint64_t start;          /* offset of the command in the connection's output stream */
+    struct request *request; /* for ENTRY_REQUEST; NULL if the request was abandoned */
+    uint64_t subject;        /* the name ID for ENTRY_AUTHORISE, or the slot + 1 for ENTRY_PRIME */
 };
 
 struct connection {
-    struct list_node link;       /* client->connections or client->graveyard */
-    struct list_node dirty_link; /* client->dirty */
+    struct list_node link;       /* in client->connections or client->graveyard */
+    struct list_node dirty_link; /* in client->dirty */
     ikv_client *client;
     struct node *node;
     enum purpose purpose;
-    struct ikv_watch *watch; /* NULL, or whose it is */
+    struct ikv_watch *watch; /* the watch that owns this connection, or NULL */
     enum connection_state state;
-    int error; /* CONNECTION_CLOSED: why */
+    int error; /* why the connection was closed */
     char error_text[CLIENT_TEXT_SIZE];
     int fd;
-    bool wants_output; /* epoll tells when the socket takes more */
+    bool wants_output; /* the socket is registered for EPOLLOUT */
     unsigned addresses_left;
-    bool is_refused;       /* nobody listens there */
-    uint64_t greets_by_ms; /* deadline of the greeting */
-    bool nudged;           /* the node was silent: it got an empty line */
-    struct timer timer;    /* while it greets, later the health check */
-    struct tls *tls;       /* NULL: plain */
-    struct text cipher;    /* what TLS has made of the output, from cipher_offset on not yet sent */
+    bool is_refused; /* connect() failed with ECONNREFUSED */
+    uint64_t greets_by_ms;
+    bool nudged;        /* an empty line was sent to detect an HTTP server */
+    struct timer timer; /* drives the handshake timeout, and later the health checks */
+    struct tls *tls;    /* NULL without TLS */
+    struct text cipher; /* encrypted output; the bytes from cipher_offset on are unsent */
     size_t cipher_offset;
 
     redisReader *reader;
     struct value_builder builder;
-    unsigned reads_left;  /* from the socket, in this turn */
-    bool reads_patiently; /* the next read waits, for up to SOCKET_PATIENCE_MS */
-    const char *unread;   /* read, and not yet given to the reader */
+    unsigned reads_left;  /* socket reads still allowed for the current event */
+    bool reads_patiently; /* the next read blocks for up to SOCKET_PATIENCE_MS */
+    const char *unread;   /* received bytes that the parser has not seen yet */
     size_t unread_size;
     uint64_t heard_at_ms;
-    uint64_t owing_since_ms; /* the ring has not been empty since */
+    uint64_t owing_since_ms; /* when the wait for the next reply began */
 
-    /* Output: first `out`, then `large`. */
+    /* `out` is sent first, followed by `large`, a request body that is sent without copying. */
     struct text out;
     size_t out_offset;
     const char *large;
     size_t large_size;
-    struct request *large_request; /* whose body it is */
-    char *large_memory;            /* the body of one that is over */
-    uint64_t written;              /* bytes put into the output ever */
-    uint64_t sent;                 /* bytes that have left */
+    struct request *large_request; /* the request that owns `large` */
+    char *large_memory;            /* owns the body if its request was abandoned */
+    uint64_t written;              /* total bytes added to the output */
+    uint64_t sent;                 /* total bytes passed to the socket or to TLS */
 
     struct list_node pending;
-    struct entry *ring; /* capacity is a power of two */
+    struct entry *ring; /* commands that await replies; the capacity is a power of two */
     size_t ring_capacity;
-    uint64_t ring_head;       /* number of the oldest entry */
-    uint64_t ring_tail;       /* number of the next one */
-    char *queue_error;        /* first refusal within the transaction that is being answered */
-    char *told_error;         /* the last one that was told */
-    struct list_node refused; /* requests that the reply in the builder refuses */
+    uint64_t ring_head;       /* sequence number of the oldest entry */
+    uint64_t ring_tail;       /* sequence number of the next entry to add */
+    char *queue_error;        /* the first error among the replies to the current transaction */
+    char *told_error;         /* keeps the last reported queue_error allocated */
+    struct list_node refused; /* requests to which the error in `builder` applies */
 
-    /* State of the connection as of what is in the output. */
-    uint64_t current;       /* identity in use, 0: unknown */
-    uint64_t newest_switch; /* identity of the newest AUTH or USE */
+    /* The state that the server will have once it has processed all output so far. */
+    uint64_t current;       /* ID of the selected identity, or 0 if unknown */
+    uint64_t newest_switch; /* identity ID of the last AUTH or PROJECT USE */
     struct identity_map authorised;
-    struct identity_map authorising; /* AUTH or PROJECT USE is under way for the name */
-    struct list_node unauthorised;   /* requests that wait for that */
+    struct identity_map authorising; /* projects with an AUTH or PROJECT USE in flight */
+    struct list_node unauthorised;   /* requests that wait for their project's authorization */
     bool used_token;                 /* AUTH with a project's token was sent */
-    bool open_to_all;                /* a project without a token was taken: then every one is */
-    bool no_use;                     /* the server has no PROJECT USE */
-    int redirect;                    /* asked for: 1 or 0; -1: as the node has it configured */
+    bool open_to_all; /* the server accepted a project without a token, so it accepts all */
+    bool no_use;      /* the server does not support PROJECT USE */
+    int redirect;     /* CLUSTER REDIRECT setting: 1 is on, 0 is off, -1 is the node's default */
     bool level_set;
     uint32_t max_stale_ms;
     bool needs_priming;
-    struct identity_map primed; /* sets of slots, each plus one */
+    /* The slots whose priming read has completed or is in flight. The keys are slot + 1. */
+    struct identity_map primed;
     struct identity_map priming;
-    struct list_node unprimed; /* requests that wait for that */
+    struct list_node unprimed; /* requests that wait for a priming read */
 };

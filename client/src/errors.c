@@ -99,7 +99,7 @@ enum ikv_outcome ikv_outcome(int error) {
     return error == IKV_ERR_UNKNOWN_OUTCOME ? IKV_OUTCOME_UNKNOWN : IKV_OUTCOME_NOT_DONE;
 }
 
-/* --- the last message --- */
+/* --- per-thread error message ----------------------------------------------------------------- */
 
 enum { MESSAGE_SIZE = 1152 };
 

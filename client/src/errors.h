@@ -1,31 +1,31 @@
-/* Kinds of errors; ikv_strerror(), ikv_outcome() and ikv_last_message() are in errors.c. */
+/* Classifies server errors, and stores each thread's last error message. */
 #pragma once
 
 #include <stdbool.h>
 
 #include "client/include/invoke_kv.h"
 
-/* What becomes of a request that the server answered with an error. */
+/* Determines how the client handles an error reply. */
 enum error_action {
-    ERROR_FINAL,    /* the request is over */
-    ERROR_AGAIN,    /* this attempt was not carried out; try again after a while */
-    ERROR_MOVED,    /* this attempt was not carried out; another node leads */
-    ERROR_IN_DOUBT, /* this attempt may have been carried out */
-    ERROR_FRESHER,  /* a fresher replica is needed */
-    ERROR_SESSION   /* this attempt was not carried out: the numbering session is gone */
+    ERROR_FINAL,    /* fail the request */
+    ERROR_AGAIN,    /* the attempt was not executed; retry after a delay */
+    ERROR_MOVED,    /* the attempt was not executed; another node is the leader */
+    ERROR_IN_DOUBT, /* the attempt may have been executed */
+    ERROR_FRESHER,  /* the replica is too stale; retry on another node */
+    ERROR_SESSION   /* the attempt was not executed; the idempotency session has expired */
 };
 
 struct error_meaning {
     int error; /* enum ikv_error */
     enum error_action action;
-    /* The server decided it as it carried the write out, and would decide alike for each attempt
-     * under the same number: then no attempt had an effect. */
+    /* The error arose while the write was applied, so every attempt with the same sequence number
+     * gets the same error. This proves that no attempt had an effect. */
     bool settles;
 };
 
-/* `text` is an error reply without its dash. */
+/* Classifies an error reply. `text` excludes the leading '-'. */
 struct error_meaning error_meaning_of(const ikv_value *text);
 
-/* Notes for this thread what ikv_last_message() tells, and returns the error. `text` NULL or "":
- * the error's description. */
+/* Sets this thread's ikv_last_message() and returns `error`. If `text` is NULL or empty, the
+ * message is ikv_strerror(error). */
 int message_set(int error, const char *text);

@@ -6,7 +6,7 @@ static size_t home(const struct identity_map *map, uint64_t name) {
     return (size_t)(name * 0x9E3779B97F4A7C15u >> 20) & (map->capacity - 1);
 }
 
-/* Slot of the name, or the free one where it would go. */
+/* Returns the slot that holds `name`, or the empty slot where it would be inserted. */
 static size_t find(const struct identity_map *map, uint64_t name) {
     size_t at = home(map, name);
     while (map->slots[at].name != 0 && map->slots[at].name != name) {
@@ -53,7 +53,7 @@ void identity_map_remove(struct identity_map *map, uint64_t name) {
     size_t hole = find(map, name);
     map->slots[hole] = (struct identity_slot){0, 0};
     map->count--;
-    /* What was pushed past the hole moves up, so that it is found again. */
+    /* Reinsert the following entries, because linear probing would otherwise stop at the hole. */
     for (size_t at = (hole + 1) & (map->capacity - 1); map->slots[at].name != 0;
          at = (at + 1) & (map->capacity - 1)) {
         struct identity_slot moved = map->slots[at];

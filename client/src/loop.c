@@ -35,19 +35,19 @@ static void take_addresses(ikv_client *client) {
     }
 }
 
-/* Of an eventfd or a timer. */
+/* Resets the counter of an eventfd or a timerfd. */
 static void empty(int fd) {
     uint64_t count;
     ssize_t got = read(fd, &count, sizeof count);
-    (void)got; /* there is something, or there is not */
+    (void)got; /* the read fails harmlessly if the counter is already 0 */
 }
 
-/* False when there is work already: the thread must not sleep. */
+/* Returns false if work is pending, in which case the loop must not block. */
 static bool may_sleep(ikv_client *client) {
     pthread_mutex_lock(&client->mutex);
     bool idle = list_empty(&client->inbox) && list_empty(&client->orders) &&
                 list_empty(&client->resolved) && (!client->closing || client->stopping);
-    /* Corked requests wait, at most until something else happens. */
+    /* Corked requests stay in the inbox until another event wakes the loop. */
     bool corked = client->corked > 0 && !client->urgent && !list_empty(&client->inbox);
     if (idle || corked) {
         client->awake = false;
@@ -114,7 +114,7 @@ static void end_burst(ikv_client *client) {
     }
 }
 
-/* Until nothing is left to do but wait. */
+/* Routes requests and flushes connections until no more progress is possible without waiting. */
 static void settle(ikv_client *client) {
     do {
         route_returned(client);
@@ -138,7 +138,7 @@ static void iterate(ikv_client *client, int longest_ms) {
     end_burst(client);
 }
 
-/* --- the end ---------------------------------------------------------------------------------- */
+/* --- shutdown --------------------------------------------------------------------------------- */
 
 static void end_requests(ikv_client *client) {
     do {
@@ -149,8 +149,7 @@ static void end_requests(ikv_client *client) {
     } while (!list_empty(&client->live));
 }
 
-/* Everybody else's connections have no more use; sessions of numbered writes are closed in good
- * order if the nodes are quick. */
+/* Closes the idempotency sessions, and waits up to CLOSE_MS for the nodes to confirm. */
 static void close_sessions(ikv_client *client) {
     unsigned left;
     uint64_t deadline_ms = client->now_ms + CLOSE_MS;
@@ -159,7 +158,7 @@ static void close_sessions(ikv_client *client) {
     while (left > 0 && client->now_ms < deadline_ms) {
         iterate(client, CLOSE_ROUND_MS);
     }
-    end_requests(client); /* `left` goes away */
+    end_requests(client); /* their callbacks must not outlive `left` */
 }
 
 static void close_connections(ikv_client *client) {
@@ -209,10 +208,10 @@ void *loop_run(void *data) {
     return NULL;
 }
 
-/* --- without the client's thread -------------------------------------------------------------- */
+/* --- running the loop on a caller's thread ---------------------------------------------------- */
 
-/* The one answer that is due can be waited for at its socket, which costs less than to ask which
- * one has something. Others who want the loop are patient for as long. */
+/* If only one reply is outstanding, blocks in recv(), which is cheaper than using epoll. This
+ * delays other users of the loop by at most SOCKET_PATIENCE_MS. */
 static void wait_for_answer(const struct request *request) {
     struct connection *connection = request->connection;
     if (request->state != REQUEST_SENT || connection->wants_output ||
@@ -244,8 +243,8 @@ void loop_carry_out(ikv_client *client, struct request *request, const bool *don
     turn_give_back(client);
 }
 
-/* Has the descriptor that others poll tell of the next timer. An alarm that comes too early is
- * harmless. */
+/* Arms the timerfd so that ikv_descriptor() becomes readable when the next timer expires. An early
+ * wake-up is harmless. */
 static void set_alarm(ikv_client *client) {
     int wait_ms = wheel_wait_ms(&client->wheel, client->now_ms);
     uint64_t due_ms = client->now_ms + (uint64_t)(wait_ms > 0 ? wait_ms : 1);
@@ -292,21 +291,22 @@ void loop_end(ikv_client *client) {
     turn_leave(client);
 }
 
-/* --- whose turn it is ------------------------------------------------------------------------- */
+/* --- ownership of the loop -------------------------------------------------------------------- */
 
 enum {
-    LENT_MS = 20,      /* unused for so long, the loop goes back to the client's thread */
-    CALLS_IN_A_ROW = 4 /* promise more of them */
+    LENT_MS = 20,      /* the background thread reclaims a loop that is unused for this long */
+    CALLS_IN_A_ROW = 4 /* lend the loop after this many consecutive blocking calls */
 };
 
-/* Something that only the client's thread does. Under the mutex. */
+/* Returns true if there is work that a thread which borrows the loop must not do. The caller must
+ * hold the client's mutex. */
 static bool has_orders(const ikv_client *client) {
     bool corked = client->corked > 0 && !client->urgent;
     return client->closing || !list_empty(&client->orders) ||
            (!list_empty(&client->inbox) && !corked);
 }
 
-/* Nothing is under way that could call back, or that has to be heard of. */
+/* Returns true if no request, watch or pending output needs the loop. */
 static bool is_idle(const ikv_client *client) {
     return list_empty(&client->live) && list_empty(&client->watches) &&
            list_empty(&client->returned) && list_empty(&client->dirty);
@@ -386,7 +386,7 @@ void turn_leave(ikv_client *client) {
     client->turn = TURN_FREE;
     client->awake = false;
     if (has_orders(client) || !list_empty(&client->resolved)) {
-        client_wake(client); /* who polls is to come back */
+        client_wake(client); /* makes the application call ikv_dispatch() again */
     }
     pthread_cond_broadcast(&client->turn_changed);
     pthread_mutex_unlock(&client->mutex);

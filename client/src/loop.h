@@ -1,40 +1,41 @@
-/* The client's loop: events, inbox, timers, in turn until it is told to stop. */
+/* The client's event loop, which handles socket events, submitted requests and timers. */
 #pragma once
 
 #include "client/src/request.h"
 
-/* The client's thread; for thread_start(). */
+/* The entry point of the client's background thread. */
 void *loop_run(void *client);
-/* By a caller that got the loop from turn_try(): carries the request out. Without *done at the end,
- * the client's thread goes on with it. */
+/* Executes a request on the calling thread, which must have borrowed the loop with turn_try(). If
+ * *done is still false on return, the background thread completes the request. */
 void loop_carry_out(ikv_client *client, struct request *request, const bool *done);
 
-/* Of a client without a thread: what there is to do now; the same until *done, which a callback
- * sets, or until the client is closed by another thread; the end. */
+/* These run the loop of a client without a thread. loop_serve() does the pending work without
+ * blocking. loop_serve_until() runs until a callback sets *done or another thread closes the
+ * client. loop_end() shuts the loop down. */
 void loop_serve(ikv_client *client);
 void loop_serve_until(ikv_client *client, const bool *done);
 void loop_end(ikv_client *client);
 
-/* Whose turn it is to run the client's loop.
+/* Ownership of the loop.
  *
- * That is the client's thread, which is woken for each request. Where one thread makes one call
- * after another and waits for each, waking and being woken costs more than the call: the client's
- * thread lends the loop then, and the caller does the work itself. It gives the loop back as soon
- * as it finds anything but its own request, within milliseconds, so that callbacks run on the
- * client's thread.
+ * Normally the background thread runs the loop and is woken for each request. If the application
+ * makes one blocking call after another, these context switches cost more than the calls, so the
+ * background thread lends the loop to the caller. The caller returns it within milliseconds when
+ * other work arrives, so that callbacks still run on the background thread.
  *
- * A client without a thread (IKV_OPTION_THREAD 0) has its loop run by those who call. */
+ * With IKV_OPTION_THREAD 0, the calling threads always run the loop. */
 
-/* The client's thread, with nothing to do: returns when it has the loop. */
+/* Lets an idle background thread offer the loop to callers. Returns when it owns the loop again. */
 void turn_lend(ikv_client *client);
-/* A caller that waits for its request takes the loop, if it is free and nothing else is to be done.
- * Under the mutex. */
+/* Borrows the loop for a blocking call if it is free and has no other work. The caller must hold
+ * the client's mutex. */
 bool turn_try(ikv_client *client);
-/* Whether the caller that runs the loop has to give it back. */
+/* Returns true if other work has arrived, so that the borrowed loop must be returned. */
 bool turn_is_wanted(ikv_client *client);
-/* A caller gives back the loop of a client with a thread. */
+/* Returns a loop that was borrowed with turn_try(). */
 void turn_give_back(ikv_client *client);
 
-/* The same for a client without: waits until the loop is free. */
+/* These acquire and release the loop of a client without a thread. Acquiring blocks until the loop
+ * is free. */
 void turn_take(ikv_client *client);
 void turn_leave(ikv_client *client);

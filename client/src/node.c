@@ -9,9 +9,9 @@
 enum {
     BACKOFF_FIRST_MS = 50,
     BACKOFF_MAX_MS = 2000,
-    BACKOFF_REFUSED_MS = 500, /* at most where nobody listens: that is told at once */
-    DOWN_MS = 3000,           /* a restart takes less */
-    LULL_MS = 30000           /* at most between attempts that are in a row */
+    BACKOFF_REFUSED_MS = 500, /* a lower maximum after ECONNREFUSED, which fails quickly */
+    DOWN_MS = 3000,           /* longer than a node takes to restart */
+    LULL_MS = 30000           /* failures that are further apart do not count as consecutive */
 };
 
 static void format_name(char name[CLIENT_NAME_SIZE], const char *host, uint16_t port) {
@@ -19,7 +19,7 @@ static void format_name(char name[CLIENT_NAME_SIZE], const char *host, uint16_t 
     snprintf(name, CLIENT_NAME_SIZE, is_bare ? "[%s]:%u" : "%s:%u", host, port);
 }
 
-/* HOST:PORT; an IPv6 address comes with and without brackets. */
+/* Finds a node by HOST:PORT. Brackets around an IPv6 address are optional. */
 struct node *node_find(ikv_client *client, const char *name) {
     for (unsigned i = 0; i < client->n_nodes; i++) {
         struct node *node = client->nodes[i];
@@ -105,7 +105,7 @@ void node_tell_causes(const ikv_client *client, char text[NODE_CAUSES_SIZE]) {
     }
 }
 
-/* Members before seeds that are none, those with a connection before the others. */
+/* Ranks members above other nodes, and then connected nodes above unconnected ones. */
 static int rank(const struct node *node) {
     return (node->is_member ? 2 : 0) + (node->ready != 0 ? 1 : 0);
 }
@@ -133,7 +133,7 @@ void node_greeted(struct node *node, enum purpose purpose) {
     if (node->ready == 0 && purpose < PURPOSE_COUNT) {
         client_notify(node->client, IKV_NOTICE_CONNECT, node->name, 0, "");
     }
-    node->ready |= purpose < PURPOSE_COUNT ? 1U << purpose : 0; /* else a watch's */
+    node->ready |= purpose < PURPOSE_COUNT ? 1U << purpose : 0; /* watches are not counted */
     node->usable_at_ms = 0;
     node->refuses = false;
     node->refused_since_ms = 0;
@@ -169,7 +169,7 @@ bool node_all_refuse(const ikv_client *client, bool waits) {
     return client->last_error != IKV_OK;
 }
 
-/* What waits for the nearest node looks for another one when none is being tried any more. */
+/* If no connection for `purpose` remains, reroutes the requests that wait for the nearest node. */
 void node_lost_connection(struct node *node, enum purpose purpose, const char *text) {
     ikv_client *client = node->client;
     bool was_ready = node->ready != 0;

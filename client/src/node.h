@@ -1,4 +1,4 @@
-/* What is known of the cluster's nodes. */
+/* Tracks the address, connections and recent failures of each node. */
 #pragma once
 
 #include <sys/socket.h>
@@ -13,51 +13,53 @@ struct node {
     char host[URL_HOST_SIZE];
     uint16_t port;
     char name[CLIENT_NAME_SIZE];
-    uint32_t id;               /* 0: a seed whose id is not known */
-    bool is_member;            /* stands in the newest topology; all seeds do before there is one */
-    bool is_seed;              /* never forgotten */
-    unsigned failures;         /* in a row */
-    bool refuses;              /* the last attempt ended with what another one will not change */
-    uint64_t refused_since_ms; /* nobody has listened there, by all attempts since; 0: one did */
+    uint32_t id;               /* 0 if unknown, as for a seed */
+    bool is_member;            /* the node is listed in the latest topology */
+    bool is_seed;              /* seeds are never removed from the node list */
+    unsigned failures;         /* number of consecutive failures */
+    bool refuses;              /* the last attempt failed with an error that a retry cannot fix */
+    uint64_t refused_since_ms; /* start of the current run of ECONNREFUSED errors, or 0 */
     uint64_t failed_at_ms;
-    char cause[CLIENT_TEXT_SIZE]; /* of the last failure; "": it works, or was not tried */
-    uint64_t usable_at_ms;        /* backing off until then */
-    uint64_t too_old_until_ms;    /* answered -STALE: not the nearest for a while */
+    char cause[CLIENT_TEXT_SIZE]; /* the last error; empty if the node works or was never tried */
+    uint64_t usable_at_ms;        /* when the reconnect backoff ends */
+    /* After -STALE, the node is not chosen as the nearest until this time. */
+    uint64_t too_old_until_ms;
     bool probing;
     struct connection *connections[PURPOSE_COUNT];
-    unsigned ready; /* purposes whose connection has greeted, one bit each */
+    unsigned ready; /* bit mask of the purposes that have an established connection */
 
-    /* Addresses of the host; resolve.c. */
-    struct resolution *resolution; /* under way, or NULL */
+    /* The host's addresses, which resolve.c maintains. */
+    struct resolution *resolution; /* the DNS lookup in progress, or NULL */
     struct sockaddr_storage addresses[8];
     unsigned n_addresses;
     unsigned next_address;
     uint64_t resolved_until_ms;
-    int lookup_error; /* of getaddrinfo() */
+    int lookup_error; /* the result of getaddrinfo() */
 };
 
 struct node *node_find(ikv_client *client, const char *name);
 struct node *node_find_id(ikv_client *client, uint32_t id);
-/* The node of that address, made if need be; NULL when there are too many, or no memory. */
+/* Returns the node with this address, adding it if necessary. Returns NULL if the node list is full
+ * or memory is exhausted. */
 struct node *node_add(ikv_client *client, const struct url_seed *address);
 bool node_is_usable(const struct node *node);
-/* Some usable member (else seed), or NULL; `not_this` only when there is no other. It may be gone.
- */
+/* Returns a usable node, preferring members to seeds, or NULL. `not_this` is chosen only as a last
+ * resort. It is never dereferenced, so it may point to a freed node. */
 struct node *node_pick(ikv_client *client, const struct node *not_this);
-/* It could not be connected to, or did not speak the protocol. `refused`: nobody listens there. */
+/* Records a connection or protocol failure and starts a backoff. `refused` means ECONNREFUSED. */
 void node_penalise(struct node *node, int error, bool refused, const char *text);
-/* Whether nobody has listened there for longer than a restart takes. */
+/* Returns true if the node has refused connections for longer than a restart takes. */
 bool node_is_down(const struct node *node);
-/* Why the nodes cannot be used: each one's cause, behind the other. */
+/* Joins the last error of every node into one message. */
 void node_tell_causes(const ikv_client *client, char text[NODE_CAUSES_SIZE]);
-/* The connection for the purpose has greeted. */
+/* Records that a connection has completed its handshake. */
 void node_greeted(struct node *node, enum purpose purpose);
-/* The connection for the purpose is closed; `text` tells why. */
+/* Records that a connection was closed. `text` is the reason. */
 void node_lost_connection(struct node *node, enum purpose purpose, const char *text);
-/* Whether a connection to any node has greeted. */
+/* Returns true if any node has an established connection. */
 bool node_any_is_ready(const ikv_client *client);
-/* Whether there is no node left that is worth another attempt. `waits`: one that is down may come
- * back. */
+/* Returns true if every node has failed permanently or is down. If `waits` is set, a node that is
+ * down is still worth retrying, because it may restart. */
 bool node_all_refuse(const ikv_client *client, bool waits);
-/* Whether any node has a connection for the purpose, greeted or not. */
+/* Returns true if any node has a connection for `purpose`, even one that is still connecting. */
 bool node_any_is_connected(const ikv_client *client, enum purpose purpose);

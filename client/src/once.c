@@ -9,20 +9,21 @@
 
 enum {
     ID_SIZE = 64,
-    /* Numbers above the lowest open one; the server's window is 65536. */
+    /* Limits how far sequence numbers run ahead of the oldest incomplete write. The server allows
+     * 65536. */
     WINDOW = 60000,
-    CHANGE_MS = 1000, /* so old is a session before another one takes its place */
+    CHANGE_MS = 1000, /* minimum age of a session before -BUSY causes its replacement */
     CLOSE_MS = 250
 };
 
 struct once {
     unsigned refs;
-    bool is_gone; /* the server no longer knows it */
+    bool is_gone; /* the server replied -NOSESSION */
     char id[ID_SIZE + 1];
     uint64_t opened_ms;
-    uint64_t next;               /* next number; the first is 1 */
-    struct list_node open;       /* requests, in the order of their numbers */
-    struct ikv_project *project; /* of the shard; one reference */
+    uint64_t next;               /* the next sequence number, starting at 1 */
+    struct list_node open;       /* incomplete requests, ordered by sequence number */
+    struct ikv_project *project; /* the project that opened the session; holds a reference */
     struct shard_writes *shard;
 };
 
@@ -33,7 +34,7 @@ static void once_unref(struct once *once) {
     }
 }
 
-/* Untouched, those of shards that the cluster does not have take no memory. */
+/* Initializes the entry on first use, so that unused entries occupy no physical memory. */
 static struct shard_writes *writes_of(ikv_client *client, unsigned number) {
     struct shard_writes *shard = &client->shards[number];
     if (shard->client == NULL) {
@@ -43,13 +44,13 @@ static struct shard_writes *writes_of(ikv_client *client, unsigned number) {
     return shard;
 }
 
-/* --- opening ---------------------------------------------------------------------------------- */
+/* --- opening sessions ------------------------------------------------------------------------- */
 
 static void take_session(struct shard_writes *shard, const ikv_value *value,
                          struct ikv_project *project) {
     struct once *once = calloc(1, sizeof *once);
     if (once == NULL) {
-        return; /* the writes that wait ask again */
+        return; /* the waiting writes will open another session */
     }
     once->refs = 1;
     once->next = 1;
@@ -65,7 +66,7 @@ static void take_session(struct shard_writes *shard, const ikv_value *value,
     shard->once = once;
 }
 
-/* Ends those that cannot go on: of that project, or all. */
+/* Fails the waiting writes of the identity `only`, or all waiting writes if it is NULL. */
 static void refuse_waiting(struct shard_writes *shard, const struct identity *only, int error,
                            const char *text) {
     LIST_EACH_SAFE(struct request, request, &shard->waiting, link) {
@@ -75,8 +76,8 @@ static void refuse_waiting(struct shard_writes *shard, const struct identity *on
     }
 }
 
-/* Writes of that project try again later, and make way for others' meanwhile: each project may have
- * a share of the sessions. */
+/* Delays the writes of one identity. Each project has its own fair share of sessions, so another
+ * project may be able to open one in the meantime. */
 static void postpone_waiting(struct shard_writes *shard, const struct identity *only, int error,
                              const char *text) {
     LIST_EACH_SAFE(struct request, request, &shard->waiting, link) {
@@ -115,7 +116,7 @@ static void learn_refusal(struct shard_writes *shard, const struct identity *ide
     case IKV_ERR_TLS:
     case IKV_ERR_PROTOCOL:
     case IKV_ERR_NO_LEADER:
-        note_waiting(shard, error); /* each has a deadline of its own */
+        note_waiting(shard, error); /* each write keeps retrying until its own deadline */
         return;
     default:
         refuse_waiting(shard, NULL, error, text);
@@ -125,7 +126,7 @@ static void learn_refusal(struct shard_writes *shard, const struct identity *ide
 
 struct opening {
     struct shard_writes *shard;
-    struct ikv_project *project; /* one reference */
+    struct ikv_project *project; /* holds a reference */
 };
 
 static void learn(void *data, ikv_reply *reply) {
@@ -167,13 +168,13 @@ static void open_session(struct shard_writes *shard) {
     project_ref(project);
     *opening = (struct opening){.shard = shard, .project = project};
     request->is_write = true;
-    request->retry_safe = true; /* a session that nobody learns of expires */
+    request->retry_safe = true; /* if the reply is lost, the unused session expires */
     request->ends_busy = true;
     shard->opening = true;
     request_submit_internal(client, request, client->options.timeout_ms, learn, opening);
 }
 
-/* --- numbering -------------------------------------------------------------------------------- */
+/* --- sequence numbers ------------------------------------------------------------------------- */
 
 static uint64_t lowest_open(const struct once *once) {
     const struct list_node *first = list_first(&once->open);
@@ -225,7 +226,9 @@ void once_release(struct request *request) {
     bool goes_on = was_lowest && shard->once == once && !once->is_gone &&
                    !list_empty(&shard->waiting) && !shard->client->stopping;
     once_unref(once);
-    if (goes_on) { /* the window was full; in the next turn, since the caller is not done yet */
+    /* The window has space again. Resume a waiting write in the next iteration, because the caller
+     * has not finished yet. */
+    if (goes_on) {
         struct request *first = LIST_ENTRY(list_first(&shard->waiting), struct request, link);
         request_park(first, 0);
     }
@@ -235,8 +238,8 @@ void once_forget(struct request *request) {
     request->once->is_gone = true;
 }
 
-/* What a session keeps counts for the project that opened it: others that write with it need not
- * wait until that one is below its share again. */
+/* A session's stored results count against the project that opened it. Other projects switch to a
+ * new session instead of waiting for that project to drop below its fair share. */
 bool once_change(struct request *request, const char *text) {
     struct once *once = request->once;
     if (once == NULL || request->maybe_done || reason_of(text) != REASON_RESULTS_UNACKNOWLEDGED ||
@@ -247,7 +250,7 @@ bool once_change(struct request *request, const char *text) {
     struct shard_writes *shard = once->shard;
     if (shard->once == once) {
         shard->once = NULL;
-        once->refs--; /* not the last one: the request has its own */
+        once->refs--; /* cannot reach 0, because the request holds a reference */
     }
     once_release(request);
     if (shard->once != NULL) {
@@ -272,7 +275,7 @@ bool once_append(struct text *out, const struct request *request) {
            text_append_bulk_number(out, lowest_open(once));
 }
 
-/* --- the end ---------------------------------------------------------------------------------- */
+/* --- shutdown --------------------------------------------------------------------------------- */
 
 static void count_down(void *data, ikv_reply *reply) {
     unsigned *left = data;
@@ -294,7 +297,7 @@ void once_close_all(ikv_client *client, unsigned *left) {
     for (unsigned i = 0; i < CLIENT_SHARDS; i++) {
         struct once *once = client->shards[i].once;
         if (once == NULL || once->is_gone || !leader_is_connected(once)) {
-            continue; /* it expires */
+            continue; /* a session that is not closed expires on the server */
         }
         ikv_bytes words[] = {ikv_text("ONCE"), ikv_text("CLOSE"), ikv_text(once->id)};
         struct request *request = request_new(once->project, 3, words);

@@ -1,36 +1,35 @@
-/* Numbers of writes. The cluster keeps, for each shard, the results of a session's numbered writes,
- * so that one which is sent again is answered with its first result instead of being carried out
- * again.
+/* Idempotent writes (ONCE). Each shard stores the results of a session's writes by sequence number,
+ * so a retried write returns its first result instead of being applied again.
  *
- * A session is opened with the first write to a shard. A write keeps its session and number however
- * often it is sent. What the cluster has answered `-NOSESSION` to had no effect; if an earlier
- * attempt may have had one, nobody will ever know, else the write gets a number of the next
- * session.
+ * The first write to a shard opens a session. A write keeps its session and sequence number across
+ * retries. An attempt that fails with -NOSESSION had no effect. If an earlier attempt may have been
+ * applied, the outcome stays unknown; otherwise the write is retried in a new session.
  *
- * A split gives the child a copy of each session, so a write under way keeps its number there too.
- * New writes of the projects that went take a session of the child's: a copy expires by itself
- * where nobody uses it, which would end a session that two shards share for both. */
+ * A split copies every session to the child shard, so writes in flight stay idempotent there. New
+ * writes to the moved projects open a separate session in the child. Sharing one would be fragile:
+ * an unused copy expires, and the client would then lose the session for both shards. */
 #pragma once
 
 #include "client/src/request.h"
 
 enum once_verdict {
-    ONCE_GO,     /* numbered, or goes without */
-    ONCE_WAIT,   /* it waits for a session, and is routed again by itself */
-    ONCE_UNKNOWN /* its session is gone: nobody knows its outcome */
+    ONCE_GO,     /* the request has a sequence number or needs none */
+    ONCE_WAIT,   /* the request is queued and will be routed again when a session is available */
+    ONCE_UNKNOWN /* the session has expired, and the write's outcome is unknown */
 };
 
+/* Assigns a session and a sequence number to the request if it needs them. */
 enum once_verdict once_prepare(struct request *request);
-/* The request is over. */
+/* Detaches a request from its session, which allows the server to discard the stored result. */
 void once_release(struct request *request);
-/* The server does not know the request's session; next, once_prepare() gives it a new one. */
+/* Marks the request's session as expired, so that once_prepare() assigns a new one. */
 void once_forget(struct request *request);
-/* Arguments that go before the command's own. */
+/* These count and append the ONCE arguments that precede the command. */
 unsigned once_argc(void);
 bool once_append(struct text *out, const struct request *request);
-/* The server said that it is busy. True when that concerned the session alone, which another
- * project opened: the request then waits for a session of its own project. */
+/* Handles a -BUSY reply. If it was caused by the fair share of another project that opened the
+ * session, moves the request to a new session and returns true. */
 bool once_change(struct request *request, const char *text);
-/* Asks the cluster to forget the sessions; *left counts down to 0 with the answers. */
+/* Sends ONCE CLOSE for the open sessions. *left counts the replies that are still outstanding. */
 void once_close_all(ikv_client *client, unsigned *left);
 void once_free_all(ikv_client *client);

@@ -1,4 +1,4 @@
-/* Clients: opened, closed, counted. */
+/* Opens and closes clients, and implements ikv_dispatch() and ikv_cork(). */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -99,7 +99,8 @@ static bool watch_descriptor(const ikv_client *client, int fd, void *mark) {
     return fd >= 0 && epoll_ctl(client->epoll_fd, EPOLL_CTL_ADD, fd, &event) == 0;
 }
 
-/* loop.c knows them by their marks. */
+/* loop.c identifies these descriptors by their epoll data: NULL for wake_fd, the client for
+ * alarm_fd. */
 static bool make_descriptors(ikv_client *client) {
     client->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     client->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -114,7 +115,7 @@ static bool make_descriptors(ikv_client *client) {
     return watch_descriptor(client, client->alarm_fd, client);
 }
 
-/* Different clients must not wait for the same times; nothing secret. */
+/* Returns a seed for backoff jitter. It should differ between clients, but need not be secret. */
 static uint64_t make_seed(const ikv_client *client) {
     uint64_t seed = 0;
     if (getrandom(&seed, sizeof seed, GRND_NONBLOCK) != (ssize_t)sizeof seed) {
@@ -136,7 +137,7 @@ static void init_lists(ikv_client *client) {
     }
 }
 
-/* Times on it are those of the monotonic clock. */
+/* Initializes a condition variable whose timeouts use the monotonic clock. */
 static bool make_condition(pthread_cond_t *condition) {
     pthread_condattr_t attributes;
     if (pthread_condattr_init(&attributes) != 0) {
@@ -255,7 +256,7 @@ int ikv_close(ikv_client *client) {
     return message_set(IKV_OK, NULL);
 }
 
-/* --- without a thread ------------------------------------------------------------------------- */
+/* --- external event loops --------------------------------------------------------------------- */
 
 int ikv_descriptor(const ikv_client *client) {
     return client->options.thread == 0 ? client->epoll_fd : -1;
@@ -277,7 +278,7 @@ int ikv_dispatch(ikv_client *client) {
     return message_set(IKV_OK, NULL);
 }
 
-/* --- corks ------------------------------------------------------------------------------------ */
+/* --- request batching ------------------------------------------------------------------------- */
 
 void ikv_cork(ikv_client *client) {
     pthread_mutex_lock(&client->mutex);

@@ -1,5 +1,5 @@
-/* The operations of the API: each one is a command, put together once and used by the blocking and
- * the asynchronous function. */
+/* The key operations of the API. The blocking and asynchronous forms of an operation share the
+ * function that builds its command. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +11,8 @@ enum {
     MANY_MAX = 32000,
     SET_WORDS = 8,
     NUMBER_SIZE = 24,
-    PREFIX_MAX = 500, /* with every byte escaped still a pattern that the server takes */
+    /* The pattern stays within the server's limit even if every byte is escaped. */
+    PREFIX_MAX = 500,
     COUNT_MAX = 10000
 };
 
@@ -24,8 +25,8 @@ static struct call asynchronous(uint32_t timeout_ms, ikv_callback callback, void
         .timeout_ms = timeout_ms, .is_async = true, .callback = callback, .data = data};
 }
 
-/* Ends a blocking call that answers with a number. A reply of another kind is the server's mistake.
- */
+/* Extracts the integer result of a blocking call and frees the reply. Any other reply type is a
+ * protocol error. */
 static int take_integer(struct call *call, int error, int64_t *number) {
     int64_t value = 0;
     if (error == IKV_OK && !value_number(ikv_reply_value(call->reply), &value)) {
@@ -47,7 +48,7 @@ static int take_truth(struct call *call, int error, int *truth) {
     return error;
 }
 
-/* --- one key ---------------------------------------------------------------------------------- */
+/* --- single-key operations -------------------------------------------------------------------- */
 
 static int call_key(ikv_project *project, const char *verb, ikv_bytes key, enum call_kind kind,
                     struct call *call) {
@@ -125,7 +126,7 @@ int ikv_get_version_async(ikv_project *project, ikv_bytes key, uint32_t timeout_
 
 /* --- set -------------------------------------------------------------------------------------- */
 
-/* Words of a command with room for numbers in decimal. */
+/* A command's arguments, with buffers for formatted numbers. */
 struct words {
     ikv_bytes argv[SET_WORDS];
     char numbers[2][NUMBER_SIZE];
@@ -198,7 +199,7 @@ static int call_set(ikv_project *project, ikv_bytes key, ikv_bytes value,
     return call_command(project, CALL_WRITES, words.argc, words.argv, call);
 }
 
-/* OK or nil. */
+/* Sets *stored to 1 for an OK reply and to 0 for nil or an error, and frees the reply. */
 static int take_stored(struct call *call, int error, int *stored) {
     if (stored != NULL) {
         *stored = error == IKV_OK && ikv_reply_value(call->reply)->type != IKV_NIL;
@@ -284,7 +285,7 @@ int ikv_increment_async(ikv_project *project, ikv_bytes key, int64_t by, uint32_
     return call_increment(project, key, by, &call);
 }
 
-/* --- all keys, several keys ------------------------------------------------------------------- */
+/* --- multi-key operations --------------------------------------------------------------------- */
 
 static int call_clear(ikv_project *project, struct call *call) {
     ikv_bytes words[] = {ikv_text("FLUSHDB")};
@@ -314,7 +315,7 @@ static int check_many(size_t n, const ikv_bytes *keys) {
     return IKV_OK;
 }
 
-/* `values` NULL: keys alone. */
+/* `values` is NULL for commands that take only keys. */
 static int call_many(ikv_project *project, const char *verb, size_t n, const ikv_bytes *keys,
                      const ikv_bytes *values, enum call_kind kind, struct call *call) {
     int error = check_many(n, keys);
@@ -386,7 +387,7 @@ int ikv_delete_many_async(ikv_project *project, size_t n, const ikv_bytes *keys,
 
 /* --- listing ---------------------------------------------------------------------------------- */
 
-/* A glob pattern that matches what begins with the prefix. */
+/* Builds a glob pattern that matches the keys with this prefix, and returns its length. */
 static size_t make_pattern(char pattern[2 * PREFIX_MAX + 1], ikv_bytes prefix) {
     const char *at = prefix.data;
     size_t size = 0;
@@ -495,7 +496,7 @@ int ikv_get_usage_async(ikv_project *project, uint32_t timeout_ms, ikv_callback 
     return call_usage(project, &call);
 }
 
-/* --- any command ------------------------------------------------------------------------------ */
+/* --- arbitrary commands ----------------------------------------------------------------------- */
 
 static int refuse_verb(void) {
     return message_set(IKV_ERR_INVALID, "the command is not allowed because it changes the state "

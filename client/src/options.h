@@ -1,4 +1,4 @@
-/* Options of a client; ikv_options_*() in options.c. */
+/* The representation of ikv_options. invoke_kv.h documents each option. */
 #pragma once
 
 #include <stdbool.h>
@@ -32,8 +32,8 @@ struct ikv_options {
 };
 
 void options_init(struct ikv_options *options);
-/* False without memory; *copy is to be released in any case. */
+/* Returns false if out of memory. The caller must release *copy even after a failure. */
 bool options_copy(struct ikv_options *copy, const struct ikv_options *options);
 void options_release(struct ikv_options *options);
-/* Replaces a text; false without memory. */
+/* Replaces *text with a copy of `value`. Returns false if out of memory. */
 bool options_set_text(char **text, const char *value);

@@ -8,14 +8,14 @@
 #include "client/src/project.h"
 
 enum {
-    OUTPUT_PIECE = 64 * 1024, /* gathered before it is sent */
-    OUTPUT_KEPT = 256 * 1024, /* larger buffers are not kept when they are empty */
-    COPY_MAX = 16 * 1024,     /* larger bodies are sent from where they are */
-    RING_MAX = 32768,         /* requests sent and not answered, of one connection */
-    TOKENS_MAX = 1000         /* that a connection has shown; the node takes 1024 */
+    OUTPUT_PIECE = 64 * 1024, /* requests are batched up to this size before sending */
+    OUTPUT_KEPT = 256 * 1024, /* a larger output buffer is freed once it is empty */
+    COPY_MAX = 16 * 1024,     /* larger request bodies are sent without copying */
+    RING_MAX = 32768,         /* limits the unanswered requests per connection */
+    TOKENS_MAX = 1000         /* limits the tokens used per connection; the server allows 1024 */
 };
 
-/* --- the ring --------------------------------------------------------------------------------- */
+/* --- ring of expected replies ----------------------------------------------------------------- */
 
 struct entry *pipeline_entry(struct connection *connection, uint64_t number) {
     return &connection->ring[number & (connection->ring_capacity - 1)];
@@ -40,7 +40,7 @@ static bool grow_ring(struct connection *connection) {
     return true;
 }
 
-/* One more answer owed, for what is put into the output next. */
+/* Adds a ring entry for the command that will be written next. Returns NULL if out of memory. */
 static struct entry *add_entry(struct connection *connection, enum entry_kind kind) {
     if (!grow_ring(connection)) {
         return NULL;
@@ -53,7 +53,7 @@ static struct entry *add_entry(struct connection *connection, enum entry_kind ki
     return entry;
 }
 
-/* --- what goes between requests --------------------------------------------------------------- */
+/* --- commands that change connection state ---------------------------------------------------- */
 
 static bool put_words(struct connection *connection, enum entry_kind kind, uint64_t subject,
                       unsigned argc, const char *const *argv) {
@@ -101,8 +101,8 @@ static bool put_switch(struct connection *connection, enum entry_kind kind,
 
 enum step { STEP_GO, STEP_WAITS, STEP_NO_MEMORY };
 
-/* The node remembers no more tokens for a connection: it is brought back to its beginning, behind
- * what is under way. */
+/* Queues RESET after the requests in flight, because the connection is close to the server's limit
+ * on tokens. */
 static bool start_over(struct connection *connection) {
     const struct ikv_options *options = &connection->client->options;
     static const char *const reset[] = {"RESET"};
@@ -130,8 +130,7 @@ static bool put_authorise(struct connection *connection, const struct identity *
            put_switch(connection, ENTRY_AUTHORISE, identity);
 }
 
-/* Puts the request's project into use, or lets the request wait until that is known to be allowed.
- */
+/* Selects the request's project, or makes the request wait until the project is authorized. */
 static enum step use_project(struct connection *connection, struct request *request) {
     const struct identity *identity = request->project->identity;
     if (connection->current == identity->id) {
@@ -154,9 +153,9 @@ static bool put_session_level(struct connection *connection) {
     return put_words(connection, ENTRY_SETTING, 0, 2, words);
 }
 
-/* A session that goes on over a new connection first reads at the leader: the answer raises what
- * this connection has seen of the shard above all that the session saw before. That holds
- * for the slot alone: others may have gone to another shard, by a split that is not known here. */
+/* Primes a new session connection with a linearizable read. The read advances the connection's
+ * session token past everything that earlier connections saw in the shard. Each slot is primed
+ * separately, because a split that the client does not know of may have moved other slots. */
 static bool put_prime(struct connection *connection, uint64_t slot) {
     static const char *const strict[] = {"CONSISTENCY", "LINEARIZABLE"};
     static const char *const read[] = {"EXISTS", "invoke-kv"};
@@ -246,8 +245,7 @@ static bool append_back(struct text *out, const struct request *request) {
            text_append_bulk(out, exec[0], strlen(exec[0]));
 }
 
-/* A large single command is sent from where it is; nothing may be put behind it before it has left.
- */
+/* A large single command is sent without copying. No output may be added until it has been sent. */
 static bool is_sent_in_place(const struct request *request) {
     return request->commands == 0 && request->body_size > COPY_MAX;
 }
@@ -279,7 +277,7 @@ static bool put_request(struct connection *connection, struct request *request) 
     return true;
 }
 
-/* Moves requests into the output until that is worth a call; false without memory. */
+/* Moves one batch of pending requests to the output buffer. Returns false if out of memory. */
 static bool fill(struct connection *connection) {
     while (connection->state == CONNECTION_READY && !list_empty(&connection->pending) &&
            connection->large == NULL && connection->out.size < OUTPUT_PIECE &&
@@ -340,7 +338,7 @@ static enum socket_status send_some(struct connection *connection, struct socket
     return status;
 }
 
-/* TLS keeps up to a piece that is not counted in `out` any more. */
+/* Returns true if encrypted bytes are still unsent. They are no longer counted in `out`. */
 static bool has_cipher(const struct connection *connection) {
     return connection->tls != NULL && connection->cipher.size > connection->cipher_offset;
 }
@@ -384,7 +382,7 @@ void pipeline_push(struct connection *connection, struct request *request) {
     }
 }
 
-/* --- requests that end before their answer ---------------------------------------------------- */
+/* --- abandoned requests ----------------------------------------------------------------------- */
 
 bool pipeline_has_sent(const struct request *request) {
     struct connection *connection = request->connection;
@@ -395,7 +393,7 @@ void pipeline_orphan(struct request *request) {
     struct connection *connection = request->connection;
     pipeline_entry(connection, request->number)->request = NULL;
     if (connection->large_request == request) {
-        /* The rest has to leave all the same, or the node could not read what comes next. */
+        /* The rest of the body must still be sent, or the node could not parse later commands. */
         connection->large_memory = request->body_memory;
         request->body_memory = NULL;
         connection->large_request = NULL;

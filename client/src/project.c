@@ -14,7 +14,7 @@ static uint64_t hash_text(uint64_t hash, const char *text) {
     return hash;
 }
 
-/* Of the name alone: all identities of a name are in one chain. */
+/* Hashes only the name, so that all identities of a project share a bucket. */
 static uint64_t hash_of(const char *name) {
     uint64_t hash = hash_text(0xCBF29CE484222325u, name);
     return hash ^ (hash >> 29);
@@ -37,7 +37,7 @@ static bool grow(ikv_client *client) {
     size_t old_slots = client->identity_slots;
     struct identity **table = calloc(slots, sizeof(struct identity *));
     if (table == NULL) {
-        return old != NULL; /* longer chains will do */
+        return old != NULL; /* the old table still works, with longer chains */
     }
     client->identities = table;
     client->identity_slots = slots;
@@ -73,7 +73,8 @@ static struct identity *make(const char *name, const char *token) {
     return identity;
 }
 
-/* One reference, or NULL without memory. Under the mutex. */
+/* Finds or creates an identity and returns a new reference, or NULL if out of memory. The caller
+ * must hold the client's mutex. */
 static struct identity *intern(ikv_client *client, const char *name, const char *token) {
     if (client->n_identities >= client->identity_slots && !grow(client)) {
         return NULL;
@@ -98,7 +99,7 @@ static struct identity *intern(ikv_client *client, const char *name, const char 
     return identity;
 }
 
-/* Under the mutex. */
+/* The caller must hold the client's mutex. */
 static void release(ikv_client *client, struct identity *identity) {
     if (--identity->refs > 0) {
         return;
@@ -135,7 +136,8 @@ bool project_shard(const struct ikv_project *project, unsigned *shard) {
     if (!client->topology.known) {
         return false;
     }
-    if (identity->slots_changes != client->slots_changes) { /* it takes a look at each split */
+    /* The shard is cached because the lookup scans all splits. */
+    if (identity->slots_changes != client->slots_changes) {
         identity->slots_changes = client->slots_changes;
         identity->shard = slot_map_owner(&client->topology.slots, identity->slot);
     }
@@ -154,7 +156,7 @@ static int check(const ikv_client *client, const char *name, const char *token,
         return message_set(IKV_ERR_INVALID, "a token must have 1 to 1024 bytes");
     }
     if (token != NULL && client->options.secret != NULL) {
-        /* The node would take the credential away from the connection. */
+        /* Authenticating with a token would replace the credential of the shared connection. */
         return message_set(
             IKV_ERR_INVALID,
             "a project token cannot be used on a client that has a service or admin credential");

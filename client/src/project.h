@@ -3,31 +3,32 @@
 
 #include "client/src/client.h"
 
-/* One for each pair of name and token that has open handles or requests; `id` is never used again,
- * so that connections can remember whom they have authorised. Under the client's mutex. */
+/* A project name and token, shared by all handles and requests that use them. IDs are never reused,
+ * so connections can remember which identities they have authorized. The client's mutex protects
+ * the table of identities. */
 struct identity {
-    struct identity *next; /* in its chain of the table */
+    struct identity *next; /* next identity in the same hash bucket */
     uint64_t id;
-    uint64_t name_id; /* the same for all identities of a name */
+    uint64_t name_id; /* shared by all identities with the same project name */
     uint64_t refs;
     unsigned slot;
-    unsigned shard;         /* the client's thread: that of the slot ... */
-    uint64_t slots_changes; /* ... when the client had counted so many */
-    char *token;            /* NULL: none */
+    unsigned shard;         /* caches the shard that owns `slot`; loop thread only */
+    uint64_t slots_changes; /* the value of client->slots_changes when `shard` was cached */
+    char *token;            /* NULL if there is no token */
     char name[];            /* NUL-terminated */
 };
 
 struct ikv_project {
     atomic_uint refs;
-    ikv_client *client; /* one reference */
+    ikv_client *client; /* holds a reference */
     struct identity *identity;
     enum ikv_level level;
     uint32_t max_stale_ms;
 };
 
 void project_ref(struct ikv_project *project);
-/* Any thread. */
+/* Thread-safe. */
 void project_unref(struct ikv_project *project);
-/* The shard that the project lives in, as far as the client knows of splits; false without a
- * topology. The client's thread. */
+/* Looks up the project's shard in the cached topology. Returns false if there is no topology yet.
+ * Loop thread only. */
 bool project_shard(const struct ikv_project *project, unsigned *shard);

@@ -7,12 +7,13 @@
 #include "client/src/project.h"
 
 enum {
-    INLINE_BODY = 16 * 1024, /* larger ones are memory of their own, so that it can go early */
+    /* Larger bodies are allocated separately, so that they can be freed before the reply. */
+    INLINE_BODY = 16 * 1024,
     RETRY_FIRST_MS = 10,
     RETRY_MAX_MS = 500
 };
 
-/* --- making ----------------------------------------------------------------------------------- */
+/* --- creation --------------------------------------------------------------------------------- */
 
 static struct request *make(struct ikv_project *project, size_t body_size, char **body) {
     bool is_inline = body_size <= INLINE_BODY;
@@ -119,7 +120,7 @@ void ikv_reply_free(ikv_reply *reply) {
     }
 }
 
-/* --- handing over ----------------------------------------------------------------------------- */
+/* --- submission ------------------------------------------------------------------------------- */
 
 static int take_room(ikv_client *client, const struct request *request) {
     size_t n = atomic_fetch_add(&client->n_requests, 1);
@@ -183,7 +184,7 @@ void request_submit_internal(ikv_client *client, struct request *request, uint64
     list_push(&client->returned, &request->link);
 }
 
-/* --- the end ---------------------------------------------------------------------------------- */
+/* --- completion ------------------------------------------------------------------------------- */
 
 void request_end_answered(struct request *request) {
     timer_disarm(&request->timer);
@@ -202,7 +203,8 @@ void request_call_back(struct request *request) {
         give_room(client, request);
         client->called_back |= !request->is_waited_for;
     }
-    free(request->body_memory); /* a reply that is kept keeps the request */
+    /* Freed now, because ikv_reply_take() keeps the request allocated. */
+    free(request->body_memory);
     request->body_memory = NULL;
     if (request->project != NULL) {
         project_unref(request->project);
@@ -216,7 +218,7 @@ void request_call_back(struct request *request) {
     }
 }
 
-/* --- again ------------------------------------------------------------------------------------ */
+/* --- retries ---------------------------------------------------------------------------------- */
 
 void request_wait(struct request *request, struct list_node *list) {
     list_move(list, &request->link);
@@ -257,7 +259,7 @@ void request_lost(struct request *request, bool sent, int error, const char *tex
     } else if (sent && request->attempts > 0) {
         request_retry(request, error, text);
     } else {
-        /* At once: only the second lost connection in a row is a reason to wait. */
+        /* Retry immediately. Backoff starts only with the second lost connection. */
         request->attempts += sent ? 1 : 0;
         request_note_why(request, error, text);
         request_park(request, 0);

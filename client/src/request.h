@@ -1,4 +1,4 @@
-/* Requests: what one is, and how it is handed over and back. */
+/* Creates requests, submits them to the event loop, and retries or completes them. */
 #pragma once
 
 #include "client/src/client.h"
@@ -7,94 +7,96 @@
 
 enum request_state {
     REQUEST_NEW,     /* not routed yet */
-    REQUEST_WAITING, /* in a list, or until its timer fires */
+    REQUEST_WAITING, /* waiting in a list or for its timer */
     REQUEST_SENT,    /* in a connection's ring */
-    REQUEST_OVER     /* its reply is set; route.c ends it */
+    REQUEST_OVER     /* the reply is set, and route.c will run the callback */
 };
 
 struct request {
-    struct ikv_reply reply; /* first: ikv_reply_free() frees the request */
-    struct list_node link;  /* in the list that it waits in */
+    struct ikv_reply reply; /* must be first, because ikv_reply_free() frees the whole request */
+    struct list_node link;  /* links the request into the list that it waits in */
     struct list_node live_link;
     struct timer timer;
     enum request_state state;
-    ikv_client *client; /* once handed over */
+    ikv_client *client; /* set on submission */
 
-    /* Set by the maker. */
-    struct ikv_project *project;      /* one reference, or NULL */
-    char node_name[CLIENT_NAME_SIZE]; /* for that node only; "": any */
-    bool is_write;                    /* picks the purpose */
-    bool wants_once;                  /* to be numbered where the server can */
-    bool retry_safe;                  /* changes nothing: may be sent again whatever became of it */
-    bool no_retry;                    /* fails with its connection */
-    bool ends_busy;                   /* -BUSY ends it: another project may fare better */
-    bool is_internal;                 /* the library's own */
-    bool is_waited_for;               /* the callback is the library's own */
-    bool wants_topology;              /* ikv_topology(): answered by the client */
-    uint32_t commands;                /* of a transaction; 0: a single command */
-    uint32_t argc;                    /* of a single command */
-    const char *body;                 /* encoded arguments, or whole commands of a transaction */
+    /* The creator of the request sets these fields. */
+    struct ikv_project *project;      /* holds a reference; may be NULL */
+    char node_name[CLIENT_NAME_SIZE]; /* the target node, or empty for any node */
+    bool is_write;                    /* route the request as a write */
+    bool wants_once;                  /* send as an idempotent write if the server supports that */
+    bool retry_safe;                  /* may be resent even if an earlier attempt was executed */
+    bool no_retry;                    /* fail instead of retrying if the connection fails */
+    bool ends_busy;      /* do not retry after -BUSY, because another project may succeed */
+    bool is_internal;    /* issued by the library, not by the application */
+    bool is_waited_for;  /* the callback only wakes a blocked caller */
+    bool wants_topology; /* ikv_topology(), which the client answers from its cache */
+    uint32_t commands;   /* number of commands in a transaction, or 0 for a single command */
+    uint32_t argc;       /* number of arguments of a single command */
+    const char *body;    /* encoded arguments, or whole commands of a transaction */
     size_t body_size;
-    char *body_memory; /* to free, or NULL when it stands behind the struct */
+    char *body_memory; /* the body's allocation, or NULL if the body follows the struct */
     uint64_t deadline_ms;
     ikv_callback callback;
     void *data;
 
-    /* Where it is. */
-    struct connection *connection; /* REQUEST_SENT: over which */
-    uint64_t number;               /* of its entry in the connection's ring */
-    bool control;                  /* goes over the control purpose */
-    bool to_leader;                /* a read that replicas are too old for */
-    bool redirect;                 /* the node is to answer -MOVED instead of forwarding */
+    /* Routing and retry state. */
+    struct connection *connection; /* valid in the state REQUEST_SENT */
+    uint64_t number;               /* identifies the request's entry in the connection's ring */
+    bool control;                  /* use the PURPOSE_CONTROL connection */
+    bool to_leader;                /* retry this read on the leader, because a replica was stale */
+    bool redirect;                 /* ask the node to reply -MOVED instead of forwarding */
     unsigned attempts;
     unsigned redirects;
     bool maybe_done; /* an attempt ended with an unknown outcome */
-    int why;         /* why it is sent again; kept for the deadline */
+    int why;         /* the error that caused the last retry; reported on timeout */
 
-    /* Its number. */
-    struct once *once; /* one reference, or NULL */
+    /* The idempotency session and the sequence number of a write. */
+    struct once *once; /* holds a reference; may be NULL */
     struct list_node once_link;
     uint64_t sequence;
 };
 
-/* A request for a command, encoded. `project` gets a reference; NULL without memory. Checks
- * nothing. */
+/* Encodes a command as a request without validating it, and takes a reference to `project`. Returns
+ * NULL if out of memory. */
 struct request *request_new(struct ikv_project *project, size_t argc, const ikv_bytes *argv);
-/* One for `commands` encoded commands, which are copied. */
+/* Creates a transaction request from `commands` encoded commands. Copies `body`. */
 struct request *request_new_transaction(struct ikv_project *project, uint32_t commands,
                                         const void *body, size_t size);
 void request_free(struct request *request);
-/* Appends an encoded command, header and all; false without memory. */
+/* Appends a command as a complete RESP array. Returns false if out of memory. */
 bool request_append_command(struct text *out, size_t argc, const ikv_bytes *argv);
 
-/* Hands a request to the client's thread. On failure the request still belongs to the caller. */
+/* Submits a request to the event loop. On failure, the caller still owns the request. */
 int request_submit(ikv_client *client, struct request *request, uint32_t timeout_ms,
                    ikv_callback callback, void *data);
-/* The first half of that. With IKV_OK the client's mutex is locked, and the caller has to see to it
- * that the request reaches the loop. */
+/* Checks the client's limits and sets the deadline, but does not queue the request. On IKV_OK,
+ * returns with the client's mutex locked, and the caller must pass the request to the loop. */
 int request_admit(ikv_client *client, struct request *request, uint32_t timeout_ms,
                   ikv_callback callback, void *data);
 
-/* The rest: the client's thread. */
+/* Only the thread that runs the loop may call the functions below. */
 
-/* For the library's own requests. */
+/* Submits a request of the library itself, which does not count against the client's limits. */
 void request_submit_internal(ikv_client *client, struct request *request, uint64_t timeout_ms,
                              ikv_callback callback, void *data);
-/* It is over, and no connection knows it: route.c ends it, soon. `text` may be NULL. */
+/* Fails a request that is not in a connection's ring. route.c runs the callback later. `text` may
+ * be NULL. */
 void request_end(struct request *request, int error, const char *text);
-/* The same with the reply that it has. */
+/* Like request_end(), but keeps the reply that is already stored in the request. */
 void request_end_answered(struct request *request);
-/* The attempt ended without a reply; `sent`: it may have been carried out. Ends it, or has it
- * routed again. */
+/* Retries or fails a request whose connection was lost. `sent` means that the server may have
+ * executed it. */
 void request_lost(struct request *request, bool sent, int error, const char *text);
-/* Why it is not done yet; told if the deadline comes first. */
+/* Records the error to report if the request times out. */
 void request_note_why(struct request *request, int error, const char *text);
-/* Has it routed again, after a delay. */
+/* Schedules the request to be routed again after `delay_ms`. */
 void request_park(struct request *request, uint64_t delay_ms);
-/* The same, when it was tried and failed: after a time that grows. `why` is the error it ends with
- * if the deadline comes first. */
+/* Schedules a retry with exponential backoff. `why` is the error to report if the request times out
+ * first. */
 void request_retry(struct request *request, int why, const char *text);
-/* Into a list of those that somebody will have routed again. */
+/* Moves the request to a wait list. The owner of the list must resume it. */
 void request_wait(struct request *request, struct list_node *list);
-/* Calls back; then the request is freed, unless the reply is kept. For route.c. */
+/* Runs the callback, and frees the request unless the callback took the reply. Only route.c calls
+ * this. */
 void request_call_back(struct request *request);

@@ -12,9 +12,9 @@
 enum { RESOLVED_FOR_MS = 30000, ADDRESSES_MAX = 8 };
 
 struct resolution {
-    struct list_node link; /* first; in client->resolved, under the mutex */
-    ikv_client *client;    /* one reference: the thread may outlive ikv_close() */
-    struct node *node;     /* NULL: abandoned; the client's thread only */
+    struct list_node link; /* in client->resolved, protected by the client's mutex */
+    ikv_client *client;    /* holds a reference, because the lookup may outlive ikv_close() */
+    struct node *node;     /* NULL if the lookup was abandoned; loop thread only */
     char host[URL_HOST_SIZE];
     char port[8];
     struct sockaddr_storage addresses[ADDRESSES_MAX];

@@ -1,17 +1,17 @@
-/* Looks hosts up without stopping the client's thread: an address is read at once, a name by a
- * thread of its own, which ends with the answer and outlives the client if it must. */
+/* Resolves hosts without blocking the event loop. Numeric addresses are parsed immediately. Each
+ * DNS lookup runs on its own thread, which may outlive ikv_close(). */
 #pragma once
 
 #include "client/src/node.h"
 
 enum resolve_status {
     RESOLVE_DONE,    /* node->addresses are set */
-    RESOLVE_STARTED, /* resolve_take_answer() brings them */
+    RESOLVE_STARTED, /* resolve_take_answer() will deliver the result */
     RESOLVE_FAILED
 };
 
 enum resolve_status resolve_node(struct node *node);
-/* The node goes away: a lookup under way is of no use any more. */
+/* Discards the result of the node's pending lookup. Call this before freeing the node. */
 void resolve_abandon(struct node *node);
-/* The next node whose lookup has ended, successful or not; NULL: none. */
+/* Returns the next node whose lookup has succeeded or failed, or NULL if there is none. */
 struct node *resolve_take_answer(ikv_client *client);

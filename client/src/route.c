@@ -10,13 +10,14 @@
 #include "client/src/topology.h"
 
 enum {
-    NO_NODE_WAIT_MS = 20, /* before nodes are looked at again: at least, */
+    NO_NODE_WAIT_MS = 20, /* minimum retry delay when no node is usable */
     NO_NODE_WAIT_MAX_MS = 2000,
-    BULK_SIZE = 256 * 1024, /* writes from here on have a purpose of their own */
-    REDIRECTS_MAX = 3,      /* then the nodes forward, since they do not agree who leads */
+    BULK_SIZE = 256 * 1024, /* writes of at least this size use a separate connection */
+    REDIRECTS_MAX = 3, /* after this many, the nodes disagree on the leader, so let them forward */
     REDIRECTED_WAIT_MS = 10,
     TOO_OLD_MS = 1000,
-    /* So long without a leader is no election: a majority of the nodes is missing. */
+    /* A shard that has no leader for this long has probably lost quorum, since elections are
+     * faster. */
     LEADERLESS_MS = 2000,
     LEADERLESS_WAIT_MS = 100
 };
@@ -24,11 +25,11 @@ enum {
 static const char without_leader[] =
     "the project's shard has no leader: quorum is lost, or an election is in progress";
 
-/* --- to a node -------------------------------------------------------------------------------- */
+/* --- node selection --------------------------------------------------------------------------- */
 
-/* All nodes are backing off: until the first of them is done with that. When each of them is out of
- * the question, time does not help; only a write that may have been carried out waits for nodes
- * that are down, which alone can tell. */
+/* Delays the request until the first node's backoff ends, or fails it if every node is down or has
+ * failed permanently. A write that may have been applied keeps waiting for nodes that are down,
+ * because only they know its outcome. */
 static void park_without_node(struct request *request) {
     ikv_client *client = request->client;
     if (node_all_refuse(client, request->maybe_done)) {
@@ -60,7 +61,8 @@ static void send_to(struct request *request, struct node *node, enum purpose pur
     }
 }
 
-/* The nearest is the one whose connection is ready first: all are begun at once. */
+/* Connects to all eligible nodes at once. The first to complete its handshake counts as the
+ * nearest. */
 static void begin_race(ikv_client *client, enum purpose purpose) {
     bool members = client->topology.known;
     for (unsigned i = 0; i < client->n_nodes; i++) {
@@ -116,9 +118,9 @@ static void route_to_leader(struct request *request, enum purpose purpose) {
     }
     bool usable = leader != NULL && node_is_usable(leader);
     if (client->topology.known && !usable) {
-        client->topology_wanted = true; /* somebody else will lead, soon */
+        client->topology_wanted = true; /* another node will soon become the leader */
     }
-    /* A node that is not believed to lead forwards. */
+    /* Ask for redirects only from the presumed leader. Any other node forwards the request. */
     request->redirect = usable && request->commands == 0 && request->redirects < REDIRECTS_MAX;
     send_to(request, usable ? leader : node_pick(client, leader), purpose);
 }
@@ -130,9 +132,9 @@ static enum purpose lane_of(const struct request *request) {
     return request->body_size >= BULK_SIZE ? PURPOSE_BULK : PURPOSE_WRITE;
 }
 
-/* A node would keep a write until there is a leader, or its own patience ends: by the deadline
- * nobody could say whether it was carried out. Elections are short, and reads can be asked for
- * again. */
+/* Returns true if a write should be held back because its shard has long been without a leader. A
+ * node would queue the write, and its outcome would be unknown at the deadline. This is unnecessary
+ * during a short election, and for reads, which are safe to retry. */
 static bool waits_for_leader(struct request *request) {
     const ikv_client *client = request->client;
     unsigned shard;
@@ -153,7 +155,7 @@ static void route_by_level(struct request *request) {
         request_park(request, LEADERLESS_WAIT_MS);
         return;
     }
-    /* Without a topology it is not known which shard a session has to catch up with. */
+    /* Session reads need the topology to determine which shard the session must catch up with. */
     if (level == IKV_SESSION && client->topology.known) {
         send_nearest(request, PURPOSE_SESSION);
     } else if (level == IKV_EVENTUAL && !request->is_write && !request->to_leader) {
@@ -192,15 +194,15 @@ static void route(struct request *request) {
     }
 }
 
-/* --- to its end ------------------------------------------------------------------------------- */
+/* --- completion and timeouts ------------------------------------------------------------------ */
 
-/* An attempt may have been carried out, and that matters. */
+/* Returns true if the request has side effects and an attempt may have been executed. */
 static bool is_open(const struct request *request) {
     bool sent = request->state == REQUEST_SENT && pipeline_has_sent(request);
     return !request->retry_safe && (sent || request->maybe_done);
 }
 
-/* Nodes answer, but as far as they know nobody leads the request's shard. */
+/* Returns true if nodes are reachable but report no leader for the request's shard. */
 static bool lacks_leader(const struct request *request) {
     const ikv_client *client = request->client;
     unsigned shard;
@@ -209,7 +211,7 @@ static bool lacks_leader(const struct request *request) {
            project_shard(request->project, &shard) && client->topology.leaders[shard] == 0;
 }
 
-/* Ends it wherever it is. */
+/* Fails the request in any state, detaching it from its connection if necessary. */
 static void give_up(struct request *request, int error, const char *text) {
     if (request->state == REQUEST_SENT) {
         pipeline_orphan(request);
@@ -290,9 +292,9 @@ void route_returned(ikv_client *client) {
     }
 }
 
-/* --- by its answer ---------------------------------------------------------------------------- */
+/* --- reply handling --------------------------------------------------------------------------- */
 
-/* Behind MOVED: "SLOT HOST:PORT", the node that leads the request's shard. */
+/* Handles "MOVED SLOT HOST:PORT", which names the leader of the request's shard. */
 static void follow(struct request *request, const ikv_value *value) {
     ikv_client *client = request->client;
     const char *address = strrchr(value->data, ' ');
@@ -338,8 +340,8 @@ static void answer_session_gone(struct request *request, const ikv_value *value)
     request_park(request, 0);
 }
 
-/* A session goes on at a fresher replica as a whole: were only this read answered by another one,
- * the reads behind it could go back. An eventual read may ask the leader alone. */
+/* Handles -STALE. An eventual read is retried on the leader. A session moves to another replica
+ * entirely, because if only this read moved, later reads could return older data. */
 static void answer_stale(struct request *request, struct connection *connection,
                          const ikv_value *value) {
     connection->node->too_old_until_ms = request->client->now_ms + TOO_OLD_MS;

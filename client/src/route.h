@@ -1,11 +1,11 @@
-/* What becomes of requests: which node each one goes to, whether again, and how it ends. */
+/* Selects a node for each request, and decides whether to retry or complete it. */
 #pragma once
 
 #include "client/src/connection.h"
 
-/* Routes or ends the requests in client->returned. */
+/* Routes or completes the requests in client->returned. */
 void route_returned(ikv_client *client);
-/* Takes the answers that a connection can read now. */
+/* Processes all replies that are available on the connection. */
 void route_answers(struct connection *connection);
-/* Has a request ended because the client is closed. */
+/* Fails a request because the client is closing. */
 void route_abandon(struct request *request);

@@ -35,7 +35,7 @@ static void set_options(int fd) {
     int idle = KEEPALIVE_IDLE_S;
     int interval = KEEPALIVE_INTERVAL_S;
     int probes = KEEPALIVE_PROBES;
-    /* Without these it works as well, only slower or with less notice of a lost peer. */
+    /* Errors are ignored, because these options only improve latency and dead-peer detection. */
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle, sizeof idle);
@@ -77,7 +77,8 @@ enum socket_status socket_connect(struct connection *connection, struct socket_f
     return SOCKET_OK;
 }
 
-/* From here on each call says whether it waits, which it does not do for long. */
+/* Makes the socket blocking, with a short receive timeout. Calls that must not block pass
+ * MSG_DONTWAIT. */
 static bool begin_to_wait(int fd) {
     struct timeval patience = {.tv_usec = SOCKET_PATIENCE_MS * 1000};
     int flags = fcntl(fd, F_GETFL);
@@ -101,7 +102,7 @@ enum socket_status socket_connected(struct connection *connection, struct socket
 
 void socket_close(struct connection *connection) {
     if (connection->fd >= 0) {
-        /* A forked child may hold a copy: the peer is to see the end all the same. */
+        /* shutdown() ends the connection even if a forked child still holds the descriptor. */
         (void)shutdown(connection->fd, SHUT_RDWR);
         close(connection->fd);
         connection->fd = -1;
@@ -132,7 +133,7 @@ static enum socket_status send_plain(struct connection *connection, const char *
     return fail(connection, failure, IKV_ERR_UNREACHABLE, "connection lost", errno);
 }
 
-/* Sends what TLS has made, from connection->cipher. */
+/* Sends the pending TLS output, using connection->cipher as the buffer. */
 static enum socket_status send_cipher(struct connection *connection,
                                       struct socket_failure *failure) {
     struct text *cipher = &connection->cipher;
@@ -164,7 +165,7 @@ enum socket_status socket_send(struct connection *connection, const char *data, 
     if (connection->tls == NULL) {
         return send_plain(connection, data, size, sent, failure);
     }
-    /* What was made before goes first: no more than one piece of plain text is encrypted ahead. */
+    /* Send earlier output first, so that at most one encrypted chunk is buffered. */
     enum socket_status status = send_cipher(connection, failure);
     if (status != SOCKET_OK || size == 0) {
         return status;
@@ -178,7 +179,8 @@ enum socket_status socket_send(struct connection *connection, const char *data, 
     return status == SOCKET_BLOCKED ? SOCKET_OK : status;
 }
 
-/* Others have their turn as well. What TLS holds already is no read: epoll would not tell of it. */
+/* Limits the socket reads per event, so that other connections are not starved. Data that TLS has
+ * already buffered is exempt, because epoll would not report it again. */
 static bool may_read(struct connection *connection) {
     if (connection->reads_left == 0) {
         return false;
@@ -205,7 +207,7 @@ static enum socket_status receive_plain(struct connection *connection, char *dat
     return fail(connection, failure, IKV_ERR_UNREACHABLE, "connection lost", errno);
 }
 
-/* One piece from the socket to TLS. */
+/* Reads one chunk from the socket and passes it to TLS. */
 static enum socket_status feed_tls(struct connection *connection, struct socket_failure *failure) {
     char piece[16 * 1024];
     size_t got = 0;
@@ -244,7 +246,7 @@ enum socket_status socket_receive(struct connection *connection, char *data, siz
 enum socket_status socket_handshake(struct connection *connection, struct socket_failure *failure) {
     for (;;) {
         enum tls_status status = tls_handshake(connection->tls);
-        enum socket_status sent = send_cipher(connection, failure); /* alerts, too */
+        enum socket_status sent = send_cipher(connection, failure); /* also sends TLS alerts */
         if (status == TLS_FAILED) {
             return fail_tls(connection, failure);
         }

@@ -1,4 +1,4 @@
-/* Sockets of connections, and what goes over them: plain, or through TLS. */
+/* Socket I/O for connections, with or without TLS. */
 #pragma once
 
 #include "client/src/connection_state.h"
@@ -7,30 +7,30 @@ enum { SOCKET_PATIENCE_MS = 4 };
 
 enum socket_status {
     SOCKET_OK,
-    SOCKET_BLOCKED, /* epoll will tell */
-    SOCKET_ENDED,   /* the peer closed */
-    SOCKET_FAILED   /* `error` and `text` are filled */
+    SOCKET_BLOCKED, /* retry after the next epoll event */
+    SOCKET_ENDED,   /* the peer closed the connection */
+    SOCKET_FAILED   /* the socket_failure describes the error */
 };
 
 struct socket_failure {
     int error;       /* enum ikv_error */
-    bool is_refused; /* nobody listens there */
+    bool is_refused; /* the error was ECONNREFUSED */
     char text[CLIENT_TEXT_SIZE];
 };
 
-/* Begins to connect to the next address of the node. SOCKET_OK: under way. */
+/* Starts connecting to the node's next address. SOCKET_OK means that the attempt is in progress. */
 enum socket_status socket_connect(struct connection *connection, struct socket_failure *failure);
-/* The socket is writable: SOCKET_OK when it is connected. */
+/* Checks the result of connect() once the socket has become writable. */
 enum socket_status socket_connected(struct connection *connection, struct socket_failure *failure);
 void socket_close(struct connection *connection);
-/* Sends some bytes; *sent > 0 with SOCKET_OK. */
+/* Sends up to `size` bytes. On SOCKET_OK, *sent is the number of bytes accepted. */
 enum socket_status socket_send(struct connection *connection, const char *data, size_t size,
                                size_t *sent, struct socket_failure *failure);
-/* Receives up to `size` bytes; *got > 0 with SOCKET_OK. SOCKET_BLOCKED also when
- * connection->reads_left is used up. */
+/* Receives up to `size` bytes. On SOCKET_OK, *got is positive. Also returns SOCKET_BLOCKED once
+ * connection->reads_left reaches 0. */
 enum socket_status socket_receive(struct connection *connection, char *data, size_t size,
                                   size_t *got, struct socket_failure *failure);
-/* Goes on with the TLS handshake; SOCKET_OK when it is done. */
+/* Continues the TLS handshake. Returns SOCKET_OK when it is complete. */
 enum socket_status socket_handshake(struct connection *connection, struct socket_failure *failure);
-/* Asks epoll to tell when the socket takes more, or no longer. */
+/* Enables or disables EPOLLOUT for the socket. */
 void socket_want_output(struct connection *connection, bool wants);

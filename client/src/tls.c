@@ -17,11 +17,11 @@
 
 #include "base/errno_text.h"
 
-/* When the process may be ending: OpenSSL frees what it shares in a handler of exit(), while this
- * library's threads are still there. They stay out of OpenSSL from then on. */
+/* OpenSSL frees its global state in an atexit() handler while this library's threads may still be
+ * running. The guard below keeps them from calling OpenSSL after that point. */
 
-/* Memory with objects of OpenSSL's that can no longer be freed: kept where checkers of leaks find
- * it. */
+/* Links objects that cannot be freed because OpenSSL has shut down. Keeping them reachable avoids
+ * reports from leak checkers. */
 struct tls_leftover {
     struct tls_leftover *next;
 };
@@ -34,8 +34,8 @@ static pthread_once_t once = PTHREAD_ONCE_INIT;
 static bool is_ready;
 static _Atomic(struct tls_leftover *) leftovers;
 
-/* Waits until the other threads have left OpenSSL. A handler of signals that calls exit() may have
- * interrupted a use by this thread itself: hence the limit. */
+/* Waits until no other thread is inside OpenSSL. The wait has a timeout, because a signal handler
+ * that calls exit() may have interrupted an OpenSSL call on this thread. */
 static void end_use(void) {
     struct timespec until;
     atomic_store(&is_over, true);
@@ -46,24 +46,25 @@ static void end_use(void) {
     }
 }
 
-/* The threads that were in OpenSSL do not exist in a child process. */
+/* Resets the lock after fork(), because the threads that held it do not exist in the child. */
 static void forget_users(void) {
     pthread_rwlock_init(&in_use, NULL);
 }
 
-/* Handlers run in reverse order: OpenSSL's has to be there first. */
+/* Exit handlers run in reverse order, so OpenSSL must register its handler before this library
+ * does. */
 static void prepare(void) {
     is_ready = OPENSSL_init_ssl(0, NULL) == 1 && pthread_atfork(NULL, NULL, forget_users) == 0 &&
                atexit(end_use) == 0;
 }
 
-/* Before the first use; false without memory. */
+/* Must be called before the first use of OpenSSL. Returns false if out of memory. */
 static bool tls_use_init(void) {
     return pthread_once(&once, prepare) == 0 && is_ready;
 }
 
-/* Around every use of OpenSSL, which is short and waits for nothing. False: no more, exit() has
- * begun; tls_use_end() is not called then. */
+/* Every use of OpenSSL must be enclosed in tls_use_begin() and tls_use_end(), and must not block.
+ * Returns false once exit() has begun; the caller must then skip both OpenSSL and tls_use_end(). */
 static bool tls_use_begin(void) {
     pthread_rwlock_rdlock(&in_use);
     if (!atomic_load(&is_over)) {
@@ -80,25 +81,26 @@ static void tls_use_end(void) {
 static void tls_use_leave(struct tls_leftover *leftover) {
     leftover->next = atomic_load(&leftovers);
     while (!atomic_compare_exchange_weak(&leftovers, &leftover->next, leftover)) {
-        /* `next` is the newest one by now. */
+        /* The failed exchange has updated `next` to the current head. */
     }
 }
 
 struct tls_context {
     struct tls_leftover leftover;
     SSL_CTX *ctx;
-    char *name; /* expected instead of the host, or NULL */
+    char *name; /* the name to verify instead of the host name, or NULL */
 };
 
 struct tls {
     struct tls_leftover leftover;
     SSL *ssl;
-    BIO *input;  /* from the socket; belongs to ssl */
-    BIO *output; /* to the socket; belongs to ssl */
+    BIO *input;  /* bytes from the socket; owned by `ssl` */
+    BIO *output; /* bytes for the socket; owned by `ssl` */
     char error[256];
 };
 
-/* Errors of a library that the process shares stay in this thread's queue: read and emptied. */
+/* Formats the first OpenSSL error, and clears the thread's error queue because the application may
+ * use OpenSSL too. */
 static void take_error(char *text, size_t size, const char *what) {
     unsigned long code = ERR_get_error();
     char reason[160] = "no reason given";
@@ -128,7 +130,7 @@ __attribute__((format(printf, 2, 3))) static bool complain(const struct complain
     return false;
 }
 
-/* OpenSSL's own words leave the name of the file out. */
+/* Checks the file in advance, because OpenSSL's error messages omit the file name. */
 static bool can_read(const char *path, const char *what, const struct complaint *complaint) {
     FILE *file = fopen(path, "re");
     if (file == NULL) {
@@ -140,8 +142,8 @@ static bool can_read(const char *path, const char *what, const struct complaint 
     return true;
 }
 
-/* OpenSSL looks where the system that it was built for has them. A copy that is linked in and runs
- * elsewhere finds nothing there, and these are where others have them. */
+/* Returns the path of the system's CA bundle, or NULL to use OpenSSL's defaults. A statically
+ * linked OpenSSL has the default paths of its build system, which other distributions may lack. */
 static const char *find_authorities(void) {
     static const char *const files[] = {"/etc/ssl/certs/ca-certificates.crt",
                                         "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"};
@@ -347,7 +349,8 @@ static enum tls_status encrypt_all(struct tls *tls, const void *data, size_t siz
         int result = SSL_write(tls->ssl, at, chunk);
         if (result <= 0) {
             enum tls_status status = status_of(tls, result, "TLS write");
-            return status == TLS_MORE ? TLS_FAILED : status; /* no renegotiation: never waits */
+            /* Without renegotiation, a write never needs input from the peer. */
+            return status == TLS_MORE ? TLS_FAILED : status;
         }
         at += result;
         size -= (size_t)result;

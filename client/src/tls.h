@@ -1,4 +1,4 @@
-/* TLS between memory and memory: the connection moves the bytes to and from the socket. */
+/* TLS on memory buffers. The caller moves the encrypted bytes to and from the socket. */
 #pragma once
 
 #include <stdbool.h>
@@ -9,30 +9,31 @@
 struct tls;
 struct tls_context;
 
-/* What certificates to trust and show; NULL with a text on failure. */
+/* Loads the trusted CAs and the client certificate. On failure, fills `message` and returns
+ * NULL. */
 struct tls_context *tls_context_new(const struct ikv_options *options, char *message,
                                     size_t message_size);
 void tls_context_free(struct tls_context *context);
 
-/* A client's end of a connection to `host`, whose certificate must be for that name or address;
- * NULL without memory. */
+/* Creates the client side of a TLS connection. The server's certificate must match `host`, unless
+ * the options set another name. Returns NULL if out of memory. */
 struct tls *tls_new(struct tls_context *context, const char *host);
 void tls_free(struct tls *tls);
 
 enum tls_status {
     TLS_OK,
     TLS_MORE,  /* needs more bytes from the peer */
-    TLS_ENDED, /* the peer closed in good order */
+    TLS_ENDED, /* the peer shut TLS down cleanly */
     TLS_FAILED /* tls_error() says why */
 };
 
 enum tls_status tls_handshake(struct tls *tls);
-/* Encrypts all of it; TLS_OK or TLS_FAILED. */
+/* Encrypts all `size` bytes. Returns TLS_OK or TLS_FAILED. */
 enum tls_status tls_write(struct tls *tls, const void *data, size_t size);
-/* Decrypts up to `size` bytes; TLS_OK with *got > 0, or another status. */
+/* Decrypts up to `size` bytes. On TLS_OK, *got is positive. */
 enum tls_status tls_read(struct tls *tls, void *data, size_t size, size_t *got);
-/* Bytes that came from the socket; false without memory. */
+/* Supplies encrypted bytes that were read from the socket. Returns false if out of memory. */
 bool tls_feed(struct tls *tls, const void *data, size_t size);
-/* Takes up to `size` bytes that have to go to the socket; 0: there are none. */
+/* Fetches up to `size` encrypted bytes to send, and returns their number. */
 size_t tls_output(struct tls *tls, void *data, size_t size);
 const char *tls_error(const struct tls *tls);

@@ -11,14 +11,14 @@
 #include "protocol/reason.h"
 
 enum {
-    REFRESH_FIRST_MS = 50, /* between questions, growing while the answers do not help */
+    REFRESH_FIRST_MS = 50, /* initial delay between queries; grows while leaders are missing */
     REFRESH_MAX_MS = 2000,
-    REFRESH_FIRST_MAX_MS = 500,  /* at most, before the first answer */
-    REFRESH_LEADERLESS_MS = 500, /* at most, while nodes answer that a shard has no leader */
-    ASKED_AT_ONCE = 8            /* seeds that are asked while nothing is known */
+    REFRESH_FIRST_MAX_MS = 500,  /* maximum delay until the first topology has arrived */
+    REFRESH_LEADERLESS_MS = 500, /* maximum delay while a shard has no leader */
+    ASKED_AT_ONCE = 8            /* number of seeds queried in parallel for the first topology */
 };
 
-/* --- reading ---------------------------------------------------------------------------------- */
+/* --- parsing ---------------------------------------------------------------------------------- */
 
 static bool parse_node(const ikv_value *value, struct topology_node *node) {
     int64_t id;
@@ -40,7 +40,7 @@ static bool parse_node(const ikv_value *value, struct topology_node *node) {
     return true;
 }
 
-/* Behind the *n_nodes that are there. */
+/* Appends the parsed nodes to `nodes` and increases *n_nodes. */
 static bool parse_nodes(const ikv_value *value, struct topology_node nodes[CLIENT_NODES],
                         unsigned *n_nodes) {
     if (value == NULL || value->type != IKV_ARRAY || value->size < 1 ||
@@ -70,7 +70,7 @@ static bool parse_leaders(const ikv_value *value, struct topology *topology) {
     return true;
 }
 
-/* [parent, first slot, last slot, leader] of the next shard. */
+/* Parses [parent, first slot, last slot, leader] and adds the child shard. */
 static bool parse_split(const ikv_value *value, struct topology *topology) {
     const int64_t most[] = {topology->n_shards - 1, SLOT_COUNT - 1, SLOT_COUNT - 1, UINT32_MAX};
     int64_t numbers[4];
@@ -83,7 +83,7 @@ static bool parse_split(const ikv_value *value, struct topology *topology) {
             return false;
         }
     }
-    /* Only those that have happened are told; at which entry is nothing to a client. */
+    /* The server reports only completed splits. The client does not need their real log index. */
     topology->slots.splits[topology->slots.n_splits++] =
         (struct split){.parent = (uint16_t)numbers[0],
                        .first = (uint16_t)numbers[1],
@@ -93,7 +93,7 @@ static bool parse_split(const ikv_value *value, struct topology *topology) {
     return true;
 }
 
-/* Not by slot_map_note(), which ends the process when there is no memory. */
+/* Avoids slot_map_note(), which aborts the process if it runs out of memory. */
 static bool parse_splits(const ikv_value *value, struct topology *topology) {
     if (value->type != IKV_ARRAY || value->size > CLIENT_SHARDS - topology->n_shards) {
         return false;
@@ -135,7 +135,7 @@ bool topology_parse(const ikv_value *value, struct topology *topology,
            (splits == NULL || parse_splits(splits, topology));
 }
 
-/* --- taking over ------------------------------------------------------------------------------ */
+/* --- updating the cache ----------------------------------------------------------------------- */
 
 static bool any_is_of(const struct list_node *connections, const struct node *node) {
     LIST_EACH(struct connection, connection, connections, link) {
@@ -146,7 +146,7 @@ static bool any_is_of(const struct list_node *connections, const struct node *no
     return false;
 }
 
-/* A node that left keeps its place until nothing is open there. */
+/* Frees the nodes that have left the cluster, once no connection or probe refers to them. */
 static void drop_nodes(ikv_client *client) {
     unsigned kept = 0;
     for (unsigned i = 0; i < client->n_nodes; i++) {
@@ -193,7 +193,7 @@ void topology_set_leader(ikv_client *client, unsigned shard, uint32_t id) {
     }
 }
 
-/* What is new in it. */
+/* Logs how `topology` differs from the cached topology. */
 static void log_changes(const ikv_client *client, const struct topology *topology,
                         unsigned n_nodes) {
     const struct topology *known = &client->topology;
@@ -223,9 +223,9 @@ static bool has_same_slots(const struct slot_map *a, const struct slot_map *b) {
     return is_same;
 }
 
-/* Also one with fewer splits, of a node that is behind or of a cluster that was restored: nodes
- * send on what is not theirs, and a session is valid wherever its projects go. The client owns it
- * from here on. */
+/* Replaces the cached topology and takes ownership of the new one. A topology with fewer splits,
+ * from a lagging node or a restored cluster, is safe to use: nodes forward misrouted requests, and
+ * a session stays valid when its projects move. */
 static void take_over(ikv_client *client, const struct topology *topology,
                       const struct topology_node *nodes, unsigned n_nodes) {
     struct topology known = client->topology;
@@ -242,7 +242,7 @@ static void take_over(ikv_client *client, const struct topology *topology,
     }
     for (unsigned i = 0; i < n_nodes; i++) {
         struct node *node = node_add(client, &nodes[i].address);
-        if (node != NULL) { /* else one of more nodes than fit; the others forward */
+        if (node != NULL) { /* a node that does not fit is reached through forwarding */
             node->id = nodes[i].id;
             node->is_member = true;
         }
@@ -256,7 +256,7 @@ static void take_over(ikv_client *client, const struct topology *topology,
     drop_nodes(client);
 }
 
-/* A leader that cannot be reached was named again, or none at all: ask again soon. */
+/* Returns true if every shard has a usable leader. Otherwise the client soon queries again. */
 static bool helps(ikv_client *client) {
     for (unsigned i = 0; i < client->topology.n_shards; i++) {
         const struct node *leader = node_find_id(client, client->topology.leaders[i]);
@@ -267,7 +267,7 @@ static bool helps(ikv_client *client) {
     return true;
 }
 
-/* --- asking ----------------------------------------------------------------------------------- */
+/* --- querying --------------------------------------------------------------------------------- */
 
 static void plan_next(ikv_client *client, bool good, uint64_t longest_ms) {
     client->topology_failures = good ? 0 : client->topology_failures + 1;
@@ -276,8 +276,8 @@ static void plan_next(ikv_client *client, bool good, uint64_t longest_ms) {
         backoff_ms(&client->prng, client->topology_failures + 1, REFRESH_FIRST_MS, longest_ms);
 }
 
-/* The server answers only those who are authorised, and refused this project: its requests learn
- * why, the others try with theirs. */
+/* Fails the waiting requests of a project that could not authenticate for the topology query. The
+ * next query uses another project's token. */
 static void refuse_project(ikv_client *client, const struct ikv_project *project, int error,
                            const char *text) {
     LIST_EACH_SAFE(struct request, request, &client->unrouted, link) {
@@ -297,7 +297,7 @@ static void set_project(ikv_client *client, struct ikv_project *project) {
     client->topology_project = project;
 }
 
-/* Those who wait for the first answer are to learn soon that there will be none. */
+/* Retries sooner while there is no topology, so that waiting requests detect failure quickly. */
 static void plan_again(ikv_client *client) {
     plan_next(client, false, client->topology.known ? REFRESH_MAX_MS : REFRESH_FIRST_MAX_MS);
 }
@@ -320,7 +320,8 @@ static void learn_failure(ikv_client *client, ikv_reply *reply) {
     plan_again(client);
 }
 
-/* Nothing is known of the cluster, no node is worth another attempt, and none is made now. */
+/* Returns true if there is no topology, no query is in flight or due, and no node is worth
+ * retrying. */
 static bool is_hopeless(const ikv_client *client) {
     return !client->topology.known && client->topology_asking == 0 &&
            client->now_ms < client->topology_next_ms && node_all_refuse(client, false);
@@ -359,7 +360,7 @@ static void learn(void *data, ikv_reply *reply) {
         list_take(&client->returned, &client->unrouted);
     }
     if (is_hopeless(client)) {
-        list_take(&client->returned, &client->unrouted); /* to end */
+        list_take(&client->returned, &client->unrouted); /* topology_wait() will fail them */
     }
     if (!client->topology.unsupported &&
         (!list_empty(&client->unrouted) || (client->topology.known && !helps(client)))) {
@@ -367,7 +368,7 @@ static void learn(void *data, ikv_reply *reply) {
     }
 }
 
-/* Whom the server may know, when it wants to know somebody. */
+/* Returns the project that authenticates the topology query, or NULL if none is needed or known. */
 static struct ikv_project *asking_project(ikv_client *client) {
     if (!client->topology_needs_auth) {
         return NULL;
@@ -453,7 +454,7 @@ void topology_init(ikv_client *client) {
     timer_init(&client->topology_timer, fire);
 }
 
-/* --- telling ---------------------------------------------------------------------------------- */
+/* --- ikv_topology() --------------------------------------------------------------------------- */
 
 static bool format(const ikv_client *client, struct text *out) {
     const struct topology *topology = &client->topology;

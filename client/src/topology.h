@@ -1,4 +1,4 @@
-/* Who is in the cluster and who leads which shard: asked for, read, kept. */
+/* Fetches, parses and caches the cluster's members and shard leaders. */
 #pragma once
 
 #include "client/src/request.h"
@@ -10,18 +10,18 @@ struct topology_node {
 };
 
 void topology_init(ikv_client *client);
-/* Wants a new one if the last is older than the options want it. */
+/* Requests a refresh if the cached topology is older than IKV_OPTION_TOPOLOGY_MS. */
 void topology_tick(ikv_client *client);
-/* Asks when that is wanted, as soon as it may. */
+/* Sends a topology query if a refresh was requested, or schedules it for the end of the backoff. */
 void topology_turn(ikv_client *client);
-/* Has the request routed again once there is a topology; ends it when there will be none. */
+/* Queues the request until the topology is known, or fails it if no node can provide one. */
 void topology_wait(struct request *request);
-/* The shard's leader was named: by a topology, or a node that sent a request on. 0: it has none. */
+/* Records a shard's leader from a topology or a -MOVED reply. An `id` of 0 means no leader. */
 void topology_set_leader(ikv_client *client, unsigned shard, uint32_t id);
-/* The reply to ikv_topology(). */
+/* Answers an ikv_topology() request from the cache, fetching the topology first if necessary. */
 void topology_answer(struct request *request);
-/* Fills `topology` and `nodes` from a reply; false when it is not one, or without memory: then
- * nothing is to be freed. Pure. */
+/* Parses a reply to CLUSTER TOPOLOGY. Returns false, with nothing to free, if the reply is
+ * malformed or memory is exhausted. */
 bool topology_parse(const ikv_value *value, struct topology *topology,
                     struct topology_node nodes[CLIENT_NODES], unsigned *n_nodes);
 void topology_free(struct topology *topology);

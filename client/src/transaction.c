@@ -1,4 +1,4 @@
-/* Transactions: commands gathered here, sent between MULTI and EXEC. */
+/* Buffers the commands of a transaction, which are then sent between MULTI and EXEC. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,10 +10,10 @@
 enum { COMMANDS_MAX = 10000, WATCHED_MAX = 1000 };
 
 struct ikv_transaction {
-    struct ikv_project *project; /* one reference */
-    struct text commands;        /* encoded */
+    struct ikv_project *project; /* holds a reference */
+    struct text commands;        /* encoded as RESP */
     uint32_t n_commands;
-    struct text watched; /* arguments of WATCHVER, encoded */
+    struct text watched; /* the arguments of WATCHVER, encoded as RESP */
     uint32_t n_watched;
     bool writes;
     bool allows_stale;
@@ -101,7 +101,8 @@ static bool is_eventual_read(const ikv_transaction *transaction) {
            !transaction->writes && transaction->n_watched == 0;
 }
 
-/* Inside of MULTI, so that a server which refuses to watch discards the whole. */
+/* WATCHVER is sent inside MULTI, so that the server discards the transaction if it rejects the
+ * command. */
 static bool append_watched(struct text *out, const ikv_transaction *transaction) {
     static const char verb[] = "WATCHVER";
     return text_append_header(out, '*', 1 + 2 * (uint64_t)transaction->n_watched) &&
@@ -122,7 +123,8 @@ static struct request *make_request(const ikv_transaction *transaction) {
         done ? request_new_transaction(transaction->project, commands, body.data, body.size) : NULL;
     text_free(&body);
     if (request != NULL) {
-        /* Other read-only transactions travel with the writes, so that they overtake none. */
+        /* Except for eventual reads, read-only transactions use the write connection, so that they
+         * do not overtake writes. */
         request->is_write = !is_eventual_read(transaction);
         request->wants_once = transaction->writes;
         request->retry_safe = !transaction->writes;

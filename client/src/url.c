@@ -81,7 +81,7 @@ struct credentials {
     char token[URL_TOKEN_SIZE];
 };
 
-/* USER, USER:TOKEN, or :TOKEN for the project `default`. */
+/* Parses USER, USER:TOKEN or :TOKEN. An empty user means the project `default`. */
 static bool parse_credentials(const char *text, size_t size, struct credentials *credentials) {
     const char *colon = memchr(text, ':', size);
     size_t user_size = colon != NULL ? (size_t)(colon - text) : size;
@@ -100,7 +100,7 @@ static bool path_is_empty(const char *text, size_t size) {
     return size == 0 || (size == 1 && text[0] == '/') || (size == 2 && memcmp(text, "/0", 2) == 0);
 }
 
-/* What stands behind "redis://". */
+/* Parses the part of a URL that follows the scheme. */
 static bool parse_url(const char *text, size_t size, struct url_seed *seed,
                       struct credentials *credentials) {
     const char *path = memchr(text, '/', size);
@@ -148,7 +148,7 @@ static bool join_credentials(struct parsing *parsing, const struct credentials *
     return true;
 }
 
-/* The text of a seed is not repeated in complaints: it may hold a token. */
+/* Error messages never quote the seed, because it may contain a token. */
 static bool parse_seed(struct parsing *parsing, const char *text, size_t size) {
     struct url_seeds *seeds = parsing->seeds;
     size_t number = seeds->count + 1;

@@ -1,4 +1,4 @@
-/* Reads the seeds that a client is opened with. Pure. */
+/* Parses the seed addresses that are passed to ikv_open(). */
 #pragma once
 
 #include <stdbool.h>
@@ -6,15 +6,15 @@
 #include <stdint.h>
 
 enum {
-    URL_SEEDS = 32,      /* seeds of one client */
-    URL_HOST_SIZE = 254, /* with the NUL */
-    URL_NAME_SIZE = 513, /* project, user */
+    URL_SEEDS = 32,      /* maximum number of seeds */
+    URL_HOST_SIZE = 254, /* includes the terminating NUL */
+    URL_NAME_SIZE = 513, /* buffer size for a project or user name */
     URL_TOKEN_SIZE = 1025,
     URL_DEFAULT_PORT = 7101
 };
 
 struct url_seed {
-    char host[URL_HOST_SIZE]; /* a name, or an address without brackets */
+    char host[URL_HOST_SIZE]; /* a host name, or an IP address without brackets */
     uint16_t port;
 };
 
@@ -22,14 +22,14 @@ struct url_seeds {
     struct url_seed seeds[URL_SEEDS];
     size_t count;
     bool tls;
-    bool has_user; /* the URLs named a user: project or credential */
+    bool has_user; /* a URL contains a project or credential name */
     char user[URL_NAME_SIZE];
-    char token[URL_TOKEN_SIZE]; /* empty: none */
+    char token[URL_TOKEN_SIZE]; /* empty if there is no token */
 };
 
-/* False, with a text for people, when `text` is not a list of seeds (see ikv_open()). All URLs must
- * agree about TLS, user and token; plain HOST:PORT seeds go along with them. */
+/* Parses a seed list as described at ikv_open(). On failure, fills `message` and returns false. All
+ * URLs must agree on TLS, user and token, and plain HOST:PORT seeds inherit these settings. */
 bool url_parse_seeds(const char *text, struct url_seeds *seeds, char *message, size_t message_size);
 
-/* Whether `name` may name a project: 1-128 characters of UTF-8, no control characters. */
+/* Returns true for a valid project name: 1-128 UTF-8 characters without control characters. */
 bool url_is_project_name(const char *name);

@@ -26,8 +26,8 @@ static struct value_block *add_block(struct value_builder *builder, size_t size)
     return block;
 }
 
-/* Memory of the reply under construction. A value of its own gets a block of its size; parts of
- * arrays share blocks. */
+/* Allocates memory for the reply that is being parsed. A top-level string gets a block of its own
+ * size, while array elements share blocks. */
 static void *take(struct value_builder *builder, size_t size, bool alone) {
     size_t rounded = (size + 15) & ~(size_t)15;
     if (rounded < size || rounded > builder->limit - builder->used) {
@@ -53,7 +53,7 @@ static ikv_value *place(const redisReadTask *task, struct value_builder *builder
         return &builder->root;
     }
     const ikv_value *array = task->parent->obj;
-    /* The elements are the builder's own memory; only readers see them as constant. */
+    /* Casting away const is safe, because the builder allocated the elements. */
     return (ikv_value *)(uintptr_t)&array->elements[task->idx];
 }
 
@@ -128,7 +128,7 @@ static void *create_nil(const redisReadTask *task) {
 }
 
 static void free_object(void *object) {
-    (void)object; /* belongs to the builder */
+    (void)object; /* the builder owns all objects */
 }
 
 static redisReplyObjectFunctions functions = {
@@ -152,7 +152,8 @@ redisReader *value_reader_new(struct value_builder *builder, size_t limit) {
 enum value_status value_next(redisReader *reader, struct value_builder *builder) {
     void *object = NULL;
     if (builder->filled && reader->ridx < 0) {
-        value_builder_clear(builder); /* the previous reply; one that is read in part stays */
+        /* Frees the previous reply, but never a partially parsed one. */
+        value_builder_clear(builder);
     }
     if (redisReaderGetReply(reader, &object) != REDIS_OK) {
         return VALUE_BROKEN;
@@ -198,7 +199,7 @@ void reply_clear(struct ikv_reply *reply) {
     reply_set_error(reply, IKV_OK, NULL);
 }
 
-/* --- the API's view --------------------------------------------------------------------------- */
+/* --- public accessors ------------------------------------------------------------------------- */
 
 int ikv_reply_error(const ikv_reply *reply) {
     return reply->error;
@@ -223,7 +224,7 @@ void ikv_reply_take(ikv_reply *reply) {
     }
 }
 
-/* --- looking at values ------------------------------------------------------------------------ */
+/* --- inspecting values ------------------------------------------------------------------------ */
 
 bool value_is_text(const ikv_value *value, const char *text) {
     bool has_bytes =

@@ -15,13 +15,13 @@ void timer_init(struct timer *timer, void (*fire)(struct timer *timer, uint64_t 
 }
 
 void wheel_arm(struct wheel *wheel, struct timer *timer, uint64_t due_ms) {
-    /* Rounded up: a slot is run once its whole tick has begun. */
+    /* Round up, so that the timer is already due when its slot is processed. */
     uint64_t tick = due_ms / WHEEL_TICK_MS + (due_ms % WHEEL_TICK_MS != 0 ? 1 : 0);
     list_remove(&timer->link);
     if (tick <= wheel->tick) {
         tick = wheel->tick + 1;
     }
-    /* The slot is visited in every turn of the wheel, also before the timer is due. */
+    /* The slot is visited on every rotation, even if the timer is due in a later one. */
     uint64_t visit = wheel->tick + 1 + (tick - wheel->tick - 1) % WHEEL_SLOTS;
     wheel->first = visit < wheel->first ? visit : wheel->first;
     timer->due_ms = due_ms;
@@ -40,7 +40,7 @@ static void run_slot(struct list_node *slot, uint64_t now_ms) {
     struct list_node due;
     list_init(&due);
     LIST_EACH_SAFE(struct timer, timer, slot, link) {
-        if (timer->due_ms <= now_ms) { /* the others are due in a later turn of the wheel */
+        if (timer->due_ms <= now_ms) { /* the other timers are due in a later rotation */
             list_move(&due, &timer->link);
         }
     }
@@ -53,7 +53,7 @@ static void run_slot(struct list_node *slot, uint64_t now_ms) {
 void wheel_run(struct wheel *wheel, uint64_t now_ms) {
     uint64_t last = now_ms / WHEEL_TICK_MS;
     if (last > wheel->tick + WHEEL_SLOTS) {
-        wheel->tick = last - WHEEL_SLOTS; /* one turn visits every slot */
+        wheel->tick = last - WHEEL_SLOTS; /* one rotation visits every slot */
     }
     while (wheel->tick < last) {
         wheel->tick++;
