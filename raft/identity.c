@@ -40,11 +40,12 @@ static enum error_code lock_refused(int file, const char *dir, struct error *err
                      dir, pid);
 }
 
-/* For whoever is refused later: who holds the lock. */
+/* Records this process's pid, so that a process that cannot get the lock can report the holder. */
 static enum error_code write_pid(int file, const char *path, struct error *error) {
     char text[32];
     int size = snprintf(text, sizeof text, "%ld\n", (long)getpid());
-    /* The newline ends the number, so a lock file that has a second name still works. */
+    /* Truncation is refused if the file has a second hard link. That is harmless, because the
+     * newline terminates the pid. */
     if (fs_truncate(file, 0) != 0 && errno != EMLINK) {
         return error_set_errno(error, errno, "cannot truncate %s", path);
     }
@@ -52,7 +53,7 @@ static enum error_code write_pid(int file, const char *path, struct error *error
     if (written < 0) {
         return error_set_errno(error, errno, "cannot write %s", path);
     }
-    /* Only part of it: a limit was met on the way, and errno says nothing. */
+    /* A short write means that a limit was reached, and does not set errno. */
     return written == size ? ERROR_NONE
                            : error_set(error, ERROR_IO,
                                        "cannot write %s: only %zd of %d bytes were written; check "
@@ -89,7 +90,7 @@ enum error_code identity_lock(const char *dir, int *fd, struct error *error) {
     return ERROR_NONE;
 }
 
-/* A name in the directory that only a node with an identity writes. */
+/* Receives the name of a file that exists only in an initialized data directory. */
 struct data_search {
     char name[NAME_MAX + 1];
 };
@@ -170,7 +171,7 @@ static enum error_code identity_create(const char *dir, const char *cluster, uin
     return code == ERROR_NONE ? identity_write(dir, identity, error) : code;
 }
 
-/* They stand last. False: malformed. */
+/* Reads the floors at the end of the identity file. Returns false if they are malformed. */
 static bool read_floors(struct reader *body, struct identity *identity) {
     while (!body->failed && body->rest.size > 0) {
         uint32_t shard = reader_u32(body);

@@ -1,8 +1,8 @@
-/* What the files of the snapshot streams share: snapshot_stream_uv.c (the whole), and one file for
- * each end of a stream, snapshot_send_uv.c and snapshot_receive_uv.c.
+/* Declarations shared by snapshot_stream_uv.c (the public interface), snapshot_send_uv.c and
+ * snapshot_receive_uv.c.
  *
- * A stream is one object until its last file operation is over. It ends by changing its state; the
- * tick reaps ended streams, which is where the user hears of it. */
+ * A stream ends by changing its state, and stays allocated until its last file operation has
+ * finished. The timer then reports the result and frees it. */
 #pragma once
 
 #include <uv.h>
@@ -11,8 +11,8 @@
 #include "raft/snapshot/snapshot_message.h"
 
 enum {
-    SNAPSHOT_TICK_MS = 20,   /* retries of what a full queue refused, and the watch for silence */
-    SNAPSHOT_ALIVE_MS = 2000 /* a receiver busy with its disk says so this often */
+    SNAPSHOT_TICK_MS = 20,   /* interval for send retries and timeout checks */
+    SNAPSHOT_ALIVE_MS = 2000 /* keepalive interval while the receiver waits for its disk */
 };
 
 static_assert(SNAPSHOT_ALIVE_MS * 3 < SNAPSHOT_STALL_MS, "one late sign of life is not silence");
@@ -32,10 +32,10 @@ struct snapshot_streams {
 
 /* snapshot_stream_uv.c */
 
-/* Sends a message of the layer; false when the queue is full or the link down. */
+/* Sends a snapshot message. Returns false if the queue is full or the link is down. */
 bool streams_send(struct snapshot_streams *streams, uint64_t to, uint16_t group,
                   const struct snapshot_message *message, struct payload *chunk);
-/* Tells the other end of a stream that it is over; lost when the queue is full: it will notice. */
+/* Sends ABORT. If the queue is full, the message is dropped and the peer times out instead. */
 void streams_send_abort(struct snapshot_streams *streams, uint64_t to, uint16_t group,
                         struct snapshot_id id, bool by_sender, enum error_code code,
                         const char *reason);
@@ -53,7 +53,7 @@ void sender_cancel(struct sender *sender);
 void senders_link_lost(struct snapshot_streams *streams, uint64_t node);
 void senders_end_all(struct snapshot_streams *streams);
 void senders_tick(struct snapshot_streams *streams);
-/* Reports and frees one stream that is over; false when there is none. */
+/* Reports and frees one ended stream. Returns false if there is none. */
 bool senders_reap(struct snapshot_streams *streams);
 void senders_progress(const struct snapshot_streams *streams, uint16_t group,
                       struct snapshot_progress *progress);

@@ -1,5 +1,5 @@
-/* Messages of the snapshot streams. Pure. They are peer messages of the types below; the group is
- * the peer message's, the fields are its header, a chunk's bytes are its only attachment.
+/* The encoding of snapshot stream messages. Each is a peer message that carries the fields below in
+ * its header. A chunk's data is its only attachment.
  *
  *     OFFER   id, leader_term u64, index u64, term u64, config_index u64, size u64, config bytes
  *     ACCEPT  id
@@ -9,11 +9,11 @@
  *     DONE    id                           checked and synced
  *     ABORT   id, by sender u8, error code u32, reason bytes
  *
- *     id = boot number of the sender u64, counter u64: no two streams of a node ever share one, so
- *     that late messages of an older stream are recognised. bytes = u32 length, bytes.
+ * An id is the sender's boot number (u64) and a counter (u64). It is unique among a node's streams,
+ * so late messages of an older stream can be ignored. A `bytes` field starts with a u32 length.
  *
- * OFFER, CHUNK, END and the sender's ABORT travel on the bulk priority, so they stay in order; what
- * the receiver says travels on the normal priority. */
+ * The sender's messages (OFFER, CHUNK, END and ABORT) all use the bulk priority, which keeps them
+ * in order. The receiver's messages use the normal priority. */
 #pragma once
 
 #include "base/bytes.h"

@@ -11,25 +11,25 @@
 #include "os/fs.h"
 #include "raft/snapshot/snapshot_internal.h"
 
-/* Written back every so often, so that the sync at the end is short and a huge file does not sit in
- * the page cache in front of the log's own syncs. */
+/* Syncing at this interval keeps the final sync short, and prevents a backlog of dirty pages from
+ * delaying the log's syncs. */
 #define SYNC_EVERY (16 * MIB)
 
 enum { STAGED_MODE = 0600, PATH_SIZE = 4096 };
 
 enum receiver_state {
     RECEIVER_RECEIVING,
-    RECEIVER_COMPLETE, /* checked and synced; DONE waits for room in the queue */
-    RECEIVER_RECEIVED, /* to be reaped and handed to the user */
+    RECEIVER_COMPLETE, /* verified and synced; DONE is not sent yet */
+    RECEIVER_RECEIVED, /* waiting for on_received */
     RECEIVER_FAILED,   /* the staged file is to be removed */
-    RECEIVER_REMOVED   /* to be reaped */
+    RECEIVER_REMOVED   /* waiting for on_failed */
 };
 
 enum receiver_job { JOB_NONE, JOB_WRITE, JOB_SYNC, JOB_REMOVE };
 
 struct arrived {
     struct payload *payload;
-    uint32_t crc; /* of the file up to its end */
+    uint32_t crc; /* checksum of the file up to the end of this chunk */
 };
 
 struct receiver {
@@ -38,10 +38,10 @@ struct receiver {
     uint64_t from;
     uint16_t group;
     struct snapshot_id id;
-    struct snapshot_info info; /* config owned */
+    struct snapshot_info info; /* owns a copy of info.config */
     char *path;
     enum receiver_state state;
-    struct arrived arrived[SNAPSHOT_WINDOW]; /* the first one may be under way to the disk */
+    struct arrived arrived[SNAPSHOT_WINDOW]; /* unwritten chunks; the first may be in a write job */
     unsigned n_arrived;
     uint64_t arrived_bytes; /* of the whole stream */
     uint64_t written_bytes;
@@ -49,11 +49,11 @@ struct receiver {
     uint32_t end_crc;
     bool accept_due;
     bool ack_due;
-    uint64_t told_ms;                /* the sender heard of us */
-    uint64_t heard_ms;               /* and we of it */
+    uint64_t told_ms;                /* when the last reply was sent */
+    uint64_t heard_ms;               /* start of the current timeout period */
     char reason[ERROR_MESSAGE_SIZE]; /* why it failed */
 
-    /* An offer that waits until this stream is gone. */
+    /* A deferred offer, which is handled when this stream has been freed. */
     struct buffer next_offer;
     uint64_t next_from;
 
@@ -79,7 +79,7 @@ static void receiver_fail(struct receiver *receiver, const char *reason) {
     streams_wake(receiver->streams);
 }
 
-/* Fails for a reason that the sender does not know yet. */
+/* Fails the stream and notifies the sender. */
 static void receiver_abort(struct receiver *receiver, enum error_code code, const char *reason) {
     streams_send_abort(receiver->streams, receiver->from, receiver->group, receiver->id, false,
                        code, reason);
@@ -88,9 +88,9 @@ static void receiver_abort(struct receiver *receiver, enum error_code code, cons
 
 /* ---- file work, on the thread pool ---- */
 
-/* Room for the whole file is asked for at the start: a full disk is better found before gigabytes
- * have travelled. File systems that cannot tell find out on the way. The file may be there already
- * for the sake of its blocks. */
+/* Preallocates the whole file, so that a full disk is detected before gigabytes are transferred.
+ * Without preallocation support, a later write fails instead. The file may already exist so that
+ * its blocks can be reused. */
 static enum error_code open_staged(struct receiver *receiver) {
     receiver->fd = fs_open_to_overwrite(receiver->path, STAGED_MODE);
     if (receiver->fd < 0) {
@@ -113,7 +113,7 @@ static enum error_code write_fully(struct receiver *receiver, struct slice bytes
     return ERROR_NONE;
 }
 
-/* A failed sync is no reason to stop the process here: the file is thrown away. */
+/* A failed sync is not fatal here, because the file is then discarded. */
 static enum error_code sync_staged(struct receiver *receiver) {
     receiver->unsynced_bytes = 0;
     if (fs_sync(receiver->fd) != 0) {
@@ -132,7 +132,7 @@ static enum error_code write_chunk(struct receiver *receiver) {
                          (unsigned long long)(receiver->written_bytes + bytes.size));
     }
     enum error_code code = write_fully(receiver, bytes);
-    /* The disk takes it now, at the pace of the stream, and not in a burst with the next sync. */
+    /* Start writeback now to avoid a burst at the next sync. */
     (void)fs_write_back(receiver->fd, receiver->written_bytes, bytes.size, SYNC_FILE_RANGE_WRITE);
     receiver->unsynced_bytes += bytes.size;
     if (code == ERROR_NONE && receiver->unsynced_bytes >= THRESHOLD(SYNC_EVERY)) {
@@ -181,7 +181,7 @@ static void file_work(uv_work_t *work) {
     }
 }
 
-/* ---- the loop's side ---- */
+/* ---- event loop ---- */
 
 static void receiver_pump(struct receiver *receiver);
 
@@ -210,7 +210,7 @@ static void on_job_done(uv_work_t *work, int status) {
         return;
     }
     if (is_receiving(receiver)) {
-        /* The sender could not speak while all its chunks waited for this disk. */
+        /* Restart the timeout, since the sender's window may have been full during the write. */
         receiver->heard_ms = uv_now(receiver->streams->loop);
         if (receiver->error.code != ERROR_NONE) {
             receiver_abort(receiver, receiver->error.code, receiver->error.message);
@@ -252,7 +252,7 @@ static void tell_sender(struct receiver *receiver) {
 static void tell_done(struct receiver *receiver) {
     bool told = tell(receiver, SNAPSHOT_DONE);
     uint64_t now_ms = uv_now(receiver->streams->loop);
-    /* The file is good even when the sender cannot be told. */
+    /* The file is usable even if DONE cannot be sent. */
     if (told || now_ms - receiver->heard_ms > SNAPSHOT_STALL_MS ||
         !peers_is_up(receiver->streams->peers, receiver->from)) {
         receiver->state = RECEIVER_RECEIVED;
@@ -260,7 +260,7 @@ static void tell_done(struct receiver *receiver) {
     }
 }
 
-/* Does whatever can be done now. */
+/* Sends pending replies and starts the next file operation. */
 static void receiver_pump(struct receiver *receiver) {
     if (receiver->state == RECEIVER_FAILED && receiver->job == JOB_NONE) {
         start_job(receiver, JOB_REMOVE);
@@ -292,7 +292,7 @@ static void watch_silence(struct receiver *receiver) {
 
 /* ---- messages ---- */
 
-/* The stream that stages a file of the group, from whomever. */
+/* Returns the group's incoming stream from any peer, or NULL. */
 static struct receiver *receiver_of_group(const struct snapshot_streams *streams, uint16_t group) {
     const struct list_node *list = &streams->receivers;
     LIST_EACH(struct receiver, receiver, list, node) {
@@ -313,7 +313,7 @@ static void receiver_start(struct snapshot_streams *streams, uint64_t from, uint
         return;
     }
     if (streams->closing) {
-        return; /* from within on_offer */
+        return; /* on_offer closed the streams */
     }
     struct receiver *receiver = mem_zalloc(1, sizeof *receiver);
     receiver->streams = streams;
@@ -331,7 +331,7 @@ static void receiver_start(struct snapshot_streams *streams, uint64_t from, uint
     streams_wake(streams);
 }
 
-/* The staged file must be gone before another takes its place, so the offer waits for that. */
+/* Defers an offer until the current stream no longer uses the staging file. */
 static void keep_offer(struct receiver *receiver, uint64_t from,
                        const struct snapshot_message *offer) {
     receiver->next_offer.size = 0;
@@ -396,7 +396,7 @@ static void on_end(struct receiver *receiver, const struct snapshot_message *mes
     receiver_pump(receiver);
 }
 
-/* An offer that still waits may be withdrawn, too. */
+/* Discards the deferred offer if `abort` refers to it. */
 static void forget_offer(struct receiver *receiver, const struct snapshot_message *abort) {
     struct snapshot_message offer;
     if (receiver->next_offer.size > 0 &&
@@ -418,7 +418,7 @@ void receiver_receive(struct snapshot_streams *streams, uint64_t from, uint16_t 
     }
     if (receiver == NULL || receiver->from != from || !is_receiving(receiver) ||
         !snapshot_id_equal(receiver->id, message->id)) {
-        return; /* of an older stream */
+        return; /* the message belongs to an older stream */
     }
     receiver->heard_ms = uv_now(streams->loop);
     if (message->kind == SNAPSHOT_CHUNK_DATA) {

@@ -10,11 +10,11 @@
 #include "raft/snapshot/snapshot_internal.h"
 
 enum sender_state {
-    SENDER_OFFERING, /* the offer waits for room in the queue */
+    SENDER_OFFERING, /* OFFER is not queued yet */
     SENDER_OFFERED,
     SENDER_SENDING,
     SENDER_ENDING, /* END was sent */
-    SENDER_ENDED   /* to be reaped */
+    SENDER_ENDED   /* waiting for on_sent */
 };
 
 struct sender {
@@ -23,24 +23,24 @@ struct sender {
     uint64_t to;
     uint16_t group;
     struct snapshot_id id;
-    struct snapshot_info info; /* config owned */
+    struct snapshot_info info; /* owns a copy of info.config */
     struct snapshot_source source;
     enum sender_state state;
-    uint64_t epoch; /* of the link that it began on */
+    uint64_t epoch; /* link epoch at the start of the stream */
     uint64_t read_bytes;
     uint64_t sent_bytes;
     uint64_t acked_bytes;
     struct payload *chunk; /* read, not yet sent */
     uint64_t heard_ms;
-    uint64_t read_after_us; /* the pace of the source */
-    enum error_code code;   /* how it ended */
+    uint64_t read_after_us; /* earliest time of the next read under the rate limit */
+    enum error_code code;   /* the stream's result */
     char reason[ERROR_MESSAGE_SIZE];
 
-    /* The read under way; while `reading`, these belong to the thread pool. */
+    /* The thread pool owns these fields while `reading` is set. */
     bool reading;
     uv_work_t work;
     struct payload *buffer;
-    uint32_t crc; /* of the file up to the end of the last read */
+    uint32_t crc; /* checksum of all bytes read so far */
     struct error error;
 };
 
@@ -56,7 +56,7 @@ static void sender_end(struct sender *sender, enum error_code code, const char *
     streams_wake(sender->streams);
 }
 
-/* Ends it for a reason that the receiver does not know yet. */
+/* Fails the stream and notifies the receiver. */
 static void sender_abort(struct sender *sender, enum error_code code, const char *reason) {
     if (sender->state == SENDER_ENDED) {
         return;
@@ -159,7 +159,7 @@ static void pump_chunks(struct sender *sender) {
     }
 }
 
-/* Does whatever can be done now. */
+/* Sends the next message or starts the next read, if possible. */
 static void sender_pump(struct sender *sender) {
     if (sender->state == SENDER_ENDED) {
         return;
@@ -177,8 +177,8 @@ static void sender_pump(struct sender *sender) {
     }
 }
 
-/* Silence counts while an answer is due and what it answers has left this node: a slow link is
- * watched by the link itself. */
+/* The timeout runs only while a reply is expected and the request has left the send queue. The
+ * transport has its own timeout for stalled links. */
 static void watch_silence(struct sender *sender) {
     struct snapshot_streams *streams = sender->streams;
     bool answer_due = sender->state == SENDER_OFFERED || sender->state == SENDER_ENDING ||
@@ -243,7 +243,7 @@ void sender_receive(struct snapshot_streams *streams, uint64_t from, uint16_t gr
     struct sender *sender = sender_find(streams, from, group);
     if (sender == NULL || sender->state == SENDER_ENDED ||
         !snapshot_id_equal(sender->id, message->id)) {
-        return; /* of an older stream */
+        return; /* the message belongs to an older stream */
     }
     sender->heard_ms = uv_now(streams->loop);
     if (message->kind == SNAPSHOT_ABORT) {

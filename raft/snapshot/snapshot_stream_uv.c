@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "raft/snapshot/snapshot_internal.h"
 
-/* ---- services for both ends ---- */
+/* ---- helpers for senders and receivers ---- */
 
 static enum peer_priority lane_of(const struct snapshot_message *message) {
     switch (message->kind) {
@@ -48,7 +48,7 @@ void streams_send_abort(struct snapshot_streams *streams, uint64_t to, uint16_t 
     (void)streams_send(streams, to, group, &message, NULL);
 }
 
-/* ---- the tick ---- */
+/* ---- timer ---- */
 
 static void on_timer_closed(uv_handle_t *handle) {
     struct snapshot_streams *streams = handle->data;
@@ -64,7 +64,7 @@ static void on_tick(uv_timer_t *timer) {
     struct snapshot_streams *streams = timer->data;
     senders_tick(streams);
     receivers_tick(streams);
-    /* The user hears of ends in here and may start, cancel or close: so one at a time. */
+    /* Reap one stream at a time, because its callback may start, cancel or close streams. */
     while (senders_reap(streams) || receivers_reap(streams)) {
     }
     if (!list_empty(&streams->senders) || !list_empty(&streams->receivers)) {
@@ -80,7 +80,7 @@ void streams_wake(struct snapshot_streams *streams) {
     uv_timer_start(&streams->tick, on_tick, 0, SNAPSHOT_TICK_MS);
 }
 
-/* ---- the header's functions ---- */
+/* ---- public interface ---- */
 
 struct snapshot_streams *snapshot_streams_new(struct uv_loop_s *loop, struct peers *peers,
                                               const struct snapshot_callbacks *callbacks) {
@@ -133,7 +133,7 @@ void snapshot_streams_receive(struct snapshot_streams *streams, uint64_t from,
     struct snapshot_message message;
     bool good = snapshot_message_decode(peer_message->type, peer_message->header, &message);
     unsigned n_expected = good && message.kind == SNAPSHOT_CHUNK_DATA ? 1 : 0;
-    /* What is malformed is dropped: the stream that misses it ends by silence. */
+    /* Malformed messages are dropped, and the affected stream times out. */
     if (good && peer_message->n_attachments == n_expected && !streams->closing) {
         if (goes_to_sender(&message)) {
             sender_receive(streams, from, peer_message->group, &message);

@@ -1,4 +1,4 @@
-/* Links that this node accepts: handshake, then messages. */
+/* Incoming links: accepts a connection, validates its handshake, and delivers its messages. */
 #include <stdio.h>
 
 #include "base/assert.h"
@@ -31,7 +31,7 @@ void in_link_abort(struct in_link *link) {
     uv_close((uv_handle_t *)&link->deadline, on_handle_closed);
 }
 
-/* Ends the link and tells the user when it was up. */
+/* Closes the link, and runs the callbacks if it was established. */
 static void in_link_end(struct in_link *link, bool gone) {
     struct peers *peers = link->peers;
     const struct peers_callbacks *callbacks = &peers->options.callbacks;
@@ -103,8 +103,8 @@ static enum error_code check_epoch(const struct peer *peer, const struct wire_ha
                          "invalid handshake: the peer's connection counter is inconsistent with "
                          "its restart counter");
     }
-    /* An older HELLO may arrive behind a newer one; a node whose boot number runs backwards has
-     * forgotten what it promised. A replaced node counts anew. */
+    /* Reject a delayed HELLO, and a node whose boot number went backwards, since that node has lost
+     * durable state. Epochs restart with the new incarnation of a replaced node. */
     if (hello->incarnation == peer->in_incarnation && hello->epoch <= peer->in_epoch) {
         return error_set(error, ERROR_MISMATCH,
                          "the connecting node's handshake is stale: its connection counter %llu is "
@@ -266,8 +266,8 @@ static void on_plain(struct in_link *link, struct slice input) {
 
 /* ---- TLS ---- */
 
-/* The first byte tells whether the dialer uses TLS. False when that does not fit, and the link is
- * ended. */
+/* Detects TLS from the first byte. Closes the link and returns false if peer_tls does not allow the
+ * dialer's choice. */
 static bool get_to_know(struct in_link *link, uint8_t first) {
     const struct peers_options *options = &link->peers->options;
     bool speaks_tls = first == TLS_FIRST_BYTE;

@@ -1,4 +1,5 @@
-/* Links that this node dials: name look-up, connect, handshake, then batches of its queues. */
+/* Outgoing links: resolves the peer's name, connects, performs the handshake, and sends queued
+ * messages in batches. */
 #include <stdio.h>
 
 #include "base/assert.h"
@@ -28,7 +29,7 @@ static void on_handle_closed(uv_handle_t *handle) {
 void out_link_abort(struct out_link *link) {
     ASSERT(link->state != OUT_CLOSED);
     if (link->state == OUT_RESOLVING) {
-        /* When it is too late for that, the result is ignored. */
+        /* If the lookup has already started, on_resolved() ignores its result. */
         (void)uv_cancel((uv_req_t *)&link->resolve);
     }
     link->state = OUT_CLOSED;
@@ -41,8 +42,8 @@ static void on_retry(uv_timer_t *timer) {
     out_link_dial(LIST_ENTRY(timer, struct peer, retry));
 }
 
-/* The pause doubles with each failure up to the maximum; jitter takes up to half of it away, so
- * that nodes that lost each other do not dial in step. */
+/* The delay doubles with each failure, up to the maximum. Jitter subtracts up to half, so that
+ * nodes do not all reconnect at the same time. */
 static void schedule_retry(struct peer *peer) {
     struct peers *peers = peer->peers;
     uint64_t pause_ms = peers->options.reconnect_min_ms;
@@ -62,14 +63,16 @@ void out_link_hurry(struct peer *peer) {
     }
 }
 
-/* Ends the link and plans the next dial. `gone`: the other side's process seems to have ended. */
+/* Closes the link and schedules the next dial. `gone` means that the peer's process appears to have
+ * exited. */
 static void out_link_end(struct out_link *link, bool gone) {
     struct peer *peer = link->peer;
     struct peers *peers = peer->peers;
     const struct peers_callbacks *callbacks = &peers->options.callbacks;
     bool was_up = link->state == OUT_UP;
     if (link->state == OUT_GREETING) {
-        /* Where TLS is not required the other side may not have it yet, or require it. */
+        /* If TLS is optional here, the peer may either lack it or require it, so alternate between
+         * the two. */
         peer->dials_plain = link->tls != NULL && !peers->options.tls_required &&
                             tls_stream_state(link->tls) != TLS_STREAM_UP;
     }
@@ -84,7 +87,7 @@ static void out_link_end(struct out_link *link, bool gone) {
     }
 }
 
-/* A dial that failed: said once per kind of failure, not at every attempt. */
+/* Closes the link after a failed dial. Logs the error only if it differs from the previous one. */
 static void dial_failed(struct out_link *link, const char *what, int status) {
     struct peer *peer = link->peer;
     if (peer->logged != status) {
@@ -102,7 +105,7 @@ static void on_deadline(uv_timer_t *timer) {
 
 /* ---- handshake ---- */
 
-/* This node does not want the link: a wrong answer, or a node that must not be spoken to. */
+/* Closes the link because the peer's reply or identity is unacceptable. */
 static void reject(struct out_link *link, const struct error *error) {
     struct peer *peer = link->peer;
     peers_log_limited(peer->peers, "node %llu at %s port %u: connection closed: %s",
@@ -184,7 +187,7 @@ static void on_greeting(struct out_link *link, struct slice input) {
     }
 }
 
-/* ---- reading: only the handshake's answer, then nothing but the end ---- */
+/* ---- reading: the handshake reply, and then only EOF ---- */
 
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer) {
     (void)suggested;
@@ -206,8 +209,7 @@ static void on_plain(struct out_link *link, struct slice input) {
     reject(link, &error);
 }
 
-/* The other side is the node that was wanted, and hears who this one is; false when the link was
- * given up. */
+/* Verifies the peer's certificate and sends HELLO. Returns false if it closed the link. */
 static bool greet_encrypted(struct out_link *link) {
     struct error error;
     struct peer *peer = link->peer;
@@ -295,12 +297,13 @@ static void start_write(struct out_link *link, const uv_buf_t *buffers, unsigned
     link->write.data = link;
     int status = uv_write(&link->write, (uv_stream_t *)&link->tcp, buffers, n, on_written);
     if (status < 0) {
-        /* Not from here: this may run within peers_flush(), where no callback is expected. */
+        /* Close the link from the timer, because callbacks must not run inside peers_flush(). */
         uv_timer_start(&link->deadline, on_deadline, 0, 0);
     }
 }
 
-/* Writes what the kernel takes at once; false when something is left, which is then under way. */
+/* Returns true if the batch was written immediately. Otherwise writes the rest asynchronously and
+ * returns false. */
 static bool write_batch(struct out_link *link, const struct slice *pieces, unsigned n,
                         bool may_finish_now) {
     ASSERT(n > 0 && n <= PEER_QUEUES_PIECES_MAX);
@@ -329,14 +332,15 @@ static bool write_batch(struct out_link *link, const struct slice *pieces, unsig
     return false;
 }
 
-/* As write_batch(), encrypted: the pieces are copied, so the batch is done with in any case. */
+/* Like write_batch(), with TLS. Encryption copies the pieces, so the caller can always release the
+ * batch. */
 static void write_encrypted(struct out_link *link, const struct slice *pieces, unsigned n,
                             bool may_finish_now) {
     ASSERT(!link->writing);
     link->flying.size = 0;
     for (unsigned i = 0; i < n; i++) {
         if (!tls_stream_write(link->tls, pieces[i])) {
-            /* Not from here, as in start_write(). */
+            /* Close the link from the timer; see start_write(). */
             link->writing = true;
             uv_timer_start(&link->deadline, on_deadline, 0, 0);
             return;

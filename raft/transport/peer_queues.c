@@ -9,13 +9,13 @@ struct queued {
     struct list_node node;
     enum peer_priority priority;
     uint16_t group;
-    uint64_t memory; /* what it counts for in queues.bytes */
+    uint64_t memory; /* contribution to peer_queues.bytes */
     uint64_t left;   /* bytes that no batch has taken yet */
     bool started;
     uint8_t *head;
     size_t head_size;
     unsigned n_attachments;
-    unsigned current; /* part that the next byte comes from: 0 the head, i the attachment i - 1 */
+    unsigned current; /* part being sent: 0 is the head, i is attachment i - 1 */
     size_t offset;    /* in that part */
     struct payload *attachments[];
 };
@@ -26,7 +26,7 @@ struct peer_queues {
     uint64_t bytes;
     uint64_t queue_bytes;
     uint32_t *bulk_by_group;
-    unsigned n_groups; /* of that array */
+    unsigned n_groups; /* length of bulk_by_group */
 
     /* The current batch. */
     bool composed;
@@ -143,7 +143,7 @@ static void add_piece(struct peer_queues *queues, struct slice piece, bool is_co
     queues->last_is_copied = is_copied;
 }
 
-/* Room for `size` bytes in the contiguous buffer, joined to the last piece when that ends there. */
+/* Allocates `size` bytes in the copy buffer, extending the last piece if it is adjacent. */
 static uint8_t *add_copied(struct peer_queues *queues, size_t size) {
     ASSERT(queues->copied_size + size <= PEER_QUEUES_BATCH_MAX);
     uint8_t *at = queues->copied + queues->copied_size;

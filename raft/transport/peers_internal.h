@@ -1,10 +1,9 @@
-/* What the files of the peer links share: peers_uv.c (the whole, its queue and close),
- * out_link_uv.c (links that this node dials and sends on), in_link_uv.c (links that it accepts and
- * receives on).
+/* Declarations shared by peers_uv.c (the public interface), out_link_uv.c (outgoing links) and
+ * in_link_uv.c (incoming links).
  *
- * Lifetime: a link is freed when libuv has let go of its handles; `struct peers` when that is true
- * for all links, the listener and the timers (n_open). So within a callback both stay valid, but
- * after calling the user a link may be closed: its state says so. */
+ * A link is freed when libuv has closed its handles. `struct peers` is freed after all links, the
+ * listener and the timers (n_open). Both therefore stay valid throughout a libuv callback. A user
+ * callback may close the link, so check its state afterwards. */
 #pragma once
 
 #include <uv.h>
@@ -22,14 +21,14 @@ enum {
     PEERS_UNIDENTIFIED_MAX = 64, /* accepted connections without a finished handshake */
     PEERS_BACKLOG = 128,
     PEERS_READ_BUFFER = 64 * 1024,
-    /* libuv reads up to 32 times as long as reads fill what they are given. Once a loop iteration
-     * has taken PEERS_TURN_BYTES they are given less, so that heartbeats leave in between. */
+    /* libuv reads up to 32 times in a row while each read fills its buffer. After PEERS_TURN_BYTES
+     * in one loop iteration, the buffer shrinks to this size, so that heartbeats are sent on
+     * time. */
     PEERS_READ_MIN = 4 * 1024,
     PEERS_TURN_BYTES = 512 * 1024,
     PEERS_SEND_BUFFER = 1024 * 1024,
-    PEERS_NOT_SENT_MAX = 256 * 1024, /* bytes in the kernel that have not left yet */
-    /* A link whose other side vanished without a word ends after this time, busy or idle: the first
-     * keepalive probes go unanswered, or what was sent does. */
+    PEERS_NOT_SENT_MAX = 256 * 1024, /* limit on unsent bytes in the kernel */
+    /* A link is closed if its data or keepalive probes stay unacknowledged for this long. */
     PEERS_USER_TIMEOUT_MS = 5000,
     PEERS_KEEPALIVE_IDLE_S = 2,
     PEERS_KEEPALIVE_INTERVAL_S = 1,
@@ -48,16 +47,16 @@ struct out_link {
     enum out_state state;
     unsigned n_pending; /* handles and name look-ups that libuv still holds */
     uint64_t epoch;
-    bool writing;  /* `write` is under way */
-    bool batching; /* with a batch of `queues` */
+    bool writing;  /* `write` is in progress */
+    bool batching; /* that write holds a batch from `queues` */
     struct peer_queues *queues;
     struct wire_handshake_decoder greeting;
     uint8_t hello[WIRE_HANDSHAKE_MAX];
     struct tls_stream *tls; /* NULL: plaintext */
-    struct buffer flying;   /* an encrypted batch, while `write` is under way */
+    struct buffer flying;   /* the encrypted batch that is being written */
 };
 
-/* Whoever connects becomes IN_UP by a good handshake. */
+/* An accepted connection reaches IN_UP after a valid handshake. */
 enum in_state { IN_GREETING, IN_REFUSING, IN_UP, IN_CLOSED };
 
 struct in_link {
@@ -65,7 +64,7 @@ struct in_link {
     uv_timer_t deadline;
     uv_write_t write;
     struct peers *peers;
-    struct peer *peer; /* NULL before it said who it is */
+    struct peer *peer; /* NULL until the handshake succeeds */
     enum in_state state;
     unsigned n_pending;
     struct list_node node; /* in peers.unidentified until IN_UP */
@@ -74,10 +73,10 @@ struct in_link {
     struct wire_handshake_decoder greeting;
     uint8_t answer[WIRE_HANDSHAKE_MAX];
     char remote[64];        /* "address port", for logs */
-    bool is_known;          /* its first byte told whether it uses TLS */
+    bool is_known;          /* the first byte has shown whether the peer uses TLS */
     bool has_unread;        /* the last read filled the buffer */
     struct tls_stream *tls; /* NULL: plaintext */
-    struct buffer flying;   /* the encrypted answer */
+    struct buffer flying;   /* the encrypted handshake reply */
 };
 
 /* Another node. */
@@ -85,17 +84,17 @@ struct peer {
     bool has_answered; /* see peers_have_all_answered() */
     struct peers *peers;
     struct peer_address address;
-    struct out_link *out; /* attempt or link, NULL while `retry` waits */
+    struct out_link *out; /* NULL while waiting for the `retry` timer */
     struct in_link *in;   /* established link, or NULL */
     uv_timer_t retry;
-    unsigned failures;       /* dials in a row that led to no link */
-    bool dials_plain;        /* the last handshake over TLS failed, and TLS is not required */
-    int logged;              /* error of the last failed dial that was logged, 0 for none */
-    uint64_t in_epoch;       /* the largest epoch that was welcomed ... */
-    uint64_t in_incarnation; /* ... of this incarnation */
+    unsigned failures; /* consecutive failed dials */
+    bool dials_plain;  /* the last handshake over TLS failed, and TLS is not required */
+    int logged;        /* error of the last failed dial that was logged, 0 for none */
+    uint64_t in_epoch; /* highest epoch accepted from in_incarnation */
+    uint64_t in_incarnation;
 };
 
-/* Lets one line per second through. */
+/* Limits logging to one line per second. */
 struct log_limit {
     uint64_t next_ms;
     unsigned suppressed;
@@ -116,7 +115,7 @@ struct peers {
     uint32_t n_dials; /* lower half of link epochs */
     struct prng prng;
     struct log_limit log_limit;
-    uint8_t *read_buffer; /* of all links: libuv fills and hands it over in one go */
+    uint8_t *read_buffer; /* shared by all links, since each read is consumed immediately */
     uint64_t turn_bytes;  /* read in this loop iteration */
 };
 
@@ -124,46 +123,45 @@ struct peers {
 struct peer *peers_find(struct peers *peers, uint64_t node);
 void peers_log(struct peers *peers, enum peers_log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* For lines that anybody can provoke. */
+/* Rate-limited logging for events that any remote host can trigger. */
 void peers_log_limited(struct peers *peers, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Fields of HELLO and WELCOME that say who this node is. */
+/* Fills in this node's identity in a HELLO or WELCOME. */
 void peers_introduce(const struct peers *peers, struct wire_handshake *handshake);
-/* Asks the user whether the other side of a handshake is who it should be. */
+/* Validates the peer's protocol versions, and its identity through the check_peer callback. */
 bool peers_check(const struct peers *peers, const struct wire_handshake *handshake,
                  struct error *error);
 /* Parses an IPv4 or IPv6 literal. */
 bool peers_parse_ip(const char *host, uint16_t port, struct sockaddr_storage *address);
-/* Options of a connected socket: no delay, dead peers noticed, little unsent data in the kernel. */
+/* Disables Nagle's algorithm, enables dead peer detection, and limits unsent data in the kernel. */
 void peers_tune_socket(uv_tcp_t *tcp);
 void peers_give_read_buffer(struct peers *peers, uv_buf_t *buffer);
-/* One of n_open is gone. */
+/* Decrements n_open, and frees `peers` when it reaches 0. */
 void peers_release(struct peers *peers);
 
 /* out_link_uv.c */
 void out_link_dial(struct peer *peer);
 void out_link_flush(struct out_link *link);
-/* The node was heard of: dials now instead of after the pause. */
+/* Skips the reconnect delay, because the peer is known to be running. */
 void out_link_hurry(struct peer *peer);
-/* Ends the link without a word to the user and without another dial. */
+/* Closes the link without running callbacks or scheduling another dial. */
 void out_link_abort(struct out_link *link);
 
 /* in_link_uv.c */
 void in_link_accept(struct peers *peers);
 void in_link_abort(struct in_link *link);
 
-/* link_tls_uv.c: what the links share about TLS. Both ends show certificates; a node's carries its
- * name (base/tls_keys.h), which is compared with the node that the other side claims to be. */
+/* link_tls_uv.c: TLS for both link directions. A node's certificate contains its node ID
+ * (base/tls_keys.h), which must match the ID that it claims in the handshake. */
 
-/* Sends what TLS has to say on its own account: handshake, alerts. In order with other writes to
- * the socket. When much is under way already, what is left stays on the wire of the stream, whose
- * bound ends a link that provokes answers without taking them. An error shows when the socket is
- * read. */
+/* Sends pending TLS handshake messages and alerts, in order with other writes. If the socket's
+ * write queue is long, they stay in the TLS stream's output buffer. That buffer's limit closes a
+ * link whose peer triggers replies without reading them. Errors surface on the next read. */
 void link_tls_send(struct tls_stream *tls, uv_tcp_t *tcp);
 
-/* Moves what is on the wire to `to`, whose memory the stream goes on with; `to` must be empty. */
+/* Swaps the TLS stream's output buffer with `to`, which must be empty. */
 void link_tls_take(struct tls_stream *tls, struct buffer *to);
 
-/* ERROR_MISMATCH unless the other side's certificate is that of `node`. */
+/* Fails with ERROR_MISMATCH unless the peer's certificate belongs to `node`. */
 enum error_code link_tls_check(const struct peers *peers, const struct tls_stream *tls,
                                uint64_t node, struct error *error);

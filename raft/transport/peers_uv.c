@@ -9,7 +9,7 @@
 
 enum { LOG_LINE_SIZE = 768, LOG_LIMIT_MS = 1000 };
 
-/* ---- services for the links ---- */
+/* ---- helpers for both link directions ---- */
 
 struct peer *peers_find(struct peers *peers, uint64_t node) {
     for (unsigned i = 0; i < peers->n_nodes; i++) {
@@ -103,7 +103,7 @@ bool peers_parse_ip(const char *host, uint16_t port, struct sockaddr_storage *ad
 static void set_option(uv_tcp_t *tcp, int level, int name, int value) {
     uv_os_fd_t fd;
     if (uv_fileno((uv_handle_t *)tcp, &fd) == 0) {
-        /* A kernel without the option works too, it only notices a dead peer later. */
+        /* Ignore errors: without the option, a dead peer is only detected later. */
         (void)setsockopt(fd, level, name, &value, sizeof value);
     }
 }
@@ -115,7 +115,7 @@ void peers_tune_socket(uv_tcp_t *tcp) {
     set_option(tcp, SOL_SOCKET, SO_KEEPALIVE, 1);
     set_option(tcp, IPPROTO_TCP, TCP_KEEPIDLE, PEERS_KEEPALIVE_IDLE_S);
     set_option(tcp, IPPROTO_TCP, TCP_KEEPINTVL, PEERS_KEEPALIVE_INTERVAL_S);
-    /* Linux takes this one instead of counting probes. */
+    /* On Linux, this timeout overrides the keepalive probe count. */
     set_option(tcp, IPPROTO_TCP, TCP_USER_TIMEOUT, PEERS_USER_TIMEOUT_MS);
 }
 
@@ -169,7 +169,7 @@ static int resolve_listen(struct peers *peers, struct sockaddr_storage *address)
     struct addrinfo hints = {
         .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
     uv_getaddrinfo_t request;
-    /* Without callback it blocks: nothing runs on the loop before a node listens. */
+    /* A blocking lookup is acceptable, because the event loop has no other work yet. */
     int status = uv_getaddrinfo(peers->loop, &request, NULL, listen->host, port, &hints);
     if (status == 0) {
         memcpy(address, request.addrinfo->ai_addr, request.addrinfo->ai_addrlen);
@@ -257,7 +257,7 @@ static bool same_address(const struct peer_address *a, const struct peer_address
     return a->id == b->id && a->port == b->port && strcmp(a->host, b->host) == 0;
 }
 
-/* The timer stays, for the next node that takes the place. */
+/* Closes a peer's links and frees its slot. The timer stays open for the slot's next user. */
 static void drop_peer(struct peer *peer) {
     const struct peers_callbacks *callbacks = &peer->peers->options.callbacks;
     uint64_t node = peer->address.id;
@@ -282,7 +282,7 @@ static void drop_peer(struct peer *peer) {
     }
 }
 
-/* A place that nobody has; its timer is made when it is used for the first time. */
+/* Returns an unused peer slot. A slot's timer is initialized on first use. */
 static struct peer *free_place(struct peers *peers) {
     for (unsigned i = 0; i < peers->n_nodes; i++) {
         if (peers->nodes[i].address.id == 0) {
@@ -374,10 +374,10 @@ void peers_close(struct peers *peers, void (*closed)(void *data), void *data) {
     }
 }
 
-/* ---- use ---- */
+/* ---- sending and link state ---- */
 
-/* The link to `node` when it is up. A node that stops goes on applying entries when its peers are
- * closed and NULL: then none is. */
+/* Returns the established link to `node`, or NULL. `peers` may be NULL, because a node that is
+ * shutting down still applies entries after closing its transport. */
 static struct out_link *up_link(const struct peers *peers, uint64_t node) {
     const struct peer *peer = peers != NULL ? peers_find((struct peers *)peers, node) : NULL;
     bool up = peer != NULL && peer->out != NULL && peer->out->state == OUT_UP;

@@ -5,7 +5,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 
-/* Kept between messages, so that ordinary ones cost no allocation. */
+/* A head buffer up to this size is reused, so that typical messages need no allocation. */
 enum { HEAD_KEEP_BYTES = 64 * 1024 };
 
 static const uint8_t handshake_magic[4] = {'I', 'K', 'V', 'P'};
@@ -61,7 +61,7 @@ size_t wire_handshake_encode(const struct wire_handshake *handshake,
     return WIRE_HANDSHAKE_HEADER + body_size;
 }
 
-/* Copies text that must be free of NUL; false when it is too long or is not. */
+/* Reads a string. Returns false if it is too long or contains a NUL. */
 static bool get_text(struct reader *reader, char *out, size_t max) {
     struct slice text = reader_bytes(reader);
     if (reader->failed || text.size > max) {
@@ -102,11 +102,11 @@ static bool get_handshake_body(struct slice body, struct wire_handshake *handsha
     }
     handshake->named = reader.rest.size > 0 && reader_u8(&reader) == 1;
     handshake->is_restoring = reader.rest.size > 0 && reader_u8(&reader) == 1;
-    /* What a later release says behind that is not for this one. */
+    /* Ignore any fields that a later release appends. */
     return !reader.failed;
 }
 
-/* Moves bytes from `input` until the frame has `want`; false when the input ends before. */
+/* Consumes `input` until the frame has `want` bytes. Returns false if more input is needed. */
 static bool handshake_collect(struct wire_handshake_decoder *decoder, struct slice *input,
                               size_t want) {
     if (decoder->size >= want) {
@@ -228,29 +228,29 @@ void wire_fragment_finish(uint8_t header[WIRE_FRAGMENT_HEADER], uint32_t crc) {
 
 /* ---- decoding of messages ---- */
 
-/* A message being received on one priority. Until its fragment's checksum is verified nothing in
- * here is trusted for more than bounded allocations. */
+/* A partially received message. Until a fragment's checksum is verified, its contents are used only
+ * to size bounded allocations. */
 struct assembly {
-    bool active;            /* a first fragment came, the last one did not */
-    struct buffer head;     /* prefix, sizes, header: as much as has come */
-    size_t head_size;       /* of all three, 0 until the prefix is known */
+    bool active;            /* between the first and the last fragment */
+    struct buffer head;     /* the received part of the prefix, sizes and header */
+    size_t head_size;       /* full size of `head`; 0 until the prefix is known */
     uint32_t n_attachments; /* 0 until the prefix is known */
-    uint64_t left;          /* bytes that have not come; 0 until the sizes are known */
+    uint64_t left;          /* bytes still expected; 0 until the sizes are known */
     bool sized;             /* the sizes are known */
     struct payload **attachments;
-    unsigned capacity;        /* of that array */
+    unsigned capacity;        /* capacity of `attachments` */
     unsigned n_allocated;     /* attachments that have a payload */
-    size_t filled;            /* bytes of the latest of them */
-    uint64_t allocated_bytes; /* of all of them */
+    size_t filled;            /* bytes received for the last allocated attachment */
+    uint64_t allocated_bytes; /* total size of the allocated attachments */
 };
 
 struct wire_decoder {
     struct assembly queues[PEER_PRIORITIES];
-    uint8_t header[WIRE_FRAGMENT_HEADER]; /* of the current fragment, as much as has come */
+    uint8_t header[WIRE_FRAGMENT_HEADER]; /* header of the current fragment */
     size_t header_size;
     size_t body_size; /* of the current fragment */
-    size_t body_left; /* bytes of it that have not come */
-    uint32_t crc;     /* over what has come */
+    size_t body_left; /* body bytes still expected */
+    uint32_t crc;     /* running checksum of the current fragment */
     struct error broken;
 };
 
@@ -276,7 +276,8 @@ void wire_decoder_free(struct wire_decoder *decoder) {
     mem_free(decoder);
 }
 
-/* Makes room for the next message; its predecessor's attachments belong to somebody else by now. */
+/* Resets the assembly for a new message. The caller already owns the previous message's
+ * attachments. */
 static void assembly_start(struct assembly *assembly) {
     ASSERT(!assembly->active);
     if (assembly->head.capacity > HEAD_KEEP_BYTES) {
@@ -297,7 +298,7 @@ static uint32_t attachment_size(const struct assembly *assembly, unsigned i) {
     return bytes_get_u32(assembly->head.data + WIRE_PREFIX + 4 * (size_t)i);
 }
 
-/* Bytes from the front of `input` into the head, until it has `want`. */
+/* Consumes `input` until the head has `want` bytes. Returns false if more input is needed. */
 static bool head_collect(struct assembly *assembly, struct slice *input, size_t want) {
     size_t have = assembly->head.size;
     if (have < want) {
@@ -308,7 +309,7 @@ static bool head_collect(struct assembly *assembly, struct slice *input, size_t 
     return assembly->head.size >= want;
 }
 
-/* Checks the fixed prefix against the bounds; NULL when it is fine. */
+/* Validates the message prefix. Returns an error message, or NULL if it is valid. */
 static const char *assembly_check_prefix(struct assembly *assembly, size_t fragment_size) {
     const uint8_t *prefix = assembly->head.data;
     uint32_t header_size = bytes_get_u32(prefix + 4);
@@ -338,7 +339,8 @@ static void assembly_reserve_array(struct assembly *assembly) {
     }
 }
 
-/* Adds up the sizes and compares them with what the first fragment says about itself. */
+/* Validates the attachment sizes against the limits and the first fragment's length. Returns an
+ * error message or NULL. */
 static const char *assembly_check_sizes(struct assembly *assembly, size_t fragment_size,
                                         bool is_last) {
     uint64_t total = 0;
@@ -359,7 +361,7 @@ static const char *assembly_check_sizes(struct assembly *assembly, size_t fragme
     return NULL;
 }
 
-/* Allocates attachments up to the one that the next byte belongs to, empty ones on the way. */
+/* Allocates the attachment that receives the next byte, and any empty attachments before it. */
 static void assembly_next_attachment(struct assembly *assembly) {
     while (assembly->n_allocated < assembly->n_attachments) {
         unsigned i = assembly->n_allocated;
@@ -388,7 +390,7 @@ static void assembly_fill_attachments(struct assembly *assembly, struct slice in
     }
 }
 
-/* Bytes of the current fragment. NULL, or what is wrong with them. */
+/* Adds bytes of the current fragment. Returns an error message or NULL. */
 static const char *assembly_feed(struct assembly *assembly, struct slice input,
                                  size_t fragment_size, bool is_last) {
     const char *wrong = NULL;
@@ -416,10 +418,10 @@ static const char *assembly_feed(struct assembly *assembly, struct slice input,
     return NULL;
 }
 
-/* The message is whole and verified: hands it out. */
+/* Passes the complete, verified message to the caller. */
 static void assembly_finish(struct assembly *assembly, struct peer_message *message) {
     ASSERT(assembly->sized && assembly->left == 0);
-    assembly_next_attachment(assembly); /* empty ones at the end */
+    assembly_next_attachment(assembly); /* allocates trailing empty attachments */
     ASSERT(assembly->n_allocated == assembly->n_attachments);
     const uint8_t *head = assembly->head.data;
     size_t header_at = WIRE_PREFIX + 4 * (size_t)assembly->n_attachments;
@@ -465,7 +467,7 @@ static const char *decoder_start_fragment(struct wire_decoder *decoder) {
     return NULL;
 }
 
-/* Collects the fragment's header; true when there is one. */
+/* Accumulates the fragment header. Returns true when it is complete. */
 static bool decoder_collect_header(struct wire_decoder *decoder, struct slice *input) {
     size_t n = WIRE_FRAGMENT_HEADER - decoder->header_size;
     n = n < input->size ? n : input->size;
