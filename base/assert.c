@@ -19,7 +19,7 @@ struct note {
     uint64_t b;
 };
 
-/* Notes of this thread: the newest is at (notes_written - 1) % NOTE_COUNT. */
+/* A per-thread ring buffer. The newest note is at (notes_written - 1) % NOTE_COUNT. */
 static _Thread_local struct note notes[NOTE_COUNT];
 static _Thread_local uint64_t notes_written;
 
@@ -53,7 +53,7 @@ _Noreturn static void explain_and_abort(void) {
     void *frames[FRAME_COUNT];
     fprintf(stderr, "backtrace:\n");
     fflush(stderr);
-    /* The _fd variant does not allocate: the heap may be what is broken. */
+    /* The heap may be corrupt, so use the variant that does not allocate. */
     backtrace_symbols_fd(frames, backtrace(frames, FRAME_COUNT), STDERR_FILENO);
 #endif
     explained = 1;

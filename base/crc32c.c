@@ -9,7 +9,7 @@
 /* The polynomial 0x1EDC6F41 with its bits reversed. */
 #define CRC32C_REVERSED 0x82F63B78u
 
-/* tables[k][b]: what byte b contributes when k more bytes follow it ("slicing by 8"). */
+/* Slicing-by-8 tables: tables[k][b] is the CRC of byte b followed by k zero bytes. */
 static uint32_t tables[8][256];
 static pthread_once_t tables_once = PTHREAD_ONCE_INIT;
 
@@ -47,11 +47,12 @@ uint32_t crc32c_table(uint32_t crc, const void *data, size_t size) {
 }
 
 #if defined(__x86_64__)
-/* The instruction takes three cycles, but one can begin in each: three stretches of this length are
- * summed side by side. */
+/* The CRC instruction has a latency of three cycles but can start once per cycle, so three blocks
+ * of this size are processed in parallel. */
 enum { STRETCH = 1024 };
 
-/* past[k][b]: what byte b at place k of a sum becomes when a stretch of zeros follows. */
+/* Advances a CRC over one block of zeros. Entry [k][b] is the result for a CRC whose byte k is b
+ * and whose other bytes are 0. */
 static uint32_t past[4][256];
 static pthread_once_t past_once = PTHREAD_ONCE_INIT;
 

@@ -28,7 +28,7 @@ const char *error_prefix(enum error_code code) {
     return error_is_known((int)code) ? kinds[code].prefix : "ERR";
 }
 
-/* Appends `text` to the NUL-terminated `message`, cutting what does not fit. */
+/* Appends `text` to the NUL-terminated `message`, truncating it if necessary. */
 static void message_append(char message[ERROR_MESSAGE_SIZE], const char *text) {
     size_t used = strlen(message);
     size_t room = ERROR_MESSAGE_SIZE - 1 - used;
@@ -37,7 +37,7 @@ static void message_append(char message[ERROR_MESSAGE_SIZE], const char *text) {
     message[used + size] = '\0';
 }
 
-/* The arguments may point into error->message, so it is formatted aside and then put in place. */
+/* Callers format into a temporary buffer, because the arguments may point into error->message. */
 static void message_format(char message[ERROR_MESSAGE_SIZE], const char *format, va_list args) {
     if (vsnprintf(message, ERROR_MESSAGE_SIZE, format, args) < 0) {
         message[0] = '\0';

@@ -4,7 +4,7 @@ static uint8_t fold(uint8_t c, bool ignore_case) {
     return ignore_case ? ascii_lower(c) : c;
 }
 
-/* The character at *at, after a backslash if there is one; moves behind it. */
+/* Consumes and returns the character at *at, which may be escaped with a backslash. */
 static uint8_t take_literal(struct slice pattern, size_t *at, bool ignore_case) {
     if (pattern.data[*at] == '\\' && *at + 1 < pattern.size) {
         ++*at;
@@ -12,9 +12,9 @@ static uint8_t take_literal(struct slice pattern, size_t *at, bool ignore_case) 
     return fold(pattern.data[(*at)++], ignore_case);
 }
 
-/* Matches `c` against the class whose '[' is at *at; moves behind its ']' (or the pattern's end,
- * for a class that is not closed). As in Redis whatever stands behind a '-' ends a range, a ']'
- * too, and a character after a backslash begins none. */
+/* Matches `c` against the character class at *at, and advances past its ']' or to the end of the
+ * pattern. As in Redis, any character after '-' ends a range, even ']', and an escaped character
+ * never starts one. */
 static bool match_class(struct slice pattern, size_t *at, uint8_t c, bool ignore_case) {
     ++*at;
     bool negated = *at < pattern.size && pattern.data[*at] == '^';
@@ -59,8 +59,8 @@ static bool match_one(struct slice pattern, size_t *at, uint8_t c, bool ignore_c
 
 static bool match(struct slice pattern, struct slice text, bool ignore_case, uint64_t *steps) {
     size_t at = 0, i = 0;
-    /* Where to go on when a match fails: behind the last star, which then takes one byte more. Only
-     * the last star needs to be retried. */
+    /* After a mismatch, backtrack to the last star and let it match one more byte. Earlier stars
+     * never need to be retried. */
     size_t star_at = 0, star_i = 0;
     bool has_star = false;
     while (i < text.size) {
@@ -94,6 +94,6 @@ bool glob_match(struct slice pattern, struct slice text, bool ignore_case) {
 }
 
 bool glob_match_counted(struct slice pattern, struct slice text, uint64_t *steps) {
-    *steps += pattern.size; /* match() counts only what it reads again */
+    *steps += pattern.size; /* match() counts only the cost of backtracking */
     return match(pattern, text, false, steps);
 }

@@ -10,7 +10,7 @@
 #include "base/assert.h"
 
 enum { SPARES = 16, SMALL = 1024 };
-/* Sanitizers have to see each block come and go. */
+/* Sanitizers must see every allocation and free, so they disable the cache. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 #define SPARE_BYTES ((size_t)0)
 #else
@@ -19,9 +19,9 @@ enum { SPARES = 16, SMALL = 1024 };
 #define HUGE_PAGE ((uintptr_t)2 << 20)
 
 struct spare {
-    void *block; /* NULL: none */
+    void *block; /* NULL if this cache entry is empty */
     size_t size;
-    unsigned idle; /* calls of mem_trim() since it was freed */
+    unsigned idle; /* number of mem_trim() calls since the block was freed */
 };
 
 static pthread_mutex_t spares_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -40,7 +40,7 @@ static size_t mem_size_real(size_t size) {
     return size > 0 ? size : 1;
 }
 
-/* A block of this size, a quarter larger at most; NULL when none is kept. */
+/* Takes a cached block of `size` bytes or up to 25% more. Returns NULL if there is none. */
 static void *spare_take(size_t size) {
     void *block = NULL;
     pthread_mutex_lock(&spares_lock);
@@ -56,7 +56,7 @@ static void *spare_take(size_t size) {
     return block;
 }
 
-/* False when there is no place for it. */
+/* Adds a block to the cache. Returns false if the cache is full. */
 static bool spare_keep(void *block, size_t size) {
     bool is_kept = false;
     pthread_mutex_lock(&spares_lock);
@@ -97,7 +97,7 @@ void mem_trim(bool all) {
     }
 }
 
-/* Fewer and larger pages; where the kernel has none, it is as it would be. */
+/* Huge pages reduce page faults. The request is harmless if the kernel does not support them. */
 static void ask_for_huge_pages(void *block, size_t size) {
     uintptr_t from = ((uintptr_t)block + HUGE_PAGE - 1) & ~(HUGE_PAGE - 1);
     uintptr_t to = ((uintptr_t)block + size) & ~(HUGE_PAGE - 1);
@@ -125,7 +125,7 @@ void *mem_alloc(size_t size) {
 void *mem_zalloc(size_t count, size_t size) {
     ASSERT(size == 0 || count <= SIZE_MAX / size);
     size_t total = mem_size_real(count * size);
-    /* glibc's calloc does without the blocks that the thread freed last. */
+    /* Small blocks use malloc(), because glibc's calloc() bypasses the per-thread cache. */
     bool is_small = total <= SMALL;
     void *pointer = is_small ? malloc(total) : calloc(1, total);
     if (pointer == NULL) {

@@ -3,7 +3,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
-/* Letters and digits alone, in small letters; false: it is too long, or has none. */
+/* Converts to lowercase and drops punctuation. Returns false if the result is empty or too long. */
 static bool simplify(struct slice text, char out[NEAREST_NAME_MAX], size_t *size) {
     *size = 0;
     for (size_t i = 0; i < text.size; i++) {
@@ -22,7 +22,7 @@ static unsigned least_of(unsigned a, unsigned b) {
     return a < b ? a : b;
 }
 
-/* Letters to replace, add or take away: Levenshtein's distance, a row at a time. */
+/* Computes the Levenshtein distance, keeping only one row of the matrix. */
 static unsigned edit_distance(const char *a, size_t a_size, const char *b, size_t b_size) {
     unsigned row[NEAREST_NAME_MAX + 1];
     for (size_t j = 0; j <= b_size; j++) {
@@ -51,7 +51,7 @@ void nearest_try(struct nearest *nearest, struct slice name) {
     }
     size_t longer = word_size < known_size ? known_size : word_size;
     unsigned edits = edit_distance(word, word_size, known, known_size);
-    /* A name that was begun, such as ttl for ttl_ms, is nearer than its length says. */
+    /* A prefix, such as ttl for ttl_ms, counts as a single edit. */
     bool is_begun =
         word_size >= BEGINNING && word_size < known_size && memcmp(word, known, word_size) == 0;
     unsigned distance = is_begun ? 1 : edits;

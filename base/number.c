@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 bool number_parse_integer(struct slice text, int64_t *number) {
-    enum { LONGEST = 20 }; /* of INT64_MIN */
+    enum { LONGEST = 20 }; /* the length of INT64_MIN in decimal */
     char digits[LONGEST + 1];
     bool negative = text.size > 0 && text.data[0] == '-';
     size_t first = negative ? 1 : 0;
@@ -66,7 +66,7 @@ bool number_parse_float(struct slice text, long double *number) {
     char *end;
     errno = 0;
     long double parsed = strtold(digits, &end);
-    /* A NUL among the bytes ends the number too early, and shows here as well. */
+    /* The check of `end` also rejects an embedded NUL, at which strtold() stops early. */
     bool out_of_range = errno == ERANGE && (isinf(parsed) || parsed == 0);
     if (end != digits + text.size || out_of_range || isnan(parsed)) {
         return false;

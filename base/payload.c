@@ -23,7 +23,7 @@ struct payload *payload_copy(struct slice slice) {
 }
 
 struct payload *payload_ref(struct payload *payload) {
-    /* Relaxed: whoever takes another reference already holds one, so nothing can be freed. */
+    /* Relaxed ordering suffices, because the caller's reference keeps the payload alive. */
     unsigned before = atomic_fetch_add_explicit(&payload->refs, 1, memory_order_relaxed);
     ASSERT(before > 0 && before < UINT32_MAX);
     return payload;
@@ -33,7 +33,7 @@ void payload_unref(struct payload *payload) {
     if (payload == NULL) {
         return;
     }
-    /* Release our reads, and acquire those of the others before the memory goes. */
+    /* Acquire-release ordering makes every thread's accesses happen before the payload is freed. */
     unsigned before = atomic_fetch_sub_explicit(&payload->refs, 1, memory_order_acq_rel);
     ASSERT(before > 0);
     if (before == 1) {
@@ -42,7 +42,7 @@ void payload_unref(struct payload *payload) {
 }
 
 bool payload_widen(struct payload *payload, size_t n) {
-    /* Acquire: what former holders did with it is over. */
+    /* Acquire ordering ensures that the previous owners' accesses have completed. */
     if (atomic_load_explicit(&payload->refs, memory_order_acquire) != 1 || payload->room < n) {
         return false;
     }

@@ -36,7 +36,7 @@ uint64_t prng_next(struct prng *prng) {
 
 uint64_t prng_below(struct prng *prng, uint64_t bound) {
     ASSERT(bound > 0);
-    /* 2^64 mod bound: numbers below it would make the small remainders likelier. */
+    /* Reject values below 2^64 mod bound, which would bias the result toward small numbers. */
     uint64_t excess = (0 - bound) % bound;
     uint64_t value;
     do {

@@ -9,8 +9,8 @@
 
 enum encoding { UTF_8, UTF_16_LITTLE, UTF_16_BIG };
 
-/* What the first bytes tell; cuts a mark off. Every setting begins with an ASCII character, so that
- * UTF-16 without a mark shows by the zero beside it. */
+/* Detects the encoding and strips any byte order mark. Settings start with an ASCII character, so a
+ * zero in the first two bytes reveals UTF-16 even without a mark. */
 static enum encoding detect(struct slice *file) {
     const uint8_t *data = file->data;
     if (file->size >= 3 && memcmp(data, "\xEF\xBB\xBF", 3) == 0) {
@@ -78,7 +78,8 @@ bool settings_text_is_blank(uint8_t c) {
     return c == ' ' || c == '\t' || c == '\v' || c == '\f' || c == '\r' || c == '\n';
 }
 
-/* Bytes of the blank that `text` begins or ends with, 0: none. */
+/* Returns the size of the whitespace character at the start or end of `text`, or 0 if there is
+ * none. */
 static size_t blank_size(struct slice text, bool at_end) {
     if (text.size == 0) {
         return 0;
@@ -101,7 +102,7 @@ struct slice settings_text_trim(struct slice text) {
     return text;
 }
 
-/* Cuts the first line off: it ends with LF, CR LF or CR. */
+/* Consumes and returns the first line, which ends with LF, CRLF or CR. */
 static struct slice next_line(struct slice *rest) {
     size_t size = 0;
     while (size < rest->size && rest->data[size] != '\n' && rest->data[size] != '\r') {
@@ -123,7 +124,7 @@ static struct slice without_comment(struct slice text) {
     return text;
 }
 
-/* Typographic quotes, as word processors make them of plain ones. */
+/* Detects the typographic quotes that word processors substitute for plain ones. */
 static bool is_curly_quote(struct slice value) {
     return value.size >= 3 && memcmp(value.data, "\xE2\x80", 2) == 0 && value.data[2] >= 0x98 &&
            value.data[2] <= 0x9F;
@@ -147,7 +148,7 @@ static enum error_code unquote(struct slice *value, struct error *error) {
     return ERROR_NONE;
 }
 
-/* `rest` is all that follows the =, so that a # behind a blank is a comment there too. */
+/* `rest` is the untrimmed text after '=', so that `key = # text` is recognized as a comment. */
 static enum error_code parse_value(struct slice rest, struct slice *value, struct error *error) {
     *value = settings_text_trim(rest);
     if (value->size > 0 && (value->data[0] == '"' || value->data[0] == '\'')) {
@@ -176,7 +177,7 @@ enum error_code settings_text_next(struct settings_text *text, struct assignment
     size_t at = equals != NULL ? (size_t)(equals - line.data) : 0;
     assignment->key = settings_text_trim(slice_make(line.data, at));
     if (assignment->key.size == 0) {
-        /* The line is not repeated: it may be a secret. */
+        /* The message does not quote the line, which may contain a secret. */
         return error_set(error, ERROR_SYNTAX, "expected `key = value`");
     }
     return parse_value(slice_make(equals + 1, line.size - at - 1), &assignment->value, error);
@@ -198,7 +199,7 @@ bool settings_text_is_key(struct slice key, const char *name) {
 enum error_code settings_text_each(const char *name, struct slice file, settings_text_take take,
                                    void *data, struct error *error) {
     struct buffer decoded = {0};
-    /* At once, so that no part of it is left behind where the buffer stood before. */
+    /* Reserve the full size now, because reallocation would leave secrets in freed memory. */
     buffer_reserve(&decoded, 2 * file.size + 1);
     enum error_code code = settings_text_decode(file, &decoded, error);
     struct settings_text text = {.rest = buffer_slice(&decoded)};

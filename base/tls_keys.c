@@ -14,12 +14,11 @@
 
 enum { PEM_SIZE_MAX = 1 << 20, CHAIN_MAX = 16 };
 
-/* Forward secrecy and authenticated encryption only, for TLS 1.2; 1.3 has nothing else. */
+/* Restricts TLS 1.2 to forward secrecy and authenticated encryption, which TLS 1.3 always uses. */
 static const char ciphers[] = "ECDHE+AESGCM:ECDHE+CHACHA20";
 
-/* Curves of 128 bits of strength and more, the quick ones first. Newer libraries put a key exchange
- * that withstands quantum computers before them; those that do not know it refuse the longer list.
- */
+/* Key exchange groups with at least 128-bit security, fastest first. The hybrid list prefers a
+ * post-quantum exchange. Older OpenSSL versions reject it, so the first list is the fallback. */
 static const char groups[] = "X25519:P-256:X448:P-384:P-521";
 static const char groups_hybrid[] = "X25519MLKEM768:X25519:P-256:X448:P-384:P-521";
 
@@ -47,7 +46,7 @@ void tls_node_uri(char uri[TLS_URI_SIZE], const char *cluster, uint64_t id) {
     ASSERT(size > 0 && size < TLS_URI_SIZE);
 }
 
-/* Says what OpenSSL said, and empties its queue. */
+/* Returns ERROR_INVALID with OpenSSL's reason, and clears OpenSSL's error queue. */
 static enum error_code refuse(struct error *error, const char *what) {
     unsigned long code = ERR_peek_last_error();
     const char *reason = code == 0 ? NULL : ERR_reason_error_string(code);
@@ -55,7 +54,7 @@ static enum error_code refuse(struct error *error, const char *what) {
     return error_set(error, ERROR_INVALID, "%s: %s", what, reason == NULL ? "not valid" : reason);
 }
 
-/* No prompt on a terminal for the password of an encrypted key. */
+/* Keeps OpenSSL from prompting on the terminal for the password of an encrypted key. */
 static int no_password(char *text, int size, int writing, void *data) {
     (void)text;
     (void)size;
@@ -72,7 +71,8 @@ static BIO *open_text(struct slice text) {
     return bio;
 }
 
-/* The end of a list of certificates, as opposed to a damaged one. */
+/* Returns true if the last PEM read failed at the end of the input, not at a corrupt
+ * certificate. */
 static bool ended_well(void) {
     unsigned long code = ERR_peek_last_error();
     bool ended = ERR_GET_LIB(code) == ERR_LIB_PEM && ERR_GET_REASON(code) == PEM_R_NO_START_LINE;
@@ -105,7 +105,7 @@ static enum error_code check_dates(struct tls_keys *keys, const X509 *certificat
     return ERROR_NONE;
 }
 
-/* The own certificate first, then those that lead to an authority. */
+/* Loads the leaf certificate and the intermediate certificates that follow it. */
 static enum error_code use_chain(struct tls_keys *keys, BIO *bio, struct error *error) {
     X509 *certificate;
     for (unsigned n = 0;; n++) {
@@ -184,7 +184,7 @@ int tls_certificate_has_uri(const struct x509_st *certificate, const char *uri) 
     return found;
 }
 
-/* Whether the other nodes will accept the own certificate from this end of a connection. */
+/* Checks that other nodes will accept the local certificate for client or server authentication. */
 static enum error_code check_purpose(struct tls_keys *keys, int purpose, struct error *error) {
     X509_STORE_CTX *check = X509_STORE_CTX_new();
     STACK_OF(X509) *chain = NULL;
@@ -231,11 +231,11 @@ static void set_protocol(SSL_CTX *context, const struct tls_settings *settings) 
     ASSERT(set);
     ERR_clear_error();
     SSL_CTX_set_options(context, SSL_OP_NO_COMPRESSION | SSL_OP_NO_RENEGOTIATION);
-    /* What was read, secrets for example, does not stay in OpenSSL's buffer or in freed memory. */
+    /* Erase decrypted data, which may contain secrets, from OpenSSL's buffers after it is read. */
     SSL_CTX_set_options(context, SSL_OP_CLEANSE_PLAINTEXT);
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_verify(context, verify, NULL);
-    /* Tickets carry a session's state; nothing is kept here for those who come again. */
+    /* Resumption uses session tickets, so the server needs no session cache. */
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     if (settings->peer_uri != NULL) {
         SSL_CTX_set_options(context, SSL_OP_NO_TICKET);

@@ -13,18 +13,18 @@ enum { REASON_SIZE = 160, KEPT_CAPACITY = 4 * 1024 };
 
 struct tls_stream {
     SSL *ssl;
-    struct buffer input; /* fed, not yet looked at from `taken` on */
+    struct buffer input; /* received bytes, of which OpenSSL has read the first `taken` */
     size_t taken;
     struct buffer wire;
-    size_t own_wire; /* bytes of the wire that no write asked for, since it was last empty */
-    bool writing;    /* within tls_stream_write() */
+    size_t own_wire; /* bytes of protocol messages queued since `wire` was last empty */
+    bool writing;    /* tls_stream_write() is running */
     bool starved;
     enum tls_stream_state state;
     bool lacks_certificate;
     char reason[REASON_SIZE];
 };
 
-/* ---- OpenSSL's view of the two buffers ---- */
+/* ---- an OpenSSL BIO over the input and output buffers ---- */
 
 static int bio_read(BIO *bio, char *to, int size) {
     struct tls_stream *stream = BIO_get_data(bio);
@@ -52,7 +52,7 @@ static int bio_write(BIO *bio, const char *data, int size) {
     if (!stream->writing) {
         stream->own_wire += (size_t)size;
         if (stream->own_wire > TLS_OWN_WIRE_MAX) {
-            return -1; /* not to be tried again */
+            return -1; /* a permanent error, because no retry flag is set */
         }
     }
     buffer_append(&stream->wire, data, (size_t)size);
@@ -82,7 +82,7 @@ static void make_method(void) {
     ASSERT(made);
 }
 
-/* Made once and kept, by whichever thread needs it first. */
+/* Returns the shared BIO method, which is created on first use. Thread-safe. */
 static const BIO_METHOD *bio_method(void) {
     static CRYPTO_ONCE once = CRYPTO_ONCE_STATIC_INIT;
     int made = CRYPTO_THREAD_run_once(&once, make_method);
@@ -90,7 +90,7 @@ static const BIO_METHOD *bio_method(void) {
     return method;
 }
 
-/* ---- life ---- */
+/* ---- creation and accessors ---- */
 
 static struct tls_stream *stream_new(const struct tls_keys *keys) {
     struct tls_stream *stream = mem_zalloc(1, sizeof *stream);
@@ -145,14 +145,15 @@ struct buffer *tls_stream_wire(struct tls_stream *stream) {
     return &stream->wire;
 }
 
-/* ---- what went wrong ---- */
+/* ---- errors ---- */
 
 static void break_stream(struct tls_stream *stream, const char *reason) {
     stream->state = TLS_STREAM_BROKEN;
     snprintf(stream->reason, sizeof stream->reason, "%s", reason);
 }
 
-/* An alert of the other side says what it thinks of us; anything else is what we think of it. */
+/* Fails the stream. The message distinguishes an alert from the peer from a locally detected
+ * error. */
 static void break_with_openssl(struct tls_stream *stream) {
     long verified = SSL_get_verify_result(stream->ssl);
     unsigned long code = ERR_peek_last_error();
@@ -178,7 +179,7 @@ static void break_with_openssl(struct tls_stream *stream) {
     ERR_clear_error();
 }
 
-/* After a call of OpenSSL that did not succeed. */
+/* Updates the stream's state after an OpenSSL call that did not succeed. */
 static void stream_note(struct tls_stream *stream, int result) {
     switch (SSL_get_error(stream->ssl, result)) {
     case SSL_ERROR_WANT_READ:
@@ -193,7 +194,7 @@ static void stream_note(struct tls_stream *stream, int result) {
     }
 }
 
-/* ---- bytes ---- */
+/* ---- reading and writing ---- */
 
 void tls_stream_feed(struct tls_stream *stream, struct slice wire) {
     ASSERT(wire.size <= TLS_FEED_MAX && stream->starved);
@@ -206,7 +207,7 @@ void tls_stream_feed(struct tls_stream *stream, struct slice wire) {
     stream->starved = false;
 }
 
-/* A connection that rests keeps no large buffer. */
+/* Frees a large input buffer once it is consumed, so that idle connections use little memory. */
 static void stream_tidy(struct tls_stream *stream) {
     if (stream->taken == stream->input.size && stream->input.capacity > KEPT_CAPACITY) {
         buffer_free(&stream->input);
@@ -231,7 +232,7 @@ enum tls_stream_state tls_stream_shake(struct tls_stream *stream) {
     int result = SSL_do_handshake(stream->ssl);
     if (result == 1) {
         stream->state = TLS_STREAM_UP;
-        /* Data may stand right behind the handshake. */
+        /* Application data may have arrived together with the end of the handshake. */
         stream->starved = !has_input(stream);
     } else {
         stream_note(stream, result);
@@ -273,7 +274,7 @@ bool tls_stream_write(struct tls_stream *stream, struct slice plain) {
         ERR_clear_error();
         int result = SSL_write(stream->ssl, plain.data, size);
         if (result <= 0) {
-            /* Without renegotiation there is nothing that it could wait for. */
+            /* Without renegotiation, a write never needs input, so every failure is permanent. */
             break_with_openssl(stream);
             break;
         }

@@ -1,7 +1,8 @@
 #include "base/utf8.h"
 
-/* Bytes of the character that begins with `first`, 0 when none does; *low and *high bound the
- * second byte, which keeps out overlong forms, surrogates and what is above U+10FFFF. */
+/* Returns the size of the character that starts with `first`, or 0 for an invalid lead byte. *low
+ * and *high limit the second byte, to exclude overlong forms, surrogates and values above
+ * U+10FFFF. */
 static size_t utf8_size(uint8_t first, uint8_t *low, uint8_t *high) {
     *low = 0x80;
     *high = 0xBF;

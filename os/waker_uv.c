@@ -14,7 +14,7 @@
 struct waker {
     uv_poll_t poll;
     int event;
-    atomic_bool is_due; /* `event` was written to since `woken` ran */
+    atomic_bool is_due; /* waker_wake() was called since `woken` last ran */
     void (*woken)(void *data);
     void (*closed)(void *data);
     void *data;
@@ -22,8 +22,9 @@ struct waker {
 
 static void run(struct waker *waker) {
     uint64_t count;
-    (void)!read(waker->event, &count, sizeof count); /* it may be written only a moment later */
-    /* Before the work: whatever is added from here on wakes up the loop again. */
+    /* May fail if the sender has not written yet. */
+    (void)!read(waker->event, &count, sizeof count);
+    /* Clear the flag first, so that work added during the callback wakes the loop again. */
     atomic_store(&waker->is_due, false);
     waker->woken(waker->data);
 }

@@ -1,7 +1,9 @@
-/* Sells one piece of a stock, or tells that none is left: atomic [SEEDS [PROJECT [BUYER]]]
+/* Sells one item from a stock, or reports that none is left.
  *
- * The piece goes and the receipt is there, or neither: whoever else sells meanwhile, and whichever
- * node dies. */
+ *     atomic [SEEDS [PROJECT [BUYER]]]
+ *
+ * The stock and the receipt are updated together or not at all, even if other clients sell
+ * concurrently or a node fails. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -12,7 +14,7 @@ static void fail(const char *what) {
     exit(1);
 }
 
-/* Pieces that are left, and the version that says so. A stock that is missing has 3. */
+/* Returns the number of items in stock, and the key's version. A missing key counts as 3 items. */
 static long long look(ikv_project *project, uint64_t *version) {
     ikv_reply *reply;
     if (ikv_get_version(project, ikv_text("stock"), 0, version, &reply) != IKV_OK) {
@@ -23,7 +25,7 @@ static long long look(ikv_project *project, uint64_t *version) {
     return left;
 }
 
-/* 0: somebody else was quicker. */
+/* Returns 0 if another client has changed the stock since it was read. */
 static int sell(ikv_project *project, const char *buyer, long long left, uint64_t version) {
     char rest[24];
     char receipt[256];

@@ -1,10 +1,13 @@
-/* The blocking functions: hello [SEEDS [PROJECT [TOKEN]]] */
+/* Demonstrates the blocking API.
+ *
+ *     hello [SEEDS [PROJECT [TOKEN]]] */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include <invoke_kv.h>
 
-/* What to do about an error depends on whether it happened. */
+/* Exits after an error. The right way to recover depends on whether a write may have been
+ * applied. */
 static void explain(const char *what, int error) {
     switch (ikv_outcome(error)) {
     case IKV_OUTCOME_DONE:
@@ -32,7 +35,7 @@ int main(int argc, char **argv) {
     explain("project", ikv_project_open(client, argc > 2 ? argv[2] : NULL,
                                         argc > 3 ? argv[3] : NULL, IKV_LINEARIZABLE, 0, &project));
 
-    /* Expires in an hour; every call may take the client's default of 5 seconds. */
+    /* The key expires in an hour. A timeout of 0 selects the client's default of 5 seconds. */
     ikv_set_options hour = {.ttl_ms = 3600 * 1000};
     explain("set", ikv_set(project, ikv_text("greeting"), ikv_text("hello"), &hour, 0, NULL));
 

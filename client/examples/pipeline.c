@@ -1,4 +1,4 @@
-/* The asynchronous functions: thousands of requests under way from one thread.
+/* Demonstrates the asynchronous API: one thread keeps thousands of requests in flight.
  *
  *     pipeline [SEEDS [COUNT]] */
 #include <pthread.h>
@@ -14,7 +14,7 @@ struct progress {
     int failed;
 };
 
-/* On the client's thread: note the answer and return. */
+/* Runs on the client's thread, so it only records the result and returns. */
 static void answered(void *data, ikv_reply *reply) {
     struct progress *progress = data;
     pthread_mutex_lock(&progress->mutex);
@@ -45,10 +45,10 @@ int main(int argc, char **argv) {
     for (int i = 0; i < count; i++) {
         char key[32];
         snprintf(key, sizeof key, "key-%d", i);
-        /* The key is copied: the buffer may be used again at once. */
+        /* The library copies the key, so the buffer can be reused immediately. */
         int error = ikv_set_async(project, ikv_text(key), ikv_text("value"), NULL, 30000, answered,
                                   &progress);
-        if (error != IKV_OK) { /* no callback follows */
+        if (error != IKV_OK) { /* the callback will not be called */
             pthread_mutex_lock(&progress.mutex);
             progress.failed++;
             progress.left--;

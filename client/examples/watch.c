@@ -1,4 +1,4 @@
-/* Prints what happens to the keys with a prefix, until a number of changes has been seen:
+/* Prints changes to the keys with a prefix, and exits after the given number of changes.
  *
  *     watch [SEEDS [PROJECT [PREFIX [CHANGES]]]] */
 #include <pthread.h>

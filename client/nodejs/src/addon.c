@@ -1,6 +1,6 @@
-/* The addon: libinvokekv for JavaScript. lib/native.js tells what its functions take. It uses N-API
- * only, and nothing of the event loop beneath it: wakeups go through one thread-safe function for
- * each store. */
+/* The native addon that exposes libinvokekv to JavaScript. lib/native.js documents its functions.
+ * It uses only N-API and never the underlying event loop: each store wakes the JavaScript thread
+ * through one thread-safe function. */
 #include "store.h"
 
 #include <stdio.h>
@@ -14,11 +14,11 @@
             return throw_broken(env);                                                              \
     } while (0)
 
-/* One for each JavaScript environment: the main thread, and every worker. */
+/* The addon's state in one JavaScript environment, which is the main thread or a worker. */
 struct environment {
     struct store *stores;
     uint32_t n_stores, n_projects, n_watches;
-    unsigned users; /* the hook for its end, and the finalizer of its data */
+    unsigned users; /* references held by the cleanup hook and the instance data finalizer */
 };
 
 static napi_value throw_broken(napi_env env) {
@@ -41,9 +41,9 @@ static struct environment *environment_of(napi_env env) {
     return data;
 }
 
-/* --- answers --------------------------------------------------------------------------------- */
+/* --- delivering replies ----------------------------------------------------------------------- */
 
-/* Describes one record; a value that needs a handle of its own goes to `extras`. */
+/* Encodes one record into `meta`. Results that need their own JavaScript value go into `extras`. */
 static bool describe(napi_env env, const struct record *record, size_t text_start, double *meta,
                      napi_value extras, uint32_t *n_extras) {
     napi_value extra = NULL;
@@ -89,7 +89,7 @@ static bool describe(napi_env env, const struct record *record, size_t text_star
         extra = value_event(env, record->event);
         break;
     }
-    if (extra == NULL) { /* a text longer than a string can be */
+    if (extra == NULL) { /* the value exceeds the maximum length of a JavaScript string */
         bool pending;
         napi_value ignored;
         if (napi_is_exception_pending(env, &pending) == napi_ok && pending)
@@ -103,7 +103,7 @@ static bool describe(napi_env env, const struct record *record, size_t text_star
     return extra != NULL && napi_set_element(env, extras, (*n_extras)++, extra) == napi_ok;
 }
 
-/* Hands over one batch, from `*first` on. */
+/* Passes one batch of records to JavaScript, starting at *first, and advances *first. */
 static bool deliver_batch(napi_env env, struct store *store, size_t *first) {
     struct records *taken = &store->taken;
     napi_value deliver, meta_array, extras, global;
@@ -158,7 +158,7 @@ static void deliver_all(napi_env env, struct store *store) {
     records_drop(&store->taken, first);
 }
 
-/* On JavaScript's thread, woken by burst(). */
+/* Runs on the JavaScript thread after burst() has woken it. */
 static void woken(napi_env env, napi_value function, void *context, void *data) {
     (void)function;
     (void)data;
@@ -166,7 +166,7 @@ static void woken(napi_env env, napi_value function, void *context, void *data) 
         deliver_all(env, context);
 }
 
-/* On the client's thread, behind callbacks. */
+/* Runs on the client's thread after each batch of callbacks. */
 static void burst(void *data) {
     struct store *store = data;
     if (queue_announce(&store->queue))
@@ -195,7 +195,7 @@ static void list_remove(struct environment *environment, struct store *store) {
     environment->n_stores--;
 }
 
-/* Any thread; the second of two callers waits for the first one. */
+/* Thread-safe. A concurrent second caller waits until the client is closed. */
 static void close_client(struct store *store) {
     (void)pthread_mutex_lock(&store->close_lock);
     if (store->state != CLOSED)
@@ -230,8 +230,8 @@ static void free_parts(struct environment *environment, struct store *store) {
     }
 }
 
-/* Behind close_client(): nothing calls back any more. The struct itself stays for JavaScript's
- * handle. */
+/* Frees the store's resources after close_client() has stopped all callbacks. The struct stays
+ * allocated, because a JavaScript handle still points to it. */
 static void release(napi_env env, struct store *store) {
     struct environment *environment = store->environment;
     free_parts(environment, store);
@@ -244,7 +244,7 @@ static void release(napi_env env, struct store *store) {
     store->client = NULL;
 }
 
-/* Deno ends an environment by finalizers first, and calls the hook for its end behind them. */
+/* The store may still be open here, because Deno runs finalizers before the cleanup hook. */
 static void finalize_store(napi_env env, void *data, void *hint) {
     (void)hint;
     struct store *store = data;
@@ -256,7 +256,7 @@ static void finalize_store(napi_env env, void *data, void *hint) {
     free(store);
 }
 
-/* A line of DEBUG=invoke-kv about connections and leaders, in the form of lib/trace.js. On the
+/* Prints a library log message for DEBUG=invoke-kv, in the format of lib/trace.js. Runs on the
  * client's thread. */
 static void print_log(void *data, int level, const char *line) {
     (void)data;
@@ -270,8 +270,8 @@ static void print_log(void *data, int level, const char *line) {
     (void)fprintf(stderr, "%s.%03ldZ invoke-kv %s\n", time, now.tv_nsec / 1000000, line);
 }
 
-/* A notice travels as an event of a watch: the shard as its index, the node as its key. On the
- * client's thread. One that finds no room is lost. */
+/* Queues a notice as a watch event, with the shard as its index and the node as its key. The notice
+ * is dropped if the queue is full. Runs on the client's thread. */
 static void notified(void *data, const ikv_notice *notice) {
     struct store *store = data;
     ikv_event event = {.type = notice->type,
@@ -283,7 +283,7 @@ static void notified(void *data, const ikv_notice *notice) {
 
 enum { MESSAGE_SIZE = 512 };
 
-/* The message names the option as JavaScript programs do. */
+/* `name` is the option's JavaScript name, which appears in error messages. */
 static int set_option(napi_env env, ikv_options *options, enum ikv_option option, napi_value value,
                       const char *name, char *message) {
     char text[4096];
@@ -329,7 +329,7 @@ static int set_options(napi_env env, napi_value settings, ikv_options *options, 
     return error;
 }
 
-/* Only the parts that JavaScript's side needs; the client is opened behind it. */
+/* Creates the JavaScript side of a store. The caller opens the client afterwards. */
 static struct store *store_new(napi_env env, napi_value deliver, napi_value meta) {
     struct store *store = calloc(1, sizeof *store);
     if (store == NULL)
@@ -350,8 +350,7 @@ static struct store *store_new(napi_env env, napi_value deliver, napi_value meta
     return NULL;
 }
 
-/* open(seeds, [option, name, value, ...], meta, deliver): a store, or an array of error and
- * message. */
+/* open(seeds, [option, name, value, ...], meta, deliver) returns a store or [error, message]. */
 static napi_value addon_open(napi_env env, napi_callback_info info) {
     napi_value arguments[4];
     size_t n = 4;
@@ -400,7 +399,8 @@ static napi_value addon_open(napi_env env, napi_callback_info info) {
     return result;
 }
 
-/* Arguments of a function whose first one is a store; NULL after an exception. */
+/* Fetches `n` arguments and returns the store in the first one. On failure, throws and returns
+ * NULL. */
 static struct store *arguments_of(napi_env env, napi_callback_info info, size_t n,
                                   napi_value *arguments) {
     size_t given = n;
@@ -420,9 +420,9 @@ static void close_execute(napi_env env, void *data) {
 
 static void close_complete(napi_env env, napi_status status, void *data) {
     struct store *store = data;
-    if (status != napi_ok) /* cancelled: the environment ends, and its hook closes the store */
+    if (status != napi_ok) /* cancelled during shutdown; the cleanup hook closes the store */
         return;
-    deliver_all(env, store); /* what the library answered while it closed */
+    deliver_all(env, store); /* requests that completed during ikv_close() */
     (void)napi_delete_async_work(env, store->close_work);
     napi_deferred promise = store->close_promise;
     release(env, store);
@@ -431,7 +431,8 @@ static void close_complete(napi_env env, napi_status status, void *data) {
         (void)napi_resolve_deferred(env, promise, undefined);
 }
 
-/* close(store): a promise. Every request has been answered when it resolves. Once only. */
+/* close(store) returns a promise that resolves after all requests have completed. It may be called
+ * only once. */
 static napi_value addon_close(napi_env env, napi_callback_info info) {
     napi_value arguments[1];
     struct store *store = arguments_of(env, info, 1, arguments);
@@ -449,13 +450,13 @@ static napi_value addon_close(napi_env env, napi_callback_info info) {
     return promise;
 }
 
-/* The last of the hook and the finalizer frees it. */
+/* Frees the environment once both the cleanup hook and the finalizer have run. */
 static void environment_drop(struct environment *environment) {
     if (--environment->users == 0)
         free(environment);
 }
 
-/* The environment ends with stores open: process.exit(), or a worker that is terminated. */
+/* Closes the stores that are still open after process.exit() or the termination of a worker. */
 static void environment_end(void *data) {
     struct environment *environment = data;
     while (environment->stores != NULL) {
@@ -474,7 +475,8 @@ static void environment_finalize(napi_env env, void *data, void *hint) {
 
 /* --- requests -------------------------------------------------------------------------------- */
 
-/* submit(store, fields, count, arena, used): how many were refused; see store.h. */
+/* submit(store, fields, count, arena, used) returns the number of rejected operations. store.h
+ * describes the encoding. */
 static napi_value addon_submit(napi_env env, napi_callback_info info) {
     napi_value arguments[5];
     struct store *store = arguments_of(env, info, 5, arguments);
@@ -501,7 +503,7 @@ static napi_value addon_submit(napi_env env, napi_callback_info info) {
     return result;
 }
 
-/* keepAlive(store, on): whether the event loop waits for answers. */
+/* keepAlive(store, on) sets whether the store keeps the event loop running. */
 static napi_value addon_keep_alive(napi_env env, napi_callback_info info) {
     napi_value arguments[2];
     bool on;
@@ -520,8 +522,8 @@ static napi_value addon_keep_alive(napi_env env, napi_callback_info info) {
 
 /* --- projects and watches -------------------------------------------------------------------- */
 
-/* The first free place of a table of pointers, which grows by one when there is none; UINT32_MAX:
- * no memory. */
+/* Returns the index of the first NULL entry in a pointer table, growing the table if necessary.
+ * Returns UINT32_MAX if out of memory. */
 static uint32_t table_place(void ***table, uint32_t *n) {
     for (uint32_t i = 0; i < *n; i++)
         if ((*table)[i] == NULL)
@@ -534,14 +536,15 @@ static uint32_t table_place(void ***table, uint32_t *n) {
     return (*n)++;
 }
 
-/* A negative number tells an error. */
+/* Returns `number`, or the negated error code on failure. */
 static napi_value number_or_error(napi_env env, uint32_t number, int error) {
     napi_value result;
     TRY(napi_create_int64(env, error == IKV_OK ? (int64_t)number : -error, &result));
     return result;
 }
 
-/* projectOpen(store, name, token or "", level, maxStale): a number; below 0: an error. */
+/* projectOpen(store, name, token or "", level, maxStale) returns a project number or a negated
+ * error code. */
 static napi_value addon_project_open(napi_env env, napi_callback_info info) {
     napi_value arguments[5];
     struct store *store = arguments_of(env, info, 5, arguments);
@@ -587,7 +590,8 @@ static napi_value addon_project_close(napi_env env, napi_callback_info info) {
     return NULL;
 }
 
-/* On the client's thread. */
+/* Queues a watch event, preceded by a gap event if earlier ones were dropped. Runs on the client's
+ * thread. */
 static void watched(void *data, const ikv_event *event) {
     struct watch *watch = data;
     struct queue *queue = &watch->store->queue;
@@ -617,7 +621,7 @@ static uint32_t next_watch_id(struct store *store) {
     return store->last_watch_id;
 }
 
-/* watchOpen(store, project, prefix, from): a number; below 0: an error. */
+/* watchOpen(store, project, prefix, from) returns a watch ID or a negated error code. */
 static napi_value addon_watch_open(napi_env env, napi_callback_info info) {
     napi_value arguments[4];
     struct store *store = arguments_of(env, info, 4, arguments);
@@ -651,7 +655,7 @@ static napi_value addon_watch_open(napi_env env, napi_callback_info info) {
     return number_or_error(env, watch->id, IKV_OK);
 }
 
-/* watchClose(store, number): events of it that wait already are still told. */
+/* watchClose(store, id) closes a watch. Events that are already queued are still delivered. */
 static napi_value addon_watch_close(napi_env env, napi_callback_info info) {
     napi_value arguments[2];
     uint32_t number;
@@ -671,7 +675,7 @@ static napi_value addon_watch_close(napi_env env, napi_callback_info info) {
 
 /* --- the module ------------------------------------------------------------------------------ */
 
-/* describeError(number): text. */
+/* describeError(number) returns the description of an error code. */
 static napi_value addon_describe_error(napi_env env, napi_callback_info info) {
     napi_value argument, result;
     size_t n = 1;
@@ -682,7 +686,7 @@ static napi_value addon_describe_error(napi_env env, napi_callback_info info) {
     return result;
 }
 
-/* counts(): [stores, projects, watches] that are open, for tests that look for leaks. */
+/* counts() returns the numbers of open [stores, projects, watches], for leak tests. */
 static napi_value addon_counts(napi_env env, napi_callback_info info) {
     (void)info;
     const struct environment *environment = environment_of(env);
@@ -697,7 +701,7 @@ static napi_value addon_counts(napi_env env, napi_callback_info info) {
     return result;
 }
 
-/* The macro defines it without a declaration before it. */
+/* NAPI_MODULE_INIT() defines this function without a prototype. */
 NAPI_MODULE_EXPORT int32_t NODE_API_MODULE_GET_API_VERSION(void);
 
 NAPI_MODULE_INIT() {

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A text that grew beyond this is given back when it is empty. */
+/* Buffers that have grown beyond these capacities are freed instead of reused. */
 #define TEXT_KEPT ((size_t)1 << 20)
 #define ITEMS_KEPT ((size_t)16384)
 
@@ -78,7 +78,7 @@ static void push_resent(struct records *records, uint32_t id, uint32_t resends) 
     record->integer = resends;
 }
 
-/* Any other status, such as TYPE's, is told as a text. */
+/* Other status replies, such as the result of TYPE, are delivered as strings. */
 static bool is_ok(const ikv_value *value) {
     return value->type == IKV_STATUS && value->size == 2 && memcmp(value->data, "OK", 2) == 0;
 }
@@ -134,7 +134,7 @@ static struct event *copy_event(const ikv_event *event) {
 
 bool queue_push_event(struct queue *queue, uint32_t id, const ikv_event *event) {
     (void)pthread_mutex_lock(&queue->lock);
-    bool ends = event->type == IKV_EVENT_END; /* must always be told, and comes once */
+    bool ends = event->type == IKV_EVENT_END; /* exempt from the limit; sent once per watch */
     bool pushed = false;
     if (queue->n_events < QUEUE_EVENTS_MAX || ends) {
         struct event *copy = copy_event(event);

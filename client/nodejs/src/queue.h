@@ -1,8 +1,8 @@
-/* Completions on their way from the client's thread to JavaScript's.
+/* Passes replies and events from the client's thread to the JavaScript thread.
  *
- * The client's thread pushes; JavaScript's takes all there is in one go and hands it on in batches.
- * Short ASCII values are copied into one text, so that JavaScript makes one string of many answers;
- * whatever else has to be converted one by one travels as the reply itself. */
+ * The JavaScript thread takes all queued records at once and delivers them in batches. Short ASCII
+ * values are copied into one buffer, so that many replies need only one JavaScript string. For
+ * other values, the record keeps the reply, which is converted individually. */
 #pragma once
 
 #include <invoke_kv.h>
@@ -10,25 +10,25 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* What JavaScript is told; lib/protocol.js has the same numbers. */
+/* These numbers must match lib/protocol.js. */
 enum record_kind {
     RECORD_NIL = 0,
-    RECORD_TEXT = 1, /* bytes `at` to `at + size` of the text */
+    RECORD_TEXT = 1, /* a string in the shared text buffer */
     RECORD_STATUS = 2,
     RECORD_INTEGER = 3,
-    RECORD_REPLY = 4, /* a value that is converted by itself */
+    RECORD_REPLY = 4, /* a value that is converted individually */
     RECORD_ERROR = 5,
-    RECORD_EVENT = 6,  /* of a watch */
-    RECORD_RESENT = 7, /* before its answer: how often the request was sent again */
-    RECORD_BYTES = 8   /* whose strings become Buffers; told as RECORD_REPLY */
+    RECORD_EVENT = 6,  /* a watch event or a notice */
+    RECORD_RESENT = 7, /* a request's retry count, which precedes its reply */
+    RECORD_BYTES = 8   /* delivered as RECORD_REPLY, with Buffers instead of strings */
 };
 
 struct record {
-    uint32_t id; /* of the request, or of the watch */
+    uint32_t id; /* the request ID or the watch ID */
     enum record_kind kind;
-    int64_t integer;  /* RECORD_INTEGER and RECORD_RESENT, or enum ikv_event_type */
-    size_t at, size;  /* RECORD_TEXT */
-    ikv_reply *reply; /* RECORD_REPLY and RECORD_ERROR, where NULL means IKV_ERR_NOMEM */
+    int64_t integer;  /* the value of RECORD_INTEGER or RECORD_RESENT */
+    size_t at, size;  /* the offset and length of RECORD_TEXT in the text buffer */
+    ikv_reply *reply; /* owned by the record; in a RECORD_ERROR, NULL means IKV_ERR_NOMEM */
     struct event *event;
 };
 
@@ -38,7 +38,7 @@ struct event {
     int error;
     uint64_t index;
     size_t kind_size, key_size, message_size;
-    char bytes[]; /* kind, key, message */
+    char bytes[]; /* the kind, key and message, concatenated */
 };
 
 struct records {
@@ -50,32 +50,33 @@ struct records {
 
 struct queue {
     pthread_mutex_t lock;
-    struct records filling; /* by the client's thread, under the lock */
-    size_t n_events;        /* in `filling` */
-    bool announced;         /* JavaScript's thread has been told to come */
+    struct records filling; /* the client's thread appends here while it holds `lock` */
+    size_t n_events;        /* number of events in `filling` */
+    bool announced;         /* a wake-up of the JavaScript thread is pending */
 };
 
-/* Events of watches that wait at most; those beyond it are dropped, and a gap is told. */
+/* Limits the queued watch events. Further events are dropped, and the watch reports a gap. */
 #define QUEUE_EVENTS_MAX 100000
-/* Values up to this many bytes are copied into the text. */
+/* ASCII values up to this size are copied into the shared text buffer. */
 #define QUEUE_TEXT_VALUE_MAX 16384
 
 void queue_init(struct queue *queue);
 void queue_destroy(struct queue *queue);
 
-/* From a callback, on the client's thread. Takes the reply when it has to be kept. Ends the process
- * when there is no memory: an answer cannot be told otherwise, and nobody must wait for ever. */
+/* Queues a reply from its callback, and takes ownership of it if necessary. Aborts if out of
+ * memory, because a lost reply would leave its caller waiting forever. */
 void queue_push_reply(struct queue *queue, uint32_t id, ikv_reply *reply, bool wants_bytes);
 
-/* False: the event was dropped. */
+/* Queues a copy of the event. Returns false if the event was dropped. */
 bool queue_push_event(struct queue *queue, uint32_t id, const ikv_event *event);
 
-/* Whether JavaScript's thread has to be told: something is there and it does not know yet. */
+/* Returns true if the caller must wake the JavaScript thread, because records are queued and no
+ * wake-up is pending. */
 bool queue_announce(struct queue *queue);
 
-/* All that waits, in exchange for `emptied`, whose memory is used again. */
+/* Swaps the queued records with `emptied`, whose memory the queue reuses. */
 void queue_take(struct queue *queue, struct records *emptied);
 
-/* Frees what the records hold from `first` on. */
+/* Frees the replies and events from index `first` on, and empties the list. */
 void records_drop(struct records *records, size_t first);
 void records_destroy(struct records *records);

@@ -1,5 +1,5 @@
-/* A client of the library as JavaScript holds it: projects and watches by number, requests by the
- * number that JavaScript gave them. */
+/* The native state of a JavaScript store, which wraps one ikv_client. JavaScript refers to
+ * projects, watches and requests by number, and assigns the request numbers itself. */
 #pragma once
 
 #include "queue.h"
@@ -7,9 +7,9 @@
 #define NAPI_VERSION 8
 #include <node_api.h>
 
-/* Requests live in chunks that never move: their addresses are what callbacks are given. */
+/* Requests are allocated in chunks that never move, because callbacks receive their addresses. */
 #define REQUEST_CHUNK 1024
-#define REQUEST_CHUNKS 10240 /* ten million requests, the most that the library admits */
+#define REQUEST_CHUNKS 10240 /* covers the library's maximum of ten million requests */
 
 struct request {
     struct store *store;
@@ -20,7 +20,7 @@ struct watch {
     struct store *store;
     ikv_watch *handle;
     uint32_t id;
-    bool lost; /* events were dropped and the gap has not been told */
+    bool lost; /* events were dropped, and the gap has not been reported yet */
 };
 
 enum close_state { OPEN, CLOSING, CLOSED };
@@ -28,9 +28,10 @@ enum close_state { OPEN, CLOSING, CLOSED };
 struct store {
     ikv_client *client;
     struct queue queue;
-    struct records taken; /* JavaScript's thread only, as all below but `close_lock` */
+    /* Only the JavaScript thread uses the fields from here on, except under `close_lock`. */
+    struct records taken;
     struct request *requests[REQUEST_CHUNKS];
-    ikv_project **projects; /* NULL where one was closed */
+    ikv_project **projects; /* closed projects leave NULL entries */
     uint32_t n_projects;
     struct watch **watches;
     uint32_t n_watches;
@@ -41,24 +42,24 @@ struct store {
     napi_ref deliver; /* function (count, text, extras) */
     napi_ref meta;    /* Float64Array of META_RECORDS * META_FIELDS */
 
-    pthread_mutex_t close_lock; /* between the closing thread and the end of the environment */
+    pthread_mutex_t close_lock; /* serializes close() with the environment's cleanup hook */
     enum close_state state;
     napi_async_work close_work;
     napi_deferred close_promise;
-    struct environment *environment; /* NULL: released */
+    struct environment *environment; /* NULL once the store has been released */
     struct store *next, *previous;   /* in the environment's list */
 };
 
-/* In the place of a watch's number: events of the store itself. */
+/* A reserved watch ID that marks the store's connection and leader notices. */
 #define STORE_EVENTS 0xffffffffU
 
-/* Beside those of enum ikv_option, whose numbers are smaller. */
+/* An option of the addon itself. Its number is above all values of enum ikv_option. */
 #define OPTION_DEBUG 1000
 
 #define META_FIELDS 4
 #define META_RECORDS 1024
 
-/* Numbers of operations; lib/protocol.js has the same. */
+/* These numbers must match lib/protocol.js. */
 enum operation {
     OP_GET = 1,
     OP_SET = 2,
@@ -79,35 +80,36 @@ enum operation {
     OP_NODE_COMMAND = 17,
     OP_TRANSACTION = 18,
     OP_GET_BYTES = 19,    /* GET whose value becomes a Buffer */
-    OP_COMMAND_BYTES = 20 /* COMMAND whose strings become Buffers, also those in arrays */
+    OP_COMMAND_BYTES = 20 /* COMMAND whose strings become Buffers, even inside arrays */
 };
 
-/* Fields of one operation, all doubles. Its bytes lie in the arena, one operation's behind the
- * other's: for simple operations key and value; for those with n pieces each piece behind its size
- * (4 bytes, little-endian). submit.c overwrites FIELD_OP with the error of what was not accepted.
- */
+/* JavaScript describes each operation with FIELDS doubles, and appends its bytes to a shared arena.
+ * A simple operation stores its key and value there. An operation with an argument list prefixes
+ * each argument with its size (4 bytes, little-endian). store_submit() overwrites FIELD_OP with 0
+ * or an error code. */
 enum field {
     FIELD_OP = 0,
     FIELD_ID = 1,
     FIELD_PROJECT = 2,
     FIELD_TIMEOUT = 3,
-    FIELD_SIZE = 4,   /* bytes of the key, or number of pieces */
-    FIELD_VALUE = 5,  /* bytes of the value */
-    FIELD_NUMBER = 6, /* time to live, addend, count */
-    FIELD_EXTRA = 7,  /* flags of a set, version; of a transaction 1: strings become Buffers */
+    FIELD_SIZE = 4,   /* size of the key, or number of arguments */
+    FIELD_VALUE = 5,  /* size of the value */
+    FIELD_NUMBER = 6, /* the TTL, increment or count */
+    FIELD_EXTRA = 7,  /* SET flags or a version; for a transaction, 1 requests Buffers */
     FIELDS = 8
 };
 
-/* Hands `n` operations to the library in one go. How many of them were not accepted. */
+/* Submits `n` operations as one batch, and returns the number that were rejected. */
 uint32_t store_submit(struct store *store, double *fields, uint32_t n, const char *arena,
                       size_t arena_size);
 
-/* values.c: values of the library as JavaScript values. NULL when N-API failed. */
+/* The functions below convert library values to JavaScript values. They return NULL if N-API
+ * fails. */
 napi_value value_text(napi_env env, const char *data, size_t size);
-/* Strings become texts, or with `as_bytes` Buffers with a copy. Integers that a number cannot hold
- * become BigInt; errors within arrays become {error: text}. */
+/* Strings are copied into Buffers if `as_bytes` is set. Unsafe integers become BigInts, and errors
+ * inside arrays become {error: text}. */
 napi_value value_convert(napi_env env, const ikv_value *value, bool as_bytes);
 napi_value value_event(napi_env env, const struct event *event);
-/* A number for numbers up to 2^53, else a BigInt. */
+/* Returns a Number for a safe integer, and a BigInt otherwise. */
 napi_value value_integer(napi_env env, int64_t integer);
 bool value_is_safe(int64_t integer);

@@ -1,11 +1,11 @@
-/* Operations from JavaScript to the library, one batch at a time. The batch was written by
- * lib/batch.js, but is read as foreign input: sizes are checked against the arena. */
+/* Decodes a batch of operations from lib/batch.js and submits them to the library. The batch is
+ * treated as untrusted input, so every size is checked against the arena. */
 #include "store.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-/* What is left of the arena. A piece that is not there makes it broken. */
+/* The unread part of the arena. Reading past its end sets `broken`. */
 struct arena {
     const char *at;
     size_t left;
@@ -31,8 +31,8 @@ static uint32_t arena_take_u32(struct arena *arena) {
     return (uint32_t)p[0] | (uint32_t)p[1] << 8 | (uint32_t)p[2] << 16 | (uint32_t)p[3] << 24;
 }
 
-/* NULL: broken, as also without memory. Every piece has 4 bytes, so the arena bounds their number.
- */
+/* Reads `n` size-prefixed arguments, or marks the arena as broken and returns NULL. Each argument
+ * takes at least 4 bytes, so the arena's size limits the allocation. */
 static ikv_bytes *arena_take_pieces(struct arena *arena, size_t n) {
     ikv_bytes *pieces = n <= arena->left / 4 ? calloc(n + 1, sizeof *pieces) : NULL;
     if (pieces == NULL)
@@ -71,7 +71,8 @@ static void answered_bytes(void *data, ikv_reply *reply) {
     queue_push_reply(&request->store->queue, request->id, reply, true);
 }
 
-/* 64 bits as decimal digits, which are more than JavaScript's numbers hold. */
+/* Parses a 64-bit integer. It is passed as decimal text because a JavaScript number cannot hold
+ * it. */
 static bool parse_digits(ikv_bytes text, uint64_t *number) {
     const char *digits = text.data;
     *number = 0;
@@ -84,7 +85,7 @@ static bool parse_digits(ikv_bytes text, uint64_t *number) {
     return true;
 }
 
-/* `WATCHVER key version` has it happen only while that is so. */
+/* Adds a command to the transaction. `WATCHVER key version` adds a version condition instead. */
 static int add_to_transaction(ikv_transaction *transaction, size_t argc, const ikv_bytes *argv) {
     static const char verb[] = "WATCHVER";
     bool watches = argc == 3 && argv[0].size == sizeof verb - 1 &&
@@ -115,7 +116,7 @@ static int submit_transaction(ikv_project *project, struct arena *arena, size_t 
     return error;
 }
 
-/* The first piece is the node, with a NUL, or empty. */
+/* The first argument is the node's NUL-terminated address, or empty for any node. */
 static int submit_node_command(struct store *store, size_t n, const ikv_bytes *pieces,
                                uint32_t timeout_ms, struct request *request) {
     if (n < 2)
@@ -188,7 +189,7 @@ static int submit_simple(ikv_project *project, const double *fields, ikv_bytes k
     }
 }
 
-/* The cursor comes in the place of a value. */
+/* The cursor is passed as decimal text in the operation's value. */
 static int submit_list(ikv_project *project, const double *fields, ikv_bytes prefix, ikv_bytes text,
                        uint32_t timeout_ms, struct request *request) {
     uint64_t cursor;
@@ -198,7 +199,8 @@ static int submit_list(ikv_project *project, const double *fields, ikv_bytes pre
                           answered, request);
 }
 
-/* Takes the operation's bytes from the arena in every case, so that the next one finds its own. */
+/* Consumes the operation's bytes even if it is rejected, so that the next operation starts at the
+ * right offset. */
 static int submit_one(struct store *store, const double *fields, struct arena *arena) {
     int operation = (int)fields[FIELD_OP];
     uint32_t timeout_ms = (uint32_t)fields[FIELD_TIMEOUT];

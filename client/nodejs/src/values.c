@@ -2,7 +2,7 @@
 
 #define SAFE_INTEGER_MAX (((int64_t)1 << 53) - 1)
 
-/* JSON nests no deeper than this in what the library answers. */
+/* Limits recursion. Arrays that are nested more deeply become null. */
 #define DEPTH_MAX 32
 
 napi_value value_text(napi_env env, const char *data, size_t size) {
