@@ -7,7 +7,7 @@
 enum {
     FUNCTIONS_MAX = 1000,
     ERROR_TEXT = 1024,
-    GLOBALS = 10 /* that a script has of its own, or so */
+    GLOBALS = 10 /* size hint for a script's globals table */
 };
 
 static const char chunk_name[] = "@user_script";
@@ -55,7 +55,7 @@ static void open_state(struct interpreter *interpreter) {
 
 /* ---- errors ---- */
 
-/* The text of an error, and where it happened, in Redis's words. */
+/* A Lua error handler that formats the message and its location as Redis does. */
 static int describe_error(lua_State *lua) {
     const struct interpreter *interpreter = interpreter_of(lua);
     const char *text = "ERR unknown error";
@@ -84,7 +84,7 @@ static int describe_error(lua_State *lua) {
     return 1;
 }
 
-/* The text has its code in front. */
+/* Appends a RESP error. `text` must start with the error code. */
 static void write_error(struct buffer *reply, const char *text) {
     buffer_put_u8(reply, '-');
     for (; text != NULL && *text != '\0'; text++) {
@@ -100,7 +100,7 @@ struct work {
     struct buffer *reply;
 };
 
-/* Leaves the end of the first line, so that the others keep their numbers. */
+/* Parses and strips the shebang. Its newline stays, so that line numbers do not change. */
 static bool take_shebang(struct slice *text, struct shebang *shebang, struct buffer *reply) {
     struct error error;
     if (shebang_read(*text, shebang, &error) != ERROR_NONE) {
@@ -113,7 +113,8 @@ static bool take_shebang(struct slice *text, struct shebang *shebang, struct buf
     return true;
 }
 
-/* Pushes the function, or pops nothing and answers why it does not compile. */
+/* Pushes the script's function, compiling and caching it if necessary. On a compile error, appends
+ * it to `reply` and returns false. */
 static bool push_function(lua_State *lua, struct slice sha, struct slice text,
                           struct buffer *reply) {
     struct interpreter *interpreter = interpreter_of(lua);
@@ -146,7 +147,7 @@ static void push_words(lua_State *lua, const char *name, const struct slice *wor
     lua_rawset(lua, -3);
 }
 
-/* The function on top gets globals of its own for this call, and so does what it loads. */
+/* Creates fresh globals for the function on top of the stack and for any code that it loads. */
 static void give_globals(lua_State *lua, const struct interpreter_call *call) {
     lua_createtable(lua, 0, GLOBALS);
     push_words(lua, "KEYS", call->keys, call->n_keys);
@@ -198,7 +199,7 @@ static void begin(struct interpreter *interpreter, struct slice sha) {
     if (interpreter->is_spoilt || interpreter->n_functions >= FUNCTIONS_MAX) {
         open_state(interpreter);
     }
-    /* As collectgarbage() may have left them. */
+    /* Undo any collectgarbage() settings of the previous script. */
     (void)lua_gc(interpreter->lua, LUA_GCRESTART, 0);
     (void)lua_gc(interpreter->lua, LUA_GCSETPAUSE, 200);
     (void)lua_gc(interpreter->lua, LUA_GCSETSTEPMUL, 200);
@@ -208,7 +209,8 @@ static void begin(struct interpreter *interpreter, struct slice sha) {
     interpreter->random = interpreter->seed >> 16;
 }
 
-/* Memory may end anywhere, also while the reply is made. */
+/* Runs `function` in protected mode. Lua can run out of memory anywhere, even while the reply is
+ * encoded. */
 static void run_protected(struct interpreter *interpreter, lua_CFunction function,
                           struct work *work) {
     lua_State *lua = interpreter->lua;

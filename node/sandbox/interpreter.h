@@ -1,5 +1,5 @@
-/* Runs scripts in Lua 5.1 as Redis 7 does, with its functions, conversions and words for errors.
- * What a script sets anywhere but in keys is gone when it ends. */
+/* Runs Lua 5.1 scripts with the functions, type conversions and error messages of Redis 7. No Lua
+ * state is visible from one script to the next. */
 #pragma once
 
 #include "node/sandbox/stage.h"
@@ -14,13 +14,13 @@ struct interpreter_call {
     uint32_t n_keys;
     const struct slice *args;
     uint32_t n_args;
-    int version; /* of RESP, for the reply */
+    int version; /* RESP version of the reply */
 };
 
 struct interpreter *interpreter_new(struct stage *stage, size_t memory_max);
-/* Appends the reply. */
+/* Runs the script and appends its RESP reply. */
 void interpreter_run(struct interpreter *interpreter, const struct interpreter_call *call,
                      struct buffer *reply);
-/* Whether the text is Lua; otherwise appends the error. */
+/* Returns true if `text` compiles. Otherwise appends the error to `reply`. */
 bool interpreter_compiles(struct interpreter *interpreter, struct slice sha, struct slice text,
                           struct buffer *reply);

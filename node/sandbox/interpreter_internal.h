@@ -10,13 +10,14 @@
 struct interpreter {
     lua_State *lua;
     struct stage *stage;
-    size_t memory; /* of Lua, in bytes */
+    size_t memory; /* bytes allocated by Lua */
     size_t memory_max;
-    unsigned n_functions; /* compiled and kept */
-    int version;          /* of RESP for what commands answer the script: redis.setresp() */
+    unsigned n_functions; /* compiled scripts in the cache */
+    int version;          /* RESP version of redis.call() replies; see redis.setresp() */
     uint64_t random;      /* state of math.random() */
-    uint64_t seed;        /* what the next script's begins with */
-    bool is_spoilt;   /* settings of a library were changed: the next script needs a new state */
+    uint64_t seed;        /* seeds `random` for each script */
+    /* The next script needs a new Lua state, for example after a library setting changed. */
+    bool is_spoilt;
     struct slice sha; /* of the running script */
 };
 
@@ -28,25 +29,28 @@ static inline struct interpreter *interpreter_of(lua_State *lua) {
 
 /* values.c */
 
-/* Pushes what a reply in RESP becomes in Lua. An error becomes a table with the field `err`. */
+/* Converts a RESP reply to a Lua value and pushes it. An error becomes a table with the field
+ * `err`. */
 void values_push(lua_State *lua, struct reader *reply, int version);
-/* Pops a value and appends it for a client that speaks `version`. */
+/* Pops a Lua value and appends it to `out` in the given RESP version. */
 void values_write(lua_State *lua, struct buffer *out, int version);
-/* Pushes a table with the text as its field. */
+/* Pushes the table {field = text}. */
 void values_push_field(lua_State *lua, const char *field, struct slice text);
 
 /* library.c */
 
-/* Makes what scripts find as globals, once for a state. */
+/* Creates the global functions and libraries. Call it once per Lua state. */
 void library_open(lua_State *lua);
-/* Gives it to the table on top, a script's globals. */
+/* Installs the libraries in a script's globals table, which is on top of the stack. */
 void library_give(lua_State *lua);
-/* Pushes the text as a function; false: why it is none. */
+/* Compiles `text` and pushes the function. On failure, pushes the error message and returns
+ * false. */
 bool library_load(lua_State *lua, struct slice text, const char *name);
 
 /* library_redis.c */
 
 /* Pushes the table `redis`. */
 void library_push_redis(lua_State *lua);
-/* An error in Redis's form, raised or answered: for `return`. */
+/* Pushes a Redis error table, and raises it if `raises` is set. A lua_CFunction should return the
+ * result. */
 int library_error(lua_State *lua, const char *text, bool raises);

@@ -1,25 +1,26 @@
-/* Which keys a sandbox has heard of, and what the scripts of a batch did with them. */
+/* A hash table of the keys that a sandbox has seen, with their state in the current batch and
+ * script. */
 #pragma once
 
 #include "node/scripts/messages.h"
 
 struct sandbox_key {
     struct sandbox_key *next_in_bucket;
-    struct sandbox_key *next_touched; /* by the present script */
-    bool is_placed;                   /* the machine may have it, of whatever batch and project */
+    struct sandbox_key *next_touched; /* next key that the current script accessed */
+    bool is_placed; /* the state machine may hold this key from any batch or project */
 
-    /* In the present batch. */
+    /* State within the current batch. */
     uint64_t batch;
-    struct script_row row; /* as the shard has it; the value only until it is placed */
+    struct script_row row; /* the shard's row; its value is cleared once loaded */
     bool is_known;         /* `row` is filled */
-    bool is_ready;         /* the sandbox's machine has it */
-    bool is_written;       /* by a script before the present one */
+    bool is_ready;         /* loaded into the sandbox's state machine */
+    bool is_written;       /* written by an earlier script in the batch */
 
-    /* By the present script. */
+    /* State within the current script. */
     bool is_touched;
     bool is_set;   /* its value was written, or the key removed */
-    bool is_moved; /* its expiry was */
-    bool exists;   /* when the script began */
+    bool is_moved; /* its expiry changed */
+    bool exists;   /* the key existed when the script began */
 
     uint32_t hash;
     uint32_t size;
@@ -31,7 +32,7 @@ struct sandbox_keys {
     unsigned n_buckets; /* a power of 2, or 0 */
     unsigned count;
     uint64_t batch;
-    struct sandbox_key *touched; /* in the order in which the script came to them ... */
+    struct sandbox_key *touched; /* the current script's keys, in order of first access */
     struct sandbox_key **last_touched;
 };
 
@@ -39,11 +40,11 @@ static inline struct slice sandbox_key_name(const struct sandbox_key *key) {
     return slice_make(key->name, key->size);
 }
 
-/* Added when it is new. Valid until sandbox_keys_clear(). */
+/* Finds or adds a key. The pointer is valid until sandbox_keys_clear(). */
 struct sandbox_key *sandbox_keys_get(struct sandbox_keys *keys, struct slice name);
 void sandbox_keys_touch(struct sandbox_keys *keys, struct sandbox_key *key);
-/* Another script begins. */
+/* Resets the per-script state of all keys. */
 void sandbox_keys_untouch(struct sandbox_keys *keys);
-/* Another batch begins: nothing is known of any key. */
+/* Resets the per-batch state of all keys. */
 void sandbox_keys_forget(struct sandbox_keys *keys);
 void sandbox_keys_clear(struct sandbox_keys *keys);

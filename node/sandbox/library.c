@@ -1,7 +1,6 @@
-/* What scripts find as globals: Redis's functions, and those of Lua that Redis leaves them. Each
- * script has tables of its own for the libraries, and for the globals: they are empty and read from
- * those behind them, which nobody can write to. So nothing that a script does to them outlives it.
- */
+/* The globals available to scripts: the Redis API and the subset of Lua that Redis allows. Each
+ * script gets its own proxy tables for the globals and libraries. A proxy reads from a shared
+ * backing table that scripts cannot modify, so no change outlives a script. */
 #include <math.h>
 
 #include "node/sandbox/interpreter_internal.h"
@@ -11,10 +10,11 @@
 
 enum { HEX_DIGITS = 8 };
 
-/* ---- functions of Lua that are otherwise here ---- */
+/* ---- replacements for standard Lua functions ---- */
 
-/* Compiled code, which begins with ESC, can make Lua do anything. The name stays on the stack,
- * since the parser holds it in a place that the garbage collector does not know. */
+/* Bytecode, which starts with ESC, is rejected because it can break out of the interpreter. The
+ * chunk name is kept on the stack because the garbage collector does not see the parser's
+ * reference. */
 bool library_load(lua_State *lua, struct slice text, const char *name) {
     if (text.size > 0 && text.data[0] == LUA_SIGNATURE[0]) {
         lua_pushliteral(lua, "precompiled code is not allowed");
@@ -54,7 +54,7 @@ static int math_randomseed(lua_State *lua) {
     return 0;
 }
 
-/* As in Redis: an error of its own making is caught as a text. */
+/* As in Redis, pcall() returns the message of a Redis error table as a string. */
 static int base_pcall(lua_State *lua) {
     luaL_checkany(lua, 1);
     int status = lua_pcall(lua, lua_gettop(lua) - 1, LUA_MULTRET, 0);
@@ -75,7 +75,7 @@ static int refuse_write(lua_State *lua) {
     return luaL_error(lua, "Attempt to modify a readonly table");
 }
 
-/* Pushes the table that a library, or the globals, read from; false: the value is neither. */
+/* Pushes the backing table of the proxy at `index`. Returns false if the value is not a proxy. */
 static bool push_behind(lua_State *lua, int index) {
     if (!lua_getmetatable(lua, index)) {
         return false;
@@ -132,7 +132,7 @@ static bool push_next(lua_State *lua, int table, int key) {
     return lua_next(lua, table) != 0;
 }
 
-/* What stands behind a table comes after its own. */
+/* For a proxy, next() visits its own fields and then those of the backing table. */
 static int base_next(lua_State *lua) {
     enum { TABLE = 1, KEY = 2, BEHIND = 3 };
     luaL_checktype(lua, TABLE, LUA_TTABLE);
@@ -160,7 +160,7 @@ static int base_pairs(lua_State *lua) {
     return 3;
 }
 
-/* What loading answers: the function, or nil and the message that is on top. */
+/* Returns the results of load(): the function on top of the stack, or nil and the error message. */
 static int answer_load(lua_State *lua, bool is_good) {
     if (is_good) {
         return 1;
@@ -177,7 +177,7 @@ static int base_loadstring(lua_State *lua) {
     return answer_load(lua, library_load(lua, slice_make(text, size), name));
 }
 
-/* The message on top becomes an error reply, as with Redis. */
+/* Fails load() with the message on top of the stack, converted to an error table as in Redis. */
 static int refuse_reader(lua_State *lua) {
     if (lua_type(lua, -1) == LUA_TSTRING) {
         library_error(lua, lua_tostring(lua, -1), false);
@@ -185,7 +185,7 @@ static int refuse_reader(lua_State *lua) {
     return answer_load(lua, false);
 }
 
-/* The text comes in pieces, from a function that answers nil or "" in the end. */
+/* load() concatenates the pieces that a reader function returns, until it returns nil or "". */
 static int base_load(lua_State *lua) {
     luaL_checktype(lua, 1, LUA_TFUNCTION);
     lua_settop(lua, 2);
@@ -215,7 +215,7 @@ static int base_load(lua_State *lua) {
     return answer_load(lua, library_load(lua, slice_make(text, size), name));
 }
 
-/* Lua's own counts them in an int, which ends in the middle of its memory. */
+/* Lua's own unpack() counts the results in an int, whose overflow corrupts memory. */
 static int base_unpack(lua_State *lua) {
     luaL_checktype(lua, 1, LUA_TTABLE);
     int64_t from = luaL_optint(lua, 2, 1);
@@ -232,7 +232,7 @@ static int base_unpack(lua_State *lua) {
     return (int)(to - from) + 1;
 }
 
-/* The library takes the least integer for a size. A number has eight digits at most. */
+/* Clamps the digit count to eight, because the library mishandles INT_MIN. */
 static int bit_tohex(lua_State *lua) {
     if (lua_isnumber(lua, 2)) {
         lua_Number digits = lua_tonumber(lua, 2);
@@ -248,7 +248,7 @@ static int bit_tohex(lua_State *lua) {
     return 1;
 }
 
-/* A function that changes settings of its library: the next script gets a library of its own. */
+/* Wraps a function that changes library settings, so that the next script gets a new Lua state. */
 static int spoil(lua_State *lua) {
     interpreter_of(lua)->is_spoilt = true;
     int given = lua_gettop(lua);
@@ -265,8 +265,7 @@ static int refuse_read(lua_State *lua) {
                       lua_isstring(lua, 2) ? lua_tostring(lua, 2) : luaL_typename(lua, 2));
 }
 
-/* Puts a metatable in the place of the table on top: what has it reads from that table, and cannot
- * be written to. */
+/* Replaces the table on top of the stack with a metatable for read-only proxies of that table. */
 static void make_metatable(lua_State *lua) {
     lua_createtable(lua, 0, 3);
     lua_insert(lua, -2);
@@ -283,7 +282,7 @@ static void open_library(lua_State *lua, const char *name, lua_CFunction open) {
     lua_call(lua, 1, 0);
 }
 
-/* Puts the table on top into the list of libraries below it. */
+/* Pops a library and registers its proxy metatable in the table below it on the stack. */
 static void add_library(lua_State *lua, const char *name) {
     make_metatable(lua);
     lua_setfield(lua, -2, name);
@@ -323,7 +322,7 @@ static void push_cjson(lua_State *lua) {
     }
 }
 
-/* Strings have methods; their table must not be a way to the library itself. */
+/* Hides the string metatable, which would expose the real string library. */
 static void protect_strings(lua_State *lua) {
     lua_pushliteral(lua, "");
     (void)lua_getmetatable(lua, -1);
@@ -345,7 +344,7 @@ static void open_libraries(lua_State *lua) {
     guard_bit(lua);
 }
 
-/* The metatables of the libraries, by their names. */
+/* Pushes a table that maps library names to their proxy metatables. */
 static void push_libraries(lua_State *lua) {
     static const char *const names[] = {LUA_TABLIBNAME, LUA_STRLIBNAME, LUA_MATHLIBNAME,
                                         LUA_COLIBNAME, "bit"};
@@ -385,7 +384,7 @@ void library_open(lua_State *lua) {
     push_libraries(lua);
     lua_setfield(lua, LUA_REGISTRYINDEX, "libraries");
     push_functions(lua);
-    /* What is not there is a mistake, and not nil. */
+    /* Reading an undefined global raises an error instead of returning nil. */
     lua_createtable(lua, 0, 1);
     lua_pushcfunction(lua, refuse_read);
     lua_setfield(lua, -2, "__index");
@@ -399,7 +398,7 @@ void library_give(lua_State *lua) {
     lua_getfield(lua, LUA_REGISTRYINDEX, "libraries");
     lua_pushnil(lua);
     while (lua_next(lua, -2) != 0) {
-        lua_pushvalue(lua, -2); /* the name, which the next step needs */
+        lua_pushvalue(lua, -2); /* copy the name, because lua_next() needs the original */
         lua_newtable(lua);
         lua_pushvalue(lua, -3);
         lua_setmetatable(lua, -2);

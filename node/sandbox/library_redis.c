@@ -1,4 +1,4 @@
-/* The table `redis` that scripts find. */
+/* Implements the `redis` table of the scripting API. */
 #include <stdio.h>
 #include <string.h>
 
@@ -15,7 +15,7 @@ int library_error(lua_State *lua, const char *text, bool raises) {
     return raises ? lua_error(lua) : 1;
 }
 
-/* Converts the arguments in their places, so that Lua keeps what the slices point to. */
+/* Converts the arguments to strings in place, so that the Lua stack keeps the slices alive. */
 static bool take_args(lua_State *lua, struct slice *argv, int argc) {
     for (int i = 0; i < argc; i++) {
         if (lua_type(lua, i + 1) == LUA_TNUMBER) {
@@ -41,7 +41,7 @@ static int call(lua_State *lua, bool raises) {
         return library_error(lua, "Please specify at least one argument for this redis lib call",
                              raises);
     }
-    /* Lua's own memory, so that an error on the way leaves nothing behind. */
+    /* Use garbage-collected memory, so that a Lua error cannot leak it. */
     struct slice *argv = lua_newuserdata(lua, (size_t)argc * sizeof argv[0]);
     if (!take_args(lua, argv, argc)) {
         return library_error(lua, "Lua redis lib command arguments must be strings or integers",
@@ -78,7 +78,7 @@ static int redis_status_reply(lua_State *lua) {
     return push_reply(lua, "ok");
 }
 
-/* Errors begin with a code: of a text without a '-' in front and of one word, it is ERR. */
+/* Strips a leading '-'. Otherwise adds the code ERR to a message that is a single word. */
 static int redis_error_reply(lua_State *lua) {
     if (lua_gettop(lua) == 1 && lua_type(lua, 1) == LUA_TSTRING) {
         const char *text = lua_tostring(lua, 1);
@@ -105,7 +105,7 @@ static int redis_sha1hex(lua_State *lua) {
     return 1;
 }
 
-/* Checks its arguments; a shared server keeps no log for scripts. */
+/* Only validates its arguments, because scripts must not write to the log of a shared server. */
 static int redis_log(lua_State *lua) {
     if (lua_gettop(lua) < 2) {
         return library_error(lua, "redis.log() requires two arguments or more.", true);
@@ -117,10 +117,11 @@ static int redis_log(lua_State *lua) {
     return level < 0 || level > 3 ? library_error(lua, "Invalid debug level.", true) : 0;
 }
 
-/* Of the commands, not of their arguments. Who may call a script may give what a script may. */
+/* Checks only the command name. A client that may run a script may use every command that the
+ * script is allowed. */
 static int redis_acl_check_cmd(lua_State *lua) {
     struct slice argv[2];
-    int argc = lua_gettop(lua) < 2 ? lua_gettop(lua) : 2; /* a name and that of a subcommand */
+    int argc = lua_gettop(lua) < 2 ? lua_gettop(lua) : 2; /* the command and subcommand */
     bool known;
     if (argc == 0) {
         return library_error(lua, "Please specify at least one argument for this redis lib call",
@@ -138,7 +139,7 @@ static int redis_acl_check_cmd(lua_State *lua) {
     return 1;
 }
 
-/* There is no debugger, and so they do what Redis does without one. */
+/* These two functions behave as in Redis when no debugger is attached. */
 static int redis_breakpoint(lua_State *lua) {
     lua_pushboolean(lua, 0);
     return 1;
@@ -161,7 +162,7 @@ static int redis_setresp(lua_State *lua) {
     return 0;
 }
 
-/* Effects are always what is replicated, all of them. */
+/* A no-op, because a script's effects are always replicated in full. */
 static int redis_replicate_commands(lua_State *lua) {
     lua_pushboolean(lua, 1);
     return 1;

@@ -21,7 +21,7 @@
 #include "node/sandbox/interpreter.h"
 #include "os/fs.h"
 
-/* What a process that runs scripts may do: compute, and talk over the descriptors that it has. */
+/* A sandbox is confined to computation and I/O on its existing descriptors. */
 
 #if defined(__x86_64__)
 #define ARCHITECTURE AUDIT_ARCH_X86_64
@@ -34,14 +34,14 @@ static void limit(__rlimit_resource_t resource, rlim_t most) {
     (void)setrlimit(resource, &both);
 }
 
-/* Sanitizers need more calls. */
+/* Sanitizers need additional system calls, so their builds have no filter. */
 #if defined(ARCHITECTURE) && !defined(IKV_SANITIZED)
 
 #define ALLOW(name)                                                                                \
     BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, __NR_##name, 0, 1),                                        \
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)
 
-/* Everything that is not listed fails, as if the process had no right to it. */
+/* Installs a seccomp filter under which all unlisted system calls fail with EPERM. */
 static void filter_calls(void) {
     struct sock_filter rules[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, arch)),
@@ -78,7 +78,8 @@ static void filter_calls(void) {
 
 #endif
 
-/* For good: no files, no network, no processes, so much memory. Everything else must be open. */
+/* Irreversibly limits memory and forbids new files, sockets and processes. Open all required
+ * resources first. */
 static void confine(size_t memory_max) {
     (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
     (void)prctl(PR_SET_DUMPABLE, 0);
@@ -87,7 +88,7 @@ static void confine(size_t memory_max) {
     limit(RLIMIT_NOFILE, 0);
     limit(RLIMIT_NPROC, 0);
 #ifdef IKV_SANITIZED
-    (void)memory_max; /* and terabytes of addresses */
+    (void)memory_max; /* sanitizers reserve terabytes of address space */
 #else
     limit(RLIMIT_AS, memory_max);
 #endif
@@ -95,24 +96,24 @@ static void confine(size_t memory_max) {
 }
 
 enum {
-    NODE = 0, /* the descriptor */
+    NODE = 0, /* descriptor of the connection to the node */
     TICK_MS = 50,
     SCRIPT_TICKS = LIMIT_SCRIPT_MS / TICK_MS,
     LUA_MEMORY = 64 << 20,
-    ANSWER_BYTES = 1 << 20 /* of several scripts */
+    ANSWER_BYTES = 1 << 20 /* a batch ends early once its results reach this size */
 };
 
-/* Of processor time, so that a busy machine ends no script early. */
+/* Ticks measure CPU time, so that scripts do not time out early on a busy machine. */
 static volatile sig_atomic_t ticks;
-static volatile sig_atomic_t script_ticks; /* since the present script began */
+static volatile sig_atomic_t script_ticks; /* since the current script began */
 static volatile sig_atomic_t script_number = -1;
 
-static struct buffer asked; /* the last row that was asked for */
+static struct buffer asked; /* the node's reply to the last request */
 
 /* ---- the connection ---- */
 
 static void leave(void) {
-    _exit(EXIT_SUCCESS); /* the node has gone */
+    _exit(EXIT_SUCCESS); /* the node closed the connection */
 }
 
 static void read_all(void *to, size_t size) {
@@ -182,7 +183,7 @@ static void admit(struct slice channel, uint64_t size_bytes, struct result *resu
 
 /* ---- limits ---- */
 
-/* A single call of a library can take minutes, so the process ends here and now. */
+/* Exits directly from the signal handler, because a single library call can run for minutes. */
 static void end_script(int number) {
     (void)number;
     if (script_number >= 0) {
@@ -277,7 +278,8 @@ static bool may_go_on(int began, const struct buffer *answer) {
     return ticks == began && answer->size < ANSWER_BYTES;
 }
 
-/* Ends early when the scripts so far took long, or did much: their clients wait. */
+/* Runs a batch. Stops early after a timer tick or ANSWER_BYTES of results, so that the replies of
+ * finished scripts are not delayed. */
 static void run_batch(struct stage *stage, struct interpreter *interpreter, struct reader *batch,
                       struct buffer *answer) {
     uint64_t time_ms = reader_u64(batch);
@@ -312,7 +314,7 @@ static void run_batch(struct stage *stage, struct interpreter *interpreter, stru
     mem_free(texts);
 }
 
-/* When memory runs out, this process is the one to go, and not the node. */
+/* Makes the OOM killer choose this process before the node. */
 static void offer_itself(void) {
     int file = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
     if (file >= 0) {
@@ -322,7 +324,7 @@ static void offer_itself(void) {
     }
 }
 
-/* Not what a rare batch took. */
+/* Releases the memory of an unusually large batch. */
 static void give_back(struct buffer *buffer) {
     if (buffer->capacity > 4 * ANSWER_BYTES) {
         buffer_free(buffer);

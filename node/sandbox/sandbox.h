@@ -1,5 +1,5 @@
-/* The process that runs scripts: a child of the node, which it serves over its standard input. It
- * has no files, no network and nothing that belongs to the node. */
+/* The child process that runs scripts. It communicates with the node through its standard input,
+ * and has no access to files, the network or the node's memory. */
 #pragma once
 
 /* Serves until the node closes the connection; returns the exit status. */

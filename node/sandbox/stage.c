@@ -11,9 +11,9 @@
 #include "protocol/resp.h"
 
 enum {
-    FORGET_KEYS = 16384,     /* a machine that has seen as many keys gives way to a new one ... */
-    FORGET_BYTES = 32 << 20, /* ... or holds as many bytes */
-    HELD_BYTES = 128 << 20   /* what the keys of a batch may take before commands are refused */
+    FORGET_KEYS = 16384,     /* the state machine is recreated after this many keys */
+    FORGET_BYTES = 32 << 20, /* or when it holds this many bytes */
+    HELD_BYTES = 128 << 20   /* commands fail once the loaded keys exceed this size */
 };
 
 /* Stands for the version of a key that a script has written, which is unknown until the script's
@@ -25,7 +25,7 @@ struct stage {
     void *ask_data;
     stage_admit admit;
     struct machine *machine;
-    uint64_t index; /* of the last entry */
+    uint64_t index; /* index of the last applied entry */
     uint64_t time_ms;
     struct machine_events events;
     struct sandbox_keys keys;
@@ -37,7 +37,7 @@ struct stage {
 
     struct session_host host;
     struct session *session;
-    struct list_node ops; /* submitted, not yet carried out */
+    struct list_node ops; /* submitted operations that have not run yet */
     struct buffer reply;
 };
 
@@ -100,7 +100,7 @@ static struct result read_machine(struct stage *stage, struct slice bytes) {
     return result;
 }
 
-/* ---- the front end ---- */
+/* ---- the session ---- */
 
 static void submit(void *data, struct op *op) {
     struct stage *stage = data;
@@ -151,8 +151,8 @@ static void run_verb(struct stage *stage, const struct verb *verb, const struct 
 
 /* ---- keys ---- */
 
-/* The machine has the key as the shard had it. What it had before, in another batch, goes: that may
- * be another project's. */
+/* Loads the shard's row into the state machine. This overwrites or deletes any value from an
+ * earlier batch, which may belong to another project. */
 static void place(struct stage *stage, struct sandbox_key *key) {
     const struct script_row *row = &key->row;
     struct slice args[] = {sandbox_key_name(key), row->value};
@@ -170,7 +170,7 @@ static void place(struct stage *stage, struct sandbox_key *key) {
         buffer_free(&bytes);
     }
     machine_set_version(stage->machine, command.project, args[0], row->version);
-    key->is_placed = true; /* or soon, if the script writes it */
+    key->is_placed = true; /* even if absent, since the script may write it */
     key->row.value = (struct slice){0};
     key->exists = row->exists;
     key->is_ready = true;
@@ -180,7 +180,7 @@ static void take_row(const struct stage *stage, struct sandbox_key *key,
                      const struct script_row *row) {
     key->is_known = true;
     key->row = *row;
-    /* Its time has come, and the next entry of the shard will remove it. */
+    /* Treat an expired key as absent, as the shard's next entry will. */
     if (row->exists && row->expires_at_ms > 0 && row->expires_at_ms <= stage->time_ms) {
         key->row = (struct script_row){0};
     }
@@ -199,7 +199,7 @@ static void touch(struct stage *stage, struct slice name) {
     sandbox_keys_touch(&stage->keys, key);
 }
 
-/* Where the table of commands says that keys stand. */
+/* Loads and records every key argument, at the positions given by the command table. */
 static void touch_all(struct stage *stage, const struct verb *verb, const struct slice *argv,
                       unsigned argc) {
     int last = verb->last_key < 0 ? (int)argc + verb->last_key : verb->last_key;
@@ -210,7 +210,7 @@ static void touch_all(struct stage *stage, const struct verb *verb, const struct
     }
 }
 
-/* What the command did to keys. */
+/* Records which keys the last command modified. */
 static void note_changes(struct stage *stage) {
     struct machine_event_cursor cursor = {0};
     struct machine_event event;
@@ -237,13 +237,13 @@ static struct slice refuse(struct stage *stage, const char *text) {
     return buffer_slice(&stage->reply);
 }
 
-/* Without keys these mean something here. */
+/* Returns true for the commands without keys that scripts may use. */
 static bool is_keyless(const struct verb *verb) {
     return strcmp(verb->name, "echo") == 0 || strcmp(verb->name, "ping") == 0 ||
            strcmp(verb->name, "select") == 0 || (verb->flags & VERB_NO_KEYSPACE) != 0;
 }
 
-/* These would see the few keys that are here, not those of the project. */
+/* Returns true for commands on the whole keyspace, which would see only the loaded keys here. */
 static bool walks(const struct verb *verb) {
     return verb->first_key == 0 && (verb->flags & VERB_QUEUED) != 0 && !is_keyless(verb);
 }
@@ -272,17 +272,17 @@ static struct slice publish(struct stage *stage, struct slice channel, struct sl
     return buffer_slice(&stage->reply);
 }
 
-/* Why a script may not give the command, NULL: it may. */
+/* Returns the error message if scripts may not run the command, or NULL if they may. */
 static const char *refusal_of(const struct stage *stage, const struct verb *leaf) {
     if (walks(leaf)) {
         return "Scripts cannot operate on the whole keyspace: this command is not allowed from "
                "script";
     }
-    /* What changes the connection would change the next script's. */
+    /* Scripts share one session, so they must not change its state. */
     if ((leaf->first_key == 0 && !is_keyless(leaf)) || (leaf->flags & VERB_CONTROL) != 0) {
         return "This Redis command is not allowed from script";
     }
-    if (leaf->handler == verb_atomic) { /* it tells versions, which the keys do not have yet */
+    if (leaf->handler == verb_atomic) { /* its reply needs versions that are not assigned yet */
         return "A script is already atomic: ATOMIC is not allowed from script";
     }
     if (stage->is_read_only && (leaf->flags & VERB_WRITE) != 0) {
@@ -343,7 +343,7 @@ struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned 
     return buffer_slice(&stage->reply);
 }
 
-/* ---- what a script did ---- */
+/* ---- a script's effects ---- */
 
 static void add_word(struct buffer *args, uint32_t *n_args, struct slice word) {
     buffer_put_bytes(args, word);
@@ -374,7 +374,8 @@ static void add_messages(const struct stage *stage, const struct command *script
     }
 }
 
-/* Those that a script before it wrote are as that one left them, or it does not take effect. */
+/* Adds a version check for each accessed key. A key written by an earlier script in the batch needs
+ * none, because this script takes effect only if that one does. */
 static uint64_t add_watches(struct stage *stage, struct buffer *args, uint32_t *n_args) {
     uint64_t n_watched = 0;
     for (struct sandbox_key *key = stage->keys.touched; key != NULL; key = key->next_touched) {
@@ -400,7 +401,7 @@ static struct script_row final_row(struct stage *stage, struct slice key, struct
     return script_row_next(&reader);
 }
 
-/* The key as the script left it, as one command. */
+/* Adds one command that produces the key's final state. */
 static void add_write(struct stage *stage, struct sandbox_key *key, const struct command *script,
                       struct buffer *args, uint32_t *n_args) {
     struct result result;
@@ -446,7 +447,7 @@ void stage_end_script(struct stage *stage, struct slice project, uint64_t token,
     buffer_free(&args);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void stage_begin_script(struct stage *stage, bool is_read_only) {
     stage->is_read_only = is_read_only;
@@ -466,7 +467,7 @@ void stage_forbid_writes(struct stage *stage) {
 }
 
 void stage_begin_batch(struct stage *stage, uint64_t time_ms, uint64_t max_value) {
-    /* Shards have clocks of their own. */
+    /* Time can go backwards between batches, because each shard has its own clock. */
     struct machine_state state = machine_state(stage->machine);
     if (time_ms < state.clock_ms || stage->keys.count > FORGET_KEYS ||
         state.used_bytes > FORGET_BYTES) {

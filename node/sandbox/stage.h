@@ -1,10 +1,10 @@
-/* The keys that scripts see: a state machine in memory that holds what the scripts of a batch asked
- * for, behind the front end that clients talk to. So a command means the same in a script as
- * elsewhere, to the word. Afterwards the stage tells what a script did, as a SCRIPT command that
- * watches what the script saw.
+/* The staging area in which scripts run their commands. It consists of an in-memory state machine
+ * with the batch's keys and an ordinary client session, so commands behave exactly as they do
+ * outside scripts. After each script, it encodes the writes as a SCRIPT command that also checks
+ * the versions of the keys that the script accessed.
  *
- * Scripts of a batch run one behind the other, and each sees what those before it did. Times are
- * cluster time in milliseconds. */
+ * The scripts of a batch run in order, and each sees the writes of earlier ones. Times are cluster
+ * time in milliseconds. */
 #pragma once
 
 #include "base/bytes.h"
@@ -13,8 +13,7 @@
 
 struct stage;
 
-/* Asks the shard for a key that nobody brought along. The value must stay valid until the next
- * call. */
+/* Fetches a key that was not sent with the batch. The value must stay valid until the next call. */
 typedef void (*stage_ask)(void *data, struct slice key, struct script_row *row);
 
 /* Asks the node for the result of a PUBLISH: see publish_admit(). */
@@ -22,20 +21,21 @@ typedef void (*stage_admit)(struct slice channel, uint64_t size_bytes, struct re
 
 struct stage *stage_new(stage_ask ask, stage_admit admit, void *data);
 
-/* Forgets all keys. */
+/* Starts a batch and invalidates all keys of the previous one. */
 void stage_begin_batch(struct stage *stage, uint64_t time_ms, uint64_t max_value);
-/* Key and value must stay valid until the batch ends. */
+/* Supplies a row that was sent with the batch. The key and value must stay valid until the batch
+ * ends. */
 void stage_bring(struct stage *stage, struct slice key, const struct script_row *row);
 
 void stage_begin_script(struct stage *stage, bool is_read_only);
 bool stage_is_read_only(const struct stage *stage);
-/* The script has said so itself. */
+/* Makes the current script read-only, for the `no-writes` shebang flag. */
 void stage_forbid_writes(struct stage *stage);
-/* Carries out a command of the script. The reply, in RESP for `version`, is valid until the next
+/* Executes a command for the script. The reply uses RESP `version` and is valid until the next
  * call. */
 struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned argc, int version);
-/* Whether stage_call() would carry out the command, however many arguments it has. False in
- * `known`: there is none of this name. */
+/* Returns true if stage_call() permits the command, ignoring its argument count. Sets *known to
+ * false if the command does not exist. */
 bool stage_allows(const struct stage *stage, const struct slice *argv, unsigned argc, bool *known);
 /* Appends the SCRIPT command, see node/machine/command.h. */
 void stage_end_script(struct stage *stage, struct slice project, uint64_t token, struct slice reply,

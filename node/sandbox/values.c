@@ -1,4 +1,4 @@
-/* What values are in Lua and in RESP: redis.io/docs/interact/programmability/lua-api. */
+/* Converts between Lua and RESP values; see redis.io/docs/interact/programmability/lua-api. */
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,7 +17,7 @@ void values_push_field(lua_State *lua, const char *field, struct slice text) {
 
 /* ---- from RESP ---- */
 
-/* A line without its end. */
+/* Consumes a line and returns it without the CRLF. */
 static struct slice take_line(struct reader *reply) {
     const uint8_t *end =
         reply->rest.size > 0 ? memchr(reply->rest.data, '\r', reply->rest.size) : NULL;
@@ -51,7 +51,7 @@ static void push_array(lua_State *lua, struct reader *reply, long long count, in
     }
 }
 
-/* Commands on keys answer nothing but these types. */
+/* Handles only the RESP types that key commands return. */
 void values_push(lua_State *lua, struct reader *reply, int version) {
     uint8_t type = reader_u8(reply);
     struct slice line = take_line(reply);
@@ -82,7 +82,7 @@ static struct slice string_at(lua_State *lua, int index) {
     return slice_make(text, size);
 }
 
-/* A line ends where it ends: line breaks in it become spaces. */
+/* Appends a one-line RESP value, replacing line breaks in `text` with spaces. */
 static void write_line(struct buffer *out, char type, struct slice text) {
     buffer_put_u8(out, (uint8_t)type);
     size_t start = out->size;
@@ -120,7 +120,7 @@ static void write_boolean(lua_State *lua, struct buffer *out, bool value, int ve
     }
 }
 
-/* Everything behind the first nil is left out. */
+/* The array ends at the first nil. */
 static void write_array(lua_State *lua, struct buffer *out, int version) {
     int count = 0;
     for (bool more = true; more; count += more) {
@@ -135,7 +135,7 @@ static void write_array(lua_State *lua, struct buffer *out, int version) {
     }
 }
 
-/* The table on top as a map, or its keys as a set. */
+/* Encodes the table on top of the stack as a map, or its keys as a set. */
 static void write_pairs(lua_State *lua, struct buffer *out, bool is_map, int version) {
     size_t count = 0;
     for (lua_pushnil(lua); lua_next(lua, -2) != 0; lua_pop(lua, 1)) {
@@ -168,7 +168,8 @@ static bool has_field(lua_State *lua, const char *name, int type) {
     return false;
 }
 
-/* The table on top has the fields `format` and `string`. */
+/* Encodes the table on top of the stack as a verbatim string. Returns false unless it has the
+ * fields `format` and `string`. */
 static bool write_verbatim(lua_State *lua, struct buffer *out, int version) {
     char head[NUMBER_TEXT];
     lua_pushliteral(lua, "format");
@@ -190,7 +191,7 @@ static bool write_verbatim(lua_State *lua, struct buffer *out, int version) {
     return true;
 }
 
-/* Tables of one field stand for what RESP has and Lua has not. */
+/* Tables with a special field represent the RESP types that Lua lacks. */
 static void write_table(lua_State *lua, struct buffer *out, int version) {
     int table = lua_gettop(lua);
     if (has_field(lua, "err", LUA_TSTRING)) {
@@ -217,13 +218,14 @@ static void write_table(lua_State *lua, struct buffer *out, int version) {
     }
 }
 
-/* Towards zero; what no integer can hold becomes the least one, as Redis has it on x86. */
+/* Truncates toward zero. Out-of-range values become INT64_MIN, as in Redis on x86. */
 static int64_t integer_of(lua_Number number) {
     const lua_Number end = 9223372036854775808.0;
     return number >= -end && number < end ? (int64_t)number : INT64_MIN;
 }
 
-/* The same text may stand in a table many times, which takes no memory there. */
+/* Lua's memory limit does not bound the reply, because a table can reference one string many
+ * times. */
 static void write_text(lua_State *lua, struct buffer *out) {
     struct slice text = string_at(lua, -1);
     if (out->size + text.size > LIMIT_ANSWER_SIZE) {

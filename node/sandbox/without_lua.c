@@ -1,4 +1,4 @@
-/* In the place of the other files where there is no Lua. */
+/* Replaces the sandbox in builds without Lua. */
 #include "node/sandbox/sandbox.h"
 
 #include <stdlib.h>

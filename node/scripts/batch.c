@@ -1,4 +1,5 @@
-/* What a sandbox is told, and what becomes of its answer. */
+/* Prepares the input of a script batch, and turns the sandbox's results into replies and a log
+ * entry. */
 #include <stdlib.h>
 
 #include "base/limits.h"
@@ -28,21 +29,22 @@ static void on_read(struct op *op, struct result *result) {
     line->n_reads--;
 }
 
-/* Clients that take no replies must not stop scripts: few of these reads are under way at a time.
- * Those for a client that is one of them wait. */
+/* Exempts these reads from backpressure, so that clients with unread replies cannot stall other
+ * clients' scripts. Few such reads run at a time. A read-only script inherits its own client's
+ * backpressure. */
 static bool is_modest(const struct op *op) {
     const struct line *line = op->data;
     const struct op *client = list_empty(&line->batch) ? NULL : first_of(line)->op;
     return client == NULL || client->is_modest == NULL || client->is_modest(client);
 }
 
-/* For the leader all that is committed, since a text that somebody was told of must be there; or as
- * the client wants it. */
+/* On the leader, the read must see all committed entries, so that it finds every source whose
+ * storage was acknowledged. A read-only script uses its client's read consistency. */
 static void submit_read(struct line *line, struct op *op, const struct command *command,
                         const struct slice *args, uint32_t n_args) {
     const struct run *run = first_of(line);
     *op = (struct op){.shard = line->shard,
-                      .stays = run->op == NULL, /* behind a split its origin sends it on */
+                      .stays = run->op == NULL, /* after a split, the gateway reroutes the script */
                       .level = READ_SESSION,
                       .min_index = router_committed(line->scripts->options.router, line->shard),
                       .is_modest = is_modest,
@@ -69,14 +71,15 @@ static void add_keys(struct slice **keys, uint32_t *n, uint32_t *capacity, struc
     for (uint32_t i = 0; i < count; i++) {
         struct slice key = reader_bytes(&reader);
         if (key.size == 0 || key.size > LIMIT_KEY_SIZE) {
-            continue; /* a command with it will be refused */
+            continue; /* any command on this invalid key fails anyway */
         }
         ARRAY_GROW(*keys, *n, *capacity, 64);
         (*keys)[(*n)++] = key;
     }
 }
 
-/* All keys that the batch names, each once; what is too many for one command is asked for later. */
+/* Collects the batch's distinct keys. Keys beyond the argument limit of one command are fetched on
+ * demand. */
 static void gather_keys(struct line *line) {
     struct slice *keys = NULL;
     uint32_t capacity = 0;
@@ -142,7 +145,7 @@ static void put_nested(struct slice *arg, struct buffer *bytes, const struct com
     *arg = buffer_slice(bytes);
 }
 
-/* The texts, and how much room all that are kept take. */
+/* Reads the batch's sources and the total size of the project's stored sources. */
 static void read_texts(struct line *line) {
     struct buffer name = project_of_scripts(line_name(line));
     struct slice *shas = mem_zalloc(line->n_texts, sizeof shas[0]);
@@ -174,9 +177,9 @@ void batch_read(struct line *line) {
 
 /* ---- the batch for a sandbox ---- */
 
-/* What scripts take for the present. Other reads see a key until an entry has advanced the
- * shard's clock past its expiry, and so do read-only scripts. The effects of other scripts are
- * such an entry. */
+/* Returns the current time for the batch. Ordinary reads see a key until an entry advances the
+ * shard's clock past its expiry, so read-only scripts get a time before the expiry of every row
+ * that was read. Other scripts advance the clock with their own entry. */
 static uint64_t time_of(const struct line *line) {
     uint64_t time_ms = router_time_ms(line->scripts->options.router, line->shard);
     uint32_t n = line->is_reads && line->rows_read.kind == RESULT_ARRAY ? line->n_keys : 0;
@@ -203,7 +206,7 @@ static void put_rows(const struct line *line, struct buffer *frame) {
     }
 }
 
-/* What the shard has of the texts, and how much room all take that it has. */
+/* Extracts the stored sources and their total size from the result of read_texts(). */
 static void note_stored(struct line *line) {
     struct reader results = reader_make(buffer_slice(&line->texts_read.data));
     (void)reader_u32(&results);
@@ -222,7 +225,7 @@ static void note_stored(struct line *line) {
     line->texts_used = bytes_get_u64(usage.data.data + sizeof(uint64_t));
 }
 
-/* Of those that may not write this node may know more than the shard. */
+/* Looks up the missing sources of read-only scripts in this node's cache. */
 static void note_recent(const struct line *line) {
     for (uint32_t i = 0; i < line->n_texts && line->is_reads; i++) {
         struct batch_text *text = &line->batch_texts[i];
@@ -239,7 +242,8 @@ static void put_texts(const struct line *line, struct buffer *frame) {
     }
 }
 
-/* Of one script. New texts, which a batch has about SCRIPTS_BATCH_BYTES of, go into its entry. */
+/* The size limit for one script's effects. It leaves space in the entry for about
+ * SCRIPTS_BATCH_BYTES of new sources. */
 enum { EFFECTS_MAX = LIMIT_ENTRY_SIZE - 2 * SCRIPTS_BATCH_BYTES };
 
 struct effects {
@@ -268,9 +272,9 @@ static enum added add_effects(struct line *line, struct run *run, struct slice b
     return ADDED;
 }
 
-/* A reply that concerns no key can be given at once, unless it is for a token: whether that allows
- * scripts is seen when an entry is applied. Behind one with effects it may tell of those, which the
- * log has yet to take. */
+/* Returns true if a script that accessed no key can be answered without a log entry. A token's
+ * permission is checked only when an entry is applied. The caller must also check that no earlier
+ * script in the batch has effects, because the reply could reveal them before they commit. */
 static bool may_answer(const struct run *run) {
     return run->op != NULL || run->command.token == COMMAND_TOKEN_OPEN;
 }
@@ -289,7 +293,8 @@ static void encode_reply(const struct run *run, struct slice reply, struct buffe
     command_encode(out, &command, args, 2);
 }
 
-/* Those whose text nobody knows. Where an entry has to tell them, the others wait for it. */
+/* Replies NOSCRIPT to calls with an unknown source. If any of those replies needs a log entry, the
+ * other scripts are requeued. */
 static void answer_unknown(struct line *line) {
     struct effects effects = {{0}, 0};
     struct list_node known;
@@ -340,7 +345,7 @@ void batch_refuse(struct line *line, const struct result *why) {
     }
 }
 
-/* Together the values of their keys may be too large, and not those of each. */
+/* A failed read may only mean that the combined values of several scripts are too large. */
 static bool must_part(const struct line *line) {
     return line->rows_read.kind == RESULT_ERROR && line->batch.next != line->batch.prev;
 }
@@ -372,12 +377,13 @@ bool batch_write(struct line *line, struct buffer *frame) {
     return true;
 }
 
-/* ---- questions ---- */
+/* ---- requests from the sandbox ---- */
 
 void batch_ask(struct line *line, struct slice key) {
     struct run *run = first_of(line);
     struct command command = {.kind = COMMAND_ROWS, .project = line_name(line)};
-    /* It cannot be told which of the batch asks; where it matters, there is only one. */
+    /* The request does not identify its script. That matters only for read-only scripts, which run
+     * alone. */
     buffer_put_bytes(&run->asked, key);
     run->n_asked++;
     run->asks_anew = true;
@@ -400,9 +406,10 @@ bool batch_answer(struct line *line, struct buffer *frame) {
     return true;
 }
 
-/* ---- what the scripts did ---- */
+/* ---- results ---- */
 
-/* Whether that is a SCRIPT command of this very script. A sandbox is not trusted. */
+/* Stores a script's result. The sandbox is untrusted, so this returns false unless `bytes` is a
+ * SCRIPT command with the run's own project and token. */
 static bool note_effects(struct run *run, struct slice bytes) {
     struct command command;
     if (command_decode(bytes, &command, NULL) != ERROR_NONE || command.kind != COMMAND_SCRIPT ||
@@ -427,7 +434,7 @@ static void note_text(struct line *line, const struct run *run) {
     }
 }
 
-/* Of a script that may not write, which runs alone. */
+/* Caches the source of a read-only script, which is alone in its batch. */
 static void keep_recent(const struct line *line) {
     const struct script_call *call = &first_of(line)->call;
     const struct batch_text *text = find_text(line, call->sha);
@@ -453,7 +460,8 @@ static void add_to_entry(struct buffer *batch, const struct command *command,
     buffer_free(&bytes);
 }
 
-/* The same entry keeps the new texts. When they do not fit, it forgets the others. */
+/* Adds commands that store the new sources. If they exceed the limit, all older sources are cleared
+ * first. */
 static void keep_texts(const struct line *line, struct buffer *batch) {
     struct buffer name = project_of_scripts(line_name(line));
     struct command clear = {.kind = COMMAND_CLEAR, .project = buffer_slice(&name)};
@@ -475,8 +483,8 @@ static void keep_texts(const struct line *line, struct buffer *batch) {
     buffer_free(&name);
 }
 
-/* One that may not write is answered with what it saw, unless that was read at several moments:
- * then it stays in the batch and runs again, with all of it read in one go. */
+/* Replies to a read-only script. If it fetched undeclared keys, its reads were not atomic, so it
+ * stays in the batch and runs again with all keys read at once. */
 static void take_read(struct line *line, struct run *run) {
     if (!run->asks_anew) {
         answer(line, run, run->reply);
@@ -487,7 +495,7 @@ static void take_read(struct line *line, struct run *run) {
     }
 }
 
-/* The first pass: which texts are Lua, and whether the sandbox makes sense. */
+/* Validates the sandbox's results and marks the sources that compiled. */
 static bool check_all(struct line *line, struct reader done, uint32_t count) {
     struct list_node *at = line->batch.next;
     for (uint32_t i = 0; i < count; i++, at = at->next) {
@@ -513,7 +521,8 @@ bool batch_take(struct line *line, struct slice bytes) {
     bool keeps = !line->is_reads && has_new_text(line);
     struct effects effects = {{0}, 0};
     struct list_node *at = line->batch.next;
-    enum added added = ADDED; /* those behind one that was not saw what that one did */
+    /* Stop at the first script that is not added, since later ones saw its writes. */
+    enum added added = ADDED;
     for (uint32_t i = 0; i < count && added == ADDED; i++) {
         struct run *run = LIST_ENTRY(at, struct run, link);
         struct list_node *next = at->next;
@@ -526,7 +535,7 @@ bool batch_take(struct line *line, struct slice bytes) {
         }
         at = added == FULL ? at : next;
     }
-    run_again(line, at); /* what the sandbox did not come to, or what does not fit */
+    run_again(line, at); /* scripts that did not run or did not fit */
     if (keeps && effects.count > 0) {
         keep_texts(line, &effects.batch);
     }

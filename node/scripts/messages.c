@@ -34,7 +34,7 @@ void script_call_encode(struct buffer *out, uint8_t flags, struct slice sha, str
     put_words(out, args, n_args);
 }
 
-/* The bytes of a number of words, which are walked here. */
+/* Reads a count and that many length-prefixed strings. Returns the strings in encoded form. */
 static struct slice take_words(struct reader *reader, uint32_t *n) {
     *n = reader_u32(reader);
     const uint8_t *start = reader->rest.data;

@@ -1,24 +1,27 @@
-/* A script on its way: from a client to the shard's leader, and from there to the process that runs
- * it. Pure: encoding only.
+/* The encoding of script calls, and the protocol between a node and its sandbox processes. "u32+"
+ * means a byte string preceded by its u32 length.
  *
- *   CALL     u8 flags, 40 bytes SHA-1 of the text in hexadecimal, u32+ text (for flag TEXT, else
- * the shard has it), u32 number of keys, u32+ each, u32 number of arguments, u32+ each
+ * A CALL is the argument of an EVAL command (protocol/commands.h):
  *
- * It is the argument of an EVAL command, see protocol/commands.h. Between the node and the process
- * that runs scripts there are frames, each after its size (u32):
+ *   CALL     u8 flags, the source's SHA-1 as 40 hex digits, u32+ source (empty without
+ *            SCRIPT_CALL_TEXT), u32 key count, u32+ each, u32 argument count, u32+ each
  *
- *   BATCH    u64 cluster time, u64 max_value, u32+ project, u32 number of rows, each u32+ key and a
- *            ROW, u32 number of texts, each 40 bytes SHA-1 and u32+ text, u32 number of scripts,
- *            each u64 token, u32 number of its text, u32+ CALL without a text
+ * Each frame of the sandbox protocol starts with its u32 size. The node sends:
+ *
+ *   BATCH    u64 cluster time, u64 max_value, u32+ project,
+ *            u32 row count, each with u32+ key and a ROW,
+ *            u32 source count, each with 40 bytes SHA-1 and u32+ source,
+ *            u32 script count, each with u64 token, u32 source index and u32+ CALL without source
  *   ROW      u8 whether it exists, u32+ value, u64 version, u64 expiry
  *
- * and back:
+ * The sandbox sends:
  *
- *   u8 'r'                             once: it is ready for batches
- *   u8 'a', u32+ key                   asks for a row, which is the next frame
- *   u8 'p', u32+ channel, u64 size     asks for the result of a PUBLISH, which is the next frame
- *   u8 'd', u32 count, u32+ each       what the first scripts did: SCRIPT commands
- *   u8 'k', u32 number                 that script took too long; the process has ended */
+ *   u8 'r'                             ready for batches; sent once
+ *   u8 'a', u32+ key                   requests a ROW
+ *   u8 'p', u32+ channel, u64 size     requests the result of a PUBLISH
+ *   u8 'd', u32 count, u32+ each       the effects of the first `count` scripts, as SCRIPT commands
+ *   u8 'k', u32 index                  this script timed out or was killed, and the process exits
+ */
 #pragma once
 
 #include "base/bytes.h"
@@ -26,11 +29,11 @@
 enum { SCRIPT_SHA_SIZE = 40 };
 
 enum script_call_flags {
-    SCRIPT_CALL_READS = 1, /* it may not write */
-    SCRIPT_CALL_RESP3 = 2, /* its client speaks that */
-    SCRIPT_CALL_LOAD = 4,  /* only checks the text and keeps it; answers its SHA-1 */
-    SCRIPT_CALL_KILL = 8,  /* no script: ends the one of the project that runs */
-    SCRIPT_CALL_TEXT = 16, /* with its text */
+    SCRIPT_CALL_READS = 1, /* the script is read-only */
+    SCRIPT_CALL_RESP3 = 2, /* the client uses RESP3 */
+    SCRIPT_CALL_LOAD = 4,  /* only compiles and stores the source; returns its SHA-1 */
+    SCRIPT_CALL_KILL = 8,  /* SCRIPT KILL: stops the project's running script */
+    SCRIPT_CALL_TEXT = 16, /* the call includes the source */
     SCRIPT_CALL_FLAGS = 31
 };
 
@@ -50,9 +53,9 @@ void script_hash(struct slice text, char sha[SCRIPT_SHA_SIZE]);
 void script_call_encode(struct buffer *out, uint8_t flags, struct slice sha, struct slice text,
                         const struct slice *keys, uint32_t n_keys, const struct slice *args,
                         uint32_t n_args);
-/* False when it is malformed. Slices point into `bytes`. */
+/* Returns false if the call is malformed. The decoded slices point into `bytes`. */
 bool script_call_decode(struct slice bytes, struct script_call *call);
-/* Appends the call again, without its text. */
+/* Appends the encoded call without its source. */
 void script_call_copy(struct buffer *out, const struct script_call *call);
 
 struct script_row {
@@ -64,10 +67,11 @@ struct script_row {
 
 void script_row_encode(struct buffer *out, const struct script_row *row);
 struct script_row script_row_read(struct reader *reader);
-/* The next of those that COMMAND_ROWS answers. */
+/* Reads the next row from a COMMAND_ROWS result. */
 struct script_row script_row_next(struct reader *rows);
 
-/* Frames: `out` is empty before, and holds a whole one after the end. */
+/* Begin a frame in the empty buffer `out`, and fill in its size after the body has been
+ * appended. */
 void script_frame_begin(struct buffer *out);
 void script_frame_end(struct buffer *out);
 

@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "node/scripts/messages.h"
 
-/* Each text has its place; a second one there takes it over. */
+/* The cache is direct-mapped: a hash collision evicts the older source. */
 enum { PLACES = 1024 };
 
 struct recent_text {

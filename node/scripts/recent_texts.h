@@ -1,6 +1,6 @@
-/* Texts that scripts which may not write came with, so that EVALSHA_RO finds them at the node that
- * EVAL_RO was sent to, as clients expect: what reads leaves nothing in the log. The oldest are
- * forgotten, and clients send them again when they hear NOSCRIPT. Pure. Threads: loop thread. */
+/* A node-local cache of the sources of read-only scripts. EVAL_RO writes nothing to the log, but
+ * clients expect a later EVALSHA_RO on the same node to find the script. The oldest sources are
+ * evicted first, and clients resend them after NOSCRIPT. Event loop only. */
 #pragma once
 
 #include <stdbool.h>
@@ -9,13 +9,13 @@
 
 struct recent_texts;
 
-/* `bytes` are of all texts together. */
+/* `bytes` limits the total size of the cache. */
 struct recent_texts *recent_texts_new(size_t bytes);
 void recent_texts_free(struct recent_texts *texts);
 
-/* Copies them. `sha` has SCRIPT_SHA_SIZE bytes. */
+/* Adds a copy of the source. `sha` has SCRIPT_SHA_SIZE bytes. */
 void recent_texts_keep(struct recent_texts *texts, struct slice project, struct slice sha,
                        struct slice text);
-/* False when it is not known. The text is valid until another one is kept. */
+/* Returns false on a cache miss. *text is valid until the next recent_texts_keep(). */
 bool recent_texts_find(const struct recent_texts *texts, struct slice project, struct slice sha,
                        struct slice *text);

@@ -14,9 +14,9 @@ enum {
     SANDBOXES = 4,
     AFFINITY_NONE = UINT32_MAX,
     READ_SIZE = 64 * 1024,
-    KEPT_SIZE = 1024 * 1024, /* of the buffer for answers, between them */
-    FRAME_MAX = 256 << 20,   /* more than any script can do */
-    WORDS_MAX = 8,           /* of the command that starts this program again */
+    KEPT_SIZE = 1024 * 1024, /* an empty input buffer above this size is freed */
+    FRAME_MAX = 256 << 20,   /* larger than any valid result */
+    WORDS_MAX = 8,           /* arguments in the sandbox's command line */
     CMDLINE_MAX = 16 * 1024
 };
 
@@ -24,11 +24,11 @@ struct sandbox {
     struct sandboxes *all;
     uv_process_t process;
     uv_pipe_t pipe;
-    unsigned open_handles; /* of these two; 0: it does not run */
+    unsigned open_handles; /* counts `process` and `pipe`; 0 if not running */
     bool is_closing;
     bool is_ready;
-    bool is_ending; /* it was killed */
-    void *work;     /* NULL: it is free */
+    bool is_ending; /* SIGKILL was sent */
+    void *work;     /* the current batch, or NULL if idle */
     unsigned affinity;
     struct buffer input;
 };
@@ -49,8 +49,8 @@ struct sandboxes {
 
 static char *program[WORDS_MAX + 1];
 
-/* What the package for Node.js carries is started by a loader of its own, whose words stand before
- * the program's: they are used again. */
+/* The binary in the Node.js package is started through its own dynamic loader. The loader's
+ * arguments precede argv in /proc/self/cmdline, and are reused to start sandboxes. */
 void sandboxes_note_program(int argc, char **argv) {
     static char words[CMDLINE_MAX];
     static char self[] = "/proc/self/exe";
@@ -97,7 +97,7 @@ bool sandboxes_take(struct sandboxes *all, struct sandbox_event *event) {
     return true;
 }
 
-/* ---- life of a process ---- */
+/* ---- process lifecycle ---- */
 
 static void free_when_closed(struct sandboxes *all) {
     for (unsigned i = 0; i < SANDBOXES; i++) {
@@ -133,7 +133,7 @@ static void close_sandbox(struct sandbox *sandbox) {
     }
 }
 
-/* What it had said before comes first. */
+/* The exit event is queued after the frames already received from the process. */
 static void on_exit_of(uv_process_t *process, int64_t status, int number) {
     (void)status;
     (void)number;
@@ -173,7 +173,7 @@ static void take_frames(struct sandbox *sandbox) {
     }
     buffer_consume(input, at);
     if (input->size == 0 && input->capacity > KEPT_SIZE) {
-        buffer_free(input); /* what a large answer took */
+        buffer_free(input);
     }
 }
 
@@ -192,7 +192,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *space) {
         sandbox->input.size += (size_t)n;
         take_frames(sandbox);
     } else if (n < 0) {
-        (void)uv_read_stop(stream); /* its end is told by on_exit_of() */
+        (void)uv_read_stop(stream); /* on_exit_of() reports the failure */
     }
 }
 
@@ -221,7 +221,7 @@ static bool start(struct sandboxes *all, struct sandbox *sandbox) {
         return false;
     }
     (void)uv_read_start((uv_stream_t *)&sandbox->pipe, on_alloc, on_read);
-    /* A node that stops need not wait for them. */
+    /* Sandboxes must not keep the event loop alive at shutdown. */
     uv_unref((uv_handle_t *)&sandbox->process);
     uv_unref((uv_handle_t *)&sandbox->pipe);
     return true;
@@ -248,7 +248,7 @@ struct message {
 
 static void on_written(uv_write_t *request, int status) {
     struct message *message = request->data;
-    (void)status; /* its end is told by on_exit_of() */
+    (void)status; /* on_exit_of() reports a failure */
     buffer_free(&message->frame);
     mem_free(message);
 }
@@ -264,7 +264,8 @@ static void send_frame(struct sandbox *sandbox, struct buffer *frame) {
     }
 }
 
-/* Each shard has a time of its own, which takes a sandbox a moment to get used to. */
+/* Prefers the sandbox that last served this shard. Each shard has its own clock, and a sandbox must
+ * rebuild its state machine when time goes backwards. */
 static struct sandbox *choose(struct sandboxes *all, unsigned affinity) {
     struct sandbox *best = NULL;
     unsigned best_rank = 0;

@@ -1,4 +1,4 @@
-/* Which scripts run when, and what becomes of them. */
+/* Queues, schedules, retries and times out scripts. */
 #include "node/scripts/scripts.h"
 
 #include <stdio.h>
@@ -13,7 +13,7 @@ static uint64_t now(const struct scripts *scripts) {
     return scripts->options.now_ms(scripts->options.data);
 }
 
-/* ---- lines ---- */
+/* ---- lanes ---- */
 
 static struct list_node *lines_beside(struct scripts *scripts, struct slice project,
                                       bool is_reads) {
@@ -81,7 +81,8 @@ static void free_line(struct line *line) {
     mem_free(line);
 }
 
-/* In LINE_WAITS its turn comes behind those of the others; without scripts it goes then. */
+/* A lane that enters LINE_WAITS moves to the back of the queue, where start_lines() frees it if it
+ * is empty. */
 static void set_state(struct line *line, enum line_state state) {
     struct scripts *scripts = line->scripts;
     scripts->n_reading -= line->state == LINE_READS || line->state == LINE_HOLDS ? 1 : 0;
@@ -92,8 +93,8 @@ static void set_state(struct line *line, enum line_state state) {
 
 /* ---- scripts ---- */
 
-/* The others of its batch may have the same text, and the rows were read for all: so what a batch
- * began with stays until its end. */
+/* A run that belongs to a batch stays allocated until the batch ends, because the batch's shared
+ * sources and keys point into it. */
 static void free_run(struct line *line, struct run *run) {
     uint64_t bytes = SCRIPTS_CALL_BYTES + run->script.command.size;
     line->bytes -= bytes;
@@ -136,7 +137,8 @@ static bool kill_running(struct line *line) {
     return true;
 }
 
-/* SCRIPT KILL: ends the project's script that runs here, or one that may not write. */
+/* Handles SCRIPT KILL. Stops the project's running script on this node, preferring one that may
+ * write over a read-only one. */
 static void answer_kill(struct line *line, struct run *run) {
     struct result result = {.kind = RESULT_REPLY};
     bool is_told = kill_running(find_line(line->scripts, line->shard, line_name(line), false)) ||
@@ -164,7 +166,7 @@ static void add_run(struct line *line, struct run *run) {
     }
 }
 
-/* What clients submit was encoded by a node, so only a damaged one sends anything else. */
+/* The gateway node encodes the command, so decoding fails only if that node is faulty. */
 static bool decode_run(struct run *run, struct slice command) {
     if (command_decode(command, &run->command, NULL) != ERROR_NONE) {
         return false;
@@ -208,7 +210,8 @@ void scripts_submit(struct scripts *scripts, struct op *op) {
 
 /* ---- batches ---- */
 
-/* Keys that others write all the time would change before each try is done. */
+/* Briefly blocks the shard's other writes. Otherwise a script on frequently written keys could
+ * conflict on every attempt. */
 static void hold_others(struct line *line, unsigned times) {
     uint64_t ms = SCRIPTS_HOLD_MS * (uint64_t)(times + 1);
     ms = ms < SCRIPTS_HOLD_MAX_MS ? ms : SCRIPTS_HOLD_MAX_MS;
@@ -272,7 +275,7 @@ static void end_batch(struct line *line) {
     set_state(line, LINE_WAITS);
 }
 
-/* Whether the batch has a script that is wanted, or one that is not. */
+/* Returns true if is_wanted() equals `wanted` for any script in the batch. */
 static bool has_one(const struct line *line, bool wanted) {
     LIST_EACH(struct run, run, &line->batch, link) {
         if (is_wanted(line, run) == wanted) {
@@ -282,7 +285,7 @@ static bool has_one(const struct line *line, bool wanted) {
     return false;
 }
 
-/* Nobody waits for these, or they are sent again. */
+/* Drops scripts that were abandoned or that their gateway will resend. */
 static void drop_unwanted(struct line *line, struct list_node *runs) {
     LIST_EACH_SAFE(struct run, run, runs, link) {
         if (!is_wanted(line, run)) {
@@ -296,7 +299,7 @@ static void propose(struct line *line) {
     struct router *router = scripts->options.router;
     if (has_one(line, false)) {
         drop_unwanted(line, &line->batch);
-        end_batch(line); /* what they did may stand on what is not proposed */
+        end_batch(line); /* the other effects may depend on the dropped scripts */
         return;
     }
     struct result refusal = {0};
@@ -314,8 +317,9 @@ static void propose(struct line *line) {
     }
 }
 
-/* The entry is applied: the router has answered all but those that were lost. Or it is nobody's
- * concern any more, as when this node leads no longer: then it may never come. */
+/* Ends a proposed batch and retries the scripts that had a conflict; the router has answered the
+ * others. Called when the entry is applied, or when no script is wanted any more, since after a
+ * leader change the entry may never be applied. */
 static void settle(struct line *line) {
     LIST_EACH_SAFE(struct run, run, &line->batch, link) {
         if (!run->is_lost || !is_wanted(line, run)) {
@@ -363,14 +367,16 @@ static void answer_question(struct line *line) {
     }
 }
 
-/* One that was told to end and did not is ended, and so is one that does not even begin. */
+/* Sends SIGTERM at the first timeout. Sends SIGKILL at the second, or if the process never became
+ * ready. */
 static void end_slow(struct line *line) {
     sandboxes_kill(line->scripts->options.sandboxes, line, line->is_told || !line->has_begun);
     line->is_told = true;
     line->until_ms = now(line->scripts) + LIMIT_SCRIPT_WALL_MS;
 }
 
-/* The time counts from when the sandbox is ready: starting one takes long on a busy machine. */
+/* The time limit starts when the sandbox is ready, because starting a process can be slow on a busy
+ * machine. */
 static void watch_running(struct line *line) {
     uint64_t now_ms = now(line->scripts);
     if (!line->has_begun && sandboxes_has_begun(line->scripts->options.sandboxes, line)) {
@@ -378,7 +384,7 @@ static void watch_running(struct line *line) {
         line->until_ms = now_ms + LIMIT_SCRIPT_WALL_MS;
     }
     if (now_ms > line->until_ms) {
-        end_slow(line); /* before its question: there may always be another */
+        end_slow(line); /* checked first, since a script can request keys forever */
     } else if (line->is_asked) {
         answer_question(line);
     }
@@ -396,7 +402,7 @@ static void advance(struct line *line) {
             batch_read(line);
         }
     } else if (line->state == LINE_READS) {
-        /* One that was free may have been ended since, for talking nonsense. */
+        /* The reserved sandbox may since have been killed for a protocol error. */
         if (sandboxes_free(scripts->options.sandboxes) > 0) {
             start_sandbox(line);
         }
@@ -414,9 +420,10 @@ static void advance(struct line *line) {
     }
 }
 
-/* ---- what sandboxes say ---- */
+/* ---- sandbox events ---- */
 
-/* Of a batch that had no effect one script is to blame: the others run again. */
+/* Fails the killed script at position `number`. The batch had no effect, and its other scripts are
+ * retried. */
 static void blame(struct line *line, uint32_t number) {
     char text[ERROR_MESSAGE_SIZE];
     struct list_node *at = line->batch.next;
@@ -439,7 +446,8 @@ static void blame(struct line *line, uint32_t number) {
     run_refuse(line, LIST_ENTRY(at, struct run, link), ERROR_GENERIC, text);
 }
 
-/* One alone is to blame; of several, each has to show that it is not. */
+/* Fails the script if it was alone in its batch. Otherwise retries the scripts individually to find
+ * the cause. */
 static void on_died(struct line *line, const char *text) {
     if (line->batch.next->next == &line->batch) {
         line->not_before_ms = now(line->scripts) + LIMIT_SCRIPT_MS;
@@ -454,7 +462,8 @@ static void refuse_batch(struct line *line, const char *text) {
     }
 }
 
-/* False: not now, or for no key. A sandbox is not trusted. */
+/* Returns false if the key is invalid or another request is outstanding. The sandbox is
+ * untrusted. */
 static bool take_question(struct line *line, struct slice key) {
     if (line->is_asked || key.size == 0 || key.size > LIMIT_KEY_SIZE) {
         return false;
@@ -525,9 +534,9 @@ static void take_event(struct scripts *scripts, struct sandbox_event *event) {
     set_state(line, LINE_ENDS);
 }
 
-/* ---- turns ---- */
+/* ---- scheduling ---- */
 
-/* Nodes of the release before cannot read what is asked for. */
+/* Scripts need a feature level at which every node understands their commands. */
 static bool knows_scripts(const struct line *line) {
     return router_has_scripts(line->scripts->options.router, line->shard);
 }
@@ -549,7 +558,7 @@ static void refuse_late(struct line *line, uint64_t now_ms) {
     }
 }
 
-/* Each line has a batch in its turn. */
+/* Starts a batch for each waiting lane in queue order, while sandboxes are available. */
 static void start_lines(struct scripts *scripts) {
     uint64_t now_ms = now(scripts);
     unsigned free = sandboxes_free(scripts->options.sandboxes);
@@ -596,7 +605,7 @@ void scripts_run(struct scripts *scripts) {
     start_lines(scripts);
 }
 
-/* ---- life ---- */
+/* ---- creation and shutdown ---- */
 
 struct scripts *scripts_new(const struct scripts_options *options) {
     struct scripts *scripts = mem_zalloc(1, sizeof *scripts);
@@ -613,7 +622,7 @@ struct scripts *scripts_new(const struct scripts_options *options) {
 
 static const char closing[] = "this node is shutting down";
 
-/* Their origins hear of the others' end from the router. */
+/* Fails read-only scripts. The router notifies the gateways of the other scripts. */
 static void close_line(struct line *line) {
     run_again(line, line->batch.next);
     LIST_DRAIN(struct run, run, &line->waiting, link) {
@@ -626,7 +635,7 @@ static void close_line(struct line *line) {
     free_line(line);
 }
 
-/* Has no line yet. */
+/* Fails a read-only script that has not been added to a lane yet. */
 static void close_submitted(struct run *run) {
     struct result result = {0};
     result_set_error(&result, ERROR_NOLEADER, closing);

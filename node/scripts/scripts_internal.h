@@ -1,5 +1,4 @@
-/* Shared by the files of this room only: scripts.c (who runs when), batch.c (what a sandbox is told
- * and what it answers). */
+/* Declarations shared by scripts.c (scheduling) and batch.c (a batch's input and results). */
 #pragma once
 
 #include "node/scripts/messages.h"
@@ -7,114 +6,115 @@
 #include "node/scripts/scripts.h"
 
 enum {
-    SCRIPTS_BATCH = 256,           /* scripts that run in one go */
-    SCRIPTS_BATCH_BYTES = 1 << 20, /* of their calls, and of what they did; or a single one */
-    SCRIPTS_WAIT_MS = 3000,        /* without having had an effect, before it is refused */
-    SCRIPTS_PATIENCE = 2, /* times that a script is lost before other writes wait for it ... */
-    SCRIPTS_HOLD_MS = 20, /* ... so long, and longer the next time, up to ... */
+    SCRIPTS_BATCH = 256, /* maximum scripts per batch */
+    /* Limit on a batch's calls, and on its effects; a single script may exceed it. */
+    SCRIPTS_BATCH_BYTES = 1 << 20,
+    SCRIPTS_WAIT_MS = 3000, /* time for queuing and retries before a script fails */
+    SCRIPTS_PATIENCE = 2,   /* conflicts after which a script blocks other writes */
+    SCRIPTS_HOLD_MS = 20,   /* blocking time, which grows by this much per retry */
     SCRIPTS_HOLD_MAX_MS = 100,
-    SCRIPTS_READ_TRIES = 8, /* of one that may not write, until nothing more is asked for */
-    SCRIPTS_LINES = 1024    /* lists of lines, by project */
+    SCRIPTS_READ_TRIES = 8, /* attempts to discover all keys of a read-only script */
+    SCRIPTS_LINES = 1024    /* buckets in the hash table of lanes */
 };
-/* Calls that wait, of all projects together: each has a fair share. */
+/* The memory limit for queued calls. Each project gets a fair share. */
 #define SCRIPTS_WAITING_BYTES ((uint64_t)64 << 20)
-/* Counts for each call besides its size. */
+/* The overhead charged for each queued call. */
 #define SCRIPTS_CALL_BYTES 1024
-/* Of those that may not write, at this node. */
+/* The size of this node's source cache for read-only scripts. */
 #define SCRIPTS_RECENT_BYTES ((size_t)4 << 20)
 
-/* The text of a script. */
+/* The source of a script in a batch. */
 struct batch_text {
     struct slice sha;
     struct slice text;
     bool is_known;
-    bool is_stored; /* the shard has it */
-    bool is_good;   /* it is Lua */
+    bool is_stored; /* already stored in the shard */
+    bool is_good;   /* compiled successfully */
 };
 
 /* One call of a script. */
 struct run {
     struct list_node link;
-    struct router_script script; /* with its command */
-    struct op *op;               /* of one that may not write, else NULL */
+    struct router_script script; /* owns the command of a script that may write */
+    struct op *op;               /* NULL unless the script is read-only */
     struct command command;      /* points into script.command or the op's */
     struct script_call call;
     uint64_t since_ms;
-    struct buffer asked; /* keys that it asked for besides those that it named: u32+ each */
+    struct buffer asked; /* undeclared keys that it accessed, each with a u32 length */
     uint32_t n_asked;
     unsigned tries;
-    bool asks_anew; /* in the present try */
-    bool is_lost;   /* it was applied, and had no effect */
-    bool is_taken;  /* a batch has begun with it */
+    bool asks_anew; /* this attempt accessed a new undeclared key */
+    bool is_lost;   /* a version check failed when its entry was applied */
+    bool is_taken;  /* has been part of a batch */
 
-    /* What a sandbox says that it did, while batch_take() looks at that. */
+    /* The sandbox's result, valid only during batch_take(). */
     struct slice effects; /* a SCRIPT command */
     struct slice reply;
-    bool is_pure; /* no key is concerned */
+    bool is_pure; /* the script accessed no key and published nothing */
 };
 
 enum line_state {
-    LINE_WAITS,    /* for scripts, or for a sandbox */
-    LINE_HOLDS,    /* until other writes are done; those that come wait */
-    LINE_READS,    /* the keys that its batch names */
-    LINE_RUNS,     /* in a sandbox */
-    LINE_ENDS,     /* that one is done with it; what it asked for may still be read */
-    LINE_PROPOSED, /* what the batch did is in the log */
-    LINE_DONE      /* ... or is to be, as soon as the leader takes it */
+    LINE_WAITS,    /* waiting for scripts or a sandbox */
+    LINE_HOLDS,    /* blocking new writes until earlier ones finish */
+    LINE_READS,    /* reading the batch's keys and sources */
+    LINE_RUNS,     /* running in a sandbox */
+    LINE_ENDS,     /* the sandbox is done, but a read may be outstanding */
+    LINE_PROPOSED, /* the batch's effects are in the log */
+    LINE_DONE      /* waiting for the router to accept the proposal */
 };
 
-/* The scripts of a project, in their order; those that may not write have a line of their own, and
- * run one by one. */
+/* A lane is the ordered queue of one project's scripts, together with its current batch. Read-only
+ * scripts have a separate lane and are not batched. */
 struct line {
-    struct list_node link;   /* among those with the same hash */
-    struct list_node queued; /* among those that wait for a sandbox */
+    struct list_node link;   /* in its hash bucket */
+    struct list_node queued; /* in scripts.queue or scripts.busy */
     struct scripts *scripts;
     unsigned shard;
     bool is_reads;
     enum line_state state;
     struct list_node waiting; /* struct run */
-    uint64_t bytes;           /* of all its calls, as counted for its share */
-    uint64_t not_before_ms;   /* it had more than its share of a sandbox */
-    uint64_t until_ms;        /* LINE_RUNS: its sandbox is ended then */
-    uint64_t hold_until_ms;   /* other writes wait for it until then, 0: they do not */
+    uint64_t bytes;           /* memory charged to the project's fair share */
+    uint64_t not_before_ms;   /* delays the next batch after a script was killed */
+    uint64_t until_ms;        /* deadline for the sandbox in LINE_RUNS */
+    uint64_t hold_until_ms;   /* when other writes are unblocked, or 0 */
 
-    /* The batch under way. */
+    /* The current batch. */
     struct list_node batch;
-    struct list_node over; /* runs that are answered; keys and texts below stand in them */
+    struct list_node over; /* finished runs, which `keys` and `batch_texts` still point into */
     struct slice *keys;    /* that `rows` reads, in its order */
     uint32_t n_keys;
     struct op rows;   /* reads the keys */
-    struct op texts;  /* reads the texts of scripts, and how much they take */
-    struct op row;    /* reads a key that is asked for */
-    unsigned n_reads; /* of these, under way */
+    struct op texts;  /* reads the script sources and their total size */
+    struct op row;    /* reads an undeclared key */
+    unsigned n_reads; /* how many of these three reads are outstanding */
     struct result rows_read;
     struct result texts_read;
     struct result row_read;
-    unsigned n_alone; /* so many of the next run alone: one of them did harm */
+    unsigned n_alone; /* scripts to run individually, to find the one that failed a batch */
     bool may_publish; /* the node has admitted a message, so the feature level allows them */
     bool is_asked;    /* the sandbox waits for a key */
-    bool has_begun;   /* it has the batch, and is no longer being started */
-    bool is_told;     /* ... was told to end, since the batch takes too long */
+    bool has_begun;   /* the sandbox process is ready */
+    bool is_told;     /* the sandbox was signaled because the batch timed out */
     bool is_killed;   /* by SCRIPT KILL */
-    struct batch_text *batch_texts; /* of its scripts, each once */
+    struct batch_text *batch_texts; /* the batch's distinct sources */
     uint32_t n_texts;
-    uint64_t texts_used; /* bytes of those that the shard has */
+    uint64_t texts_used; /* total size of the project's stored sources */
     struct payload *effects;
-    uint64_t index; /* of their entry */
+    uint64_t index; /* log index of the proposed effects */
 
     size_t name_size;
-    uint8_t name[]; /* of the project */
+    uint8_t name[]; /* the project's name */
 };
 
 struct scripts {
     struct scripts_options options;
     struct list_node lines[SCRIPTS_LINES];
-    struct list_node queue;     /* of lines */
-    struct list_node busy;      /* of lines with a batch under way */
-    struct list_node submitted; /* struct run, by scripts_submit() */
+    struct list_node queue;     /* lanes in LINE_WAITS */
+    struct list_node busy;      /* lanes with a batch in progress */
+    struct list_node submitted; /* runs from scripts_submit() that have no lane yet */
     struct recent_texts *recent;
     uint64_t waiting_bytes;
-    unsigned n_reading; /* lines that have a sandbox for certain */
+    unsigned n_reading; /* lanes that are preparing a batch and have reserved a sandbox */
 };
 
 static inline struct slice line_name(const struct line *line) {
@@ -123,27 +123,30 @@ static inline struct slice line_name(const struct line *line) {
 
 /* batch.c */
 
-/* Answers all with the same error. */
+/* Fails every script in the batch with the error `why`. */
 void batch_refuse(struct line *line, const struct result *why);
-/* Submits what the batch needs to know. */
+/* Starts reading the batch's keys and sources. */
 void batch_read(struct line *line);
-/* All has been read: the frame for a sandbox; false: there is nothing to run. Then all are
- * answered, or wait again, or line->effects says that their texts are not known. */
+/* Encodes the BATCH frame once the reads have finished. Returns false if there is nothing to run.
+ * In that case, each script has been answered, must be requeued, or has a NOSCRIPT reply in
+ * line->effects. */
 bool batch_write(struct line *line, struct buffer *frame);
-/* The sandbox asks for a key. */
+/* Starts reading a key that the sandbox requested. */
 void batch_ask(struct line *line, struct slice key);
-/* The row has been read: the frame with it. False: it could not be read, and all are answered. */
+/* Encodes the requested row as a frame. If the read failed, fails the whole batch and returns
+ * false. */
 bool batch_answer(struct line *line, struct buffer *frame);
-/* What the sandbox says that the scripts did: answers those that saw no key, and makes entries of
- * the others. Those that it did not come to wait again. False: it talks nonsense. */
+/* Handles the sandbox's results. Replies to scripts that need no log entry, collects the other
+ * effects in line->effects, and requeues scripts that did not run. Returns false if the results are
+ * invalid. */
 bool batch_take(struct line *line, struct slice done);
 
 /* scripts.c */
 
-/* Answers a script and forgets it. Moves the result. */
+/* Replies to a script and frees its run. Takes ownership of `result`. */
 void run_answer(struct line *line, struct run *run, struct result *result);
 void run_refuse(struct line *line, struct run *run, enum error_code code, const char *text);
-/* Those of the batch from there on wait again, before the others. */
+/* Moves `from` and all later runs of the batch to the front of the queue. */
 void run_again(struct line *line, struct list_node *from);
-/* Those of the batch are to run one by one. */
+/* Makes the batch's scripts run one at a time when they are retried. */
 void run_alone(struct line *line);

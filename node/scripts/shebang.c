@@ -16,7 +16,7 @@ static enum error_code read_flags(struct slice flags, struct shebang *shebang,
     while (goes_on) {
         size_t before = flags.size;
         struct slice flag = slice_cut(&flags, ',');
-        goes_on = before > flag.size; /* a comma stood behind it */
+        goes_on = before > flag.size; /* a comma followed the flag */
         bool is_known = slice_equal(flag, slice_of("no-writes"));
         shebang->no_writes = shebang->no_writes || is_known;
         for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
@@ -42,7 +42,7 @@ enum error_code shebang_read(struct slice script, struct shebang *shebang, struc
     }
     shebang->size = line.size;
     if (line.data[line.size - 1] == '\r') {
-        line.size--; /* a file of Windows */
+        line.size--; /* CRLF line ending */
     }
     struct slice engine = slice_cut(&line, ' ');
     if (!slice_equal(engine, slice_of("#!lua"))) {

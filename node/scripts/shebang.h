@@ -1,8 +1,6 @@
-/* The first line of a script that begins with "#!": its engine, and flags that it has for Redis.
+/* Parses a script's optional first line, which names its engine and Redis flags:
  *
- *   #!lua flags=no-writes,allow-stale
- *
- * Pure. */
+ *   #!lua flags=no-writes,allow-stale */
 #pragma once
 
 #include <stdbool.h>
@@ -11,9 +9,9 @@
 #include "base/error.h"
 
 struct shebang {
-    size_t size;    /* of the line without its end, 0: the script has none */
+    size_t size;    /* length without the newline, or 0 if there is no shebang */
     bool no_writes; /* the script does not write, and so may be called by EVAL_RO */
 };
 
-/* Answers errors in Redis's words. */
+/* Error messages match those of Redis. */
 enum error_code shebang_read(struct slice script, struct shebang *shebang, struct error *error);

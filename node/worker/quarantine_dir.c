@@ -73,7 +73,7 @@ struct contents {
     uint64_t oldest_ms;
 };
 
-/* Returns 0 for a file that somebody else has put there. */
+/* Parses the timestamp in a quarantined file's name. Returns 0 for unrelated files. */
 static uint64_t time_of(const char *path) {
     char *end = NULL;
     uint64_t wall_ms = strtoull(name_of(path), &end, 10);

@@ -13,7 +13,7 @@ struct snapshot_file {
     char *path;
     uint64_t database_size;
     struct bundle_parts parts;
-    struct buffer end; /* of a bundle */
+    struct buffer end; /* the bundle's trailer */
     uint64_t size;
 };
 
@@ -54,14 +54,15 @@ const struct bundle_parts *snapshot_file_parts(const struct snapshot_file *file)
     return &file->parts;
 }
 
-/* Files count from 0, which is the database. */
+/* Returns the path of file `i`. File 0 is the database. */
 static char *path_of(const struct snapshot_file *file, unsigned i) {
     const struct bundle_part *part = i > 0 ? &file->parts.items[i - 1] : NULL;
     return part != NULL ? bundle_path(file->path, part->kind, part->number)
                         : mem_strdup(file->path);
 }
 
-/* There may be more files than a process may have open. */
+/* Opens the file for each read, because a snapshot may have more files than the descriptor limit
+ * allows. */
 static enum error_code read_one(const struct snapshot_file *file, unsigned i, uint64_t offset,
                                 uint8_t *bytes, size_t size, struct error *error) {
     char *path = path_of(file, i);

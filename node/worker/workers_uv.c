@@ -14,13 +14,14 @@
 #include "os/throttle.h"
 #include "os/waker.h"
 
-/* Jobs, and results in them, that are handed out in one turn of the loop, which has others to
- * serve. One job may pass the bound that was not reached before it. */
+/* Limits on the completed jobs and results delivered per loop iteration, so that other work is not
+ * delayed. The last job may exceed the result limit. */
 enum { DONE_PER_TURN = 8, DONE_RESULTS_PER_TURN = 256 };
 
-/* The loop runs jobs itself that take less time than waking a thread and being woken by it: so many
- * bytes of entries or reads at most, in one turn and of one shard; more when the thread waits for
- * the disk, which takes longer. A read counts as READ_BYTES at least. */
+/* The event loop runs jobs inline if that is faster than a round trip to a thread. HERE_BYTES
+ * limits the entries and reads per shard and iteration. INSTEAD_BYTES applies while the thread
+ * waits for the disk, since the round trip is then much longer. Each read counts as at least
+ * READ_BYTES. */
 enum { HERE_BYTES = 8192, INSTEAD_BYTES = 256 << 10, READ_BYTES = 128 };
 
 /* A long job lets other shards run after each slice of its work (node/lsm/row/work_meter.h). Their
@@ -33,27 +34,27 @@ struct worker {
     pthread_mutex_t mutex;
     pthread_cond_t wake;
     struct list_node *queues; /* under mutex: jobs of each shard, in order */
-    struct shard_set queued;  /* under mutex: shards whose queue may have some */
-    unsigned n_queued;        /* under mutex: in all queues */
-    unsigned next;            /* under mutex: shard whose turn it is */
-    bool untidy;              /* under mutex: a machine has something to tidy */
+    struct shard_set queued;  /* under mutex: shards whose queue may be non-empty */
+    unsigned n_queued;        /* under mutex: total jobs in all queues */
+    unsigned next;            /* under mutex: next shard in round-robin order */
+    bool untidy;              /* under mutex: a machine needs machine_tidy() */
     bool stop;                /* under mutex */
 };
 
-/* What the loop knows of a shard's jobs. */
+/* The event loop's bookkeeping for a shard's jobs. */
 struct shard_jobs {
-    struct list_node waiting; /* since the last workers_flush() */
-    unsigned n_out;           /* with the thread */
-    bool has_heavy;   /* some are not for the loop, although the thread waits for the disk */
-    bool has_install; /* A JOB_INSTALL is outstanding, so later jobs wait in `held`. */
+    struct list_node waiting; /* submitted since the last workers_flush() */
+    unsigned n_out;           /* sent to the thread and not yet completed */
+    bool has_heavy;           /* a queued job cannot run inline, even during disk I/O */
+    bool has_install;         /* A JOB_INSTALL is outstanding, so later jobs wait in `held`. */
     struct list_node held;
     atomic_bool is_installing; /* The thread has handed the machine over to that job. */
     atomic_bool is_halted;     /* see job.has_halted */
     char *corruption;          /* see workers_corruption() */
 };
 
-/* Jobs that run beside those of the threads, in libuv's pool. Of each kind one at a time: others
- * need the pool's threads, and the disk. */
+/* A queue of concurrent jobs for libuv's thread pool. Each lane runs one job at a time, to leave
+ * threads and disk bandwidth for other work. */
 struct lane {
     struct list_node waiting;
     struct job *running; /* or NULL */
@@ -66,13 +67,13 @@ struct workers {
     struct worker *threads;
     unsigned n_threads;
     struct machine **machines;
-    struct ownership *ownerships; /* of the machines */
+    struct ownership *ownerships; /* one per machine */
     struct machine_options *options;
     atomic_uint n_shards;       /* the arrays have room for LIMIT_SHARDS */
     bool drops_empty;           /* see workers_open() */
     struct shard_jobs *jobs;    /* loop thread */
-    unsigned n_waiting;         /* loop thread: in all of these */
-    struct shard_set with_jobs; /* loop thread: that wait, or are out */
+    unsigned n_waiting;         /* loop thread: total length of the `waiting` lists */
+    struct shard_set with_jobs; /* loop thread: shards with waiting or dispatched jobs */
     uv_loop_t *loop;
     struct waker *waker;
     struct lane lanes[LANES];
@@ -92,7 +93,7 @@ static void hand_back(struct workers *workers, struct job *job) {
     waker_wake(workers->waker);
 }
 
-/* Gives back some memory that others want; true when more is to do. */
+/* Runs one step of machine_tidy() to release memory. Returns true if more work remains. */
 static bool tidy_shard(const struct workers *workers, unsigned shard) {
     const struct shard_jobs *jobs = &workers->jobs[shard];
     struct machine *machine =
@@ -116,8 +117,8 @@ static bool tidy(struct worker *worker) {
     return more;
 }
 
-/* The next job of the shard whose turn it is: a shard with much to do delays the others by one of
- * its jobs, or by one slice of it. Under the mutex. */
+/* Takes the next job in round-robin order, so that a busy shard delays the others by at most one
+ * job or time slice. The caller must hold the mutex. */
 static struct job *next_job(struct worker *worker) {
     while (worker->n_queued > 0) {
         unsigned shard = shard_set_next(&worker->queued, worker->next);
@@ -134,7 +135,8 @@ static struct job *next_job(struct worker *worker) {
     return NULL;
 }
 
-/* Waits for something to do. *job is NULL when that is to tidy; false when the thread is to end. */
+/* Waits for work. Sets *job to NULL if only maintenance is due. Returns false if the thread should
+ * exit. */
 static bool take_job(struct worker *worker, struct job **job) {
     pthread_mutex_lock(&worker->mutex);
     while (worker->n_queued == 0 && !worker->untidy && !worker->stop) {
@@ -154,7 +156,8 @@ static void note_untidy(struct worker *worker) {
     pthread_mutex_unlock(&worker->mutex);
 }
 
-/* Its files go with those of the replica that was there. Should they stay, they are empty. */
+/* Closes the empty machine that JOB_VACATE created, and renames its files so that they are removed
+ * with the old replica's. A failure leaves only an empty state behind. */
 static void drop_empty(struct machine **machine, const struct machine_options *options,
                        const struct job *vacated) {
     char *aside = files_join(vacated->path, ".empty");
@@ -181,7 +184,8 @@ static void run_unless_halted(struct workers *workers, struct job *job) {
     }
 }
 
-/* A node without room takes neither entries nor snapshots, so a machine can be made. */
+/* Creates the machine on demand. That should not fail, because a node with a full disk accepts
+ * neither entries nor snapshots. */
 static void run_on_thread(struct workers *workers, struct job *job) {
     struct machine **machine = &workers->machines[job->shard];
     const struct machine_options *options = &workers->options[job->shard];
@@ -407,7 +411,8 @@ static void start_threads(struct workers *workers) {
     }
 }
 
-/* What stands behind a job that waits for the disk may be for the loop now. */
+/* Wakes the event loop when a job starts waiting for the disk, because later jobs may now run
+ * inline. */
 static void on_part(void *data) {
     const struct workers *workers = data;
     if (workers->waker != NULL) {
@@ -435,7 +440,7 @@ enum error_code workers_add(struct workers *workers, const struct machine_option
         workers_reject(workers, shard, reason.message);
         code = ERROR_NONE;
     }
-    workers->n_shards++; /* threads see it from here on */
+    workers->n_shards++; /* publishes the shard to the threads */
     return code == ERROR_NONE ? code : error_set(error, code, "%s", reason.message);
 }
 
@@ -511,7 +516,8 @@ struct machine_room workers_initial_room(const struct workers *workers, unsigned
     return machine != NULL ? machine_room(machine) : (struct machine_room){0};
 }
 
-/* Spares are of use only until their split begins: they must not wait for a compaction's step. */
+/* JOB_OPEN_SPARES is useful only before its split begins, so it must not wait for a compaction
+ * step. */
 static struct lane *lane_of(struct workers *workers, const struct job *job) {
     bool is_short = job->kind == JOB_WRITE_FLUSH || job->kind == JOB_OPEN_SPARES;
     return &workers->lanes[is_short                   ? LANE_FLUSHES
@@ -581,7 +587,7 @@ static void lane_finished(uv_work_t *work, int status) {
         end_install(workers, &workers->jobs[job->shard]);
     }
     end_job(workers, job);
-    waker_wake(workers->waker); /* a close may wait for this */
+    waker_wake(workers->waker); /* workers_close() may be waiting for this job */
 }
 
 void workers_hurry(struct workers *workers) {
@@ -610,22 +616,23 @@ void workers_submit(struct workers *workers, struct job *job) {
     enqueue(workers, job);
 }
 
-/* --- jobs that the loop runs ------------------------------------------------------------------ */
+/* ---- inline execution on the event loop ---- */
 
-/* What the job takes of the bytes that the loop takes on; more than that when it is not for it. */
+/* Returns the job's cost against the inline budget. Jobs that cannot run inline exceed every
+ * budget. */
 static size_t size_of(const struct job *job) {
     size_t size = job->kind == JOB_APPLY || job->kind == JOB_READ ? 0 : INSTEAD_BYTES + 1;
     for (unsigned i = 0; i < job->n_entries && size <= INSTEAD_BYTES; i++) {
         size += job->entries[i].payload->size;
     }
     for (unsigned i = 0; i < job->n_reads && size <= INSTEAD_BYTES; i++) {
-        size_t read = job->reads[i].command.size; /* of many keys it may be long */
+        size_t read = job->reads[i].command.size; /* can be large for a multi-key read */
         size += read > READ_BYTES ? read : READ_BYTES;
     }
     return size;
 }
 
-/* Whether it does not have to wait for the disk. */
+/* Returns true if the job needs no disk I/O. */
 static bool needs_memory_only(const struct job *job, const struct machine *machine) {
     for (unsigned i = 0; i < job->n_entries; i++) {
         if (job->entries[i].kind != MACHINE_COMMANDS ||
@@ -641,7 +648,8 @@ static bool needs_memory_only(const struct job *job, const struct machine *machi
     return machine_reads_memory_only(machine, reads, job->n_reads);
 }
 
-/* Sizes first: to look at rows is most of the work. */
+/* Returns true if all waiting jobs can run inline. Checks the sizes first, because looking up rows
+ * is most of a job's cost. */
 static bool all_are_light(const struct workers *workers, unsigned shard, size_t most_bytes) {
     const struct list_node *waiting = &workers->jobs[shard].waiting;
     const struct list_node *at;
@@ -657,7 +665,7 @@ static bool all_are_light(const struct workers *workers, unsigned shard, size_t 
     return size <= most_bytes;
 }
 
-/* Jobs that the thread has not begun, and that come before those that wait. */
+/* Moves the jobs that the thread has not started back to the front of the waiting list. */
 static void take_back(struct workers *workers, struct worker *worker, unsigned shard) {
     struct shard_jobs *jobs = &workers->jobs[shard];
     struct list_node taken;
@@ -674,8 +682,8 @@ static void take_back(struct workers *workers, struct worker *worker, unsigned s
     list_take(&jobs->waiting, &taken);
 }
 
-/* The machine is lent, and the jobs that wait are all that is left to do but for one that waits for
- * the disk. */
+/* Returns true if the waiting jobs can run inline. The caller must have borrowed the machine. The
+ * only other outstanding job may be one that is waiting for the disk. */
 static bool is_for_loop(struct workers *workers, struct worker *worker, unsigned shard) {
     struct shard_jobs *jobs = &workers->jobs[shard];
     if (jobs->n_out == 0) {
@@ -683,14 +691,14 @@ static bool is_for_loop(struct workers *workers, struct worker *worker, unsigned
     }
     take_back(workers, worker, shard);
     if (jobs->n_out > 1) {
-        return false; /* some have ended, and wait to be handed out */
+        return false; /* earlier completions have not been delivered yet */
     }
     jobs->has_heavy = !all_are_light(workers, shard, INSTEAD_BYTES);
     return !jobs->has_heavy;
 }
 
-/* False: it is for the thread, which carries out all jobs of a shard in their order. What the jobs'
- * ends submit has its turn after them. */
+/* Runs the shard's waiting jobs inline, or returns false if they must go to its thread. Jobs that
+ * their `done` callbacks submit run later. */
 static bool run_here(struct workers *workers, struct worker *worker, unsigned shard) {
     struct list_node done;
     struct list_node *node;
@@ -731,7 +739,7 @@ static void send_to_thread(struct workers *workers, struct worker *worker, unsig
     worker->n_queued += n;
     pthread_mutex_unlock(&worker->mutex);
     if (was_idle) {
-        pthread_cond_signal(&worker->wake); /* before that the thread would wait for the mutex */
+        pthread_cond_signal(&worker->wake); /* after unlocking, so that the thread need not block */
     }
 }
 
@@ -749,7 +757,7 @@ void workers_flush(struct workers *workers, bool may_run_here) {
         }
     }
     if (workers->closing && workers->outstanding == 0) {
-        waker_wake(workers->waker); /* the last ones ended here */
+        waker_wake(workers->waker); /* the last jobs ran inline, so finish closing */
     }
 }
 
