@@ -14,7 +14,7 @@
 #include "protocol/resp.h"
 
 enum {
-    PIECE = 1 << 20, /* bytes of an answer, unless a single entry is larger */
+    PIECE = 1 << 20, /* maximum reply size, unless a single entry is larger */
     PIECE_ENTRIES = 1024,
     FORGOTTEN_MS = 2000, /* a piece that is not fetched within this time may be replaced */
     /* A follower's estimate of cluster time may be ahead of its leader's by this. */
@@ -32,7 +32,7 @@ enum {
 /* Entries that are read from the disk, for one archiver at a time. */
 struct archive_piece {
     unsigned shard;
-    uint64_t first; /* 0: none */
+    uint64_t first; /* first index, or 0 if the piece is unused */
     bool is_reading;
     uint64_t since_ms; /* when the read completed */
     enum error_code code;
@@ -53,7 +53,7 @@ struct archive {
     bool learns_from_peers;
     uint64_t place;       /* identifies the backup target; 0: unknown */
     uint64_t writer;      /* the archiver that reported last, or 0 */
-    uint64_t writer_gaps; /* as that archiver counts them */
+    uint64_t writer_gaps; /* the gap count in that archiver's last report */
     uint64_t gaps;
     uint64_t reported_ms;
     uint64_t complete_ms; /* everything committed before this time is archived */
@@ -216,7 +216,7 @@ static uint64_t doubt_ms(const struct archive *archive, unsigned shard) {
     return shards_is_leader(archive->shards, shard) ? 0 : 2 * archive->local->config->election_ms;
 }
 
-/* For how long this node may lack something that was committed elsewhere. */
+/* Returns an upper bound on how stale this node's copy of the shard's log is. */
 static uint64_t age_ms(const struct archive *archive, unsigned shard, uint64_t now_ms) {
     uint64_t fresh_ms = router_fresh_ms(archive->router, shard);
     return now_ms - (fresh_ms > 0 ? fresh_ms : archive->local->started_ms) +
@@ -471,7 +471,8 @@ static enum error_code refuse_outdated(struct archive *archive,
 static void take_report(struct archive *archive, const struct archive_request *request,
                         struct error *error) {
     uint64_t now_ms = clock_monotonic_ms();
-    /* A report that omits a shard is no sign of life, so that another archiver takes over. */
+    /* A report that omits a shard does not count as a heartbeat, so that another archiver takes
+     * over. */
     if (request->n < shards_count(archive->shards)) {
         count_incomplete(request->incomplete, request->n, now_ms);
         (void)error_set(

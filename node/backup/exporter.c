@@ -30,7 +30,7 @@ struct backup {
 
     uint8_t *piece; /* PIECE bytes */
     uint64_t piece_offset;
-    size_t piece_size; /* 0: nothing is read */
+    size_t piece_size; /* 0 if no piece is ready */
 };
 
 struct exporter {
@@ -39,7 +39,7 @@ struct exporter {
     const struct locator *locator;
     struct ledger *ledger;
     struct archive *archive;
-    struct backup *backup; /* NULL: none is in progress */
+    struct backup *backup; /* the export in progress, or NULL */
 };
 
 struct exporter *exporter_new(const struct local_node *local, struct shards *shards,
@@ -105,7 +105,7 @@ static uint32_t sum_range(struct backup *backup, uint64_t offset, uint64_t size)
     return crc;
 }
 
-/* The checksum of each file, which may take a while. */
+/* Computes the checksum of each file, which can be slow. */
 static void sum_work(uv_work_t *work) {
     struct backup *backup = work->data;
     const struct bundle_parts *parts = snapshot_file_parts(backup->file);
@@ -117,7 +117,7 @@ static void sum_work(uv_work_t *work) {
     }
 }
 
-/* A piece ends with its file: the next one may not be wanted. */
+/* A piece never crosses a file boundary, because the client may skip the next file. */
 static uint64_t end_of_file_at(const struct backup *backup, uint64_t offset) {
     const struct bundle_parts *parts = snapshot_file_parts(backup->file);
     uint64_t end = snapshot_file_database_size(backup->file);

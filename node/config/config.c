@@ -27,7 +27,7 @@ enum value_kind {
     VALUE_SIZE,     /* uint64_t, bytes */
     VALUE_TIME,     /* uint64_t, milliseconds */
     VALUE_BOOL,
-    VALUE_AUTH, /* these four: see words_of() */
+    VALUE_AUTH, /* this and the next three are enums; see words_of() */
     VALUE_TLS,
     VALUE_LEVEL,
     VALUE_ROLE
@@ -37,7 +37,7 @@ struct key_spec {
     const char *name;
     enum value_kind kind;
     size_t offset;       /* of the field in struct config */
-    const char *initial; /* default as it would stand in a file, NULL when there is none */
+    const char *initial; /* the default in file syntax, or NULL */
     const char *purpose;
     uint64_t least;
     uint64_t most;
@@ -55,7 +55,7 @@ static const struct key_spec key_specs[CONFIG_KEYS] = {
 #undef KEY
 };
 
-/* Words that a value can be, in the order of the enum that they stand for. */
+/* Returns the names of an enum's values, in enum order. */
 static const char *const *words_of(enum value_kind kind) {
     static const char *const auth[] = {"off", "required", NULL};
     static const char *const tls[] = {"off", "optional", "required", NULL};
@@ -67,14 +67,14 @@ static const char *const *words_of(enum value_kind kind) {
                                 : levels;
 }
 
-/* Bytes of a value that are repeated in a message. */
+/* The maximum length of a value quoted in an error message. */
 enum { SHOWN_VALUE = 80 };
 
 struct shown {
     char text[SHOWN_VALUE + 4];
 };
 
-/* A value for a message: control characters replaced, long ones cut. */
+/* Prepares a value for an error message by truncating it and replacing control characters. */
 static struct shown show(struct slice value) {
     struct shown shown;
     size_t size = value.size < SHOWN_VALUE ? value.size : SHOWN_VALUE;
@@ -92,7 +92,7 @@ static enum error_code refuse(struct error *error, enum config_key key, struct s
                      reason);
 }
 
-/* Cuts the first word off `rest`; empty when there is none. */
+/* Consumes the first word of `rest`. Returns an empty slice if there is none. */
 static struct slice next_word(struct slice *rest) {
     *rest = settings_text_trim(*rest);
     size_t size = 0;
@@ -133,7 +133,7 @@ static bool parse_quantity(struct slice text, const struct unit *units, uint64_t
     return false;
 }
 
-/* A number with the largest unit that divides it, as a file would have it. */
+/* Formats a number in file syntax. A size uses the largest unit that divides it. */
 static void format_quantity(char *text, size_t size, enum value_kind kind, uint64_t number) {
     if (kind == VALUE_TIME) {
         snprintf(text, size, "%" PRIu64 " ms", number);
@@ -156,7 +156,7 @@ static void format_words(const char *const *words, char *text, size_t size) {
     }
 }
 
-/* What a key allows, in words. */
+/* Describes the key's allowed values. */
 static void format_range(const struct key_spec *spec, char *text, size_t size) {
     char min[32], max[32];
     format_quantity(min, sizeof min, spec->kind, spec->least);
@@ -531,11 +531,11 @@ bool config_is_loopback(const struct config_address *address) {
         return ntohl(v4.s_addr) >> 24 == 127;
     }
     if (inet_pton(AF_INET6, address->host, &v6) == 1) {
-        /* Not ::ffff:127.0.0.1: libraries differ in what they make of an IPv4 address in disguise.
-         */
+        /* Excludes ::ffff:127.0.0.1, because libraries treat IPv4-mapped addresses
+         * inconsistently. */
         return IN6_IS_ADDR_LOOPBACK(&v6);
     }
-    /* No other name, wherever it may lead today. */
+    /* No other name qualifies, because what it resolves to can change. */
     return strcmp(address->host, "localhost") == 0;
 }
 
@@ -595,7 +595,8 @@ static bool is_same(const struct key_spec *spec, const struct config *a, const s
     }
 }
 
-/* What nobody has set is derived from other keys or from the host. */
+/* Skips keys that neither configuration sets, since their values derive from other keys or the
+ * host. */
 void config_write_changes(const struct config *config, const struct config *fresh,
                           enum config_counts counts, struct buffer *names) {
     for (unsigned i = 0; i < CONFIG_KEYS; i++) {

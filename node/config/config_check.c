@@ -1,4 +1,4 @@
-/* Whether the settings of a node fit together, and its data directory. */
+/* Validates combinations of settings, and the data directory. */
 #include <errno.h>
 #include <inttypes.h>
 #include <netdb.h>
@@ -12,10 +12,10 @@
 
 /* Several times the longest key, so that a few events always fit. */
 #define FEED_HISTORY_MIN (256 * KIB)
-/* A node without caches, with room for some requests. */
+/* The memory that a node needs without caches, including a few requests. */
 #define MEMORY_OF_PROCESS (64 * MIB)
 
-/* Puts where the key's value came from before the message. */
+/* Prefixes the error with the location where the key was set. */
 static enum error_code wrap_place(const struct config *config, enum config_key key,
                                   struct error *error) {
     if (config->line_of[key] > 0) {
@@ -91,7 +91,7 @@ static enum error_code check_auth(const struct config *config, struct error *err
     return ERROR_NONE;
 }
 
-/* `key` and `switch_key` go together: a file is there when it is needed, and only then. */
+/* Checks that the file `key` is set if and only if `switch_key` requires it. */
 static enum error_code check_tls_file(const struct config *config, enum config_key key,
                                       const char *path, enum config_key switch_key, bool is_needed,
                                       struct error *error) {
@@ -137,8 +137,9 @@ static enum error_code check_tls(const struct config *config, struct error *erro
     return code;
 }
 
-/* Writes are taken up to two thirds of the ceiling at least (node/process/memory_ceiling.c). When
- * the node itself needs more, it would refuse them for ever. */
+/* Returns the minimum max_memory. Writes are always accepted below two thirds of the limit
+ * (node/process/memory_ceiling.c). A node whose baseline usage is higher could reject them
+ * forever. */
 static uint64_t least_memory(const struct config *config) {
     uint64_t itself = MEMORY_OF_PROCESS + config->log_cache +
                       config->shards * (config->shard_cache + config->feed_history);
@@ -149,7 +150,8 @@ static bool fits_memory(const struct config *config) {
     return config->max_memory == 0 || config->max_memory >= least_memory(config);
 }
 
-/* The defaults are meant for a few shards. Many share what the node has. */
+/* The default per-shard cache sizes assume few shards. Shrinks them so that many shards fit in
+ * max_memory. */
 static void fit_defaults(struct config *config) {
     enum { FEW_SHARDS = 8 };
     for (unsigned n = config->shards; n > FEW_SHARDS && !fits_memory(config); n /= 2) {
@@ -212,8 +214,8 @@ static enum error_code check_listens(struct config *config, const struct config_
     return code != ERROR_NONE ? code : check_listen_distinct(config, error);
 }
 
-/* What a node's own file says of it in one place counts in the other as well: `node` lines may be
- * the same in all files, or name no roles. */
+/* A node is a read replica if either its `role` or its own `node` line says so. The `node` lines
+ * can thus be identical on all nodes, with or without roles. */
 static enum error_code check_role(struct config *config, struct error *error) {
     struct config_node *self = &config->nodes[0];
     while (self->id != config->node_id) {
@@ -358,12 +360,13 @@ enum error_code config_check_data_dir(const struct config *config, struct error 
     return wrap_place(config, CONFIG_KEY_data_dir, error);
 }
 
-/* The address that a listener takes is the first. Its text, when that is a loopback one. */
+/* Resolves `host` to its first address, which is the one that a listener binds, and writes it to
+ * `text`. Returns true if it is a loopback address. */
 static bool leads_to_loopback(const char *host, char *text, size_t size) {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
     struct addrinfo *found;
     if (getaddrinfo(host, NULL, &hints, &found) != 0) {
-        return false; /* listening will tell */
+        return false; /* the listener reports the failure later */
     }
     int result = getnameinfo(found->ai_addr, found->ai_addrlen, text, (socklen_t)size, NULL, 0,
                              NI_NUMERICHOST);

@@ -1,17 +1,17 @@
-/* Configuration from the environment: INVOKE_KVD_ and a key in capitals, as containers are told. */
+/* Reads settings from environment variables named INVOKE_KVD_ followed by the uppercase key. */
 
 #include "base/settings_text.h"
 #include "node/config/config_internal.h"
 
 static const char prefix[] = "INVOKE_KVD_";
 
-/* Kubernetes tells every container of a service with variables that begin with its name. */
+/* Kubernetes injects these variables for a service named invoke-kvd. */
 static bool is_of_kubernetes(struct slice name) {
     return slice_has_prefix(name, "SERVICE_HOST") || slice_has_prefix(name, "SERVICE_PORT") ||
            slice_has_prefix(name, "PORT");
 }
 
-/* All members, with commas or line ends between them, in the place of those of the file. */
+/* Replaces the file's `node` lines with a list separated by commas or newlines. */
 static enum error_code set_nodes(struct config *config, struct slice name, struct slice value,
                                  struct error *error) {
     enum error_code code = ERROR_NONE;

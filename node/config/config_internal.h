@@ -3,11 +3,11 @@
 
 #include "node/config/config.h"
 
-/* Sets one key from a line of the file; 0: from elsewhere. A key other than `node` may stand once
- * in the file. */
+/* Sets one key. `line` is its line in the file, or 0 for an override. Only `node` may appear more
+ * than once in the file. */
 enum error_code config_assign(struct config *config, struct slice name, struct slice value,
                               unsigned line, struct error *error);
-/* What is allowed there, in words. */
+/* Describes the key's allowed values. */
 void config_key_range(enum config_key key, char *text, size_t size);
 bool config_address_equal(const struct config_address *a, const struct config_address *b);
 

@@ -9,7 +9,7 @@
 
 static const char prefix[] = "credential:";
 
-/* The path of a credential; false and an error when there is none. */
+/* Resolves `credential:NAME` to a path. Sets `error` and returns false on failure. */
 static bool resolve(char *resolved, size_t size, const char *key, const char *path,
                     struct error *error) {
     const char *name = path + sizeof prefix - 1;

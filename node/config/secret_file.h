@@ -1,6 +1,6 @@
-/* Opens the files that the configuration names for secrets and certificates: by a path, or by
- * `credential:NAME` in the directory that the service manager hands over in $CREDENTIALS_DIRECTORY
- * (systemd: LoadCredential=, LoadCredentialEncrypted=, SetCredential=). */
+/* Opens the secret and certificate files named in the configuration. Each name is a path, or
+ * `credential:NAME` for a file in $CREDENTIALS_DIRECTORY (see systemd's LoadCredential=,
+ * LoadCredentialEncrypted= and SetCredential=). */
 #pragma once
 
 #include <stdbool.h>
@@ -9,20 +9,20 @@
 #include "base/error.h"
 #include "node/config/config.h"
 
-/* Opens for reading; never blocks on a pipe. On error *fd is -1, and the message names key and path
- * and tells what to do. */
+/* Opens the file for reading, without blocking on a pipe. On error, *fd is -1 and the message names
+ * the key and path. */
 enum error_code secret_file_open(int *fd, enum config_key key, const char *path,
                                  struct error *error);
 
 /* Whether an optional file is present. */
 bool secret_file_exists(const char *path);
 
-/* Whether an open file may hold a secret: ERROR_INVALID unless it is a regular file as below. */
+/* Fails with ERROR_INVALID unless `fd` is a regular file that passes secret_file_is_private(). */
 enum error_code secret_file_check(int fd, enum config_key key, const char *path,
                                   struct error *error);
 
-/* Whether nobody but root and the process may read a file with this status, as far as its owner and
- * mode tell: it belongs to root or to the process's user, and only its owner may do anything; but
- * where the process does not run as root, a file of root's may be read by the process's own group
- * or root's (which is also how an access list for the one user shows in the mode). Pure. */
+/* Returns true if the owner and mode restrict the file to root and this process. The owner must be
+ * root or `user`, and nobody else may have any permission. As an exception, if `user` is not root,
+ * a root-owned file may be readable by `group` or by root's group. An ACL that grants access to one
+ * user also appears in the mode as that permission. */
 bool secret_file_is_private(const struct stat *status, uid_t user, gid_t group);

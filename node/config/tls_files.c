@@ -9,14 +9,14 @@
 #include "os/clock.h"
 #include "os/fs.h"
 
-/* What one port needs, by the keys that name the files. */
+/* The TLS files of one port, with their configuration keys for error messages. */
 struct file_set {
     enum config_key certificate_key;
     const char *certificate_path;
     enum config_key key_key;
     const char *key_path;
     enum config_key authorities_key;
-    const char *authorities_path; /* empty: none */
+    const char *authorities_path; /* empty if not set */
     enum tls_verify verify;
     const char *peer_uri;
 };

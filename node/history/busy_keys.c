@@ -6,30 +6,30 @@
 #include "base/prng.h"
 
 enum {
-    SAMPLE_US = 10000, /* between two requests that are looked at, at least */
-    GAP_MIN = 16,      /* requests between them, on average */
+    SAMPLE_US = 10000, /* target interval between samples */
+    GAP_MIN = 16,      /* range of the average number of requests per sample */
     GAP_MAX = 4096,
-    FADES_OVER_S = 50 /* what is counted was on average so long ago, in the end */
+    FADES_OVER_S = 50 /* time constant of the exponential decay */
 };
 
-/* Of a key. */
+/* The request counter of one key. */
 struct counter {
-    uint32_t sum;  /* of all its bytes */
-    uint32_t size; /* all its bytes */
+    uint32_t sum;  /* CRC-32C of the whole key */
+    uint32_t size; /* size of the whole key */
     float count;
-    float error; /* so much of the count may be others' */
+    float error; /* the part of `count` inherited from evicted keys */
     struct buffer key;
 };
 
 struct busy_project {
-    struct buffer name; /* empty: free */
+    struct buffer name; /* empty if the slot is unused */
     float count;
     unsigned n;
     struct counter keys[BUSY_KEYS];
 };
 
 struct neighbour {
-    uint32_t node; /* 0: none */
+    uint32_t node; /* 0 if the slot is unused */
     uint64_t heard_ms;
     struct buffer news;
 };
@@ -38,9 +38,9 @@ struct busy_keys {
     uint32_t gap;
     uint64_t noted_us;
     struct prng prng;
-    uint64_t told_ms;             /* counts have faded then ... */
-    float span_s;                 /* ... and are of so much time before */
-    uint32_t sums[BUSY_PROJECTS]; /* of the projects' names */
+    uint64_t told_ms;             /* time of the last decay */
+    float span_s;                 /* time span that the counts covered at that point */
+    uint32_t sums[BUSY_PROJECTS]; /* hashes of the project names */
     struct busy_project projects[BUSY_PROJECTS];
     struct neighbour neighbours[LIMIT_NODES];
     struct buffer own; /* for busy_keys_list() */
@@ -81,7 +81,7 @@ static uint32_t sum_of(struct slice bytes) {
     return crc32c(0, bytes.data, bytes.size);
 }
 
-/* NULL: it has no place. */
+/* Returns NULL if the project is not tracked. */
 static struct busy_project *find(struct busy_keys *busy, struct slice name) {
     uint32_t sum = sum_of(name);
     for (unsigned i = 0; i < BUSY_PROJECTS; i++) {
@@ -151,11 +151,11 @@ uint32_t busy_keys_next(struct busy_keys *busy, uint64_t now_us, uint32_t *weigh
     }
     busy->noted_us = now_us;
     *weight = busy->gap;
-    /* Not each n-th: clients repeat themselves, too. */
+    /* Randomize the gap, because a fixed one could align with a periodic request pattern. */
     return 1 + (uint32_t)prng_below(&busy->prng, 2 * (uint64_t)busy->gap - 1);
 }
 
-/* --- telling ---------------------------------------------------------------------------------- */
+/* ---- sending reports ---- */
 
 static float span_of(const struct busy_keys *busy, uint64_t now_ms) {
     float span_s = busy->span_s + (float)(now_ms - busy->told_ms) / 1000;
@@ -220,12 +220,12 @@ void busy_keys_tell(struct busy_keys *busy, uint64_t now_ms, struct buffer *out)
     busy->told_ms = now_ms;
 }
 
-/* --- hearing ---------------------------------------------------------------------------------- */
+/* ---- receiving reports ---- */
 
 struct told_project {
     struct slice name;
     uint64_t per_1000s;
-    uint32_t n; /* keys, which follow */
+    uint32_t n; /* number of keys that follow */
 };
 
 static bool take_project(struct reader *reader, struct told_project *project) {
@@ -274,7 +274,7 @@ bool busy_keys_hear(struct busy_keys *busy, uint32_t node, uint64_t now_ms, stru
     return true;
 }
 
-/* --- answering -------------------------------------------------------------------------------- */
+/* ---- queries ---- */
 
 struct busy_list {
     struct slice project;
@@ -295,7 +295,7 @@ static void merge(struct busy_list *list, const struct busy_key *key) {
     list->keys[i].per_1000s += key->per_1000s;
 }
 
-/* Only what is_sound(). A project stands in each news once. */
+/* Merges the project's rates from a validated report, which lists each project at most once. */
 static void gather(struct busy_list *list, struct slice news) {
     struct reader reader = reader_make(news);
     struct told_project project;

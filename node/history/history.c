@@ -8,12 +8,12 @@
 #include "protocol/resp.h"
 
 enum {
-    UNHEARD_MS = 5000, /* nodes tell each other every second */
-    REPORTED_S = 2,    /* until then every node that lives has told how it was */
-    MERGED_MS = 10000, /* what happens again to a node within this time is the same mark */
-    OFTEN_MS = 600000, /* ... and in this time there are so many of a kind at most: */
+    UNHEARD_MS = 5000, /* nodes normally report every second */
+    REPORTED_S = 2,    /* every live node has reported data of this age */
+    MERGED_MS = 10000, /* repeats of a node's event within this time are merged */
+    OFTEN_MS = 600000, /* a node gets at most OFTEN marks of one kind in this time */
     OFTEN = 5,
-    STEP_S = 10, /* of the first ring */
+    STEP_S = 10, /* resolution of the first ring */
     TO_MARKS = 0,
     TO_NODES = HISTORY_MARKS * HISTORY_MARK
 };
@@ -21,10 +21,10 @@ enum {
 static const struct ring {
     unsigned step_s;
     unsigned count;
-    unsigned first; /* record of a node */
+    unsigned first; /* index of its first record in a node's section */
 } rings[HISTORY_RINGS] = {{STEP_S, 720, 1}, {60, 1500, 721}, {600, 1100, 2221}};
 
-/* --- figures ---------------------------------------------------------------------------------- */
+/* ---- metrics ---- */
 
 enum fold { UNUSED, MEAN, MOST, LEAST, LAST };
 
@@ -36,9 +36,9 @@ static const struct figure {
 #include "node/history/kept.def"
 };
 
-/* Several values of a figure on their way to one. */
+/* Accumulates several samples into one value per metric. */
 struct folded {
-    unsigned n[HISTORY_FIGURES]; /* known ones */
+    unsigned n[HISTORY_FIGURES]; /* number of samples that were not NaN */
     float values[HISTORY_FIGURES];
 };
 
@@ -82,24 +82,24 @@ static void read_figures(const struct node_info *info, float values[HISTORY_FIGU
 /* --- a node ----------------------------------------------------------------------------------- */
 
 struct series {
-    uint64_t node; /* 0: free */
+    uint64_t node; /* 0 if the slot is unused */
     uint64_t heard_ms;
     struct seen seen;
-    uint32_t slot_s;    /* the ten seconds that are under way */
-    struct folded slot; /* what was heard in them */
-    bool is_unsaved;    /* all of it */
-    uint32_t saved_s;   /* what ended by then is in the file */
-    uint8_t *bytes;     /* HISTORY_NODE of them, as in the file */
+    uint32_t slot_s;    /* start of the current ten-second interval */
+    struct folded slot; /* the samples of that interval */
+    bool is_unsaved;    /* the whole section must be written */
+    uint32_t saved_s;   /* intervals before this time are saved */
+    uint8_t *bytes;     /* the node's file section, of HISTORY_NODE bytes */
 };
 
 struct history {
     uint64_t self;
     uint64_t ticked_ms;
     struct series series[LIMIT_NODES];
-    struct node_info info; /* of the report that is being read */
-    uint32_t n_marks;      /* made so far */
+    struct node_info info; /* scratch space for parsing a report */
+    uint32_t n_marks;      /* total number ever created */
     uint32_t saved_marks;
-    bool are_marks_unsaved; /* all of them, with the places of those to come */
+    bool are_marks_unsaved; /* the whole mark area must be written, including unused slots */
     uint8_t marks[HISTORY_MARKS * HISTORY_MARK];
 };
 
@@ -144,7 +144,7 @@ static void put_record(const struct history *history, struct series *series,
     seal(place_of(history, series, record), bytes, HISTORY_RECORD);
 }
 
-/* Adds what the ring knows of this time. */
+/* Adds the ring's record for `time_s`, if it has one. */
 static void fold_record(const struct series *series, const struct ring *ring, uint32_t time_s,
                         struct folded *folded) {
     const uint8_t *bytes = series->bytes + (size_t)record_at(ring, time_s) * HISTORY_RECORD;
@@ -159,7 +159,8 @@ static void fold_record(const struct series *series, const struct ring *ring, ui
     fold_in(folded, values);
 }
 
-/* The longer steps around it are made of the shorter ones, whatever is known of those by now. */
+/* Stores the current interval, and recomputes the enclosing record of each coarser ring from the
+ * next finer ring. */
 static void update_rings(const struct history *history, struct series *series) {
     float values[HISTORY_FIGURES];
     fold_end(&series->slot, values);
@@ -175,7 +176,7 @@ static void update_rings(const struct history *history, struct series *series) {
     }
 }
 
-/* What the next start of this process is to know of it. */
+/* Encodes the node's last known state, so that it survives a restart. */
 static void put_seen(const struct history *history, struct series *series) {
     uint8_t *bytes = series->bytes;
     const struct seen *seen = &series->seen;
@@ -199,7 +200,7 @@ static void take_seen(struct series *series) {
                                  .is_disk_full = bytes[25] != 0};
 }
 
-/* A node that is new takes a free place, or that of the one that was not heard for longest. */
+/* Finds or adds a node's series. If all slots are used, evicts the node with the oldest report. */
 static struct series *series_of(struct history *history, uint64_t node) {
     struct series *oldest = &history->series[0];
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
@@ -236,7 +237,7 @@ static uint8_t *mark_bytes(struct history *history, uint32_t number) {
     return history->marks + (size_t)(number % HISTORY_MARKS) * HISTORY_MARK;
 }
 
-/* False: there is none, or no more. */
+/* Returns false if the mark does not exist or has been overwritten. */
 static bool read_mark(const struct history *history, uint32_t number, struct mark *mark) {
     const uint8_t *bytes = history->marks + (size_t)(number % HISTORY_MARKS) * HISTORY_MARK;
     size_t size = bytes[29] < MARK_TEXT ? bytes[29] : MARK_TEXT;
@@ -267,7 +268,8 @@ static uint32_t oldest_mark(const struct history *history) {
     return history->n_marks > HISTORY_MARKS ? history->n_marks - HISTORY_MARKS : 0;
 }
 
-/* Clocks go back: a mark from the future must not swallow what happens until then. */
+/* Uses the absolute difference. After the clock steps back, a mark in the future must not absorb
+ * all events until then. */
 static bool is_within(uint64_t a_ms, uint64_t b_ms, uint64_t span_ms) {
     return (a_ms > b_ms ? a_ms - b_ms : b_ms - a_ms) < span_ms;
 }
@@ -296,7 +298,7 @@ static void add_mark(void *data, const struct mark *mark) {
     }
 }
 
-/* --- hearing ---------------------------------------------------------------------------------- */
+/* ---- receiving reports ---- */
 
 void history_hear(struct history *history, uint64_t node, struct slice report,
                   struct history_time time) {
@@ -320,7 +322,7 @@ void history_hear(struct history *history, uint64_t node, struct slice report,
 }
 
 void history_tick(struct history *history, struct history_time time) {
-    /* After a pause of this process all would seem to be silent. */
+    /* If this process was paused, missing reports do not mean that other nodes are down. */
     bool was_away = time.now_ms > history->ticked_ms + UNHEARD_MS;
     history->ticked_ms = time.now_ms;
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
@@ -358,7 +360,7 @@ static void take_records(const struct history *history, const struct series *ser
 }
 
 static void take_series(const struct history *history, struct series *series, struct buffer *out) {
-    /* All of it as well after a long silence, and when the clock went back. */
+    /* Rewrite the whole section after a long gap or a backward clock step. */
     bool is_far = series->slot_s < series->saved_s || series->slot_s - series->saved_s > 600;
     put_seen(history, series);
     if (series->is_unsaved || is_far) {
@@ -413,7 +415,7 @@ static void load_marks(struct history *history, struct slice file) {
     history->are_marks_unsaved = file.size < TO_NODES;
 }
 
-/* Without its first record nobody knows whose figures these are. */
+/* Skips the whole section if its first record, which identifies the node, is invalid. */
 static void load_series(struct history *history, struct series *series, struct slice file) {
     uint32_t begin = place_of(history, series, 0);
     for (unsigned i = 0; i <= HISTORY_RECORDS; i++) {
@@ -441,9 +443,9 @@ void history_load(struct history *history, struct slice file) {
     }
 }
 
-/* --- answering -------------------------------------------------------------------------------- */
+/* ---- queries ---- */
 
-/* Which ring answers, and the points: at from_s, from_s + step_s ... */
+/* The ring that serves a query, and the `n` points at from_s, from_s + step_s and so on. */
 struct span {
     const struct ring *ring;
     uint32_t from_s;
@@ -456,8 +458,8 @@ static uint64_t round_up(uint64_t number, uint64_t to) {
     return (number + to - 1) / to * to;
 }
 
-/* `newest_s`: as far as anything can be known. The shortest ring that reaches back far enough
- * answers, or a longer one whose steps are still within those that are wanted. */
+/* Selects the finest ring that reaches back far enough, or a coarser one if it still meets the
+ * requested resolution. `newest_s` is the latest time with complete data. */
 static struct span make_span(const struct history_question *question, uint64_t newest_s) {
     const struct ring *longest = &rings[HISTORY_RINGS - 1];
     uint64_t reach_s = (uint64_t)longest->step_s * (longest->count - 1);
@@ -469,7 +471,7 @@ static struct span make_span(const struct history_question *question, uint64_t n
     from_s = from_s < newest_s ? from_s : newest_s;
     uint64_t step_s = from_s < to_s ? (to_s - from_s) / (HISTORY_POINTS - 2) : 0;
     step_s = question->step_ms / 1000 > step_s ? question->step_ms / 1000 : step_s;
-    step_s = step_s < reach_s ? step_s : reach_s; /* a longer one would only take longer */
+    step_s = step_s < reach_s ? step_s : reach_s; /* a larger step adds work but no data */
     while (i + 1 < HISTORY_RINGS &&
            (newest_s - from_s >= (uint64_t)rings[i].step_s * (rings[i].count - 1) ||
             step_s >= rings[i + 1].step_s)) {
@@ -484,7 +486,7 @@ static struct span make_span(const struct history_question *question, uint64_t n
                          .n = (unsigned)(n < HISTORY_POINTS ? n : HISTORY_POINTS)};
 }
 
-/* Four digits say it; short numbers make short answers. */
+/* Rounds to four significant digits to keep replies small. */
 static void put_value(struct buffer *out, float value) {
     uint64_t tenths = value > 0 ? (uint64_t)((double)value * 10 + 0.5) : 0;
     uint64_t unit = 1;
@@ -541,7 +543,7 @@ static bool is_asked(const struct history_question *question, uint64_t node) {
     return node != 0 && (question->node == 0 || question->node == node);
 }
 
-/* True: it is within what is asked for. */
+/* Reads a mark and returns true if it matches the query. */
 static bool find_mark(const struct history *history, const struct history_question *question,
                       uint32_t number, struct mark *mark) {
     return read_mark(history, number, mark) && is_asked(question, mark->node) &&
@@ -579,7 +581,7 @@ static bool knows_time(const struct series *series, const struct span *span) {
     return false;
 }
 
-/* The time before anything is known is left out. */
+/* Drops the leading points for which no selected node has data. */
 static void skip_nothing(const struct history *history, const struct history_question *question,
                          struct span *span) {
     while (span->n > 0) {

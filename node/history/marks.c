@@ -5,8 +5,8 @@
 #include "base/crc32c.h"
 
 enum {
-    CLOCK_STEP_S = 5, /* a start is told in whole seconds, by a clock that is set now and then */
-    FRESH_S = 60      /* who is new here and started longer ago is no news */
+    CLOCK_STEP_S = 5, /* tolerance for rounding and clock adjustments in start times */
+    FRESH_S = 60      /* a newly seen node gets a start event only below this uptime */
 };
 
 const char *mark_name(enum mark_kind kind) {
@@ -84,7 +84,7 @@ static bool knows_trouble(const struct seen *seen, uint32_t sum) {
     return i < seen->n_troubles;
 }
 
-/* They are told of as long as they last. */
+/* Reports repeat a backup failure while it lasts, so only new failures create a mark. */
 static void compare_troubles(struct seen *seen, const struct node_info *info,
                              struct teller *teller) {
     uint32_t sums[INFO_TROUBLES] = {0};

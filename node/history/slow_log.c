@@ -7,24 +7,24 @@
 enum { RECORD_OPERATION = 1, RECORD_RESET = 2, ADDRESS_SIZE = 64, NAME_SIZE = 128 };
 
 struct kept {
-    struct slow_operation operation; /* its slices point behind it */
+    struct slow_operation operation; /* its slices point into `bytes` */
     uint8_t bytes[];
 };
 
-/* A ring of the newest. */
+/* A ring buffer of one project's most recent operations. */
 struct slow_project {
-    struct buffer name; /* empty: free */
-    uint64_t newest;    /* id */
-    unsigned n_told;    /* of those kept so far: other nodes know them */
-    unsigned n;         /* kept so far */
+    struct buffer name; /* empty if the slot is unused */
+    uint64_t newest;    /* ID of the most recent operation */
+    unsigned n_told;    /* operations already considered for sending to peers */
+    unsigned n;         /* total operations added */
     struct kept *ring[SLOW_KEPT];
 };
 
 struct slow_log {
     uint32_t self;
     uint64_t last_id;
-    struct buffer resets; /* that other nodes have not been told */
-    unsigned turn;        /* the project that is told of next */
+    struct buffer resets; /* encoded resets that have not been sent */
+    unsigned turn;        /* next project to send from, in round-robin order */
     struct slow_project projects[SLOW_PROJECTS];
 };
 
@@ -52,7 +52,7 @@ void slow_log_free(struct slow_log *log) {
     mem_free(log);
 }
 
-/* NULL: nothing is known of it. */
+/* Returns NULL if the project has no entries. */
 static struct slow_project *find(struct slow_log *log, struct slice name) {
     for (unsigned i = 0; i < SLOW_PROJECTS; i++) {
         if (name.size > 0 && slice_equal(buffer_slice(&log->projects[i].name), name)) {
@@ -62,7 +62,7 @@ static struct slow_project *find(struct slow_log *log, struct slice name) {
     return NULL;
 }
 
-/* The one that has been well for longest makes room. */
+/* A new project evicts the one whose last slow operation is oldest. */
 static struct slow_project *find_or_add(struct slow_log *log, struct slice name) {
     struct slow_project *project = find(log, name);
     if (project != NULL) {
@@ -77,7 +77,7 @@ static struct slow_project *find_or_add(struct slow_log *log, struct slice name)
     return project;
 }
 
-/* --- keeping ---------------------------------------------------------------------------------- */
+/* ---- storage ---- */
 
 static struct slice copy(uint8_t **to, struct slice from) {
     struct slice copied = slice_make(*to, from.size);
@@ -118,7 +118,7 @@ void slow_log_put_word(struct buffer *words, struct slice word) {
     buffer_free(&text);
 }
 
-/* --- telling ---------------------------------------------------------------------------------- */
+/* ---- exchange with peers ---- */
 
 static void put_operation(struct buffer *out, const struct slow_operation *operation) {
     buffer_put_u8(out, RECORD_OPERATION);
@@ -143,14 +143,14 @@ void slow_log_reset(struct slow_log *log, struct slice project) {
     if (known != NULL) {
         empty(known);
     }
-    /* Others may know of more: this node may have started since. */
+    /* Peers may have entries even if this node has none, for example after it restarted. */
     if (known != NULL || log->resets.size < SLOW_NEWS) {
         buffer_put_u8(&log->resets, RECORD_RESET);
         buffer_put_bytes(&log->resets, project);
     }
 }
 
-/* The oldest of this node's that is still kept and was not told; false: there is none. */
+/* Appends the project's oldest unsent local operation. Returns false if there is none. */
 static bool tell_one(struct slow_project *project, uint32_t self, struct buffer *out) {
     if (project->n - project->n_told > SLOW_KEPT) {
         project->n_told = project->n - SLOW_KEPT;
@@ -169,7 +169,7 @@ void slow_log_take_news(struct slow_log *log, struct buffer *out) {
     size_t full = out->size + SLOW_NEWS;
     buffer_append_slice(out, buffer_slice(&log->resets));
     log->resets.size = 0;
-    /* In turns: a project of which everything is slow does not silence the others. */
+    /* Use round-robin order, so that one slow project cannot crowd out the others. */
     for (unsigned silent = 0; silent < SLOW_PROJECTS && out->size < full;) {
         silent = tell_one(&log->projects[log->turn], log->self, out) ? 0 : silent + 1;
         log->turn = (log->turn + 1) % SLOW_PROJECTS;
@@ -225,7 +225,7 @@ bool slow_log_hear(struct slow_log *log, uint32_t node, struct slice news) {
     return true;
 }
 
-/* --- answering -------------------------------------------------------------------------------- */
+/* ---- queries ---- */
 
 static int compare(const void *a, const void *b) {
     const struct slow_operation *const *first = a;

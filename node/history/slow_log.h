@@ -1,16 +1,18 @@
-/* The newest slow operations of each project, of all nodes, for SLOWLOG: who asks one node learns
- * of all. What was long ago or took place in projects that nobody has used since gives way.
+/* The most recent slow operations of each project, for SLOWLOG. Nodes exchange their entries, so
+ * any node can answer for the whole cluster. The oldest entries and the least recently updated
+ * projects are evicted first.
  *
- * They hold keys and beginnings of values: whoever asks for a project must have a right to it.
+ * Entries contain keys and value prefixes, so callers must check that the client may access the
+ * project.
  *
- * Nodes tell each other what is new, a record each:
+ * Nodes send their updates as records ("u32+" is a length-prefixed string):
  *
- *     u8   kind: 1 an operation, 2 the project's list was emptied
+ *     u8   kind: 1 for an operation, 2 for a reset of the project's log
  *     u32+ project
- *     of an operation: u64 Unix time in ms, u64 microseconds, u8 it failed, u32+ client's address,
- *     u32+ its name, u32 number of words, u32+ each
+ *     for an operation: u64 Unix time in ms, u64 microseconds, u8 failed, u32+ client address,
+ *     u32+ client name, u32 argument count, u32+ each
  *
- * Pure. Threads: the loop thread. */
+ * This module does no I/O. Event loop only. */
 #pragma once
 
 #include <stdbool.h>
@@ -20,9 +22,9 @@
 
 enum {
     SLOW_PROJECTS = 64,
-    SLOW_KEPT = 64,      /* of a project */
-    SLOW_WORDS = 16,     /* of a command; more are counted */
-    SLOW_WORD_SIZE = 64, /* bytes of each; the rest is counted */
+    SLOW_KEPT = 64,      /* entries per project */
+    SLOW_WORDS = 16,     /* arguments kept per command; the rest are only counted */
+    SLOW_WORD_SIZE = 64, /* bytes kept per argument */
     SLOW_NEWS = 32 * 1024
 };
 
@@ -32,7 +34,7 @@ struct slow_log *slow_log_new(uint32_t self);
 void slow_log_free(struct slow_log *log);
 
 struct slow_operation {
-    uint64_t id; /* in the order in which this node learnt of them; set by the log */
+    uint64_t id; /* assigned by the log, in order of arrival at this node */
     uint32_t node;
     uint64_t at_ms; /* when it was answered, since the Unix epoch */
     uint64_t duration_us;
@@ -44,20 +46,20 @@ struct slow_operation {
     struct slice words; /* u32+ each */
 };
 
-/* A client of this node had to wait. Copies everything, `words` as they stand. */
+/* Records a slow operation of a local client. Copies all its data, without truncating `words`. */
 void slow_log_add(struct slow_log *log, const struct slow_operation *operation);
-/* Appends a word as it is shown: cut, and with a note of how much is missing. */
+/* Appends a command argument. A long one is truncated, with a note of the omitted size. */
 void slow_log_put_word(struct buffer *words, struct slice word);
 
-/* The newest first; `project` empty: of all. Returns how many, `most` at most. What they point to
- * is valid until the log changes. */
+/* Lists up to `most` operations, newest first, and returns their number. An empty `project` selects
+ * all projects. The results are valid until the log changes. */
 unsigned slow_log_list(const struct slow_log *log, struct slice project,
                        struct slow_operation *operations, unsigned most);
-/* Empties a project's list, on this node and on those that hear of it. */
+/* Clears a project's log and queues the reset for the other nodes. */
 void slow_log_reset(struct slow_log *log, struct slice project);
 
-/* Appends what other nodes have not been told, about SLOW_NEWS bytes at most. The rest waits for
- * the next call, for as long as it is kept. */
+/* Appends up to about SLOW_NEWS bytes of unsent records. Later calls return the rest, unless it is
+ * evicted first. */
 void slow_log_take_news(struct slow_log *log, struct buffer *out);
-/* False: malformed. */
+/* Applies a peer's records. Returns false if they are malformed. */
 bool slow_log_hear(struct slow_log *log, uint32_t node, struct slice news);

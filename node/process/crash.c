@@ -112,7 +112,7 @@ static const char *signal_name(int number) {
     return "unknown";
 }
 
-/* Only what a signal handler may do: the heap, a lock or stdio may be what is broken. */
+/* Must be async-signal-safe, because the crash may involve the heap, a lock or stdio. */
 static void on_crash(int number, siginfo_t *info, void *context) {
     char line[512];
     void *frames[FRAMES];

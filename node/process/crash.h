@@ -1,13 +1,13 @@
-/* What a node says when it dies of a signal: one line with the signal, the address, version and
- * build id, then a backtrace on stderr; then the signal takes its default action.
- * docs/metrics.md tells how to read it.
+/* Reports fatal signals on stderr: one line with the signal, address, version and build ID,
+ * followed by a backtrace. The signal then takes its default action. docs/metrics.md explains the
+ * output.
  *
- * Does nothing in builds with sanitizers, which report themselves. */
+ * Sanitizer builds use the sanitizer's own reports instead. */
 #pragma once
 
-/* Handles SIGSEGV, SIGBUS, SIGABRT, SIGILL and SIGFPE from now on. Called once, before threads are
- * started: the calling thread gets a stack of its own for the report, so that an overflow of its
- * stack is reported as well. */
+/* Installs handlers for SIGSEGV, SIGBUS, SIGABRT, SIGILL and SIGFPE. Call it once, before starting
+ * threads. The calling thread gets an alternate signal stack, so that its stack overflows are
+ * reported too. */
 void crash_install(void);
 /* The build id of this program in hex; empty when it was linked without one. */
 const char *crash_build_id(void);

@@ -140,7 +140,7 @@ static const char *conversion_read(struct conversion *conversion, const char *fo
     return format;
 }
 
-/* A va_list may only be handed on by address when it sits in a struct: it may be an array type. */
+/* va_list may be an array type, so it is wrapped in a struct to be passed by pointer. */
 struct arguments {
     va_list list;
 };
@@ -309,7 +309,7 @@ void say(enum say_level level, const char *event, const char *format, ...) {
     va_end(arguments.list);
 
     recent_note(unix_ms, slice_make(line + prefix, size));
-    /* A log line that cannot be written has nowhere to complain to. */
+    /* Write errors are ignored, because there is nowhere to report them. */
     ssize_t written;
     do {
         written = write(fd, line, prefix + size);

@@ -1,6 +1,7 @@
 #include "node/process/memory_ceiling.h"
 
-/* Sixteenths of the ceiling. */
+/* Thresholds in sixteenths of the limit. Requests are rejected at the higher value of each pair,
+ * and accepted again below the lower. */
 enum { WRITES_BEGIN = 11, WRITES_END = 12, READS_BEGIN = 13, READS_END = 14, PARTS = 16 };
 
 void memory_ceiling_init(struct memory_ceiling *ceiling, uint64_t max) {
@@ -8,7 +9,7 @@ void memory_ceiling_init(struct memory_ceiling *ceiling, uint64_t max) {
 }
 
 uint64_t memory_ceiling_used(const struct memory_ceiling *ceiling, uint64_t counted) {
-    /* What was freed since may still be resident: it counts from the next measurement on. */
+    /* Freed memory may still be resident, so only a new measurement lowers the baseline. */
     uint64_t more = counted > ceiling->counted ? counted - ceiling->counted : 0;
     return ceiling->resident + more;
 }

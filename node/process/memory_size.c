@@ -1,5 +1,5 @@
-/* uv_get_constrained_memory() of Debian 12 knows control groups of version 1 only, and there not
- * the limits of the groups around. */
+/* uv_get_constrained_memory() is not used, because on Debian 12 it supports only cgroup v1 and
+ * ignores the limits of parent groups. */
 #include "node/process/memory_size.h"
 
 #include <limits.h>
@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-/* UINT64_MAX: none ("max"), or it cannot be told. */
+/* Reads a limit file. Returns UINT64_MAX if it says "max" or cannot be read. */
 static uint64_t limit_in(const char *path) {
     FILE *file = fopen(path, "re");
     char text[64] = "";
@@ -22,7 +22,7 @@ static uint64_t limit_in(const char *path) {
     return end == text ? UINT64_MAX : limit;
 }
 
-/* The lowest limit of a group and those around it; cuts the group's name short. */
+/* Returns the lowest limit of a cgroup and its ancestors. Modifies `group`. */
 static uint64_t lowest_limit(const char *folder, char *group, const char *name) {
     char path[2 * PATH_MAX];
     uint64_t lowest = UINT64_MAX;
@@ -49,8 +49,8 @@ static bool has_word(const char *list, const char *word) {
     return false;
 }
 
-/* A line of /proc/self/cgroup: number, controllers (none: version 2) and the group's name, between
- * colons. */
+/* Returns the limit for a line of /proc/self/cgroup, which is "ID:CONTROLLERS:PATH". CONTROLLERS is
+ * empty for cgroup v2. */
 static uint64_t limit_of_line(const char *root, char *line) {
     char folder[PATH_MAX];
     char *controllers = strchr(line, ':');

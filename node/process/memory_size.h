@@ -1,9 +1,8 @@
-/* How much memory there is for this process. */
+/* Detects the memory available to this process. */
 #pragma once
 
 #include <stdint.h>
 
-/* Bytes that the machine has, or less where a control group has a limit: in a container or by a
- * service manager. /proc and /sys are looked for below `root`, which is "" but for tests.
- */
+/* Returns the size of physical memory in bytes, or the cgroup limit if that is lower. `root` is the
+ * prefix for /proc and /sys, and is "" except in tests. */
 uint64_t memory_size(const char *root);

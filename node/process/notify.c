@@ -13,12 +13,13 @@
 #include "node/process/logging.h"
 
 static void send_text(const struct notify *notify, const char *text) {
-    /* A manager whose queue is full is asked again by the next ping; this thread never waits. */
+    /* Never block the event loop. If the manager's queue is full, the next ping tries again. */
     (void)sendto(notify->fd, text, strlen(text), MSG_DONTWAIT | MSG_NOSIGNAL,
                  (const struct sockaddr *)&notify->to, notify->to_size);
 }
 
-/* False when `path` is none. A leading '@' stands for the NUL of an abstract name. */
+/* Returns false if `path` is not a valid socket address. A leading '@' denotes an abstract
+ * socket. */
 static bool parse_address(const char *path, struct sockaddr_un *to, socklen_t *size) {
     size_t length = strlen(path);
     if ((path[0] != '/' && path[0] != '@') || length < 2 || length >= sizeof to->sun_path) {
@@ -35,7 +36,7 @@ static bool parse_address(const char *path, struct sockaddr_un *to, socklen_t *s
     return true;
 }
 
-/* A positive number in the environment; 0 when it is missing or something else. */
+/* Returns the value of an environment variable, or 0 unless it is a positive integer. */
 static uint64_t number_from(const char *name) {
     const char *text = getenv(name);
     int64_t number = 0;

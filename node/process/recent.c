@@ -13,7 +13,8 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static struct recent_line lines[RECENT_LINES]; /* under mutex, oldest first */
 static unsigned n_lines;
 
-/* Where a line goes: behind all others, in the place of the oldest or of one that says the same. */
+/* Returns a slot at the end of the list. Evicts an identical line, or else the oldest line if the
+ * list is full. */
 static struct recent_line *make_place(struct slice text) {
     unsigned gone = n_lines < RECENT_LINES ? n_lines : 0;
     for (unsigned i = 0; i < n_lines; i++) {

@@ -1,21 +1,17 @@
-/* The newest lines of the log, for people who look at a node and not into its journal. Lines about
- * single clients are left out: not everybody who sees these may see who connects.
- *
- * Threads: any. */
+/* Keeps the most recent log lines for health reports. Lines about individual clients are omitted,
+ * because not every reader of those reports may know who connects. Thread-safe. */
 #pragma once
 
 #include <stdint.h>
 
 #include "base/bytes.h"
 
-enum { RECENT_LINES = 16, RECENT_SIZE = 240 /* bytes of a line; more is cut */ };
+enum { RECENT_LINES = 16, RECENT_SIZE = 240 /* longer lines are truncated */ };
 
-/* `line`: a line of the log, as process/logging.h describes it. */
+/* Records a log line in the format of process/logging.h. */
 void recent_note(uint64_t unix_ms, struct slice line);
 
-/* Appends a line for each, oldest first:
+/* Appends the lines, oldest first, each terminated by CRLF:
  *
- *     event:MILLISECONDS level=info event="leads no more" shard=3 ...
- *
- * with CR LF. */
+ *     event:MILLISECONDS level=info event="role changed" shard=3 ... */
 void recent_write(struct buffer *out);

@@ -1,4 +1,4 @@
-/* Alone in its file, so that tests can link another release: tests/next/release.c. */
+/* These functions have their own file so that tests can replace them; see tests/next/release.c. */
 #include "node/process/release.h"
 
 #include "base/version.h"

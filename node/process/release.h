@@ -1,10 +1,9 @@
-/* Which release this is, for people and for other nodes.
+/* The release name and feature level of this binary.
  *
- * The feature level is what nodes go by: it grows by one with each release that writes something
- * that the release before cannot read, into the log, the databases or between nodes. Neighbouring
- * levels work together, and others refuse the connection. What a level brings to the replicated
- * state is used from an entry of the log on, see node/cluster/upgrade/; between two nodes it may be
- * used as soon as both know it. */
+ * The feature level increases by one with each release that writes log entries, files or peer
+ * messages that the previous release cannot read. Nodes connect only if their levels differ by at
+ * most one. Replicated features are enabled by a log entry (node/cluster/upgrade/). Peer protocol
+ * features can be used as soon as both nodes support them. */
 #pragma once
 
 #include <stdbool.h>

@@ -5,7 +5,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { TURN_NS = 100000 /* the shortest that the kernel takes */ };
+enum { TURN_NS = 100000 /* the kernel's minimum time slice */ };
 
 /* struct sched_attr of sched_setattr(2). The C library has it in its newest releases only. */
 struct attributes {
@@ -14,7 +14,7 @@ struct attributes {
     uint64_t flags;
     int32_t nice;
     uint32_t priority;
-    uint64_t runtime_ns; /* of one turn, in this policy */
+    uint64_t runtime_ns; /* the time slice under this policy */
     uint64_t deadline_ns;
     uint64_t period_ns;
 };

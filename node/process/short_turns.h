@@ -1,12 +1,12 @@
-/* A thread that is never long at work, on processors that are busy.
+/* Requests short scheduler time slices to reduce a thread's latency on busy CPUs.
  *
- * Linux gives a thread that asks for short turns its next one sooner, and not more of the processor
- * in all (EEVDF, docs.kernel.org/scheduler/sched-eevdf.html). Without that, a thread that others
- * wait for stands behind turns of three milliseconds of those that compute. */
+ * Linux schedules such a thread sooner without giving it more CPU time in total (EEVDF,
+ * docs.kernel.org/scheduler/sched-eevdf.html). Otherwise it waits for the 3 ms slices of CPU-bound
+ * threads. */
 #pragma once
 
 #include <stdbool.h>
 
-/* For the calling thread, not for those that it starts. False where it is not allowed; kernels
- * before 6.12 ignore it. */
+/* Applies to the calling thread and is not inherited. Returns false if the request is denied.
+ * Kernels before 6.12 ignore it. */
 bool short_turns_ask(void);
