@@ -49,32 +49,32 @@ uint32_t crc32c_table(uint32_t crc, const void *data, size_t size) {
 #if defined(__x86_64__)
 /* The CRC instruction has a latency of three cycles but can start once per cycle, so three blocks
  * of this size are processed in parallel. */
-enum { STRETCH = 1024 };
+enum { BLOCK_BYTES = 1024 };
 
 /* Advances a CRC over one block of zeros. Entry [k][b] is the result for a CRC whose byte k is b
  * and whose other bytes are 0. */
-static uint32_t past[4][256];
-static pthread_once_t past_once = PTHREAD_ONCE_INIT;
+static uint32_t shift_tables[4][256];
+static pthread_once_t shift_tables_once = PTHREAD_ONCE_INIT;
 
-__attribute__((target("sse4.2"))) static void past_fill(void) {
+__attribute__((target("sse4.2"))) static void shift_tables_fill(void) {
     for (unsigned bit = 0; bit < 32; bit++) {
         uint64_t sum = UINT64_C(1) << bit;
-        for (unsigned k = 0; k < STRETCH / 8; k++) {
+        for (unsigned k = 0; k < BLOCK_BYTES / 8; k++) {
             sum = _mm_crc32_u64(sum, 0);
         }
-        past[bit / 8][1u << bit % 8] = (uint32_t)sum;
+        shift_tables[bit / 8][1u << bit % 8] = (uint32_t)sum;
     }
     for (unsigned k = 0; k < 4; k++) {
         for (unsigned byte = 1; byte < 256; byte++) {
             unsigned lowest = byte & -byte;
-            past[k][byte] = past[k][lowest] ^ past[k][byte ^ lowest];
+            shift_tables[k][byte] = shift_tables[k][lowest] ^ shift_tables[k][byte ^ lowest];
         }
     }
 }
 
-static uint64_t past_stretch(uint64_t sum) {
-    return past[0][sum & 0xFF] ^ past[1][(sum >> 8) & 0xFF] ^ past[2][(sum >> 16) & 0xFF] ^
-           past[3][(sum >> 24) & 0xFF];
+static uint64_t shift_by_block(uint64_t sum) {
+    return shift_tables[0][sum & 0xFF] ^ shift_tables[1][(sum >> 8) & 0xFF] ^
+           shift_tables[2][(sum >> 16) & 0xFF] ^ shift_tables[3][(sum >> 24) & 0xFF];
 }
 
 static uint64_t word_at(const uint8_t *p) {
@@ -83,27 +83,26 @@ static uint64_t word_at(const uint8_t *p) {
     return word;
 }
 
-__attribute__((target("sse4.2"))) static uint64_t sum_three_stretches(uint64_t sum,
-                                                                      const uint8_t *p) {
+__attribute__((target("sse4.2"))) static uint64_t crc_three_blocks(uint64_t sum, const uint8_t *p) {
     uint64_t second = 0;
     uint64_t third = 0;
-    for (const uint8_t *end = p + STRETCH; p < end; p += 8) {
+    for (const uint8_t *end = p + BLOCK_BYTES; p < end; p += 8) {
         sum = _mm_crc32_u64(sum, word_at(p));
-        second = _mm_crc32_u64(second, word_at(p + STRETCH));
-        third = _mm_crc32_u64(third, word_at(p + 2 * STRETCH));
+        second = _mm_crc32_u64(second, word_at(p + BLOCK_BYTES));
+        third = _mm_crc32_u64(third, word_at(p + 2 * BLOCK_BYTES));
     }
-    return past_stretch(past_stretch(sum) ^ second) ^ third;
+    return shift_by_block(shift_by_block(sum) ^ second) ^ third;
 }
 
 __attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, const void *data,
                                                                size_t size) {
     const uint8_t *p = data;
     uint64_t wide = ~crc;
-    if (size >= 3 * STRETCH) {
-        pthread_once(&past_once, past_fill);
+    if (size >= 3 * BLOCK_BYTES) {
+        pthread_once(&shift_tables_once, shift_tables_fill);
     }
-    for (; size >= 3 * STRETCH; size -= 3 * STRETCH, p += 3 * STRETCH) {
-        wide = sum_three_stretches(wide, p);
+    for (; size >= 3 * BLOCK_BYTES; size -= 3 * BLOCK_BYTES, p += 3 * BLOCK_BYTES) {
+        wide = crc_three_blocks(wide, p);
     }
     for (; size >= 8; size -= 8, p += 8) {
         wide = _mm_crc32_u64(wide, word_at(p));

@@ -9,25 +9,25 @@
 
 #include "base/assert.h"
 
-enum { SPARES = 16, SMALL = 1024 };
+enum { CACHE_ENTRIES = 16, SMALL_BLOCK_MAX = 1024 };
 /* Sanitizers must see every allocation and free, so they disable the cache. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-#define SPARE_BYTES ((size_t)0)
+#define CACHE_BYTES_MAX ((size_t)0)
 #else
-#define SPARE_BYTES ((size_t)128 << 20)
+#define CACHE_BYTES_MAX ((size_t)128 << 20)
 #endif
 #define HUGE_PAGE ((uintptr_t)2 << 20)
 
-struct spare {
+struct cache_entry {
     void *block; /* NULL if this cache entry is empty */
     size_t size;
     unsigned idle; /* number of mem_trim() calls since the block was freed */
 };
 
-static pthread_mutex_t spares_lock = PTHREAD_MUTEX_INITIALIZER;
-static struct spare spares[SPARES];
-static size_t spare_bytes;
-static bool keeps_large;
+static pthread_mutex_t cache_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct cache_entry cache[CACHE_ENTRIES];
+static size_t cached_bytes;
+static bool is_cache_enabled;
 
 _Noreturn void mem_exhausted(size_t size) {
     assert_fatal("out of memory: %zu bytes could not be allocated; give the process more memory or "
@@ -36,62 +36,62 @@ _Noreturn void mem_exhausted(size_t size) {
 }
 
 /* malloc(0) may return NULL, which callers could not tell from a failure. */
-static size_t mem_size_real(size_t size) {
+static size_t nonzero_size(size_t size) {
     return size > 0 ? size : 1;
 }
 
 /* Takes a cached block of `size` bytes or up to 25% more. Returns NULL if there is none. */
-static void *spare_take(size_t size) {
+static void *cache_take(size_t size) {
     void *block = NULL;
-    pthread_mutex_lock(&spares_lock);
-    for (unsigned i = 0; i < SPARES && block == NULL; i++) {
-        struct spare *spare = &spares[i];
-        if (spare->block != NULL && spare->size >= size && spare->size - size <= size / 4) {
-            block = spare->block;
-            spare_bytes -= spare->size;
-            spare->block = NULL;
+    pthread_mutex_lock(&cache_lock);
+    for (unsigned i = 0; i < CACHE_ENTRIES && block == NULL; i++) {
+        struct cache_entry *entry = &cache[i];
+        if (entry->block != NULL && entry->size >= size && entry->size - size <= size / 4) {
+            block = entry->block;
+            cached_bytes -= entry->size;
+            entry->block = NULL;
         }
     }
-    pthread_mutex_unlock(&spares_lock);
+    pthread_mutex_unlock(&cache_lock);
     return block;
 }
 
 /* Adds a block to the cache. Returns false if the cache is full. */
-static bool spare_keep(void *block, size_t size) {
+static bool cache_put(void *block, size_t size) {
     bool is_kept = false;
-    pthread_mutex_lock(&spares_lock);
-    bool has_room = spare_bytes + size <= SPARE_BYTES;
-    for (unsigned i = 0; i < SPARES && has_room && !is_kept; i++) {
-        if (spares[i].block == NULL) {
-            spares[i] = (struct spare){.block = block, .size = size};
-            spare_bytes += size;
+    pthread_mutex_lock(&cache_lock);
+    bool has_room = cached_bytes + size <= CACHE_BYTES_MAX;
+    for (unsigned i = 0; i < CACHE_ENTRIES && has_room && !is_kept; i++) {
+        if (cache[i].block == NULL) {
+            cache[i] = (struct cache_entry){.block = block, .size = size};
+            cached_bytes += size;
             is_kept = true;
         }
     }
-    pthread_mutex_unlock(&spares_lock);
+    pthread_mutex_unlock(&cache_lock);
     return is_kept;
 }
 
 void mem_keep_large(void) {
-    keeps_large = true;
+    is_cache_enabled = true;
 }
 
 void mem_trim(bool all) {
-    void *blocks[SPARES];
+    void *blocks[CACHE_ENTRIES];
     unsigned n = 0;
-    if (!keeps_large) {
+    if (!is_cache_enabled) {
         return;
     }
-    pthread_mutex_lock(&spares_lock);
-    for (unsigned i = 0; i < SPARES; i++) {
-        struct spare *spare = &spares[i];
-        if (spare->block != NULL && (all || ++spare->idle > MEM_IDLE_TRIMS)) {
-            blocks[n++] = spare->block;
-            spare_bytes -= spare->size;
-            spare->block = NULL;
+    pthread_mutex_lock(&cache_lock);
+    for (unsigned i = 0; i < CACHE_ENTRIES; i++) {
+        struct cache_entry *entry = &cache[i];
+        if (entry->block != NULL && (all || ++entry->idle > MEM_IDLE_TRIMS)) {
+            blocks[n++] = entry->block;
+            cached_bytes -= entry->size;
+            entry->block = NULL;
         }
     }
-    pthread_mutex_unlock(&spares_lock);
+    pthread_mutex_unlock(&cache_lock);
     while (n > 0) {
         free(blocks[--n]);
     }
@@ -107,12 +107,12 @@ static void ask_for_huge_pages(void *block, size_t size) {
 }
 
 void *mem_alloc(size_t size) {
-    bool is_large = keeps_large && size >= MEM_LARGE;
-    void *pointer = is_large ? spare_take(size) : NULL;
+    bool is_large = is_cache_enabled && size >= MEM_LARGE;
+    void *pointer = is_large ? cache_take(size) : NULL;
     if (pointer != NULL) {
         return pointer;
     }
-    pointer = malloc(mem_size_real(size));
+    pointer = malloc(nonzero_size(size));
     if (pointer == NULL) {
         mem_exhausted(size);
     }
@@ -124,9 +124,9 @@ void *mem_alloc(size_t size) {
 
 void *mem_zalloc(size_t count, size_t size) {
     ASSERT(size == 0 || count <= SIZE_MAX / size);
-    size_t total = mem_size_real(count * size);
+    size_t total = nonzero_size(count * size);
     /* Small blocks use malloc(), because glibc's calloc() bypasses the per-thread cache. */
-    bool is_small = total <= SMALL;
+    bool is_small = total <= SMALL_BLOCK_MAX;
     void *pointer = is_small ? malloc(total) : calloc(1, total);
     if (pointer == NULL) {
         mem_exhausted(total);
@@ -138,14 +138,14 @@ void *mem_realloc(void *pointer, size_t size) {
     if (pointer == NULL) {
         return mem_alloc(size);
     }
-    size_t old_size = keeps_large ? malloc_usable_size(pointer) : 0;
-    if (keeps_large && size >= MEM_LARGE && old_size < MEM_LARGE) {
+    size_t old_size = is_cache_enabled ? malloc_usable_size(pointer) : 0;
+    if (is_cache_enabled && size >= MEM_LARGE && old_size < MEM_LARGE) {
         void *large = mem_alloc(size);
         memcpy(large, pointer, old_size);
         free(pointer);
         return large;
     }
-    void *moved = realloc(pointer, mem_size_real(size));
+    void *moved = realloc(pointer, nonzero_size(size));
     if (moved == NULL) {
         mem_exhausted(size);
     }
@@ -170,8 +170,8 @@ void mem_free(void *pointer) {
     if (pointer == NULL) {
         return;
     }
-    size_t size = keeps_large ? malloc_usable_size(pointer) : 0;
-    if (size < MEM_LARGE || !spare_keep(pointer, size)) {
+    size_t size = is_cache_enabled ? malloc_usable_size(pointer) : 0;
+    if (size < MEM_LARGE || !cache_put(pointer, size)) {
         free(pointer);
     }
 }

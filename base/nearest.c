@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 /* Converts to lowercase and drops punctuation. Returns false if the result is empty or too long. */
-static bool simplify(struct slice text, char out[NEAREST_NAME_MAX], size_t *size) {
+static bool normalize(struct slice text, char out[NEAREST_NAME_MAX], size_t *size) {
     *size = 0;
     for (size_t i = 0; i < text.size; i++) {
         if (text.data[i] < 0x80 && !isalnum(text.data[i])) {
@@ -18,7 +18,7 @@ static bool simplify(struct slice text, char out[NEAREST_NAME_MAX], size_t *size
     return *size > 0;
 }
 
-static unsigned least_of(unsigned a, unsigned b) {
+static unsigned min_of(unsigned a, unsigned b) {
     return a < b ? a : b;
 }
 
@@ -34,27 +34,27 @@ static unsigned edit_distance(const char *a, size_t a_size, const char *b, size_
         for (size_t j = 0; j < b_size; j++) {
             unsigned replaced = diagonal + (a[i] != b[j]);
             diagonal = row[j + 1];
-            row[j + 1] = least_of(replaced, least_of(row[j], row[j + 1]) + 1);
+            row[j + 1] = min_of(replaced, min_of(row[j], row[j + 1]) + 1);
         }
     }
     return row[b_size];
 }
 
 void nearest_try(struct nearest *nearest, struct slice name) {
-    enum { BEGINNING = 3 };
+    enum { PREFIX_MIN = 3 };
     char word[NEAREST_NAME_MAX];
     char known[NEAREST_NAME_MAX];
     size_t word_size, known_size;
-    if (name.size > NEAREST_NAME_MAX || !simplify(nearest->word, word, &word_size) ||
-        !simplify(name, known, &known_size)) {
+    if (name.size > NEAREST_NAME_MAX || !normalize(nearest->word, word, &word_size) ||
+        !normalize(name, known, &known_size)) {
         return;
     }
     size_t longer = word_size < known_size ? known_size : word_size;
     unsigned edits = edit_distance(word, word_size, known, known_size);
     /* A prefix, such as ttl for ttl_ms, counts as a single edit. */
-    bool is_begun =
-        word_size >= BEGINNING && word_size < known_size && memcmp(word, known, word_size) == 0;
-    unsigned distance = is_begun ? 1 : edits;
+    bool is_prefix =
+        word_size >= PREFIX_MIN && word_size < known_size && memcmp(word, known, word_size) == 0;
+    unsigned distance = is_prefix ? 1 : edits;
     if (2 * distance < longer && (nearest->name[0] == '\0' || distance < nearest->distance)) {
         nearest->distance = distance;
         nearest->edits = edits;

@@ -6,11 +6,11 @@
 #include <stdlib.h>
 
 bool number_parse_integer(struct slice text, int64_t *number) {
-    enum { LONGEST = 20 }; /* the length of INT64_MIN in decimal */
-    char digits[LONGEST + 1];
+    enum { LENGTH_MAX = 20 }; /* the length of INT64_MIN in decimal */
+    char digits[LENGTH_MAX + 1];
     bool negative = text.size > 0 && text.data[0] == '-';
     size_t first = negative ? 1 : 0;
-    if (text.size <= first || text.size > LONGEST) {
+    if (text.size <= first || text.size > LENGTH_MAX) {
         return false;
     }
     for (size_t i = first; i < text.size; i++) {
@@ -57,9 +57,9 @@ bool number_take_digits(struct slice *text, uint64_t *number) {
 }
 
 bool number_parse_float(struct slice text, long double *number) {
-    enum { SPACE = 5 * 1024 }; /* the largest long double has 4933 digits */
-    char digits[SPACE];
-    if (text.size == 0 || text.size >= SPACE || isspace(text.data[0])) {
+    enum { BUFFER_SIZE = 5 * 1024 }; /* the largest long double has 4933 digits */
+    char digits[BUFFER_SIZE];
+    if (text.size == 0 || text.size >= BUFFER_SIZE || isspace(text.data[0])) {
         return false;
     }
     slice_to_text(text, digits, sizeof digits);

@@ -11,7 +11,7 @@ enum encoding { UTF_8, UTF_16_LITTLE, UTF_16_BIG };
 
 /* Detects the encoding and strips any byte order mark. Settings start with an ASCII character, so a
  * zero in the first two bytes reveals UTF-16 even without a mark. */
-static enum encoding detect(struct slice *file) {
+static enum encoding detect_encoding(struct slice *file) {
     const uint8_t *data = file->data;
     if (file->size >= 3 && memcmp(data, "\xEF\xBB\xBF", 3) == 0) {
         *file = slice_make(data + 3, file->size - 3);
@@ -59,7 +59,7 @@ static bool decode_utf16(struct slice text, enum encoding encoding, struct buffe
 
 enum error_code settings_text_decode(struct slice file, struct buffer *out, struct error *error) {
     size_t before = out->size;
-    enum encoding encoding = detect(&file);
+    enum encoding encoding = detect_encoding(&file);
     bool valid = true;
     if (encoding == UTF_8) {
         buffer_append_slice(out, file);
@@ -80,7 +80,7 @@ bool settings_text_is_blank(uint8_t c) {
 
 /* Returns the size of the whitespace character at the start or end of `text`, or 0 if there is
  * none. */
-static size_t blank_size(struct slice text, bool at_end) {
+static size_t whitespace_size(struct slice text, bool at_end) {
     if (text.size == 0) {
         return 0;
     }
@@ -93,10 +93,10 @@ static size_t blank_size(struct slice text, bool at_end) {
 
 struct slice settings_text_trim(struct slice text) {
     size_t blank;
-    while ((blank = blank_size(text, false)) > 0) {
+    while ((blank = whitespace_size(text, false)) > 0) {
         text = slice_make(text.data + blank, text.size - blank);
     }
-    while ((blank = blank_size(text, true)) > 0) {
+    while ((blank = whitespace_size(text, true)) > 0) {
         text.size -= blank;
     }
     return text;
@@ -117,7 +117,7 @@ static struct slice next_line(struct slice *rest) {
 
 static struct slice without_comment(struct slice text) {
     for (size_t i = 0; i < text.size; i++) {
-        if (text.data[i] == '#' && blank_size(slice_make(text.data, i), true) > 0) {
+        if (text.data[i] == '#' && whitespace_size(slice_make(text.data, i), true) > 0) {
             return slice_make(text.data, i);
         }
     }
@@ -138,8 +138,8 @@ static enum error_code unquote(struct slice *value, struct error *error) {
                          quote);
     }
     size_t size = (size_t)(end - value->data) + 1;
-    struct slice behind = slice_make(value->data + size, value->size - size);
-    if (settings_text_trim(without_comment(behind)).size > 0) {
+    struct slice trailing = slice_make(value->data + size, value->size - size);
+    if (settings_text_trim(without_comment(trailing)).size > 0) {
         return error_set(error, ERROR_SYNTAX,
                          "unexpected text after the closing quote; if the value contains quotes, "
                          "enclose it in the other kind of quote");

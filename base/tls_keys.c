@@ -47,7 +47,7 @@ void tls_node_uri(char uri[TLS_URI_SIZE], const char *cluster, uint64_t id) {
 }
 
 /* Returns ERROR_INVALID with OpenSSL's reason, and clears OpenSSL's error queue. */
-static enum error_code refuse(struct error *error, const char *what) {
+static enum error_code openssl_error(struct error *error, const char *what) {
     unsigned long code = ERR_peek_last_error();
     const char *reason = code == 0 ? NULL : ERR_reason_error_string(code);
     ERR_clear_error();
@@ -73,7 +73,7 @@ static BIO *open_text(struct slice text) {
 
 /* Returns true if the last PEM read failed at the end of the input, not at a corrupt
  * certificate. */
-static bool ended_well(void) {
+static bool is_end_of_pem(void) {
     unsigned long code = ERR_peek_last_error();
     bool ended = ERR_GET_LIB(code) == ERR_LIB_PEM && ERR_GET_REASON(code) == PEM_R_NO_START_LINE;
     if (ended) {
@@ -110,11 +110,11 @@ static enum error_code use_chain(struct tls_keys *keys, BIO *bio, struct error *
     X509 *certificate;
     for (unsigned n = 0;; n++) {
         certificate = PEM_read_bio_X509(bio, NULL, no_password, NULL);
-        if (certificate == NULL && n > 0 && ended_well()) {
+        if (certificate == NULL && n > 0 && is_end_of_pem()) {
             return ERROR_NONE;
         }
         if (certificate == NULL) {
-            return refuse(error, "no PEM certificate found");
+            return openssl_error(error, "no PEM certificate found");
         }
         if (n == CHAIN_MAX) {
             X509_free(certificate);
@@ -127,7 +127,7 @@ static enum error_code use_chain(struct tls_keys *keys, BIO *bio, struct error *
                              : SSL_CTX_add1_chain_cert(keys->context, certificate) == 1);
         X509_free(certificate);
         if (!taken) {
-            return code != ERROR_NONE ? code : refuse(error, "unusable certificate");
+            return code != ERROR_NONE ? code : openssl_error(error, "unusable certificate");
         }
     }
 }
@@ -137,12 +137,13 @@ static enum error_code use_key(struct tls_keys *keys, struct slice text, struct 
     EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, no_password, NULL);
     BIO_free(bio);
     if (key == NULL) {
-        return refuse(error, "the PEM private key is missing or encrypted");
+        return openssl_error(error, "the PEM private key is missing or encrypted");
     }
     bool fits = SSL_CTX_use_PrivateKey(keys->context, key) == 1 &&
                 SSL_CTX_check_private_key(keys->context) == 1;
     EVP_PKEY_free(key);
-    return fits ? ERROR_NONE : refuse(error, "the private key does not match the certificate");
+    return fits ? ERROR_NONE
+                : openssl_error(error, "the private key does not match the certificate");
 }
 
 static enum error_code use_authorities(struct tls_keys *keys, struct slice text,
@@ -153,13 +154,14 @@ static enum error_code use_authorities(struct tls_keys *keys, struct slice text,
     for (unsigned n = 0; code == ERROR_NONE; n++) {
         X509 *certificate = PEM_read_bio_X509(bio, NULL, no_password, NULL);
         if (certificate == NULL) {
-            code = n > 0 && ended_well() ? ERROR_NONE : refuse(error, "no PEM certificate found");
+            code = n > 0 && is_end_of_pem() ? ERROR_NONE
+                                            : openssl_error(error, "no PEM certificate found");
             break;
         }
         bool taken = X509_STORE_add_cert(store, certificate) == 1 &&
                      SSL_CTX_add_client_CA(keys->context, certificate) == 1;
         X509_free(certificate);
-        code = taken ? ERROR_NONE : refuse(error, "unusable certificate");
+        code = taken ? ERROR_NONE : openssl_error(error, "unusable certificate");
     }
     BIO_free(bio);
     return code;

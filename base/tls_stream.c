@@ -16,8 +16,8 @@ struct tls_stream {
     struct buffer input; /* received bytes, of which OpenSSL has read the first `taken` */
     size_t taken;
     struct buffer wire;
-    size_t own_wire; /* bytes of protocol messages queued since `wire` was last empty */
-    bool writing;    /* tls_stream_write() is running */
+    size_t protocol_bytes; /* bytes of protocol messages queued since `wire` was last empty */
+    bool writing;          /* tls_stream_write() is running */
     bool starved;
     enum tls_stream_state state;
     bool lacks_certificate;
@@ -47,11 +47,11 @@ static int bio_write(BIO *bio, const char *data, int size) {
         return 0;
     }
     if (stream->wire.size == 0) {
-        stream->own_wire = 0;
+        stream->protocol_bytes = 0;
     }
     if (!stream->writing) {
-        stream->own_wire += (size_t)size;
-        if (stream->own_wire > TLS_OWN_WIRE_MAX) {
+        stream->protocol_bytes += (size_t)size;
+        if (stream->protocol_bytes > TLS_OWN_WIRE_MAX) {
             return -1; /* a permanent error, because no retry flag is set */
         }
     }
@@ -147,23 +147,23 @@ struct buffer *tls_stream_wire(struct tls_stream *stream) {
 
 /* ---- errors ---- */
 
-static void break_stream(struct tls_stream *stream, const char *reason) {
+static void fail_stream(struct tls_stream *stream, const char *reason) {
     stream->state = TLS_STREAM_BROKEN;
     snprintf(stream->reason, sizeof stream->reason, "%s", reason);
 }
 
 /* Fails the stream. The message distinguishes an alert from the peer from a locally detected
  * error. */
-static void break_with_openssl(struct tls_stream *stream) {
+static void fail_with_openssl_error(struct tls_stream *stream) {
     long verified = SSL_get_verify_result(stream->ssl);
     unsigned long code = ERR_peek_last_error();
     const char *reason = code == 0 ? NULL : ERR_reason_error_string(code);
     int what = ERR_GET_REASON(code);
     stream->lacks_certificate =
         what == SSL_R_CERTIFICATE_VERIFY_FAILED || what == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE;
-    if (stream->own_wire > TLS_OWN_WIRE_MAX) {
-        break_stream(stream,
-                     "the other side keeps sending TLS requests without reading the replies");
+    if (stream->protocol_bytes > TLS_OWN_WIRE_MAX) {
+        fail_stream(stream,
+                    "the other side keeps sending TLS requests without reading the replies");
     } else if (ERR_GET_REASON(code) == SSL_R_CERTIFICATE_VERIFY_FAILED && verified != X509_V_OK) {
         snprintf(stream->reason, sizeof stream->reason, "certificate refused: %s",
                  X509_verify_cert_error_string(verified));
@@ -174,13 +174,13 @@ static void break_with_openssl(struct tls_stream *stream) {
                  reason == NULL ? "unknown alert" : reason);
         stream->state = TLS_STREAM_BROKEN;
     } else {
-        break_stream(stream, reason == NULL ? "TLS failed" : reason);
+        fail_stream(stream, reason == NULL ? "TLS failed" : reason);
     }
     ERR_clear_error();
 }
 
 /* Updates the stream's state after an OpenSSL call that did not succeed. */
-static void stream_note(struct tls_stream *stream, int result) {
+static void handle_ssl_error(struct tls_stream *stream, int result) {
     switch (SSL_get_error(stream->ssl, result)) {
     case SSL_ERROR_WANT_READ:
         stream->starved = true;
@@ -189,7 +189,7 @@ static void stream_note(struct tls_stream *stream, int result) {
         stream->state = TLS_STREAM_ENDED;
         break;
     default:
-        break_with_openssl(stream);
+        fail_with_openssl_error(stream);
         break;
     }
 }
@@ -225,7 +225,7 @@ enum tls_stream_state tls_stream_shake(struct tls_stream *stream) {
     }
     if (stream->input.size > 0 && stream->taken == 0 && SSL_in_before(stream->ssl) &&
         stream->input.data[0] != TLS_FIRST_BYTE) {
-        break_stream(stream, "the other side does not speak TLS");
+        fail_stream(stream, "the other side does not speak TLS");
         return stream->state;
     }
     ERR_clear_error();
@@ -235,7 +235,7 @@ enum tls_stream_state tls_stream_shake(struct tls_stream *stream) {
         /* Application data may have arrived together with the end of the handshake. */
         stream->starved = !has_input(stream);
     } else {
-        stream_note(stream, result);
+        handle_ssl_error(stream, result);
     }
     if (stream->starved) {
         stream_tidy(stream);
@@ -251,7 +251,7 @@ size_t tls_stream_read(struct tls_stream *stream, void *plain, size_t size) {
     ERR_clear_error();
     int result = SSL_read(stream->ssl, plain, size < INT_MAX ? (int)size : INT_MAX);
     if (result <= 0) {
-        stream_note(stream, result);
+        handle_ssl_error(stream, result);
         stream_tidy(stream);
     } else if (!has_input(stream)) {
         /* Another SSL_read() would allocate and wipe a 16 KiB buffer only to report the same. */
@@ -275,7 +275,7 @@ bool tls_stream_write(struct tls_stream *stream, struct slice plain) {
         int result = SSL_write(stream->ssl, plain.data, size);
         if (result <= 0) {
             /* Without renegotiation, a write never needs input, so every failure is permanent. */
-            break_with_openssl(stream);
+            fail_with_openssl_error(stream);
             break;
         }
         plain = slice_make(plain.data + result, plain.size - (size_t)result);

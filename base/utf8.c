@@ -74,11 +74,11 @@ void utf8_append(struct buffer *out, uint32_t code) {
         buffer_put_u8(out, (uint8_t)code);
         return;
     }
-    int followers = code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
-    static const uint8_t marks[] = {0, 0xC0, 0xE0, 0xF0};
-    buffer_put_u8(out, (uint8_t)(marks[followers] | code >> (6 * followers)));
-    while (followers-- > 0) {
-        buffer_put_u8(out, (uint8_t)(0x80 | (code >> (6 * followers) & 0x3F)));
+    int n_continuation = code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
+    static const uint8_t lead_bits[] = {0, 0xC0, 0xE0, 0xF0};
+    buffer_put_u8(out, (uint8_t)(lead_bits[n_continuation] | code >> (6 * n_continuation)));
+    while (n_continuation-- > 0) {
+        buffer_put_u8(out, (uint8_t)(0x80 | (code >> (6 * n_continuation) & 0x3F)));
     }
 }
 

@@ -15,7 +15,7 @@ static void fail(const char *what) {
 }
 
 /* Returns the number of items in stock, and the key's version. A missing key counts as 3 items. */
-static long long look(ikv_project *project, uint64_t *version) {
+static long long read_stock(ikv_project *project, uint64_t *version) {
     ikv_reply *reply;
     if (ikv_get_version(project, ikv_text("stock"), 0, version, &reply) != IKV_OK) {
         fail("stock");
@@ -59,9 +59,9 @@ int main(int argc, char **argv) {
         fail("project");
     }
     uint64_t version;
-    long long left = look(project, &version);
+    long long left = read_stock(project, &version);
     while (left > 0 && !sell(project, buyer, left, version)) {
-        left = look(project, &version);
+        left = read_stock(project, &version);
     }
     if (left > 0) {
         printf("sold to %s, %lld left\n", buyer, left - 1);

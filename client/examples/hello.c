@@ -8,7 +8,7 @@
 
 /* Exits after an error. The right way to recover depends on whether a write may have been
  * applied. */
-static void explain(const char *what, int error) {
+static void exit_on_error(const char *what, int error) {
     switch (ikv_outcome(error)) {
     case IKV_OUTCOME_DONE:
         return;
@@ -32,15 +32,16 @@ int main(int argc, char **argv) {
         return 1;
     }
     ikv_project *project;
-    explain("project", ikv_project_open(client, argc > 2 ? argv[2] : NULL,
-                                        argc > 3 ? argv[3] : NULL, IKV_LINEARIZABLE, 0, &project));
+    exit_on_error("project",
+                  ikv_project_open(client, argc > 2 ? argv[2] : NULL, argc > 3 ? argv[3] : NULL,
+                                   IKV_LINEARIZABLE, 0, &project));
 
     /* The key expires in an hour. A timeout of 0 selects the client's default of 5 seconds. */
     ikv_set_options hour = {.ttl_ms = 3600 * 1000};
-    explain("set", ikv_set(project, ikv_text("greeting"), ikv_text("hello"), &hour, 0, NULL));
+    exit_on_error("set", ikv_set(project, ikv_text("greeting"), ikv_text("hello"), &hour, 0, NULL));
 
     ikv_reply *reply;
-    explain("get", ikv_get(project, ikv_text("greeting"), 0, &reply));
+    exit_on_error("get", ikv_get(project, ikv_text("greeting"), 0, &reply));
     const ikv_value *value = ikv_reply_value(reply);
     if (value->type == IKV_STRING) {
         printf("greeting: %.*s\n", (int)value->size, value->data);
@@ -48,7 +49,7 @@ int main(int argc, char **argv) {
     ikv_reply_free(reply);
 
     int64_t visits;
-    explain("increment", ikv_increment(project, ikv_text("visits"), 1, 0, &visits));
+    exit_on_error("increment", ikv_increment(project, ikv_text("visits"), 1, 0, &visits));
     printf("visits: %lld\n", (long long)visits);
 
     ikv_project_close(project);

@@ -15,7 +15,7 @@ struct progress {
 };
 
 /* Runs on the client's thread, so it only records the result and returns. */
-static void answered(void *data, ikv_reply *reply) {
+static void on_reply(void *data, ikv_reply *reply) {
     struct progress *progress = data;
     pthread_mutex_lock(&progress->mutex);
     if (ikv_reply_error(reply) != IKV_OK) {
@@ -46,7 +46,7 @@ int main(int argc, char **argv) {
         char key[32];
         snprintf(key, sizeof key, "key-%d", i);
         /* The library copies the key, so the buffer can be reused immediately. */
-        int error = ikv_set_async(project, ikv_text(key), ikv_text("value"), NULL, 30000, answered,
+        int error = ikv_set_async(project, ikv_text(key), ikv_text("value"), NULL, 30000, on_reply,
                                   &progress);
         if (error != IKV_OK) { /* the callback will not be called */
             pthread_mutex_lock(&progress.mutex);

@@ -11,7 +11,7 @@
 #define TRY(call)                                                                                  \
     do {                                                                                           \
         if ((call) != napi_ok)                                                                     \
-            return throw_broken(env);                                                              \
+            return throw_internal_error(env);                                                      \
     } while (0)
 
 /* The addon's state in one JavaScript environment, which is the main thread or a worker. */
@@ -21,7 +21,7 @@ struct environment {
     unsigned users; /* references held by the cleanup hook and the instance data finalizer */
 };
 
-static napi_value throw_broken(napi_env env) {
+static napi_value throw_internal_error(napi_env env) {
     bool pending = false;
     if (napi_is_exception_pending(env, &pending) == napi_ok && !pending)
         (void)napi_throw_type_error(
@@ -44,8 +44,8 @@ static struct environment *environment_of(napi_env env) {
 /* --- delivering replies ----------------------------------------------------------------------- */
 
 /* Encodes one record into `meta`. Results that need their own JavaScript value go into `extras`. */
-static bool describe(napi_env env, const struct record *record, size_t text_start, double *meta,
-                     napi_value extras, uint32_t *n_extras) {
+static bool encode_record(napi_env env, const struct record *record, size_t text_start,
+                          double *meta, napi_value extras, uint32_t *n_extras) {
     napi_value extra = NULL;
     meta[0] = record->id;
     meta[1] = record->kind;
@@ -126,7 +126,7 @@ static bool deliver_batch(napi_env env, struct store *store, size_t *first) {
                 start = record->at;
             end = record->at + record->size;
         }
-        if (!describe(env, record, start, meta + n * META_FIELDS, extras, &n_extras))
+        if (!encode_record(env, record, start, meta + n * META_FIELDS, extras, &n_extras))
             return false;
         ikv_reply_free(record->reply);
         free(record->event);
@@ -158,8 +158,8 @@ static void deliver_all(napi_env env, struct store *store) {
     records_drop(&store->taken, first);
 }
 
-/* Runs on the JavaScript thread after burst() has woken it. */
-static void woken(napi_env env, napi_value function, void *context, void *data) {
+/* Runs on the JavaScript thread after on_batch_end() has woken it. */
+static void on_wakeup(napi_env env, napi_value function, void *context, void *data) {
     (void)function;
     (void)data;
     if (env != NULL)
@@ -167,9 +167,9 @@ static void woken(napi_env env, napi_value function, void *context, void *data) 
 }
 
 /* Runs on the client's thread after each batch of callbacks. */
-static void burst(void *data) {
+static void on_batch_end(void *data) {
     struct store *store = data;
-    if (queue_announce(&store->queue))
+    if (queue_claim_wakeup(&store->queue))
         (void)napi_call_threadsafe_function(store->wake, NULL, napi_tsfn_nonblocking);
 }
 
@@ -204,7 +204,7 @@ static void close_client(struct store *store) {
     (void)pthread_mutex_unlock(&store->close_lock);
 }
 
-static void free_parts(struct environment *environment, struct store *store) {
+static void free_handles(struct environment *environment, struct store *store) {
     for (uint32_t i = 0; i < store->n_watches; i++) {
         if (store->watches[i] == NULL)
             continue;
@@ -234,7 +234,7 @@ static void free_parts(struct environment *environment, struct store *store) {
  * allocated, because a JavaScript handle still points to it. */
 static void release(napi_env env, struct store *store) {
     struct environment *environment = store->environment;
-    free_parts(environment, store);
+    free_handles(environment, store);
     queue_destroy(&store->queue);
     records_destroy(&store->taken);
     (void)napi_delete_reference(env, store->deliver);
@@ -272,7 +272,7 @@ static void print_log(void *data, int level, const char *line) {
 
 /* Queues a notice as a watch event, with the shard as its index and the node as its key. The notice
  * is dropped if the queue is full. Runs on the client's thread. */
-static void notified(void *data, const ikv_notice *notice) {
+static void on_notice(void *data, const ikv_notice *notice) {
     struct store *store = data;
     ikv_event event = {.type = notice->type,
                        .index = notice->shard,
@@ -341,7 +341,7 @@ static struct store *store_new(napi_env env, napi_value deliver, napi_value meta
     if (napi_create_string_latin1(env, "invoke-kv", NAPI_AUTO_LENGTH, &name) == napi_ok &&
         napi_create_reference(env, deliver, 1, &store->deliver) == napi_ok &&
         napi_create_reference(env, meta, 1, &store->meta) == napi_ok &&
-        napi_create_threadsafe_function(env, NULL, NULL, name, 0, 1, NULL, NULL, store, woken,
+        napi_create_threadsafe_function(env, NULL, NULL, name, 0, 1, NULL, NULL, store, on_wakeup,
                                         &store->wake) == napi_ok &&
         napi_unref_threadsafe_function(env, store->wake) == napi_ok)
         return store;
@@ -362,7 +362,7 @@ static napi_value addon_open(napi_env env, napi_callback_info info) {
     TRY(napi_get_value_string_utf8(env, arguments[0], seeds, sizeof seeds, &size));
     TRY(napi_get_typedarray_info(env, arguments[2], &type, &length, NULL, NULL, NULL));
     if (type != napi_float64_array || length < (size_t)META_FIELDS * META_RECORDS)
-        return throw_broken(env);
+        return throw_internal_error(env);
     ikv_options *options = ikv_options_new();
     struct store *store = options != NULL ? store_new(env, arguments[3], arguments[2]) : NULL;
     if (store == NULL) {
@@ -370,8 +370,8 @@ static napi_value addon_open(napi_env env, napi_callback_info info) {
         return throw_text(env, "invoke-kv: out of memory while creating a store");
     }
     char message[MESSAGE_SIZE] = "";
-    ikv_options_set_burst(options, burst, store);
-    ikv_options_set_notice(options, notified, store);
+    ikv_options_set_burst(options, on_batch_end, store);
+    ikv_options_set_notice(options, on_notice, store);
     int error = IKV_ERR_INVALID;
     if (size + 1 < sizeof seeds)
         error = set_options(env, arguments[1], options, message);
@@ -407,7 +407,7 @@ static struct store *arguments_of(napi_env env, napi_callback_info info, size_t 
     void *store = NULL;
     if (napi_get_cb_info(env, info, &given, arguments, NULL, NULL) != napi_ok || given < n ||
         napi_get_value_external(env, arguments[0], &store) != napi_ok) {
-        (void)throw_broken(env);
+        (void)throw_internal_error(env);
         return NULL;
     }
     return store;
@@ -495,7 +495,7 @@ static napi_value addon_submit(napi_env env, napi_callback_info info) {
     TRY(napi_get_value_uint32(env, arguments[4], &used));
     if (fields_type != napi_float64_array || arena_type != napi_uint8_array ||
         n_fields / FIELDS < n || arena_size < used)
-        return throw_broken(env);
+        return throw_internal_error(env);
     if (store->state != OPEN)
         return throw_text(env, "invoke-kv: the store is closed");
     napi_value result;
@@ -524,7 +524,7 @@ static napi_value addon_keep_alive(napi_env env, napi_callback_info info) {
 
 /* Returns the index of the first NULL entry in a pointer table, growing the table if necessary.
  * Returns UINT32_MAX if out of memory. */
-static uint32_t table_place(void ***table, uint32_t *n) {
+static uint32_t find_free_slot(void ***table, uint32_t *n) {
     for (uint32_t i = 0; i < *n; i++)
         if ((*table)[i] == NULL)
             return i;
@@ -562,7 +562,7 @@ static napi_value addon_project_open(napi_env env, napi_callback_info info) {
     if (name_size + 1 == sizeof name || token_size + 1 == sizeof token || name_size == 0 ||
         memchr(name, '\0', name_size) != NULL || memchr(token, '\0', token_size) != NULL)
         return number_or_error(env, 0, IKV_ERR_INVALID);
-    uint32_t number = table_place((void ***)&store->projects, &store->n_projects);
+    uint32_t number = find_free_slot((void ***)&store->projects, &store->n_projects);
     if (number == UINT32_MAX)
         return number_or_error(env, 0, IKV_ERR_NOMEM);
     int error = ikv_project_open(store->client, name, token_size > 0 ? token : NULL,
@@ -592,7 +592,7 @@ static napi_value addon_project_close(napi_env env, napi_callback_info info) {
 
 /* Queues a watch event, preceded by a gap event if earlier ones were dropped. Runs on the client's
  * thread. */
-static void watched(void *data, const ikv_event *event) {
+static void on_watch_event(void *data, const ikv_event *event) {
     struct watch *watch = data;
     struct queue *queue = &watch->store->queue;
     if (watch->lost && event->type != IKV_EVENT_END) {
@@ -638,14 +638,14 @@ static napi_value addon_watch_open(napi_env env, napi_callback_info info) {
         return number_or_error(env, 0, IKV_ERR_CLOSED);
     if (prefix_size + 1 == sizeof prefix || from < 0)
         return number_or_error(env, 0, IKV_ERR_INVALID);
-    uint32_t number = table_place((void ***)&store->watches, &store->n_watches);
+    uint32_t number = find_free_slot((void ***)&store->watches, &store->n_watches);
     struct watch *watch = number != UINT32_MAX ? calloc(1, sizeof *watch) : NULL;
     if (watch == NULL)
         return number_or_error(env, 0, IKV_ERR_NOMEM);
     watch->store = store;
     watch->id = next_watch_id(store);
     int error = ikv_watch_open(store->projects[project], ikv_bytes_of(prefix, prefix_size),
-                               (uint64_t)from, watched, watch, &watch->handle);
+                               (uint64_t)from, on_watch_event, watch, &watch->handle);
     if (error != IKV_OK) {
         free(watch);
         return number_or_error(env, 0, error);
@@ -725,7 +725,7 @@ NAPI_MODULE_INIT() {
         return throw_text(env, "invoke-kv: out of memory");
     if (napi_set_instance_data(env, environment, environment_finalize, NULL) != napi_ok) {
         free(environment);
-        return throw_broken(env);
+        return throw_internal_error(env);
     }
     environment->users = 2;
     TRY(napi_add_env_cleanup_hook(env, environment_end, environment));

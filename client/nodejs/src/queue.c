@@ -5,19 +5,19 @@
 #include <string.h>
 
 /* Buffers that have grown beyond these capacities are freed instead of reused. */
-#define TEXT_KEPT ((size_t)1 << 20)
-#define ITEMS_KEPT ((size_t)16384)
+#define TEXT_RETAINED_MAX ((size_t)1 << 20)
+#define ITEMS_RETAINED_MAX ((size_t)16384)
 
-static void *grow(void *memory, size_t *room, size_t wanted, size_t unit_size) {
-    size_t new_room = *room != 0 ? *room : 256;
-    while (new_room < wanted)
-        new_room *= 2;
-    void *grown = realloc(memory, new_room * unit_size);
+static void *grow(void *memory, size_t *capacity, size_t wanted, size_t unit_size) {
+    size_t new_capacity = *capacity != 0 ? *capacity : 256;
+    while (new_capacity < wanted)
+        new_capacity *= 2;
+    void *grown = realloc(memory, new_capacity * unit_size);
     if (grown == NULL) {
         (void)fputs("invoke-kv: out of memory while queueing a reply\n", stderr);
         abort();
     }
-    *room = new_room;
+    *capacity = new_capacity;
     return grown;
 }
 
@@ -27,14 +27,14 @@ void queue_init(struct queue *queue) {
 }
 
 void queue_destroy(struct queue *queue) {
-    records_destroy(&queue->filling);
+    records_destroy(&queue->pending);
     (void)pthread_mutex_destroy(&queue->lock);
 }
 
 static struct record *push(struct records *records) {
-    if (records->n == records->room)
+    if (records->n == records->capacity)
         records->items =
-            grow(records->items, &records->room, records->n + 1, sizeof(struct record));
+            grow(records->items, &records->capacity, records->n + 1, sizeof(struct record));
     struct record *record = &records->items[records->n++];
     memset(record, 0, sizeof *record);
     return record;
@@ -55,8 +55,8 @@ static bool is_ascii(const char *data, size_t size) {
 
 static void copy_text(struct records *records, struct record *record, const ikv_value *value) {
     size_t wanted = records->text_size + value->size;
-    if (wanted > records->text_room)
-        records->text = grow(records->text, &records->text_room, wanted, 1);
+    if (wanted > records->text_capacity)
+        records->text = grow(records->text, &records->text_capacity, wanted, 1);
     memcpy(records->text + records->text_size, value->data, value->size);
     record->kind = RECORD_TEXT;
     record->at = records->text_size;
@@ -92,13 +92,13 @@ void queue_push_reply(struct queue *queue, uint32_t id, ikv_reply *reply, bool w
                       is_ascii(value->data, value->size);
     (void)pthread_mutex_lock(&queue->lock);
     if (resends > 0)
-        push_resent(&queue->filling, id, resends);
-    struct record *record = push(&queue->filling);
+        push_resent(&queue->pending, id, resends);
+    struct record *record = push(&queue->pending);
     record->id = id;
     if (value == NULL) {
         keep_reply(record, RECORD_ERROR, reply);
     } else if (short_text) {
-        copy_text(&queue->filling, record, value);
+        copy_text(&queue->pending, record, value);
     } else if (value->type == IKV_INTEGER) {
         record->kind = RECORD_INTEGER;
         record->integer = value->integer;
@@ -139,7 +139,7 @@ bool queue_push_event(struct queue *queue, uint32_t id, const ikv_event *event) 
     if (queue->n_events < QUEUE_EVENTS_MAX || ends) {
         struct event *copy = copy_event(event);
         if (copy != NULL) {
-            struct record *record = push(&queue->filling);
+            struct record *record = push(&queue->pending);
             record->id = id;
             record->kind = RECORD_EVENT;
             record->event = copy;
@@ -151,24 +151,24 @@ bool queue_push_event(struct queue *queue, uint32_t id, const ikv_event *event) 
     return pushed;
 }
 
-bool queue_announce(struct queue *queue) {
+bool queue_claim_wakeup(struct queue *queue) {
     (void)pthread_mutex_lock(&queue->lock);
-    bool needed = queue->filling.n > 0 && !queue->announced;
-    queue->announced = queue->announced || needed;
+    bool needed = queue->pending.n > 0 && !queue->wakeup_pending;
+    queue->wakeup_pending = queue->wakeup_pending || needed;
     (void)pthread_mutex_unlock(&queue->lock);
     return needed;
 }
 
 void queue_take(struct queue *queue, struct records *emptied) {
-    if (emptied->text_room > TEXT_KEPT || emptied->room > ITEMS_KEPT)
+    if (emptied->text_capacity > TEXT_RETAINED_MAX || emptied->capacity > ITEMS_RETAINED_MAX)
         records_destroy(emptied);
     emptied->n = 0;
     emptied->text_size = 0;
     (void)pthread_mutex_lock(&queue->lock);
-    struct records taken = queue->filling;
-    queue->filling = *emptied;
+    struct records taken = queue->pending;
+    queue->pending = *emptied;
     queue->n_events = 0;
-    queue->announced = false;
+    queue->wakeup_pending = false;
     (void)pthread_mutex_unlock(&queue->lock);
     *emptied = taken;
 }

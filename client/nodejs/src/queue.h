@@ -43,16 +43,16 @@ struct event {
 
 struct records {
     struct record *items;
-    size_t n, room;
+    size_t n, capacity;
     char *text;
-    size_t text_size, text_room;
+    size_t text_size, text_capacity;
 };
 
 struct queue {
     pthread_mutex_t lock;
-    struct records filling; /* the client's thread appends here while it holds `lock` */
-    size_t n_events;        /* number of events in `filling` */
-    bool announced;         /* a wake-up of the JavaScript thread is pending */
+    struct records pending; /* the client's thread appends here while it holds `lock` */
+    size_t n_events;        /* number of events in `pending` */
+    bool wakeup_pending;    /* a wake-up of the JavaScript thread is pending */
 };
 
 /* Limits the queued watch events. Further events are dropped, and the watch reports a gap. */
@@ -72,7 +72,7 @@ bool queue_push_event(struct queue *queue, uint32_t id, const ikv_event *event);
 
 /* Returns true if the caller must wake the JavaScript thread, because records are queued and no
  * wake-up is pending. */
-bool queue_announce(struct queue *queue);
+bool queue_claim_wakeup(struct queue *queue);
 
 /* Swaps the queued records with `emptied`, whose memory the queue reuses. */
 void queue_take(struct queue *queue, struct records *emptied);

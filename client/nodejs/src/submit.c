@@ -33,17 +33,17 @@ static uint32_t arena_take_u32(struct arena *arena) {
 
 /* Reads `n` size-prefixed arguments, or marks the arena as broken and returns NULL. Each argument
  * takes at least 4 bytes, so the arena's size limits the allocation. */
-static ikv_bytes *arena_take_pieces(struct arena *arena, size_t n) {
-    ikv_bytes *pieces = n <= arena->left / 4 ? calloc(n + 1, sizeof *pieces) : NULL;
-    if (pieces == NULL)
+static ikv_bytes *arena_take_args(struct arena *arena, size_t n) {
+    ikv_bytes *args = n <= arena->left / 4 ? calloc(n + 1, sizeof *args) : NULL;
+    if (args == NULL)
         arena->broken = true;
-    for (size_t i = 0; pieces != NULL && i < n; i++)
-        pieces[i] = arena_take(arena, arena_take_u32(arena));
+    for (size_t i = 0; args != NULL && i < n; i++)
+        args[i] = arena_take(arena, arena_take_u32(arena));
     if (arena->broken) {
-        free(pieces);
+        free(args);
         return NULL;
     }
-    return pieces;
+    return args;
 }
 
 static struct request *request_of(struct store *store, uint32_t id) {
@@ -61,12 +61,12 @@ static struct request *request_of(struct store *store, uint32_t id) {
     return &store->requests[chunk][id % REQUEST_CHUNK];
 }
 
-static void answered(void *data, ikv_reply *reply) {
+static void on_reply(void *data, ikv_reply *reply) {
     struct request *request = data;
     queue_push_reply(&request->store->queue, request->id, reply, false);
 }
 
-static void answered_bytes(void *data, ikv_reply *reply) {
+static void on_binary_reply(void *data, ikv_reply *reply) {
     struct request *request = data;
     queue_push_reply(&request->store->queue, request->id, reply, true);
 }
@@ -103,7 +103,7 @@ static int submit_transaction(ikv_project *project, struct arena *arena, size_t 
     int error = project == NULL ? IKV_ERR_CLOSED : transaction == NULL ? IKV_ERR_NOMEM : IKV_OK;
     for (size_t i = 0; i < n && !arena->broken; i++) {
         uint32_t argc = arena_take_u32(arena);
-        ikv_bytes *argv = arena_take_pieces(arena, argc);
+        ikv_bytes *argv = arena_take_args(arena, argc);
         if (argv != NULL && error == IKV_OK)
             error = add_to_transaction(transaction, argc, argv);
         free(argv);
@@ -117,40 +117,40 @@ static int submit_transaction(ikv_project *project, struct arena *arena, size_t 
 }
 
 /* The first argument is the node's NUL-terminated address, or empty for any node. */
-static int submit_node_command(struct store *store, size_t n, const ikv_bytes *pieces,
+static int submit_node_command(struct store *store, size_t n, const ikv_bytes *args,
                                uint32_t timeout_ms, struct request *request) {
     if (n < 2)
         return IKV_ERR_INVALID;
-    const char *node = pieces[0].size > 0 ? pieces[0].data : NULL;
-    if (node != NULL && node[pieces[0].size - 1] != '\0')
+    const char *node = args[0].size > 0 ? args[0].data : NULL;
+    if (node != NULL && node[args[0].size - 1] != '\0')
         return IKV_ERR_INVALID;
-    return ikv_node_command_async(store->client, node, n - 1, pieces + 1, timeout_ms, answered,
+    return ikv_node_command_async(store->client, node, n - 1, args + 1, timeout_ms, on_reply,
                                   request);
 }
 
-static int submit_pieces(struct store *store, ikv_project *project, enum operation operation,
-                         size_t n, uint32_t timeout_ms, struct arena *arena,
-                         struct request *request) {
+static int submit_with_args(struct store *store, ikv_project *project, enum operation operation,
+                            size_t n, uint32_t timeout_ms, struct arena *arena,
+                            struct request *request) {
     size_t total = operation == OP_SET_MANY ? 2 * n : n;
-    ikv_bytes *pieces = arena_take_pieces(arena, total);
-    if (pieces == NULL)
+    ikv_bytes *args = arena_take_args(arena, total);
+    if (args == NULL)
         return IKV_ERR_INVALID;
     int error = IKV_ERR_INVALID;
     if (operation == OP_NODE_COMMAND)
-        error = submit_node_command(store, n, pieces, timeout_ms, request);
+        error = submit_node_command(store, n, args, timeout_ms, request);
     else if (project == NULL)
         error = IKV_ERR_CLOSED;
     else if (operation == OP_GET_MANY)
-        error = ikv_get_many_async(project, n, pieces, timeout_ms, answered, request);
+        error = ikv_get_many_async(project, n, args, timeout_ms, on_reply, request);
     else if (operation == OP_SET_MANY) /* all keys, then all values */
-        error = ikv_set_many_async(project, n, pieces, pieces + n, timeout_ms, answered, request);
+        error = ikv_set_many_async(project, n, args, args + n, timeout_ms, on_reply, request);
     else if (operation == OP_DELETE_MANY)
-        error = ikv_delete_many_async(project, n, pieces, timeout_ms, answered, request);
+        error = ikv_delete_many_async(project, n, args, timeout_ms, on_reply, request);
     else if (operation == OP_COMMAND)
-        error = ikv_command_async(project, n, pieces, timeout_ms, answered, request);
+        error = ikv_command_async(project, n, args, timeout_ms, on_reply, request);
     else if (operation == OP_COMMAND_BYTES)
-        error = ikv_command_async(project, n, pieces, timeout_ms, answered_bytes, request);
-    free(pieces);
+        error = ikv_command_async(project, n, args, timeout_ms, on_binary_reply, request);
+    free(args);
     return error;
 }
 
@@ -161,29 +161,29 @@ static int submit_simple(ikv_project *project, const double *fields, ikv_bytes k
     uint64_t version = (uint64_t)fields[FIELD_EXTRA];
     switch ((int)fields[FIELD_OP]) {
     case OP_GET:
-        return ikv_get_async(project, key, timeout_ms, answered, request);
+        return ikv_get_async(project, key, timeout_ms, on_reply, request);
     case OP_GET_BYTES:
-        return ikv_get_async(project, key, timeout_ms, answered_bytes, request);
+        return ikv_get_async(project, key, timeout_ms, on_binary_reply, request);
     case OP_SET:
-        return ikv_set_async(project, key, value, &options, timeout_ms, answered, request);
+        return ikv_set_async(project, key, value, &options, timeout_ms, on_reply, request);
     case OP_HAS:
-        return ikv_has_async(project, key, timeout_ms, answered, request);
+        return ikv_has_async(project, key, timeout_ms, on_reply, request);
     case OP_DELETE:
-        return ikv_delete_async(project, key, timeout_ms, answered, request);
+        return ikv_delete_async(project, key, timeout_ms, on_reply, request);
     case OP_CLEAR:
-        return ikv_clear_async(project, timeout_ms, answered, request);
+        return ikv_clear_async(project, timeout_ms, on_reply, request);
     case OP_INCREMENT:
-        return ikv_increment_async(project, key, number, timeout_ms, answered, request);
+        return ikv_increment_async(project, key, number, timeout_ms, on_reply, request);
     case OP_CAS:
-        return ikv_cas_async(project, key, version, value, number, timeout_ms, answered, request);
+        return ikv_cas_async(project, key, version, value, number, timeout_ms, on_reply, request);
     case OP_CAS_DELETE:
-        return ikv_cas_delete_async(project, key, version, timeout_ms, answered, request);
+        return ikv_cas_delete_async(project, key, version, timeout_ms, on_reply, request);
     case OP_GET_VERSION:
-        return ikv_get_version_async(project, key, timeout_ms, answered, request);
+        return ikv_get_version_async(project, key, timeout_ms, on_reply, request);
     case OP_TTL:
-        return ikv_ttl_async(project, key, timeout_ms, answered, request);
+        return ikv_ttl_async(project, key, timeout_ms, on_reply, request);
     case OP_USAGE:
-        return ikv_get_usage_async(project, timeout_ms, answered, request);
+        return ikv_get_usage_async(project, timeout_ms, on_reply, request);
     default:
         return IKV_ERR_INVALID;
     }
@@ -196,7 +196,7 @@ static int submit_list(ikv_project *project, const double *fields, ikv_bytes pre
     if (!parse_digits(text, &cursor))
         return IKV_ERR_INVALID;
     return ikv_list_async(project, prefix, cursor, (uint32_t)fields[FIELD_NUMBER], timeout_ms,
-                          answered, request);
+                          on_reply, request);
 }
 
 /* Consumes the operation's bytes even if it is rejected, so that the next operation starts at the
@@ -214,13 +214,13 @@ static int submit_one(struct store *store, const double *fields, struct arena *a
     }
     if (operation == OP_TRANSACTION)
         return submit_transaction(project, arena, (size_t)fields[FIELD_SIZE], timeout_ms,
-                                  fields[FIELD_EXTRA] != 0 ? answered_bytes : answered, request);
-    bool pieces = operation == OP_COMMAND || operation == OP_COMMAND_BYTES ||
-                  operation == OP_NODE_COMMAND ||
-                  (operation >= OP_GET_MANY && operation <= OP_DELETE_MANY);
-    if (pieces)
-        return submit_pieces(store, project, (enum operation)operation, (size_t)fields[FIELD_SIZE],
-                             timeout_ms, arena, request);
+                                  fields[FIELD_EXTRA] != 0 ? on_binary_reply : on_reply, request);
+    bool has_args = operation == OP_COMMAND || operation == OP_COMMAND_BYTES ||
+                    operation == OP_NODE_COMMAND ||
+                    (operation >= OP_GET_MANY && operation <= OP_DELETE_MANY);
+    if (has_args)
+        return submit_with_args(store, project, (enum operation)operation,
+                                (size_t)fields[FIELD_SIZE], timeout_ms, arena, request);
     ikv_bytes key = arena_take(arena, fields[FIELD_SIZE]);
     ikv_bytes value = arena_take(arena, fields[FIELD_VALUE]);
     if (arena->broken)
