@@ -7,7 +7,7 @@
 
 enum {
     LEVEL_MAX = 3,
-    WRITER_BITS = 7 /* of the id, which say how often a file was joined */
+    WRITER_BITS = 7 /* mask of the ID bits that encode the join level */
 };
 
 struct archive_piece_file {
@@ -27,7 +27,7 @@ static unsigned level_of(const struct archive_piece_file *piece) {
     return (piece->id & WRITER_BITS) / 2;
 }
 
-/* It stays as it is. */
+/* Returns true if a file will not be joined again. */
 static bool is_done(uint32_t id, uint64_t size) {
     return (id & 1) != 0 || (id & WRITER_BITS) / 2 >= LEVEL_MAX || size >= ARCHIVE_FULL;
 }
@@ -36,7 +36,7 @@ static bool piece_is_done(const struct archive_piece_file *piece) {
     return is_done(piece->id, piece->archived.bytes.size);
 }
 
-/* Forgets the oldest ones, which stay in the store. */
+/* Drops the `n` oldest files from memory. They remain in the store. */
 static void forget(struct archive_writer *writer, unsigned n) {
     for (unsigned i = 0; i < n; i++) {
         free_piece(writer->pieces[i]);
@@ -47,7 +47,8 @@ static void forget(struct archive_writer *writer, unsigned n) {
 
 /* --- joining ---------------------------------------------------------------------------------- */
 
-/* Appends the entries behind part->last, which are then the last ones. False: some are missing. */
+/* Appends the entries of `next` that follow part->last, and advances it. Returns false if there is
+ * a gap. */
 static bool add_part(struct archive_part *part, const struct archive_part *next,
                      struct buffer *entries) {
     struct reader reader = reader_make(next->entries);
@@ -69,14 +70,14 @@ static bool add_part(struct archive_part *part, const struct archive_part *next,
     return true;
 }
 
-/* Shards that later files have come from splits, and begin where the first of them says. */
+/* Adds the shards that first appear in `later`, which splits have created. */
 static void add_shards(struct archive_file *file, const struct archive_file *later) {
     for (; file->n_shards < later->n_shards; file->n_shards++) {
         file->parts[file->n_shards] = later->parts[file->n_shards];
     }
 }
 
-/* Makes one file of several. False: they do not follow each other. */
+/* Encodes several files as one. Returns false if their entries are not contiguous. */
 static bool join_entries(struct archive_piece_file *const *pieces, unsigned n,
                          struct buffer *bytes) {
     struct archive_file *file = mem_dup(&pieces[0]->archived.file, sizeof pieces[0]->archived.file);
@@ -105,7 +106,7 @@ static bool join_entries(struct archive_piece_file *const *pieces, unsigned n,
     return good;
 }
 
-/* Puts a file, whose bytes the piece then owns; NULL after a failure. */
+/* Stores a file and takes ownership of `bytes`. Returns NULL on failure. */
 static struct archive_piece_file *put(struct archive_writer *writer, struct buffer *bytes,
                                       uint64_t number, uint32_t id, struct error *error) {
     struct archive_piece_file *piece = mem_zalloc(1, sizeof *piece);
@@ -124,7 +125,7 @@ static struct archive_piece_file *put(struct archive_writer *writer, struct buff
     return piece;
 }
 
-/* Those from `at` on, `n` of them. */
+/* Joins `n` files, starting at position `at`. */
 static enum error_code join(struct archive_writer *writer, unsigned at, unsigned n,
                             struct error *error) {
     struct archive_piece_file **pieces = writer->pieces + at;
@@ -153,7 +154,8 @@ static enum error_code join(struct archive_writer *writer, unsigned at, unsigned
     return ERROR_NONE;
 }
 
-/* How many of the `n` oldest files are to be joined now; 0: none. *at: the first of them. */
+/* Returns how many of the `n` oldest files to join now, and sets *at to the first. With `ends`,
+ * files of different levels are joined too. */
 static unsigned find_ripe(const struct archive_writer *writer, unsigned n, bool ends,
                           unsigned *at) {
     unsigned alike = 1;
@@ -169,7 +171,7 @@ static unsigned find_ripe(const struct archive_writer *writer, unsigned n, bool 
     return alike == ARCHIVE_JOINED ? alike : 0;
 }
 
-/* A file that is done parts those before it from those behind it. */
+/* A join cannot span a final file, so this forgets that file and all older ones. */
 static void forget_done(struct archive_writer *writer) {
     for (unsigned i = writer->n; i-- > 1;) {
         if (piece_is_done(writer->pieces[i - 1])) {
@@ -179,7 +181,8 @@ static void forget_done(struct archive_writer *writer) {
     }
 }
 
-/* The older files are enough for one that is done, or what follows them is. */
+/* Returns true if all files except the newest should be joined now: they have reached the size or
+ * count limit, or the newest file is final. */
 static bool is_full(const struct archive_writer *writer) {
     uint64_t size = 0;
     for (unsigned i = 0; i + 1 < writer->n; i++) {
@@ -226,7 +229,7 @@ enum error_code archive_writer_put(struct archive_writer *writer, const struct a
     if (piece == NULL) {
         return error->code;
     }
-    if (writer->n == ARCHIVE_PIECES) { /* nothing could be joined for long */
+    if (writer->n == ARCHIVE_PIECES) { /* joins have been failing for a long time */
         forget(writer, 1);
     }
     writer->pieces[writer->n++] = piece;
@@ -235,7 +238,8 @@ enum error_code archive_writer_put(struct archive_writer *writer, const struct a
 
 /* --- opening ---------------------------------------------------------------------------------- */
 
-/* Everything before the entries of a file is archived, too. */
+/* Advances each shard's resume position to the end of `file`. All earlier entries are archived
+ * too. */
 static void note_last(struct archive_file *last, const struct archive_file *file) {
     add_shards(last, file);
     for (unsigned i = 0; i < file->n_shards; i++) {
@@ -250,7 +254,7 @@ static void note_last(struct archive_file *last, const struct archive_file *file
     }
 }
 
-/* One more file, older than those that are there. */
+/* Reads a file and inserts it before those already loaded. */
 static enum error_code read_older(struct archive_writer *writer, const struct store_entry *entry,
                                   uint64_t cluster_id, struct archive_file *last,
                                   struct error *error) {
@@ -274,8 +278,8 @@ static enum error_code read_older(struct archive_writer *writer, const struct st
     return code;
 }
 
-/* A few in any case: of two archivers at once, one may have written the newest file and the other
- * the newest entries. Damaged ones are passed over. */
+/* Reads several of the newest files, skipping corrupt ones. With two concurrent archivers, the
+ * newest file may not contain the newest entries. */
 static enum error_code read_newest(struct archive_writer *writer, const struct store_list *list,
                                    uint64_t cluster_id, struct archive_file *last,
                                    struct error *error) {

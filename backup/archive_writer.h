@@ -1,16 +1,16 @@
-/* How an archiver writes files of backup/format/archive.h. Each has only what is new, and none is
- * written over, since some stores keep every version. Small files are joined later, since stores
- * bill each request and a restore reads file after file: twelve become one, twelve such ones again,
- * and so on, until one has 4 MiB or stands for more than a thousand.
+/* Writes archive files (backup/format/archive.h). Each file contains only new entries and is never
+ * overwritten, because some stores keep every version. Small files are joined later, because stores
+ * charge per request and a restore reads files sequentially. Twelve files of one level become one
+ * file of the next, up to 4 MiB or level three.
  *
- * A joined file has the number of the first one that it holds. So it is read before whatever
- * follows any of them, and they can go: a file is removed only when the same archiver has written
- * another that has all of it. The newest file always stays, which tells where to go on. Whoever
- * ends in between leaves entries twice, which readers pass over.
+ * A joined file takes the number of its first input, so it sorts before all files that follow its
+ * inputs. An archiver removes a file only after it has itself written a joined file that contains
+ * it. The newest file is always kept, because it shows where to resume. A crash during a join
+ * leaves duplicate entries, which readers skip.
  *
- * The last part of a name, WRITER, is random but for its last three bits: 0 as written, 2, 4 and 6
- * after one, two and three times of joining. Earlier releases write odd numbers, and write such a
- * file over as it grows: it is left alone. */
+ * The WRITER part of a name is random except for its low three bits, which are twice the level: 0,
+ * 2, 4 or 6. Earlier releases use odd values and overwrite their files as they grow, so those files
+ * are never joined. */
 #pragma once
 
 #include "backup/archived.h"
@@ -18,7 +18,7 @@
 enum { ARCHIVE_PIECES = 48 };
 #define ARCHIVE_FULL (4 * MIB)
 
-/* A file that is there and may still be joined, with its entries. */
+/* An in-memory copy of a stored file that may still be joined. */
 struct archive_piece_file;
 
 struct archive_writer {
@@ -27,24 +27,24 @@ struct archive_writer {
     uint32_t id;
     struct archive_piece_file *pieces[ARCHIVE_PIECES]; /* the oldest first */
     unsigned n;
-    struct store_list joined; /* files that another one holds now */
+    struct store_list joined; /* inputs of completed joins, waiting to be removed */
 };
 
-/* Reads the newest files: `last` gets the newest one's number, and for each shard up to where the
- * archive goes without a gap; it has no entries. ERROR_MISSING or ERROR_CORRUPT: there is no good
- * one, but last->number is that of the newest, 0 without any. In any case the caller closes the
- * writer. */
+/* Reads the newest files to find where to resume. `last` receives the newest file number and each
+ * shard's last contiguous range, without entries. If no file is usable, returns ERROR_MISSING or
+ * ERROR_CORRUPT but still sets last->number, which is 0 for an empty archive. The caller must
+ * always close the writer. */
 enum error_code archive_writer_open(struct archive_writer *writer, struct store *store,
                                     const char *dir, const struct store_list *list,
                                     uint64_t cluster_id, struct archive_file *last,
                                     struct error *error);
 void archive_writer_close(struct archive_writer *writer);
 
-/* Writes a new file. After a failure nobody knows whether it is there, and another writer is to be
- * opened. */
+/* Writes a new file. After a failure the file may or may not exist, so the caller must open a new
+ * writer. */
 enum error_code archive_writer_put(struct archive_writer *writer, const struct archive_file *file,
                                    struct error *error);
 
-/* Joins what is to be joined, and removes what was. To be called after each file; a failure loses
- * nothing, and the next call goes on. */
+/* Performs any joins that are due and removes their inputs. Call it after each file. A failure
+ * loses nothing, and the next call resumes the work. */
 enum error_code archive_writer_join(struct archive_writer *writer, struct error *error);

@@ -6,8 +6,9 @@
 
 #include "base/mem.h"
 
-/* Two archivers at once may end up a few files apart, and a joined file lies before what is left of
- * those that it holds: so many are looked at before the place that a search by halves finds. */
+/* Files are only roughly ordered by their entries: concurrent archivers can be a few files apart,
+ * and a joined file precedes its leftover inputs. A replay therefore starts this many files before
+ * the result of the binary search. */
 enum { OVERLAP = 16 };
 static_assert((int)OVERLAP > (int)ARCHIVE_JOINED,
               "a joined file is found, and not removed too early");
@@ -60,8 +61,8 @@ enum error_code archived_get(struct store *store, const char *name, uint64_t clu
 
 /* --- what a backup needs ---------------------------------------------------------------------- */
 
-/* The backup has all that is archived in this file and before it. A shard that it lacks has no
- * entries before a split that it lacks too. */
+/* Returns true if the backup already contains all entries up to the end of this file. Shards that
+ * the backup lacks need no check, because their entries follow a split that it also lacks. */
 static bool is_past(const struct archive_file *file, const struct backup_manifest *backup) {
     for (unsigned i = 0; i < file->n_shards && i < backup->n_shards; i++) {
         if (file->parts[i].last > backup->shards[i].index) {
@@ -89,7 +90,7 @@ static enum error_code look(struct store *store, const struct store_list *list, 
     enum error_code code = archived_get_head(store, list->entries[at].name, file, error);
     *past = code == ERROR_NONE && is_past(file, backup);
     mem_free(file);
-    return code == ERROR_CORRUPT ? ERROR_NONE : code; /* to begin too early does no harm */
+    return code == ERROR_CORRUPT ? ERROR_NONE : code; /* starting too early is harmless */
 }
 
 enum error_code archived_find(struct store *store, const struct store_list *list,
@@ -118,7 +119,7 @@ static enum error_code forget(struct store *store, const char *dir,
     size_t first = 0;
     enum error_code code = archived_list(store, dir, &list, error);
     code = code == ERROR_NONE ? archived_find(store, &list, oldest, &first, error) : code;
-    /* The newest file tells the archivers where to go on. */
+    /* Keep the newest file, from which archivers resume. */
     const struct store_list old = {.entries = list.entries,
                                    .n = first < list.n ? first : list.n - (list.n > 0)};
     code = code == ERROR_NONE ? store_remove_all(store, &old, error) : code;
@@ -128,7 +129,7 @@ static enum error_code forget(struct store *store, const char *dir,
 
 enum error_code archived_forget(struct store *store, const struct backup_manifest *oldest,
                                 struct error *error) {
-    enum { LOOKS = 5 }; /* an archiver may join files that were listed */
+    enum { LOOKS = 5 }; /* a concurrent join can remove listed files */
     char dir[ARCHIVED_DIR_SIZE];
     archived_dir(dir, oldest->cluster, strtoull(oldest->cluster_id, NULL, 16));
     enum error_code code = forget(store, dir, oldest, error);

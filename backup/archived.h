@@ -1,5 +1,5 @@
-/* The archived entries of a cluster in their place: files of backup/format/archive.h below
- * `archive/NAME-ID/`. */
+/* Lists, reads and prunes a cluster's archive files (backup/format/archive.h), which are stored
+ * under `archive/NAME-ID/` in the backup target. */
 #pragma once
 
 #include "backup/format/archive.h"
@@ -8,12 +8,12 @@
 
 enum { ARCHIVED_DIR_SIZE = BACKUP_NAME_SIZE + 32 };
 
-/* What the largest file may have: a writer ends one at ARCHIVED_SIZE, unless the last entries that
- * it read are larger. */
+/* An archiver ends a file at ARCHIVED_SIZE. Large final entries can extend it to
+ * ARCHIVED_SIZE_MAX. */
 #define ARCHIVED_SIZE (8 * MIB)
 #define ARCHIVED_SIZE_MAX (ARCHIVED_SIZE + 2 * LIMIT_ENTRY_SIZE + MIB)
 
-enum { ARCHIVE_JOINED = 12 /* at most so many files become one, see backup/archive_writer.h */ };
+enum { ARCHIVE_JOINED = 12 /* maximum inputs per join; see backup/archive_writer.h */ };
 
 /* "archive/NAME-ID/" */
 void archived_dir(char dir[ARCHIVED_DIR_SIZE], const char *cluster, uint64_t cluster_id);
@@ -25,19 +25,20 @@ struct archived {
 };
 void archived_free(struct archived *archived);
 
-/* Names of the files, oldest first; others are passed over. The caller frees the list. */
+/* Lists the archive files, oldest first, ignoring other files. The caller frees the list. */
 enum error_code archived_list(struct store *store, const char *dir, struct store_list *list,
                               struct error *error);
-/* ERROR_MISMATCH: it is another cluster's. The caller frees `archived` after a failure, too. */
+/* Reads a file. Fails with ERROR_MISMATCH if it belongs to another cluster. The caller must free
+ * `archived`, even on failure. */
 enum error_code archived_get(struct store *store, const char *name, uint64_t cluster_id,
                              struct archived *archived, struct error *error);
 /* Reads only the header of a file. */
 enum error_code archived_get_head(struct store *store, const char *name, struct archive_file *file,
                                   struct error *error);
-/* The first file that a restore needs for what follows the backup: an index of the list. */
+/* Sets *first to the position in `list` at which a replay on top of `backup` must start. */
 enum error_code archived_find(struct store *store, const struct store_list *list,
                               const struct backup_manifest *backup, size_t *first,
                               struct error *error);
-/* Removes what nobody needs who keeps this backup and newer ones. */
+/* Removes the archive files that neither `oldest` nor any newer backup needs. */
 enum error_code archived_forget(struct store *store, const struct backup_manifest *oldest,
                                 struct error *error);

@@ -63,7 +63,8 @@ static int number_at(const char *text, int digits) {
     return number;
 }
 
-/* 20261220T030000Z-250e3d4c; of earlier releases all eight digits are random. */
+/* Parses a name such as 20261220T030000Z-250e3d4c. In earlier releases, all eight final digits are
+ * random. */
 static bool parse_name(const char *name, int64_t *begun_s) {
     if (!is_like(name, "00000000T000000Z-xxxxxxxx")) {
         return false;
@@ -117,7 +118,7 @@ static void take_marker(struct backups_entry *entry, const char *name) {
     }
 }
 
-/* `file` is a path that may belong to a backup. */
+/* Accounts for `file` in the backup that it belongs to, if any. Modifies the string. */
 static void take_file(struct backups *backups, char *file, uint64_t size) {
     char *slash = strrchr(file, '/');
     struct slice cluster;
@@ -276,7 +277,7 @@ enum error_code backups_fetch(struct store *store, const char *path, const char 
     if (code == ERROR_NONE && mkdir(dir, 0700) != 0) {
         code = stream_error(error, errno, "make", dir);
     }
-    if (code != ERROR_NONE) { /* what is there is not ours */
+    if (code != ERROR_NONE) { /* do not remove a directory that already existed */
         mem_free(manifest);
         return code;
     }
@@ -315,7 +316,7 @@ struct putting {
     struct store *store;
     const char *path;
     const char *dir;
-    struct store_list there; /* before anything was put */
+    struct store_list there; /* files in the target before the upload */
 };
 
 static bool is_there(const struct putting *putting, const char *name) {

@@ -1,11 +1,12 @@
-/* Backups in a place, each a directory as backup/format/backup.h describes it:
+/* Manages the backups in a backup target. Each is a directory in the format of
+ * backup/format/backup.h:
  *
  *   backups/CLUSTER/20261220T030000Z-250e3d4c/   shard-N.db..., backup.json, proved.json
  *
- * CLUSTER is the cluster's name and id. A backup's name tells when it was begun, the milliseconds
- * behind the dash, so that two of one second keep their order. The last five digits are random: two
- * that are made at once do not mix. A backup is whole when it has its backup.json, and proved when
- * it was restored and recounted: then it has a proved.json.
+ * CLUSTER is the cluster's name and ID. A backup is named after its start time. The three digits
+ * after the dash are milliseconds, which order backups within a second. The last five are random,
+ * so that concurrent backups do not collide. A backup is complete once backup.json exists, and
+ * verified by a test restore once proved.json exists.
  *
  * Two marker files record later findings. `suspect` asks the next scheduled run to verify the
  * backup again. `corrupt-TIME` replaces proved.json if that fails; TIME is in Unix seconds. */
@@ -22,9 +23,9 @@ enum {
 };
 
 struct backups_entry {
-    char path[BACKUPS_PATH_SIZE]; /* below the place */
+    char path[BACKUPS_PATH_SIZE]; /* relative to the target */
     int64_t begun_s;              /* Unix time */
-    uint64_t size;                /* bytes of all files, as they lie there */
+    uint64_t size;                /* total stored size in bytes */
     bool whole;
     bool partial; /* finished without some shards; never `whole` or `proved` */
     bool proved;
@@ -37,46 +38,48 @@ struct backups {
     size_t n;
 };
 
-/* CLUSTER of a manifest. */
+/* Formats the CLUSTER path component for a manifest. */
 void backups_cluster(const struct backup_manifest *manifest, char name[BACKUPS_CLUSTER_SIZE]);
-/* Where a backup of that cluster goes that begins now. ERROR_IO: no random bytes. */
+/* Generates the path for a backup that starts at `now_ms`. Fails with ERROR_IO if random bytes are
+ * unavailable. */
 enum error_code backups_new_path(const char *cluster, int64_t now_ms, char path[BACKUPS_PATH_SIZE],
                                  struct error *error);
-/* The part of a path that names the cluster, and the time. False: no backup is called so. */
+/* Extracts the cluster and start time. Returns false if `path` is not a backup path. */
 bool backups_parse_path(const char *path, struct slice *cluster, int64_t *begun_s);
 
-/* All backups of a cluster, NULL: of all clusters; those that are not finished, too. Other files
- * are left out. The caller frees them, after a failure too. */
+/* Lists the backups of `cluster`, or of all clusters if it is NULL, including unfinished ones. The
+ * caller must free the list, even on failure. */
 enum error_code backups_list(struct store *store, const char *cluster, struct backups *backups,
                              struct error *error);
 void backups_free(struct backups *backups);
 
-/* Reads the manifest of a backup; `path` "": the place itself is one. */
+/* Reads a backup's manifest. An empty `path` means that the target itself is the backup. */
 enum error_code backups_read_manifest(struct store *store, const char *path,
                                       struct backup_manifest *manifest, struct error *error);
-/* The same of a shard's parts; none where it has none. */
+/* Reads a shard's parts list, which is empty if the shard has no parts. */
 enum error_code backups_read_parts(struct store *store, const char *path,
                                    const struct backup_shard *shard, struct backup_parts *parts,
                                    struct error *error);
 /* Fetches the files of a shard into a directory, and compares them with the manifest. */
 enum error_code backups_fetch_shard(struct store *store, const char *path, const char *dir,
                                     const struct backup_shard *shard, struct error *error);
-/* Fetches a backup into a new directory, 0700, and compares it with its manifest. Nothing is left
- * of it after a failure. */
+/* Downloads a backup into a new directory with mode 0700, and checks it against its manifest.
+ * Removes the directory on failure. */
 enum error_code backups_fetch(struct store *store, const char *path, const char *dir,
                               struct error *error);
-/* Removes such a directory. */
+/* Removes a directory that backups_fetch() created. */
 void backups_drop_fetched(const char *dir);
-/* Leaves a sign that a backup is being made. */
+/* Writes a marker that shows other hosts that a backup is in progress. */
 enum error_code backups_begin(struct store *store, const char *path, struct error *error);
-/* Gives a backup that is being made a part that an earlier one has. */
+/* Reuses a part of the backup at `earlier` for the new backup at `path`, without transferring
+ * it. */
 enum error_code backups_take_over(struct store *store, const char *earlier, const char *path,
                                   const struct backup_part *part, struct error *error);
-/* Puts the backup of a directory there, its manifest last. Parts that the directory lacks must have
- * been taken over. */
+/* Uploads the backup in `dir`, writing its manifest last. Parts that `dir` lacks must have been
+ * added with backups_take_over(). */
 enum error_code backups_put(struct store *store, const char *path, const char *dir,
                             const struct backup_manifest *manifest, struct error *error);
-/* Removes one, its manifest first. */
+/* Removes a backup, starting with its manifest. */
 enum error_code backups_remove(struct store *store, const char *path, struct error *error);
 
 /* --- corruption --- */

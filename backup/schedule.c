@@ -5,9 +5,9 @@
 enum {
     HOUR = 3600,
     DAY = 24 * HOUR,
-    SKEW = HOUR,       /* clocks of hosts may differ by this */
-    MAKING = 6 * HOUR, /* whoever has not finished in this time never will */
-    PROVING = HOUR,    /* who makes a backup proves it soon */
+    SKEW = HOUR,       /* tolerated clock difference between hosts */
+    MAKING = 6 * HOUR, /* an unfinished backup of this age is abandoned */
+    PROVING = HOUR,    /* time for the creating host to verify its backup */
     PATIENCE = 2 * DAY,
     QUARANTINE = 7 * DAY /* how long a corrupt backup is kept and reported */
 };
@@ -70,11 +70,12 @@ enum schedule_step schedule_next(const struct backups *backups, int64_t now_s, i
         if (is_future(backup, now_s) || backup->corrupt_s != 0 || backup->partial) {
             continue;
         }
-        if (backup->proved) { /* what is older does not matter */
+        if (backup->proved) { /* older backups do not matter */
             return backup->begun_s >= due_s ? SCHEDULE_REST : step;
         }
         int64_t age_s = now_s - backup->begun_s;
-        /* An old one is not waited for: perhaps it cannot be proved, say after a new key. */
+        /* Ignore unverified backups from before the due time. They may be impossible to verify, for
+         * example after a key change. */
         if (backup->whole && backup->begun_s >= due_s) {
             *at = i;
             return age_s < PROVING ? SCHEDULE_REST : SCHEDULE_PROVE;
@@ -86,13 +87,13 @@ enum schedule_step schedule_next(const struct backups *backups, int64_t now_s, i
     return step;
 }
 
-/* --- what stays ------------------------------------------------------------------------------- */
+/* ---- retention ---- */
 
 static int64_t day_of(int64_t time_s) {
     return time_s / DAY;
 }
 
-/* They begin on Mondays; the first day of 1970 was a Thursday. */
+/* Weeks begin on Monday, and 1 January 1970 was a Thursday. */
 static int64_t week_of(int64_t time_s) {
     return (day_of(time_s) + 3) / 7;
 }

@@ -7,7 +7,7 @@ static bool is_blank(uint8_t c) {
     return c == ' ' || (c >= '\t' && c <= '\r');
 }
 
-/* The byte that an escape stands for; `in` is behind the backslash and not at the end. */
+/* Decodes an escape sequence. `in` must point to the byte after the backslash. */
 static uint8_t unescape(struct resp_inline *words) {
     uint8_t c = *words->in++;
     switch (c) {
@@ -82,12 +82,11 @@ enum resp_inline_status resp_inline_next(struct resp_inline *words, struct slice
     return RESP_INLINE_WORD;
 }
 
-/* --- lines that are no commands --------------------------------------------------------------- */
+/* ---- detecting other protocols ---- */
 
-/* A browser connects wherever a web page tells it to, and what the page adds can look like
- * commands. It cannot choose how the connection begins, though: with a request line, which ends
- * with the protocol's version; with TLS; or, for WebRTC, with a binary header whose first byte is
- * low. */
+/* A web page can make a browser send data that looks like commands to any port, but it cannot
+ * control how the connection starts. That is always an HTTP request line, which ends with the
+ * version, a TLS handshake, or a binary WebRTC header with a low first byte. */
 
 static bool is_version(struct slice word) {
     return word.size == sizeof "HTTP/1.1" - 1 &&

@@ -1,4 +1,4 @@
-/* The words of an inline command: one line, as people type it. */
+/* Splits an inline command, which is a single line of text, into arguments. */
 #pragma once
 
 #include <stdint.h>

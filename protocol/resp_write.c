@@ -34,7 +34,7 @@ static void write_count_line(struct buffer *out, char type, size_t count) {
     write_number_line(out, type, (int64_t)count);
 }
 
-/* Text of a one-line reply: a line end inside it would start a reply of its own. */
+/* Replaces CR and LF with spaces, because the client would read the rest as another reply. */
 static void write_one_line(struct buffer *out, const char *text) {
     size_t size = strlen(text);
     buffer_reserve(out, size + 2);

@@ -2,7 +2,8 @@
 
 #include "base/assert.h"
 
-/* What four bits at the top of the remainder leave behind: every operation hashes its project. */
+/* A CRC table for four bits at a time. Speed matters because every operation hashes its project
+ * name. */
 static const uint16_t remainders[16] = {
     0x0000, 0x1021, 0x2042, 0x3063, 0x4084, 0x50a5, 0x60c6, 0x70e7,
     0x8108, 0x9129, 0xa14a, 0xb16b, 0xc18c, 0xd1ad, 0xe1ce, 0xf1ef,

@@ -106,7 +106,7 @@ bool slot_map_has_split(const struct slot_map *map, unsigned shard) {
     return false;
 }
 
-/* ---- learning ---- */
+/* ---- updates ---- */
 
 static unsigned steps_of(const struct split *split) {
     return split == NULL ? 0 : 1U + (split->index != 0) + split->is_settled;
@@ -148,7 +148,7 @@ bool slot_map_join(struct slot_map *map, const struct slot_map *other) {
     return has_learnt;
 }
 
-/* ---- bytes ---- */
+/* ---- encoding ---- */
 
 void slot_map_encode(const struct slot_map *map, struct buffer *out) {
     buffer_put_u16(out, (uint16_t)map->n_founded);

@@ -86,7 +86,8 @@ void archive_write(const struct archive_file *file, struct buffer *out) {
     }
 }
 
-/* An entry takes so much at least, so no count in the head can be out of proportion. */
+/* Validates a part's index range. The minimum entry size bounds the number of entries that it can
+ * claim. */
 static bool part_is_sound(const struct archive_part *part) {
     if (part->since == 0 || part->since > part->first || part->last == UINT64_MAX ||
         part->first > part->last + 1) {
@@ -100,7 +101,7 @@ static enum error_code damaged(struct error *error, const char *what) {
     return error_set(error, ERROR_CORRUPT, "the file is corrupt: %s", what);
 }
 
-/* Leaves `reader` behind the head. */
+/* Reads the header and leaves `reader` at the first entry. */
 static enum error_code read_head(struct reader *reader, struct archive_file *file,
                                  struct error *error) {
     struct slice all = reader->rest;

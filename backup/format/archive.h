@@ -1,17 +1,17 @@
-/* Archived entries: what the shards of a cluster committed, in files that `invoke-kv archive`
- * writes every few seconds and `invoke-kvd restore --until` applies to a backup. A file:
+/* The format of log archive files. `invoke-kv archive` writes the committed entries of all shards
+ * every few seconds, and `invoke-kvd restore --until` replays them on top of a backup.
  *
  *     u8[8]  "IKVARCH1": the last character is the version
  *     u64    id of the cluster
  *     u64    number of the file: the files of a cluster are read in this order
  *     u32    number of shards
  *     for each shard:
- *       u64  since    together with the files before, everything from here ...
- *       u64  first  \  ... to `last` is archived; these entries are here, first == last + 1: none
- *       u64  last   /
- *       u64  covered: what was acknowledged before this cluster time is among them; 0: not known
+ *       u64  since: this and earlier files contain all entries from this index to `last`
+ *       u64  first index in this file; last + 1 if there is none
+ *       u64  last index in this file
+ *       u64  covered: all writes acknowledged before this cluster time are archived; 0 if unknown
  *       u64  size of its entries in bytes
- *     u32    CRC-32C of all this
+ *     u32    CRC-32C of the header
  *     the entries of shard 0, of shard 1 and so on; each of them:
  *       u64  index
  *       u64  term
@@ -20,12 +20,12 @@
  *       u32  CRC-32C of these 24 bytes and the payload
  *       ...  payload, as in the log: a batch of commands has its cluster time
  *
- * Committed entries are the same on every node. So files may overlap, as those of two archivers do:
- * a reader passes over what it has. A shard whose next entries begin later than expected has a gap,
- * which only a newer backup gets over.
+ * Committed entries are identical on every node, so files may overlap, for example when two
+ * archivers run. A reader skips duplicates. If a shard's entries resume at a later index than
+ * expected, the archive has a gap, and restoring past it requires a newer backup.
  *
- * The number of shards grows with splits. A child's entries begin behind the index of its split,
- * and in no earlier file than the one that has this entry of its parent. */
+ * Splits add shards. A child's entries start after the index of its split, and never appear in an
+ * earlier file than the parent's split entry. */
 #pragma once
 
 #include <stdint.h>
@@ -54,8 +54,8 @@ struct archive_part {
     uint64_t first;
     uint64_t last;
     uint64_t covered_ms;
-    uint64_t size;        /* of the entries */
-    struct slice entries; /* empty where only the head was read */
+    uint64_t size;        /* total size of the entries in bytes */
+    struct slice entries; /* empty if only the header was read */
 };
 
 struct archive_file {
@@ -65,22 +65,24 @@ struct archive_file {
     struct archive_part parts[LIMIT_SHARDS];
 };
 
-/* "NUMBER-WRITER", in hexadecimal, so that names sort by number; `writer` tells two archivers apart
- * that write at the same time. */
+/* Formats the file name "NUMBER-WRITER" in hexadecimal, so that names sort by number. `writer`
+ * distinguishes concurrent archivers. */
 void archive_name(char name[ARCHIVE_NAME_SIZE], uint64_t number, uint32_t writer);
-/* False: no file of an archive. */
+/* Returns false if `name` is not an archive file name. */
 bool archive_parse_name(const char *name, uint64_t *number, uint32_t *writer);
 
 void archive_put_entry(struct buffer *out, const struct archive_entry *entry);
-/* Reads the next entry, whose payload points into `entries`. ERROR_CORRUPT: it is damaged. */
+/* Reads and verifies the next entry, whose payload points into `entries`. Fails with ERROR_CORRUPT
+ * if it is truncated or corrupt. */
 enum error_code archive_next_entry(struct reader *entries, struct archive_entry *entry,
                                    struct error *error);
 
-/* Appends the file: its head, and each part's `entries`; `size` is taken from them. */
+/* Appends the encoded file. Each part's size is taken from its `entries`, not from `size`. */
 void archive_write(const struct archive_file *file, struct buffer *out);
-/* Checks the head and the size of the whole; entries are checked one by one when they are read, and
- * point into `bytes`. ERROR_CORRUPT, or ERROR_VERSION when a newer release wrote it. */
+/* Validates the header and the total size. The parts point into `bytes`, and archive_next_entry()
+ * verifies their entries. Fails with ERROR_CORRUPT, or with ERROR_VERSION if a newer release wrote
+ * the file. */
 enum error_code archive_read(struct slice bytes, struct archive_file *file, struct error *error);
-/* The same from the first ARCHIVE_HEAD_MAX bytes, or from all when there are fewer: no entries. */
+/* Reads only the header, for which the first ARCHIVE_HEAD_MAX bytes of the file are enough. */
 enum error_code archive_read_head(struct slice bytes, struct archive_file *file,
                                   struct error *error);

@@ -61,7 +61,8 @@ static void put_shard(struct buffer *out, const struct backup_shard *shard, unsi
     put_text(out, "sha256", shard->sha256, "}");
 }
 
-/* The oldest that can say it, so that as many releases as possible read it. */
+/* Returns the oldest format that can represent the backup, so that as many releases as possible can
+ * read it. */
 static unsigned format_of(const struct backup_manifest *manifest) {
     if (manifest->is_partial) {
         return FORMAT_PARTIAL;
@@ -113,7 +114,7 @@ static enum error_code bad(struct error *error, const char *what) {
     return error_set(error, ERROR_CORRUPT, BACKUP_MANIFEST " is corrupt: %s", what);
 }
 
-/* Finds a member of an object; false when it is missing or the text is no object. */
+/* Finds a member of a JSON object. Returns false if it is missing or `object` is not an object. */
 static bool find_member(struct slice object, const char *name, struct slice *value) {
     struct json_cursor cursor = json_cursor_make(object, true);
     struct slice key;

@@ -19,7 +19,7 @@ bool backup_has_parts(const struct backup_shard *shard) {
     return shard->parts_sha256[0] != '\0';
 }
 
-/* Names come from outside, and become paths. */
+/* Part names are untrusted input that is used in paths. */
 static bool is_part_suffix(struct slice suffix) {
     static const char *const kinds[] = {"-rows-", "-values-"};
     for (unsigned i = 0; i < 2; i++) {

@@ -1,4 +1,4 @@
-/* Files in a directory: written beside their place, synced, and put there by a rename. */
+/* The directory backend. Each file is written under a temporary name, synced and renamed. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -18,13 +18,13 @@ static char *path_of(const struct store *store, const char *name) {
     return (char *)path.data;
 }
 
-/* --- is it mounted? --------------------------------------------------------------------------- */
+/* ---- detecting an unmounted disk ---- */
 
 static bool look(const struct store *store, struct stat *status) {
     return stat(store->place.path, status) == 0 && S_ISDIR(status->st_mode);
 }
 
-/* Remembers which directory it is, if there is one. */
+/* Records the device and inode of the target directory, if it exists. */
 static enum error_code learn_directory(struct store *store, struct error *error) {
     struct stat status;
     bool is_there = look(store, &status);
@@ -39,7 +39,8 @@ static enum error_code learn_directory(struct store *store, struct error *error)
     return ERROR_NONE;
 }
 
-/* What lies below a mount point is not to be filled when its disk is gone. */
+/* Fails if the directory has changed, so that an unmounted disk does not cause writes to the
+ * underlying file system. */
 static enum error_code check_directory(struct store *store, struct error *error) {
     struct stat status;
     if (store->directory.inode == 0) {
@@ -56,18 +57,19 @@ static enum error_code check_directory(struct store *store, struct error *error)
 
 /* --- putting ---------------------------------------------------------------------------------- */
 
-/* Makes the entry of `path` durable. */
+/* Makes the directory entry of `path` durable. */
 static enum error_code sync_above(const char *path, struct error *error) {
     return fs_sync_parent(path) == 0 ? ERROR_NONE
                                      : stream_error(error, errno, "sync the directory of", path);
 }
 
-/* What root puts there by hand is for whoever owns the place, as the timer's user may. */
+/* When running as root, gives the file to the target's owner, so that scheduled backups can still
+ * access it. */
 static void give(const struct store *store, const char *path) {
     struct stat status;
     if (geteuid() == 0 && look(store, &status) && status.st_uid != 0 &&
         lchown(path, status.st_uid, status.st_gid) != 0) {
-        errno = 0; /* a network's file system has rules of its own */
+        errno = 0; /* network file systems may refuse chown */
     }
 }
 
@@ -84,7 +86,7 @@ static enum error_code make_directory(const struct store *store, const char *pat
                : stream_error(error, reason, "make", path);
 }
 
-/* Those on the way to `path`. */
+/* Creates the parent directories of `path`. */
 static enum error_code make_directories(const struct store *store, char *path,
                                         struct error *error) {
     enum error_code code = ERROR_NONE;
@@ -174,7 +176,7 @@ struct listing {
     const struct store *store;
     const char *prefix;
     struct store_list *list;
-    struct store_list waiting; /* directories, which are read one after the other */
+    struct store_list waiting; /* queue of directories to read */
 };
 
 static bool begins_alike(const char *a, const char *b) {
@@ -183,12 +185,12 @@ static bool begins_alike(const char *a, const char *b) {
     return memcmp(a, b, a_size < b_size ? a_size : b_size) == 0;
 }
 
-/* Leftovers of a put that died go on this occasion. */
+/* Handles one directory entry. Also removes old temporary files of interrupted writes. */
 static void found(struct listing *listing, const char *name, const char *last) {
     struct stat status;
     char *path = path_of(listing->store, name);
     if (lstat(path, &status) != 0) {
-        status.st_mode = 0; /* it went meanwhile */
+        status.st_mode = 0; /* removed concurrently */
     }
     if (strncmp(last, STORE_UNFINISHED, sizeof STORE_UNFINISHED - 1) == 0) {
         if (S_ISREG(status.st_mode) && clock_wall_s() - status.st_mtime > STORE_ABANDONED_S) {
@@ -203,7 +205,7 @@ static void found(struct listing *listing, const char *name, const char *last) {
     mem_free(path);
 }
 
-/* `name` "": the place itself. */
+/* An empty `name` is the target directory itself. */
 static enum error_code read_directory(struct listing *listing, const char *name,
                                       struct error *error) {
     char *path = path_of(listing->store, name);
@@ -252,7 +254,7 @@ static enum error_code remove_file(struct store *store, const char *name, struct
     if (fs_unlink(path) != 0 && errno != ENOENT && errno != ENOTDIR) {
         code = stream_error(error, errno, "remove", path);
     }
-    /* Directories that are empty now, as in an S3 store, which has none. */
+    /* Remove empty parent directories, to match the behavior of S3. */
     char *slash = strrchr(path, '/');
     while (code == ERROR_NONE && slash > path + place) {
         *slash = '\0';

@@ -24,7 +24,7 @@ enum error_code http_ask(struct http *http, const struct http_request *request,
 
 #else
 
-/* Its functions are called by pointers, which the checks of its macros do not know. */
+/* libcurl is called through function pointers, which its type-checking macros do not support. */
 #define CURL_DISABLE_TYPECHECK
 #include <curl/curl.h>
 #include <dlfcn.h>
@@ -52,7 +52,7 @@ struct http {
     struct curl curl;
     CURL *handle;
     char *ca_file;
-    /* Of the request that is under way. */
+    /* State of the current request. */
     const struct http_request *request;
     struct http_answer *answer;
     struct error *error;
@@ -108,7 +108,7 @@ void store_http_close(struct http *http) {
     }
 }
 
-/* --- answers ---------------------------------------------------------------------------------- */
+/* ---- responses ---- */
 
 static size_t take_body(char *data, size_t size, size_t n, void *context) {
     struct http *http = context;
@@ -126,7 +126,7 @@ static size_t take_body(char *data, size_t size, size_t n, void *context) {
     return piece.size;
 }
 
-/* The value of a header line if it has this name, which ends with its colon. */
+/* Copies the header's value if `line` starts with `name`, which includes the colon. */
 static void take_value(struct slice line, const char *name, char to[HTTP_HEADER_SIZE]) {
     size_t size = strlen(name);
     if (line.size < size || strncasecmp((const char *)line.data, name, size) != 0) {
@@ -153,7 +153,8 @@ static size_t take_header(char *data, size_t size, size_t n, void *context) {
     return line.size;
 }
 
-/* Called once a second or more often. */
+/* libcurl's progress callback, which runs at least once per second. It aborts an interrupted
+ * transfer. */
 static int check_signal(void *context, curl_off_t to_come, curl_off_t come, curl_off_t to_go,
                         curl_off_t gone) {
     const struct http *http = context;
@@ -164,7 +165,7 @@ static int check_signal(void *context, curl_off_t to_come, curl_off_t come, curl
     return pace_is_over(&http->request->pace);
 }
 
-/* --- asking ----------------------------------------------------------------------------------- */
+/* ---- requests ---- */
 
 static void prepare(struct http *http, struct curl_slist *headers) {
     const struct http_request *request = http->request;

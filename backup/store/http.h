@@ -1,12 +1,12 @@
-/* One HTTP request at a time, by libcurl, which is loaded when it is first needed. */
+/* A blocking HTTP client. It loads libcurl on first use. */
 #pragma once
 
 #include "backup/store/stream.h"
 
-/* What says of a file by which upload it came. */
+/* An object metadata header that identifies the upload which created the object. */
 #define HTTP_MARK "x-amz-meta-upload"
 
-struct http; /* a connection that is used again */
+struct http; /* a reusable connection */
 
 enum { HTTP_HEADER_SIZE = 128 };
 
@@ -17,23 +17,24 @@ struct http_request {
     unsigned n_headers;
     struct slice body;
     struct pace pace;
-    unsigned silence_s; /* without a byte for so long it fails; 0: a minute */
-    struct sink *to;    /* what gets the contents of a good answer; NULL: `answer` */
+    unsigned silence_s; /* idle timeout; 0 selects one minute */
+    struct sink *to;    /* receives a 2xx body; if NULL, the body is buffered */
 };
 
 struct http_answer {
-    long status;          /* 0: there was none */
-    struct buffer answer; /* at most 8 MiB; the caller frees it */
+    long status;          /* 0 if no response arrived */
+    struct buffer answer; /* the body, up to 8 MiB; the caller frees it */
     char etag[HTTP_HEADER_SIZE];
     char mark[HTTP_HEADER_SIZE]; /* the header HTTP_MARK */
     bool has_version;            /* the bucket keeps versions of this file */
-    enum error_code sink_code;   /* `to` refused, which no other attempt will change */
+    enum error_code sink_code;   /* error from the sink, which must not be retried */
 };
 
-/* `ca_file` may be NULL: the system's authorities. */
+/* If `ca_file` is NULL, the system's CAs are used. */
 enum error_code store_http_open(struct http **http, const char *ca_file, struct error *error);
 void store_http_close(struct http *http);
 
-/* ERROR_NONE with whatever status; ERROR_IO when there was no whole answer; or the sink's error. */
+/* Sends a request. Returns ERROR_NONE for a complete response with any status, the sink's error if
+ * it failed, and ERROR_IO otherwise. */
 enum error_code http_ask(struct http *http, const struct http_request *request,
                          struct http_answer *answer, struct error *error);

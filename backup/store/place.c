@@ -26,7 +26,7 @@ void place_free(struct place *place) {
 
 /* --- parts of a URL --------------------------------------------------------------------------- */
 
-/* What a part of a URL says, %XX decoded; NULL: it cannot be. */
+/* Returns a percent-decoded copy, or NULL if the encoding is invalid. */
 static char *decode(const char *text, size_t size) {
     char *out = mem_alloc(size + 1);
     if (!percent_decode(slice_make(text, size), out, size + 1)) {
@@ -45,8 +45,8 @@ static bool has_only(const char *text, const char *others) {
     return true;
 }
 
-/* Where the parameter of this name goes; NULL: there is none, and *nearest may say which was meant.
- */
+/* Returns the field for a URL parameter. For an unknown name, returns NULL and may leave a
+ * suggestion in *nearest. */
 static char **parameter(struct place *place, struct slice name, struct nearest *nearest) {
     struct {
         const char *name;
@@ -135,7 +135,7 @@ static enum error_code check_s3(struct place *place, struct error *error) {
     return check_endpoint(place, error);
 }
 
-/* Without a / at the beginning, and with one at the end unless it is empty. */
+/* Returns a copy without leading slashes and, unless it is empty, with one trailing slash. */
 static char *tidy_prefix(const char *text) {
     struct buffer out = {0};
     text += strspn(text, "/");
@@ -162,7 +162,7 @@ static enum error_code parse_s3(const char *rest, size_t size, struct place *pla
                            "a %% in the URL must start a percent escape (%%XX)");
 }
 
-/* --- all -------------------------------------------------------------------------------------- */
+/* ---- any target ---- */
 
 static enum error_code parse_url(const char *text, struct place *place, struct error *error) {
     place->is_s3 = slice_has_prefix(slice_of(text), s3_scheme);

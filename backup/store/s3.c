@@ -1,9 +1,9 @@
-/* An S3-compatible store. A file of up to 16 MiB is one request. */
+/* The backend for S3-compatible stores. */
 #include "backup/store/s3_internal.h"
 #include "base/mem.h"
 #include "base/number.h"
 
-enum { WHOLE_MAX = 16 << 20 /* larger files go in parts */ };
+enum { WHOLE_MAX = 16 << 20 /* larger files use a multipart upload */ };
 
 static enum error_code put(struct store *store, const char *name, struct source *source,
                            struct error *error) {
@@ -26,7 +26,7 @@ static enum error_code copy(struct store *store, const char *from, const char *t
     percent_encode(store->place.path, true, &source);
     percent_encode(from, true, &source);
     buffer_append(&source, "", 1);
-    /* It may fail behind its status 200. */
+    /* A copy can fail after the status 200 has been sent. */
     struct s3_call call = {.method = "PUT",
                            .name = to,
                            .query = "",
@@ -37,7 +37,7 @@ static enum error_code copy(struct store *store, const char *from, const char *t
     return code;
 }
 
-/* --- the rest --------------------------------------------------------------------------------- */
+/* ---- other operations ---- */
 
 static enum error_code get(struct store *store, const char *name, struct sink *sink,
                            struct error *error) {

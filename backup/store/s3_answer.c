@@ -3,7 +3,7 @@
 #include "backup/store/xml.h"
 #include "base/number.h"
 
-/* --- verdicts --------------------------------------------------------------------------------- */
+/* ---- classification ---- */
 
 static bool is_one_of(struct slice code, const char *const *codes, size_t n) {
     for (size_t i = 0; i < n; i++) {
@@ -38,7 +38,7 @@ static enum s3_verdict judge_code(struct slice code, enum s3_verdict other) {
     return is_one_of(code, keys, sizeof keys / sizeof keys[0]) ? S3_EXPIRED : other;
 }
 
-/* Behind blanks, which keep the connection alive meanwhile. */
+/* Skips the XML declaration and the white space that S3 sends to keep the connection alive. */
 static bool begins_with_error(struct slice text) {
     static const char error[] = "<Error";
     size_t at = 0;
@@ -71,7 +71,7 @@ enum s3_verdict s3_answer_judge(long status, struct slice text) {
 
 /* --- lists ------------------------------------------------------------------------------------ */
 
-/* As in forms: %XX, and + for a blank. */
+/* Decodes form encoding in place: %XX escapes, and + for a space. */
 static void decode_url(struct buffer *text) {
     size_t size = 0;
     for (size_t i = 0; i < text->size; i++) {

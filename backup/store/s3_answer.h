@@ -1,4 +1,4 @@
-/* The XML that S3 stores answer with, as far as it is of use here. Pure. */
+/* Parses and classifies S3 responses. */
 #pragma once
 
 #include "backup/store/store.h"
@@ -7,25 +7,25 @@
 
 enum s3_verdict {
     S3_GOOD,
-    S3_PASSING, /* the same request may succeed in a moment */
-    S3_DENIED,  /* with these keys */
-    S3_EXPIRED, /* these keys are none, or none any more */
+    S3_PASSING, /* a retry may succeed */
+    S3_DENIED,  /* the credentials lack permission */
+    S3_EXPIRED, /* the credentials are invalid or have expired */
     S3_FINAL
 };
 
-/* What an answer to any request means, by its status and text. Some failures come behind a good
- * status, which was sent before the work was done. */
+/* Classifies a response by its status and body. A 2xx response can contain an error, because S3 may
+ * send the status before the work is done. */
 enum s3_verdict s3_answer_judge(long status, struct slice text);
 
-/* Where a list goes on. */
+/* The position at which a paginated listing continues. */
 struct s3_more {
-    bool is_cut;         /* there is more */
-    struct buffer token; /* what the next request says for it; some stores forget it */
-    struct buffer last;  /* the last name, whole */
+    bool is_cut;         /* more pages follow */
+    struct buffer token; /* continuation token; some stores omit it */
+    struct buffer last;  /* the last key, including its prefix */
 };
 
-/* Adds the files of a list (ListObjectsV2) without the first `skipped` bytes of their names, and
- * replaces `more`. ERROR_IO: that is no whole list. */
+/* Adds the objects of a ListObjectsV2 page to `list`, without the first `skipped` bytes of their
+ * keys, and updates `more`. Fails with ERROR_IO if the page is incomplete or malformed. */
 enum error_code s3_answer_list(struct slice xml, size_t skipped, struct store_list *list,
                                struct s3_more *more, struct error *error);
 

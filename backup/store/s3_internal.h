@@ -1,4 +1,4 @@
-/* Requests to an S3-compatible store, which s3_request.c sends, and what is made of them. */
+/* Declarations shared by the files of the S3 backend. */
 #pragma once
 
 #include "backup/store/http.h"
@@ -9,35 +9,36 @@
 struct s3 {
     struct http *http;
     struct s3_keys keys;
-    const char *host;    /* of the endpoint, with its port */
-    size_t host_size;    /* what follows is a path */
-    bool has_answered;   /* well: what fails from now on may pass */
-    bool keeps_versions; /* the bucket has them of what is removed */
-    bool versions_stay;  /* ... and does not let them be removed */
-    char kept[512];      /* why they stay, see store_kept() */
+    const char *host;    /* the endpoint without its scheme */
+    size_t host_size;    /* length of the host and port, which a path may follow */
+    bool has_answered;   /* a request has succeeded, so failures may be transient */
+    bool keeps_versions; /* the bucket has versioning enabled */
+    bool versions_stay;  /* deleting old versions was refused */
+    char kept[512];      /* the message for store_kept() */
 };
 
 /* One request on a file, or on the bucket. */
 struct s3_call {
     const char *method;
-    const char *name; /* NULL: the bucket */
+    const char *name; /* NULL for a request on the bucket */
     const char *query;
     struct slice body;
     struct sink *to;
     uint64_t from;           /* GET: offset */
-    const char *etag;        /* GET: of this version, or nothing; NULL: of any */
-    const char *mark;        /* what the file will say of its upload; NULL */
-    const char *copy_source; /* PUT: /BUCKET/NAME, encoded, of which it is a copy; NULL */
-    unsigned silence_s;      /* for so long the store may say nothing; 0: as usual */
-    bool tidies;             /* is done even after a signal */
-    const char *end;         /* what a whole answer has at its end; NULL: it may be anything */
+    const char *etag;        /* GET: required ETag (If-Match), or NULL */
+    const char *mark;        /* value of the HTTP_MARK header, or NULL */
+    const char *copy_source; /* PUT: encoded /BUCKET/NAME to copy, or NULL */
+    unsigned silence_s;      /* idle timeout, or 0 for the default */
+    bool tidies;             /* a cleanup request, which signals do not interrupt */
+    const char *end;         /* closing tag that a complete response contains, or NULL */
 };
 
-/* A good answer, whose text the caller frees, or an error. What a busy store, a lost connection or
- * keys that are being replaced spoil is tried again for a while: each request may be repeated. */
+/* Sends a request. On success, the caller frees the response body. Failures caused by throttling,
+ * lost connections or credential rotation are retried for a limited time, so the request must be
+ * safe to repeat. */
 enum error_code s3_ask(const struct store *store, const struct s3_call *call,
                        struct http_answer *answer, struct error *error);
-/* The same when nothing of the answer matters. */
+/* Like s3_ask(), but discards the response. */
 enum error_code s3_tell(const struct store *store, const struct s3_call *call, struct error *error);
 
 /* --- s3_list.c -------------------------------------------------------------------------------- */
@@ -60,23 +61,24 @@ enum error_code s3_list_pages(const struct store *store, enum s3_listing listing
 
 /* --- s3_upload.c ------------------------------------------------------------------------------ */
 
-/* Puts a file in parts, which become one when all are there. */
+/* Stores a file with a multipart upload. */
 enum error_code s3_put_large(const struct store *store, const char *name, struct source *source,
                              struct error *error);
-/* Removes the parts of those that were given up. */
+/* Aborts abandoned multipart uploads under `prefix`. */
 enum error_code s3_drop_uploads(struct store *store, const char *prefix, struct error *error);
 
 /* --- s3_remove.c ------------------------------------------------------------------------------ */
 
 enum error_code s3_remove(struct store *store, const struct store_list *files, struct error *error);
-/* Removes versions that are no file any more, if the bucket is known to keep them: any answer on a
- * file tells. */
+/* Deletes noncurrent object versions under `prefix`. Does nothing unless an earlier response showed
+ * that the bucket is versioned. */
 enum error_code s3_drop_versions(struct store *store, const char *prefix, struct error *error);
 
 /* The access keys of an S3 store: from a file with the lines of ~/.aws/credentials, or from the
  * variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN. */
 
-/* `path` NULL: the environment. The caller frees the keys, after a failure too. */
+/* Reads the keys from `path`, or from the environment if it is NULL. The caller must free them,
+ * even on failure. */
 enum error_code s3_keys_read(const char *path, struct s3_keys *keys, struct error *error);
 bool s3_keys_equal(const struct s3_keys *a, const struct s3_keys *b);
 void s3_keys_free(struct s3_keys *keys);

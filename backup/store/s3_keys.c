@@ -32,7 +32,7 @@ bool s3_keys_equal(const struct s3_keys *a, const struct s3_keys *b) {
            is_same(a->session, b->session);
 }
 
-/* What goes into a header must be one line of plain characters. */
+/* Credentials are used in HTTP headers, so they must be printable ASCII without spaces. */
 static enum error_code take(struct slice value, char **to, struct error *error) {
     if (*to != NULL) {
         return error_set(error, ERROR_INVALID,
@@ -62,10 +62,10 @@ static enum error_code take_line(struct s3_keys *keys, const struct assignment *
     if (settings_text_is_key(line->key, "aws_session_token")) {
         return take(line->value, &keys->session, error);
     }
-    return ERROR_NONE; /* such as a region, which belongs to the place */
+    return ERROR_NONE; /* ignore other keys; the region comes from the target URL */
 }
 
-/* The heading of a profile, [default], becomes a comment. */
+/* Turns profile headings such as [default] into comments. */
 static void skip_headings(struct buffer *text) {
     for (size_t i = 0; i < text->size; i++) {
         if (text->data[i] == '[' && (i == 0 || text->data[i - 1] == '\n')) {

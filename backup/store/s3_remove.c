@@ -1,5 +1,5 @@
-/* Removing. A bucket that keeps versions only hides what is removed, behind a marker: the versions
- * go as well, and then the markers, or the store says why they stay. */
+/* Deletes objects. A versioned bucket only hides a deleted object behind a delete marker, so the
+ * old versions and markers are deleted too. If that is refused, store_kept() reports why. */
 #include <stdio.h>
 
 #include "backup/store/s3_answer.h"
@@ -7,11 +7,11 @@
 #include "backup/store/xml.h"
 #include "base/mem.h"
 
-enum { AT_ONCE = 1000 /* that one request may remove */ };
+enum { AT_ONCE = 1000 /* maximum objects per DeleteObjects request */ };
 
 /* --- versions --------------------------------------------------------------------------------- */
 
-/* What the next request removes. */
+/* The object versions for the next DeleteObjects request. */
 struct doomed {
     struct buffer xml;
     unsigned n;
@@ -36,7 +36,7 @@ static void doom(struct doomed *doomed, const char *name, const char *id) {
     doomed->n++;
 }
 
-/* The store answers well, and then tells what it refused. */
+/* DeleteObjects reports per-object errors in the body of a successful response. */
 static enum error_code check_removed(const struct http_answer *answer, struct error *error) {
     struct buffer refused = {0};
     struct buffer reason = {0};
@@ -111,9 +111,10 @@ static enum error_code remove_obsolete(const struct store *store, const char *pr
     return code;
 }
 
-/* --- why they stay ---------------------------------------------------------------------------- */
+/* ---- versions that cannot be deleted ---- */
 
-/* A rule of the bucket that removes them later. Not everybody may read the rules. */
+/* Returns true if a lifecycle rule expires old versions. Returns false if the rules cannot be read,
+ * which needs its own permission. */
 static bool has_rule(const struct store *store) {
     struct s3_call call = {.method = "GET", .query = "lifecycle="};
     struct http_answer answer;
@@ -155,7 +156,6 @@ enum error_code s3_drop_versions(struct store *store, const char *prefix, struct
 
 /* --- files ------------------------------------------------------------------------------------ */
 
-/* What the names begin with, all of them. */
 static char *common_prefix(const struct store_list *files) {
     char *prefix = mem_strdup(files->entries[0].name);
     for (size_t i = 1; i < files->n; i++) {

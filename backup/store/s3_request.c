@@ -10,9 +10,10 @@
 #include "os/clock.h"
 
 enum {
-    PAUSE_MS = 250,       /* before the second attempt; twice as long before each further one ... */
-    PAUSE_MAX_MS = 10000, /* ... up to this */
-    FIRST_PATIENCE_MS = 8000, /* a store that never answered may be another's, or none */
+    PAUSE_MS = 250, /* initial retry delay, which doubles with each attempt */
+    PAUSE_MAX_MS = 10000,
+    /* Retry limit before the first success, since the endpoint may be wrong. */
+    FIRST_PATIENCE_MS = 8000,
     HEADERS = 12
 };
 
@@ -29,8 +30,8 @@ static void put_path(const struct store *store, const struct s3_call *call, stru
     buffer_append(out, "", 1);
 }
 
-/* Stores that lock objects demand it (Object Lock), and with it a body that was changed on its way
- * is refused. Nothing where the system forbids MD5: all else works without. */
+/* Computes Content-MD5, which Object Lock requires and which detects corruption in transit. Appends
+ * nothing if the system forbids MD5, since other buckets work without it. */
 static void put_md5(struct slice body, struct buffer *out) {
     uint8_t hash[EVP_MAX_MD_SIZE];
     unsigned size = 0;
@@ -40,7 +41,7 @@ static void put_md5(struct slice body, struct buffer *out) {
     }
 }
 
-/* Texts of headers, one after the other in a buffer. */
+/* Request headers, stored as consecutive strings in one buffer. */
 struct headers {
     struct buffer text;
     size_t starts[HEADERS];
@@ -71,7 +72,7 @@ static enum error_code send(const struct store *store, const struct s3_request *
     add_header(&headers, "x-amz-content-sha256", signed_request->body_hash);
     add_header(&headers, "x-amz-date", signed_request->time);
     add_header(&headers, "Content-Type", "application/octet-stream");
-    add_header(&headers, "Expect", ""); /* no pause before a body */
+    add_header(&headers, "Expect", ""); /* do not wait for 100 Continue */
     if (s3->keys.session != NULL) {
         add_header(&headers, "x-amz-security-token", s3->keys.session);
     }
@@ -143,7 +144,7 @@ static enum error_code attempt(const struct store *store, const struct s3_call *
     return code;
 }
 
-/* --- what a refusal means --------------------------------------------------------------------- */
+/* ---- error responses ---- */
 
 static bool is_cut(const struct s3_call *call, const struct http_answer *answer) {
     const struct buffer *text = &answer->answer;
@@ -151,13 +152,13 @@ static bool is_cut(const struct s3_call *call, const struct http_answer *answer)
                                                            strlen(call->end)) == NULL);
 }
 
-/* What the store says against a request. */
+/* Converts a failed response to an error. */
 static enum error_code s3_refuse(const struct store *store, const struct s3_call *call,
                                  const struct http_answer *answer, struct error *error) {
     struct buffer reason = {0};
     struct buffer text = {0};
     struct slice xml = buffer_slice(&answer->answer);
-    if (answer->status == 412) { /* see struct s3_call */
+    if (answer->status == 412) { /* If-Match failed; see s3_call.etag */
         return error_set(error, ERROR_IO, "%s was replaced while it was read; try again",
                          call->name);
     }
@@ -194,14 +195,15 @@ static enum error_code s3_refuse(const struct store *store, const struct s3_call
     return code;
 }
 
-/* --- trying again ----------------------------------------------------------------------------- */
+/* ---- retries ---- */
 
 struct trying {
-    uint64_t since_ms; /* the first failure, or the newest after which bytes had come */
+    uint64_t since_ms; /* time of the first failure since data last arrived */
     uint64_t pause_ms;
 };
 
-/* Whether the file with the keys has others now. One that is being replaced may be none. */
+/* Reloads the credentials file and returns true if the keys changed. Errors are ignored, because
+ * the file may be in the middle of an update. */
 static bool renew_keys(const struct store *store) {
     struct s3 *s3 = store->data;
     struct s3_keys keys = {0};
@@ -217,7 +219,7 @@ static bool renew_keys(const struct store *store) {
     return is_new;
 }
 
-/* Pauses before another attempt, if there is to be one. */
+/* Returns true if the request should be retried, after any backoff delay. */
 static bool goes_on(const struct store *store, const struct s3_call *call, enum s3_verdict verdict,
                     struct trying *trying) {
     const struct s3 *s3 = store->data;
@@ -233,7 +235,8 @@ static bool goes_on(const struct store *store, const struct s3_call *call, enum 
     if (verdict != S3_PASSING && renew_keys(store)) {
         return true;
     }
-    /* Keys that were good until now may be replaced in a moment. */
+    /* Retry expired keys only if they worked before and come from a file, which may soon be
+     * updated. */
     if (verdict == S3_DENIED ||
         (verdict == S3_EXPIRED && (!s3->has_answered || store->place.credentials == NULL))) {
         return false;
@@ -244,7 +247,7 @@ static bool goes_on(const struct store *store, const struct s3_call *call, enum 
     return call->tidies || !pace_is_over(&store->pace);
 }
 
-/* Counts what has come, for an attempt that goes on from there. */
+/* Counts the received bytes, so that a retry can resume the download. */
 struct counting_sink {
     struct sink sink;
     struct sink *to;
@@ -280,7 +283,7 @@ enum error_code s3_ask(const struct store *store, const struct s3_call *wanted,
         buffer_free(&answer->answer);
         call.from = wanted->from + counting.size;
         if (counting.size > 0 && etag[0] == '\0') {
-            memcpy(etag, answer->etag, sizeof etag); /* the rest must be of the same version */
+            memcpy(etag, answer->etag, sizeof etag); /* resume only from the same object version */
             call.etag = etag[0] != '\0' ? etag : NULL;
         }
         code = attempt(store, &call, answer, error);

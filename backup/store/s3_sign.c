@@ -20,7 +20,7 @@ static void hmac(const uint8_t *key, size_t key_size, const char *text, uint8_t 
            NULL);
 }
 
-/* The key of this day, region and service. */
+/* Derives the signing key for the request's date, region and service. */
 static void signing_key(const struct s3_request *request, const char *secret, uint8_t key[HASH]) {
     struct buffer first = {0};
     char day[9];
@@ -36,7 +36,7 @@ static void signing_key(const struct s3_request *request, const char *secret, ui
     buffer_wipe(&first);
 }
 
-/* The headers in the order of their names. */
+/* Appends the canonical headers, sorted by name. */
 static void put_headers(const struct s3_request *request, const char *session, struct buffer *out) {
     buffer_printf(out, "host:%s\n", request->host);
     if (request->range != NULL) {

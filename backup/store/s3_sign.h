@@ -1,6 +1,6 @@
-/* Signatures of requests to S3, version 4 (AWS: "Authenticating Requests: Using the Authorization
- * Header"). Pure. libcurl signs, too, but each release of it reads queries and odd characters in
- * another way. */
+/* AWS Signature Version 4 ("Authenticating Requests: Using the Authorization Header"). libcurl's
+ * own signing is not used, because its releases differ in how they treat queries and special
+ * characters. */
 #pragma once
 
 #include "base/bytes.h"
@@ -8,19 +8,19 @@
 struct s3_keys {
     char *access;
     char *secret;
-    char *session; /* of temporary keys, else NULL */
+    char *session; /* session token of temporary credentials, or NULL */
 };
 
 enum { S3_HASH_SIZE = 65, S3_TIME_SIZE = 17 };
 
 struct s3_request {
     const char *method;
-    const char *host;  /* as the header has it, with a port that is not the usual one */
-    const char *path;  /* encoded, with its / */
-    const char *query; /* encoded, sorted by name, each name with a =; "" */
+    const char *host;  /* the Host header, including any non-default port */
+    const char *path;  /* percent-encoded, with a leading slash */
+    const char *query; /* encoded NAME=VALUE pairs sorted by name, or "" */
     const char *region;
     const char *time;        /* 20261220T030000Z */
-    const char *range;       /* headers to be signed with the others; NULL */
+    const char *range;       /* this and the next two headers are signed unless NULL */
     const char *mark;        /* x-amz-meta-upload */
     const char *copy_source; /* x-amz-copy-source */
     char body_hash[S3_HASH_SIZE];

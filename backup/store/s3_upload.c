@@ -1,4 +1,4 @@
-/* A file that goes in parts, each of which can be sent again. */
+/* Multipart uploads, in which each part is retried separately. */
 #include <openssl/rand.h>
 #include <time.h>
 
@@ -11,20 +11,19 @@
 
 enum {
     PART = 16 << 20,
-    PARTS_MAX = 9000, /* of 10,000 that a store allows */
+    PARTS_MAX = 9000, /* S3 allows 10,000 */
     MARK_SIZE = 33,
-    JOINING_S = 900, /* a store may say nothing, or a blank now and then, while it joins parts */
-    LOOKS = 12,      /* for a file that is joined although that was not told ... */
-    LOOK_S = 5       /* ... so far apart */
+    JOINING_S = 900, /* a store may send almost nothing while it completes an upload */
+    LOOKS = 12,      /* checks for an upload whose completion was not confirmed */
+    LOOK_S = 5
 };
 
-/* A file that goes in parts. */
 struct upload {
     const struct store *store;
     const char *name;
     uint64_t size;
     char mark[MARK_SIZE];
-    struct buffer id;   /* encoded */
+    struct buffer id;   /* percent-encoded upload ID */
     struct buffer list; /* of the parts, as XML */
 };
 
@@ -89,7 +88,7 @@ static enum error_code drop(const struct upload *upload, struct error *error) {
     return code;
 }
 
-/* Makes a file of the parts. */
+/* Sends CompleteMultipartUpload. */
 static enum error_code join(const struct upload *upload, struct error *error) {
     struct buffer query = {0};
     struct buffer body = {0};
@@ -137,9 +136,9 @@ static enum error_code put_parts(struct upload *upload, struct source *source,
     return code;
 }
 
-/* Whether the file is there that the parts make: its mark is this upload's, and behind its last
- * byte there is nothing. A store that has joined them knows the upload no more, and says so when
- * the request is repeated because its answer was lost. */
+/* Returns true if the object exists with this upload's marker and size. If a completion response is
+ * lost, the retry fails because the store no longer knows the upload, so only the object shows the
+ * outcome. */
 static bool is_joined(const struct upload *upload) {
     struct s3_call call = {
         .method = "GET", .name = upload->name, .query = "", .from = upload->size - 1};
@@ -152,7 +151,8 @@ static bool is_joined(const struct upload *upload) {
     return joined;
 }
 
-/* The store may still be at it when the connection is lost, and knows the upload no more then. */
+/* Polls for the object, because the store may still be completing the upload after the connection
+ * was lost. */
 static bool becomes_joined(const struct upload *upload, enum error_code failure) {
     bool may_come = failure == ERROR_IO || failure == ERROR_MISSING;
     bool joined = is_joined(upload);

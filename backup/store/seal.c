@@ -48,7 +48,7 @@ static void start_chunk(EVP_CIPHER_CTX *cipher, uint64_t number, bool is_last) {
 
 /* --- encrypting ------------------------------------------------------------------------------- */
 
-/* The next chunk, in the place of the one that was taken. */
+/* Encrypts the next chunk into `ready`. */
 static enum error_code seal_chunk(struct seal_source *seal, struct error *error) {
     uint8_t plain[SEAL_CHUNK];
     size_t size = seal->plain_left < SEAL_CHUNK ? (size_t)seal->plain_left : SEAL_CHUNK;
@@ -160,7 +160,8 @@ static enum error_code open_chunk(struct seal_sink *seal, size_t size, bool is_l
     return seal->plain->write(seal->plain, slice_make(plain, size), error);
 }
 
-/* A chunk is opened when something follows it: the last one has another nonce. */
+/* A chunk is decrypted only when more data follows it, because the last chunk uses a different
+ * nonce. */
 static enum error_code write_sealed(struct sink *sink, struct slice data, struct error *error) {
     struct seal_sink *seal = (struct seal_sink *)sink;
     enum error_code code = ERROR_NONE;

@@ -1,16 +1,17 @@
-/* Encrypted files: AES-256-GCM in chunks, with a key of its own for each file.
+/* File encryption with chunked AES-256-GCM and a separate key for each file.
  *
  *   "IKVSEAL1" | salt: 32 bytes | check: 16 bytes | chunk | chunk | ...
  *
- *   chunk   up to 64 KiB of the file, encrypted, and its tag of 16 bytes; only the last one is
- *           shorter, and an empty file has one that is empty
+ *   chunk   up to 64 KiB of ciphertext and a 16-byte tag; only the last chunk may be shorter, and
+ *           an empty file has one empty chunk
  *   nonce   u64 number of the chunk | 1 for the last one, else 0 | 3 zeros
- *   key     HMAC-SHA256(secret, "invoke-kv file" | salt | name), of the name its last part
+ *   key     HMAC-SHA256(secret, "invoke-kv file" | salt | base name of the file)
  *   check   first half of HMAC-SHA256(secret, "invoke-kv check" | salt)
  *
- * So chunks that are altered, swapped or missing fail, as does a file under another's name; `check`
- * tells that from a wrong key. The chunks are those of STREAM (Hoang, Reyhanitabar, Rogaway, Vizar:
- * Online Authenticated-Encryption and its Nonce-Reuse Misuse-Resistance). */
+ * Decryption fails if chunks are modified, reordered or missing, or if the file was renamed.
+ * `check` distinguishes these cases from a wrong key. This is the STREAM construction (Hoang,
+ * Reyhanitabar, Rogaway, Vizar: Online Authenticated-Encryption and its Nonce-Reuse
+ * Misuse-Resistance). */
 #pragma once
 
 #include <openssl/evp.h>
@@ -27,7 +28,7 @@ enum {
     SEAL_SECRET_MIN = 32 /* characters */
 };
 
-/* Encrypts what another source gives. */
+/* A source that encrypts another source. */
 struct seal_source {
     struct source source;
     struct source *plain;
@@ -35,20 +36,20 @@ struct seal_source {
     EVP_CIPHER_CTX *cipher;
     uint64_t number; /* of the next chunk */
     struct buffer ready;
-    size_t taken; /* of `ready` */
+    size_t taken; /* bytes of `ready` already consumed */
 };
 enum error_code seal_source_init(struct seal_source *seal, struct source *plain,
                                  struct slice secret, const char *name, struct error *error);
 void seal_source_free(struct seal_source *seal);
 
-/* Decrypts for another sink, which gets only bytes that are proved; but a file is proved as a whole
- * when seal_sink_finish() succeeds. */
+/* A sink that decrypts into another sink. It passes on only authenticated chunks, but the file is
+ * known to be complete only when seal_sink_finish() succeeds. */
 struct seal_sink {
     struct sink sink;
     struct sink *plain;
     struct slice secret;
     const char *name;
-    EVP_CIPHER_CTX *cipher; /* NULL: the header is not there yet */
+    EVP_CIPHER_CTX *cipher; /* NULL until the header has arrived */
     uint64_t number;
     struct buffer waiting;
 };
@@ -57,5 +58,5 @@ void seal_sink_init(struct seal_sink *seal, struct sink *plain, struct slice sec
 enum error_code seal_sink_finish(struct seal_sink *seal, struct error *error);
 void seal_sink_free(struct seal_sink *seal);
 
-/* Whether a file begins as an encrypted one does. */
+/* Returns true if the data starts with the magic number of an encrypted file. */
 bool seal_is_sealed(struct slice beginning);

@@ -88,7 +88,7 @@ static bool parse_clock(struct slice text, unsigned *minute) {
     return hours < 24 && minutes < 60;
 }
 
-/* YAML makes 1380 of a 23:00 without quotes, and 82800 of 23:00:00. */
+/* YAML converts an unquoted 23:00 to 1380, and 23:00:00 to 82800. */
 static bool parse_yaml_clock(int64_t number, unsigned *minute) {
     enum { MINUTES = 24 * 60 };
     number = number >= 60 * 60 && number % 60 == 0 ? number / 60 : number;
@@ -159,7 +159,8 @@ static enum error_code take(void *data, const struct assignment *line, struct er
                : error_wrap(error, "%.*s", (int)line->key.size, (const char *)line->key.data);
 }
 
-/* Whatever else is wrong: whoever reads the settings can tell the cluster of it. */
+/* Extracts `client` and `target` from an invalid file, so that the caller can still report the
+ * error to the cluster. */
 static enum error_code take_way(void *data, const struct assignment *line, struct error *error) {
     struct backup_settings *settings = data;
     (void)error;

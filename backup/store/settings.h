@@ -1,27 +1,27 @@
-/* /etc/invoke-kv/backup.conf: where backups go and how long they stay, as base/settings_text.h
- * reads it. Both the timer of the package and `invoke-kvd restore` take it. */
+/* Parses /etc/invoke-kv/backup.conf, which sets the backup target, schedule and retention in the
+ * syntax of base/settings_text.h. Scheduled backups and `invoke-kvd restore` both read it. */
 #pragma once
 
 #include "base/bytes.h"
 #include "base/error.h"
 
-/* A zeroed struct is valid. Texts are owned, and NULL when the file does not say them. */
+/* A zeroed struct is valid. The strings are owned, and are NULL if not set. */
 struct backup_settings {
     char *target; /* NULL: no backups are made */
     char *key_file;
     char *credentials;
-    char *client;       /* configuration of invoke-kv, for a way into the cluster */
-    char *scratch;      /* directory where backups are made and proved */
-    uint64_t rate;      /* bytes a second that may go to and come from nodes and target */
-    unsigned at_minute; /* of the day, by the host's clock: from then on one is due */
+    char *client;       /* path of the client configuration for reaching the cluster */
+    char *scratch;      /* directory in which backups are assembled and verified */
+    uint64_t rate;      /* transfer limit in bytes per second */
+    unsigned at_minute; /* local time of the daily backup, in minutes after midnight */
     unsigned keep_daily;
     unsigned keep_weekly;
     unsigned keep_monthly;
     unsigned keep_archive_days; /* 0: as long as the oldest backup */
 };
 
-/* The message names `name` and the line. The caller frees the settings, after a failure too, when
- * they still have `target` and `client`, as far as the file can be read. */
+/* Errors include `name` and the line number. The caller must free the settings even on failure, in
+ * which case `target` and `client` are still set if they could be parsed. */
 enum error_code backup_settings_parse(const char *name, struct slice file,
                                       struct backup_settings *settings, struct error *error);
 enum error_code backup_settings_read(const char *path, struct backup_settings *settings,

@@ -24,7 +24,7 @@ static void take_default(char **to, char **from) {
     }
 }
 
-/* A settings file stands for the place that it names. */
+/* Reads the target from a settings file. */
 static enum error_code parse_settings(const char *path, struct place *place, struct error *error) {
     struct backup_settings settings;
     enum error_code code = backup_settings_read(path, &settings, error);
@@ -179,7 +179,7 @@ enum error_code store_copy(struct store *store, const char *from, const char *to
 
 /* --- getting ---------------------------------------------------------------------------------- */
 
-/* Tells an encrypted file, for which no key is given, by its beginning. */
+/* A sink for targets without a key. It rejects a file that starts with the encryption header. */
 struct plain_sink {
     struct sink sink;
     struct sink *to;
@@ -235,7 +235,7 @@ enum error_code store_get(struct store *store, const char *name, size_t size_max
     return code;
 }
 
-/* Refuses what follows the beginning. */
+/* A sink that aborts the transfer once it has the requested bytes. */
 struct first_sink {
     struct sink sink;
     struct buffer *to;

@@ -1,4 +1,5 @@
-/* What a kind of place does. Names are checked before, and contents are sealed above this. */
+/* The interface of the directory and S3 backends. store.c validates names and handles encryption
+ * for both. */
 #pragma once
 
 #include <stdbool.h>
@@ -7,13 +8,13 @@
 #include "backup/store/stream.h"
 #include "base/error.h"
 
-/* Words that name a place, see backup/store/store.h. Pure, but for settings files. */
-
-/* A zeroed struct is valid. All texts are owned, and NULL when nothing says them. */
+/* A parsed backup target; backup/store/store.h describes the syntax. A zeroed struct is valid. The
+ * strings are owned, and are NULL if not set. */
 struct place {
     bool is_s3;
-    bool must_exist; /* nobody makes the directory but the operator: see backup/store/settings.h */
-    char *path;      /* the directory; of an S3 store the prefix, empty or with a / at its end */
+    /* Set for targets from a settings file, whose directory the operator must create. */
+    bool must_exist;
+    char *path; /* the directory, or the S3 prefix, which is empty or ends with a slash */
     char *bucket;
     char *endpoint; /* such as https://host:9000, without a / at its end */
     char *region;
@@ -22,7 +23,7 @@ struct place {
     char *credentials;
 };
 
-/* The caller frees the place, after a failure too. */
+/* The caller must free the result, even on failure. */
 enum error_code place_parse(const char *text, struct place *place, struct error *error);
 void place_free(struct place *place);
 
@@ -33,26 +34,26 @@ struct store_kind {
                             struct error *error);
     enum error_code (*get)(struct store *store, const char *name, struct sink *sink,
                            struct error *error);
-    /* In any order. */
+    /* May return the files in any order. */
     enum error_code (*list)(struct store *store, const char *prefix, struct store_list *list,
                             struct error *error);
-    /* Those that are not there count as removed. */
+    /* Must ignore missing files. */
     enum error_code (*remove)(struct store *store, const struct store_list *files,
                               struct error *error);
     enum error_code (*tidy)(struct store *store, const char *prefix,
                             struct error *error);   /* may be NULL */
     const char *(*kept)(const struct store *store); /* may be NULL */
-    void (*close)(struct store *store);             /* what `data` holds; may be NULL */
+    void (*close)(struct store *store);             /* frees store->data; may be NULL */
 };
 
 struct store {
     const struct store_kind *kind;
     struct place place;
-    struct buffer key;   /* the file and, decoded, the secret that encrypts */
-    struct slice secret; /* size 0: nothing is encrypted */
+    struct buffer key;   /* the decoded key file, which `secret` points into */
+    struct slice secret; /* empty if encryption is disabled */
     struct pace pace;
     uint64_t patience_ms;
-    void *data; /* the kind's */
+    void *data; /* backend state */
     struct {
         uint64_t device;
         uint64_t inode; /* 0: not known */
@@ -61,9 +62,9 @@ struct store {
 
 extern const struct store_kind store_directory;
 
-/* Makes store->data of an S3 store, with its kind. */
+/* Sets store->kind and store->data for the S3 backend. */
 enum error_code store_s3_open(struct store *store, struct error *error);
 
-/* Directories of a place hold what is not finished yet under such names. */
+/* The name prefix of temporary files in a target directory. */
 #define STORE_UNFINISHED ".unfinished-"
-enum { STORE_ABANDONED_S = 86400 }; /* what was not finished for so long never will be */
+enum { STORE_ABANDONED_S = 86400 }; /* age at which an unfinished write is cleaned up */

@@ -14,7 +14,8 @@ enum { PIECE = 256 * 1024 };
 
 enum error_code stream_error(struct error *error, int errnum, const char *what, const char *path) {
     enum error_code code = error_set_errno(error, errnum, "cannot %s %s", what, path);
-    if (errnum == ENOENT || errnum == ENOTDIR || errnum == ESTALE) { /* another host removed it */
+    /* ESTALE: removed by another host. */
+    if (errnum == ENOENT || errnum == ENOTDIR || errnum == ESTALE) {
         code = ERROR_MISSING;
     } else if (errnum == EACCES || errnum == EPERM || errnum == EROFS) {
         code = ERROR_NOPERM;
@@ -97,14 +98,14 @@ void file_source_close(struct file_source *source) {
     source->file = -1;
 }
 
-/* Some file systems cannot do this, which is no failure. */
+/* Succeeds on file systems that do not support explicit writeback. */
 static bool write_range(int file, uint64_t from, uint64_t to, unsigned flags) {
     return fs_write_back(file, from, to - from, flags) == 0 || errno == EINVAL || errno == ENOSYS ||
            errno == ESPIPE;
 }
 
-/* The disk writes one piece while the next one comes. The kernel tells a failure once: an fsync()
- * after this would know nothing of it. */
+/* Waits for the writeback of the previous piece and starts that of the next. Errors must be
+ * returned here, because the kernel reports them only once and a later fsync() would succeed. */
 static enum error_code write_behind(struct file_sink *to, struct error *error) {
     enum { BEHIND = 1 << 20 };
     if (to->size - to->begun < BEHIND) {

@@ -1,4 +1,4 @@
-/* How the contents of a file go from and to a place, piece by piece. */
+/* Sources and sinks that stream file contents to and from a backup target. */
 #pragma once
 
 #include <signal.h>
@@ -8,26 +8,26 @@
 #include "base/bytes.h"
 #include "base/error.h"
 
-/* Gives `size` bytes, in calls of any sizes. */
+/* Supplies `size` bytes in total, in reads of any length. */
 struct source {
     uint64_t size;
-    /* Exactly `size` bytes; never more than are left. */
+    /* Reads exactly `size` bytes, which must not exceed the remainder. */
     enum error_code (*read)(struct source *source, uint8_t *data, size_t size, struct error *error);
 };
 
-/* Takes pieces of any sizes, one after the other. */
+/* Consumes a stream in pieces of any length. */
 struct sink {
     enum error_code (*write)(struct sink *sink, struct slice data, struct error *error);
 };
 
-/* From memory, which must outlive it. */
+/* Reads from memory, which must outlive the source. */
 struct memory_source {
     struct source source;
     struct slice rest;
 };
 void memory_source_init(struct memory_source *memory, struct slice data);
 
-/* From a file, as large as it is when it is opened. */
+/* Reads a file, up to the size that it had when it was opened. */
 struct file_source {
     struct source source;
     const char *path;
@@ -40,35 +40,36 @@ void file_source_close(struct file_source *source);
 struct memory_sink {
     struct sink sink;
     struct buffer *to;
-    size_t left; /* that it may still take; beyond: ERROR_TOOBIG */
+    size_t left; /* remaining capacity; exceeding it is ERROR_TOOBIG */
 };
 void memory_sink_init(struct memory_sink *memory, struct buffer *to, size_t size_max);
 
-/* Lets the disk have what is written piece by piece: what piles up in memory would hold up the
- * syncs of a node on the same disk. */
+/* Writes a file with continuous writeback, because a backlog of dirty pages would delay the syncs
+ * of a node on the same disk. */
 struct file_sink {
     struct sink sink;
     const char *path;
     int file;
     uint64_t size;
-    uint64_t begun; /* up to here the disk has it, or is writing it */
+    uint64_t begun; /* writeback has started up to this offset */
 };
 void file_sink_init(struct file_sink *sink, const char *path, int file);
 
-/* How contents go. */
+/* The rate limit and the interruption flag of a transfer. */
 struct pace {
-    uint64_t rate;                      /* bytes a second, 0: as fast as it goes */
-    const volatile sig_atomic_t *stops; /* soon after this is not 0: ERROR_IO; NULL: never */
+    uint64_t rate; /* bytes per second, or 0 for no limit */
+    /* Optional; transfers fail with ERROR_IO once it is nonzero. */
+    const volatile sig_atomic_t *stops;
 };
 bool pace_is_over(const struct pace *pace);
 
-/* Hands over everything that `source` has. */
+/* Copies all of `source` to `sink`. */
 enum error_code stream_copy(struct source *source, struct sink *sink, const struct pace *pace,
                             struct error *error);
 
-/* A whole small file, appended. */
+/* Appends the contents of a small file to `out`. */
 enum error_code stream_read_file(const char *path, size_t size_max, struct buffer *out,
                                  struct error *error);
 
-/* error_set_errno() that knows ERROR_MISSING and ERROR_NOPERM. */
+/* Like error_set_errno(), but also maps errors to ERROR_MISSING and ERROR_NOPERM. */
 enum error_code stream_error(struct error *error, int errnum, const char *what, const char *path);
