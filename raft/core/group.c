@@ -60,8 +60,8 @@ static void entries_written(struct log_request *request) {
     uint64_t last = persist->last;
     list_remove(&persist->link);
     mem_free(persist);
-    /* libraft asserts (in builds without assertions: assumes) that the index is new and in its log:
-     * entries that were replaced, or swept away by a snapshot, are not reported. */
+    /* libraft requires the index to be new and within its log, so do not report entries that were
+     * overwritten or replaced by a snapshot. */
     if (last == 0 || group->installing || last <= libraft_stored(&group->raft)) {
         return;
     }
@@ -70,7 +70,8 @@ static void entries_written(struct log_request *request) {
     group_step(group, &event);
 }
 
-/* Writes under way for entries from `first` on no longer stand for what is in the log. */
+/* Excludes the entries at and after `first` from pending writes, because they are being
+ * replaced. */
 static void clip_persists(struct group *group, uint64_t first) {
     LIST_EACH(struct group_persist, persist, &group->persists, link) {
         if (persist->last >= first) {
@@ -124,7 +125,7 @@ static void send_messages(struct group *group, const struct raft_update *update)
         }
         struct group_held *held = mem_zalloc(1, sizeof *held);
         held->message = update->messages.batch[i];
-        held->message.server_address = NULL; /* may point into what is freed before it is sent */
+        held->message.server_address = NULL; /* may be freed before the message is sent */
         list_push(&group->held, &held->link);
     }
 }
@@ -156,14 +157,14 @@ static void state_changed(struct group *group) {
     read_index_reset(&group->reads);
     group_forget_sends(group);
     for (unsigned i = 0; i < group->n_peers; i++) {
-        group->peers[i].clock_noted_ms = 0; /* told to what this node was */
+        group->peers[i].clock_noted_ms = 0; /* reported to this node in its previous role */
     }
     if (libraft_state(&group->raft) == RAFT_LEADER) {
         group_set_fast_election(group, false);
     }
 }
 
-/* The one place where effects are carried out, in the order in which they must happen. */
+/* Executes the effects of a step. Their order is required for safety. */
 static void group_execute(struct group *group, const struct raft_update *update) {
     if (update->flags & UPDATE_VOTE) {
         group_write_vote(group, raft_current_term(&group->raft),
@@ -205,7 +206,7 @@ static void confirm_configuration(struct group *group, uint64_t index, struct sl
 /* Feeds committed configuration changes back, as libraft requires. */
 static void feed_configurations(struct group *group) {
     if (group->installing) {
-        return; /* what the log holds is about to be replaced */
+        return; /* a snapshot is about to replace the log */
     }
     while (group->commit_seen < raft_commit_index(&group->raft)) {
         uint64_t index = ++group->commit_seen;
@@ -332,7 +333,7 @@ static bool take_clock(struct group *group, struct group_event *event) {
     return false;
 }
 
-/* Clocks can wait. */
+/* Clock reports are excluded, because they are not urgent. */
 static bool has_events(const struct group *group) {
     const struct group_due *due = &group->due;
     return due->role || due->installed || due->commit || due->reads || due->snapshots > 0;
@@ -368,7 +369,7 @@ bool group_take(struct group *group, uint64_t now_ms, struct group_event *event)
     return false;
 }
 
-/* --- life ------------------------------------------------------------------------------------- */
+/* ---- lifecycle ---- */
 
 void group_init(struct group *group, const struct group_options *options) {
     memset(group, 0, sizeof *group);
@@ -387,8 +388,8 @@ void group_init(struct group *group, const struct group_options *options) {
     raft_set_election_timeout(&group->raft, options->election_ms);
     raft_set_pre_vote(&group->raft, true);
     raft_set_max_inflight_entries(&group->raft, (unsigned)THRESHOLD(GROUP_INFLIGHT_ENTRIES));
-    /* Snapshots travel beside libraft; this only says how soon it asks for one again, when its
-     * first request came at a bad moment. */
+    /* Snapshots are transferred outside libraft. This timeout only sets how soon it repeats a
+     * request that could not be served. */
     raft_set_install_snapshot_timeout(&group->raft, 2 * options->election_ms);
 }
 
@@ -416,16 +417,16 @@ void group_free(struct group *group) {
 
 /* --- events ----------------------------------------------------------------------------------- */
 
-/* As many voters as make a majority are asked first, and all of them after this time ... */
+/* A round first probes only a quorum, and all voters after this delay. */
 static const uint64_t probe_spread_ms = 5;
-/* ... and again after this one: probes or answers were lost. */
+/* The interval for resending lost probes. */
 static const uint64_t probe_retry_ms = 50;
 
 static uint64_t probes_due_ms(const struct group *group) {
     return group->reads_sent_ms + (group->reads_asked_all ? probe_retry_ms : probe_spread_ms);
 }
 
-/* A leader whose clock is not open yet wants to know those of all others. */
+/* Until its clock is anchored, a leader probes all voters to collect their clocks. */
 static void send_probes(struct group *group, bool again) {
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(group, voters);
@@ -476,8 +477,8 @@ static bool is_timeout_due(const struct group *group, uint64_t due_ms) {
            (libraft_state(&group->raft) == RAFT_LEADER || group->heard_until_ms >= due_ms);
 }
 
-/* The heartbeats of all shards leave at the same moments, multiples of the interval: they share
- * writes, and wake-ups of this node and others. */
+/* Aligns the heartbeats of all shards to multiples of the interval, so that they share socket
+ * writes and wakeups. */
 static uint64_t next_timeout(const struct group *group) {
     uint64_t due_ms = raft_timeout(&group->raft);
     if (libraft_state(&group->raft) != RAFT_LEADER) {
@@ -489,8 +490,8 @@ static uint64_t next_timeout(const struct group *group) {
     return together_ms < end_ms ? together_ms : end_ms;
 }
 
-/* On busy machines votes take as long as the short timeouts, and candidates would get in each
- * other's way again and again. */
+/* Restores the normal timeout after repeated failures. On busy machines, voting can take longer
+ * than the short timeout, and candidates would keep disrupting each other. */
 static void note_lost_election(struct group *group) {
     if (group->fast_election && ++group->lost_elections == GROUP_FAST_ELECTIONS) {
         group_set_fast_election(group, false);
@@ -502,7 +503,8 @@ void group_stand_first(struct group *group, uint64_t now_ms) {
     group->first_until_ms = now_ms + 2 * (uint64_t)group->options.election_ms;
 }
 
-/* Pre-votes cost no term. Returns when to ask again. */
+/* Implements group_stand_first(). Frequent attempts are harmless, because pre-votes do not raise
+ * the term. Returns the time of the next attempt. */
 static uint64_t ask_first(struct group *group) {
     enum { AGAIN_MS = 10 };
     if (group->now_ms >= group->first_until_ms || group_leader(group) != 0) {
@@ -566,7 +568,7 @@ void group_link_up(struct group *group, uint64_t now_ms, uint64_t node) {
     group_set_now(group, now_ms);
     struct group_peer *peer = find_peer(group, node);
     if (peer != NULL) {
-        /* What was on its way over the old link may be lost: let heartbeats find the gap. */
+        /* Messages on the old link may have been lost. Heartbeats will detect any gap. */
         group_forget_peer(peer);
         peer->promised = group_match(group, node);
     }
@@ -611,7 +613,7 @@ static bool submit(struct group *group, enum raft_entry_type type, struct payloa
     return proposed;
 }
 
-/* libraft would take any voter that has the whole log, even one that is gone. */
+/* libraft would choose any voter with a complete log, even an unreachable one. */
 uint64_t group_best_successor(const struct group *group, enum group_condition worst) {
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(group, voters);
@@ -648,10 +650,9 @@ bool group_is_changing(const struct group *group) {
     return libraft_changing_configuration(&group->raft) != 0;
 }
 
-/* A leader before this one may have proposed a change that this one does not have. Majorities by
- * that change and by a second one can do without a common voter. When a majority by the present
- * configuration holds an entry of this term, the former change cannot come through any more
- * (Ongaro, "bug in single-server membership changes", raft-dev 2015). */
+/* A previous leader may have proposed a change that this leader lacks, and the quorums of two such
+ * changes need not overlap. Committing an entry of the current term first ensures that the earlier
+ * change can never commit (Ongaro, "bug in single-server membership changes", raft-dev 2015). */
 static bool may_change(const struct group *group) {
     return group->started && libraft_state(&group->raft) == RAFT_LEADER &&
            !group_is_transferring(group) && !group_is_changing(group) &&
@@ -661,7 +662,8 @@ static bool may_change(const struct group *group) {
 bool group_change(struct group *group, uint64_t now_ms, struct payload *config) {
     uint64_t index;
     group_set_now(group, now_ms);
-    /* Who is left as the only voter would lead at once, in this leader's own term. */
+    /* A leader must not remove itself: a sole remaining voter would become leader in the same
+     * term. */
     if (!may_change(group) || !group_self_votes(group, payload_slice(config), false)) {
         return false;
     }
@@ -704,7 +706,8 @@ void group_cut(struct group *group, uint64_t now_ms, uint64_t index, uint64_t co
     uint64_t term = 0;
     enum log_entry_kind kind;
     group_set_now(group, now_ms);
-    /* Who needs entry 1, and that alone is gone, would get neither entries nor a snapshot. */
+    /* If only entry 1 were truncated, a follower that needs it would get neither entries nor a
+     * snapshot. */
     if (!group->started || group->installing || index <= 1 ||
         index <= libraft_snapshot_index(&group->raft) || index > raft_commit_index(&group->raft) ||
         !log_lookup(group->options.log, group->options.number, index, &term, &kind)) {

@@ -1,4 +1,4 @@
-/* Configurations: who belongs to a group, as its log has it. */
+/* Encodes, decodes and queries Raft configurations. */
 #include <string.h>
 
 #include "base/assert.h"
@@ -22,8 +22,8 @@ struct payload *group_encode_config(const struct group_server *servers, unsigned
     return payload;
 }
 
-/* libraft's decoder trusts lengths and counts, so walk the bytes first. A configuration without a
- * voter could never have been in force. */
+/* Validates the encoding, because libraft's decoder trusts lengths and counts. A valid
+ * configuration has at least one voter. */
 static bool config_is_sound(struct slice bytes) {
     enum { VERSION = 1, PADDING_MAX = 7 };
     struct reader reader = reader_make(bytes);
@@ -54,7 +54,7 @@ bool group_config_decode(struct slice bytes, struct raft_configuration *config) 
         return false;
     }
     struct raft_buffer buffer = {.base = (void *)(uintptr_t)bytes.data, .len = bytes.size};
-    /* On failure it has released what it had made, but leaves the pointers. */
+    /* On failure, libraft frees its allocations but leaves dangling pointers. */
     if (raft_configuration_decode(&buffer, config) != 0) {
         raft_configuration_init(config);
         return false;

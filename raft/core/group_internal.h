@@ -17,31 +17,31 @@
 
 enum {
     GROUP_INFLIGHT_ENTRIES = 1024,  /* unacknowledged entries per follower */
-    GROUP_FRAME_BYTES = 1 << 20,    /* entries of one message, unless a single one is larger */
+    GROUP_FRAME_BYTES = 1 << 20,    /* payload limit per message; a single entry may exceed it */
     GROUP_QUEUE_BYTES = 8 << 20,    /* stop feeding a peer's queue at this size */
     GROUP_NORMAL_BYTES = 64 * 1024, /* larger appends take the bulk priority */
-    GROUP_NOTICE_MS = 3,            /* silence before a follower is told of a commit */
-    GROUP_FAST_ELECTIONS = 2,       /* lost ones until timeouts are normal again */
-    GROUP_PATIENCE = 10 /* election timeouts for which the log waits for a silent follower */
+    GROUP_NOTICE_MS = 3,            /* idle time before a commit is announced separately */
+    GROUP_FAST_ELECTIONS = 2,       /* failed elections before the normal timeout is restored */
+    /* Election timeouts for which entries are retained for an unresponsive follower. */
+    GROUP_PATIENCE = 10
 };
 
-/* What one leader still has to send to one follower: the range of log entries that libraft decided
- * on, waiting for the disk or for room in the peer's queue. Decisions that follow on each other
- * become one range, so that a follower that was waited for gets few large messages. Zeroed: nothing
- * waits. */
+/* The range of entries that a leader still has to send to a follower, while it waits for a disk
+ * read or for space in the send queue. Consecutive requests from libraft are merged, so that a
+ * delayed follower gets a few large messages. A zeroed queue is empty. */
 struct append_queue {
-    uint64_t start; /* index before the first entry that was asked for, to recognise repetitions */
+    uint64_t start; /* initial value of `prev`, to detect repeated requests */
     uint64_t prev;  /* index before the next entry to send */
     uint64_t n;     /* entries left */
 };
 
 void append_queue_clear(struct append_queue *queue);
 bool append_queue_is_empty(const struct append_queue *queue);
-/* Adds entries prev+1 .. prev+n, n > 0. They extend what waits when they follow on it, or when they
- * start where it did (libraft repeats itself while probing). Anything else means that libraft has
- * found another place to go on from: it replaces what waits. */
+/* Queues entries prev+1 .. prev+n, where n > 0. They extend the queued range if they follow it or
+ * have the same start, as when libraft repeats a probe. Otherwise libraft has chosen a new
+ * position, and they replace the range. */
 void append_queue_push(struct append_queue *queue, uint64_t prev, uint64_t n);
-/* The first `n` entries that wait were sent. */
+/* Removes the first `n` entries after they were sent. */
 void append_queue_advance(struct append_queue *queue, uint64_t n);
 
 /* Progress of sending to one follower. */
@@ -49,20 +49,20 @@ struct group_peer {
     struct group *group;
     uint64_t id;
     struct append_queue queue;
-    bool reading;             /* a read from the log's files is under way for the front range */
+    bool reading;             /* a disk read for the queued range is in flight */
     uint64_t read_term;       /* term in which that read began */
     uint64_t entries_sent_ms; /* when entries were last sent, 0: not in this term */
     uint64_t last_start;      /* index before the newest range that was sent */
-    uint64_t handed_to;       /* newest index handed over for sending, 0: start anew */
-    uint64_t heard_ms;        /* last answer in this leader's term, 0: none */
-    uint64_t heard_sent_ms;   /* ... and when it was sent, by the peer's clock */
-    uint64_t followed_ms;     /* when what it answered to was sent, by this node's clock */
+    uint64_t handed_to;       /* last index queued for sending, or 0 after a reset */
+    uint64_t heard_ms;        /* when its last reply in this term arrived, or 0 */
+    uint64_t heard_sent_ms;   /* when that reply was sent, by the peer's clock */
+    uint64_t followed_ms;     /* local send time of the last APPEND that it acknowledged */
     uint64_t told_ms;         /* when an append was last sent */
-    uint64_t told_commit;     /* newest committed index that those sent cover */
-    uint64_t promised;   /* index up to which it held this leader's log when its link came up */
-    bool disk_low;       /* as the peer last reported */
-    bool joining;        /* likewise */
-    bool needs_snapshot; /* group_take() has yet to tell it */
+    uint64_t told_commit;     /* highest commit index conveyed to it */
+    uint64_t promised;        /* its match index when its link came up */
+    bool disk_low;            /* as the peer last reported */
+    bool joining;             /* as the peer last reported */
+    bool needs_snapshot;      /* a GROUP_SNAPSHOT_NEEDED event is pending */
     enum group_peer_role role;
     /* Lag is measured in rounds (dissertation 4.2.1). A round ends when the follower has stored
      * everything that was committed when the round began. */
@@ -73,19 +73,19 @@ struct group_peer {
         uint64_t previous_ms; /* the duration of the previous round */
     } round;
     enum group_condition condition;
-    struct group_clock clock; /* as it told it ... */
-    uint64_t clock_noted_ms;  /* ... at this time; 0: that was taken */
+    struct group_clock clock; /* the peer's last reported clock */
+    uint64_t clock_noted_ms;  /* when `clock` arrived; 0 once group_take() has returned it */
 };
 
-/* Entries on their way to the disk. */
+/* A pending log write of entries. */
 struct group_persist {
     struct log_request request;
     struct list_node link; /* group->persists, in log order */
     struct group *group;
-    uint64_t last; /* 0: replaced meanwhile by entries at lower indexes */
+    uint64_t last; /* last index of the write that is still valid, or 0 */
 };
 
-/* A term and vote on their way to the disk. */
+/* A pending log write of the term and vote. */
 struct group_vote_write {
     struct log_request request;
     struct group *group;
@@ -97,27 +97,27 @@ struct group_held {
     struct raft_message message;
 };
 
-/* What group_take() has yet to tell, besides clocks. */
+/* Pending events for group_take(), other than clock reports. */
 struct group_due {
     bool role;
     bool commit;
     bool reads;
     bool installed;
-    unsigned snapshots; /* peers that need one */
+    unsigned snapshots; /* number of peers that need a snapshot */
 };
 
 struct group {
     struct group_options options;
     struct raft raft;
     bool started;
-    bool joining; /* does not stand for election yet, see group_begin_joining() */
+    bool joining; /* must not campaign; see group_begin_joining() */
     bool knows_present;
-    bool refilling; /* likewise, see group_vacate() */
+    bool refilling; /* must not campaign; see group_vacate() */
     bool stepping;  /* raft_step() is not re-entrant */
     uint64_t now_ms;
     uint64_t heard_until_ms; /* see group_heard_until() */
 
-    /* The entries that the step under way takes in: libraft hands back a part of this array. */
+    /* The input entries of the current step. libraft's update points into this array. */
     struct raft_entry *step_entries;
     struct payload **step_payloads;
 
@@ -129,23 +129,23 @@ struct group {
     unsigned n_peers;
 
     struct read_index reads;
-    uint64_t reads_sent_ms; /* when the newest probes were sent ... */
-    bool reads_asked_all;   /* ... to all voters, or to a majority */
+    uint64_t reads_sent_ms; /* when the last probes were sent */
+    bool reads_asked_all;   /* they went to all voters instead of only a quorum */
 
-    uint64_t commit_seen;    /* configurations up to here were fed back */
+    uint64_t commit_seen;    /* configurations up to this index were reported to libraft */
     uint64_t first_until_ms; /* see group_stand_first() */
     uint64_t first_again_ms;
     bool fast_election;      /* the election timeout is lowered */
-    unsigned lost_elections; /* with short timeouts */
+    unsigned lost_elections; /* elections lost with the shortened timeout */
     uint64_t elections;
     uint64_t started_ms;
-    uint64_t leader_sent_ms;   /* of the newest APPEND, by its sender's clock ... */
-    uint64_t leader_sent_term; /* ... and its term */
+    uint64_t leader_sent_ms;   /* send time of the last APPEND, by the leader's clock */
+    uint64_t leader_sent_term; /* term of that APPEND */
     uint64_t contact_ms;
     uint64_t contact_term;        /* newest term whose leader was heard */
-    struct group_contact contact; /* as follower; at_ms is 0 before the first */
-    uint64_t contact_noted_term;  /* of `contact` */
-    uint64_t leader_reported;     /* as GROUP_ROLE_CHANGED told it */
+    struct group_contact contact; /* as a follower; at_ms is 0 until the first contact */
+    uint64_t contact_noted_term;  /* the term in which `contact` was recorded */
+    uint64_t leader_reported;     /* the leader as of the last GROUP_ROLE_CHANGED */
 
     struct {
         uint64_t node;
@@ -179,10 +179,11 @@ static inline bool group_may_stand(const struct group *group) {
 void group_init(struct group *group, const struct group_options *options);
 void group_step(struct group *group, struct raft_event *event);
 struct group_peer *group_peer_of(struct group *group, uint64_t id);
-/* Term and vote, in memory and on their way to the disk. */
+/* Queues a log write of the term and vote. Messages are held until it completes. */
 void group_write_vote(struct group *group, uint64_t term, uint64_t voted_for);
 
-/* Time as the caller has it, never backwards: libraft subtracts without looking. */
+/* Advances the group's time. It never goes backwards, because libraft's subtractions would
+ * underflow. */
 void group_set_now(struct group *group, uint64_t now_ms);
 /* Lowers the election timeout while the leader is known to be gone. */
 void group_set_fast_election(struct group *group, bool fast);
@@ -191,9 +192,9 @@ void group_set_fast_election(struct group *group, bool fast);
 uint64_t group_best_successor(const struct group *group, enum group_condition worst);
 
 /* group_vacate.c */
-/* The log has the floor, or a snapshot that ends at `covered` has. */
+/* Returns true if the log, or a snapshot up to index `covered`, contains the floor entry. */
 bool group_has_floor(const struct group *group, uint64_t covered);
-/* Ends the refilling when that is so on the disk. */
+/* Ends the refilling state once the floor entry is durable. */
 void group_note_refilled(struct group *group);
 
 /* group_condition.c */
@@ -203,35 +204,38 @@ void group_overhear(struct group *group, uint64_t now_ms, uint64_t from,
                     const struct peer_message *message);
 
 /* group_state.c */
-/* When a majority of voters, this leader included, was last known to follow, which is when the
- * messages were sent that they answered, not when the answers came; 0: not in this term. */
+/* Returns the last time at which a quorum was known to follow this leader, or 0 if there is none in
+ * this term. It uses the send times of the acknowledged messages, not the arrival times of the
+ * replies. */
 uint64_t group_majority_followed_ms(const struct group *group);
 
 /* group_config.c */
-/* Decodes into *config, which the caller closes or hands to libraft; empty when false. */
+/* Decodes into *config, which the caller must close or pass to libraft. On failure, returns false
+ * and leaves it empty. */
 bool group_config_decode(struct slice bytes, struct raft_configuration *config);
-/* This node votes by that configuration; `alone`: and nobody else does. */
+/* Returns true if this node is a voter in `config`. With `alone`, it must be the only voter. */
 bool group_self_votes(const struct group *group, struct slice config, bool alone);
-/* Address of a server as the configuration has it; never NULL. */
+/* Returns a server's address in the current configuration, or "unknown". */
 const char *group_address_of(const struct group *group, uint64_t id);
 
 /* group_send.c: raft messages to peer messages */
 void group_send_message(struct group *group, const struct raft_message *message);
-/* This leader's cluster time is known. */
+/* Returns true once this leader's cluster time is anchored. */
 bool group_has_open_clock(const struct group *group);
-/* GROUP_SNAPSHOT_NEEDED for that follower. */
+/* Queues a GROUP_SNAPSHOT_NEEDED event for the follower. */
 void group_note_snapshot_needed(struct group *group, uint64_t to);
 void group_send_wire(struct group *group, uint64_t to, struct raft_wire *wire);
-/* Sends what waits in the append queues, as far as the peers' queues have room. */
+/* Sends queued entries while the transport's queues have space. */
 void group_pump(struct group *group);
 void group_forget_sends(struct group *group);
 void group_forget_peer(struct group_peer *peer);
-/* Entries first .. first+n-1 were proposed: sends them where libraft would wait. */
+/* Sends newly proposed entries to followers for which libraft would wait until the next
+ * heartbeat. */
 void group_feed_idle(struct group *group, uint64_t first, uint64_t n);
-/* Followers that hold what was committed since they heard last are told so, unless something was
- * just sent to them. Returns when to call again. */
+/* Sends the commit index to followers that store newly committed entries, unless they were just
+ * sent an APPEND. Returns the time of the next call, at most `next_ms`. */
 uint64_t group_tell_commit(struct group *group, uint64_t next_ms);
-/* The successor holds the whole log by now. */
+/* Tells the target of a leadership transfer to campaign, once it has the whole log. */
 void group_send_timeout_now(struct group *group, uint64_t to);
 /* Records a leadership transfer for group_successor(). */
 void group_expect_successor(struct group *group, uint64_t node, uint64_t term);

@@ -1,5 +1,5 @@
-/* From peer messages to libraft's events. Everything that libraft takes for granted about a message
- * is checked here, since its own assertions are compiled out. */
+/* Converts peer messages to libraft events. libraft's assertions are compiled out, so this file
+ * checks all its preconditions. */
 #include <string.h>
 
 #include "base/assert.h"
@@ -15,7 +15,7 @@ static void deliver(struct group *group, struct raft_message *message) {
     group_step(group, &event);
 }
 
-/* A configuration stands first in its message (see group_send.c) and decodes. */
+/* A configuration must be valid and must be the first entry of its message; see group_send.c. */
 static bool entries_are_sound(const struct raft_wire *wire, struct payload *const *payloads) {
     for (unsigned i = 0; i < wire->append.n; i++) {
         if (wire->append.entries[i].kind == LOG_ENTRY_CHANGE &&
@@ -26,8 +26,8 @@ static bool entries_are_sound(const struct raft_wire *wire, struct payload *cons
     return true;
 }
 
-/* A leader of an older term learns the newer one. libraft would answer with an index that it never
- * set. While the newer term is not durable the answer can wait for the leader's next message. */
+/* Tells a stale leader the current term. libraft's own reply would contain an uninitialized index.
+ * If the term is not durable yet, the leader's next message gets the reply instead. */
 static void answer_old_leader(struct group *group, uint64_t to, uint64_t prev_index) {
     struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND_RESULT};
     wire.append_result.rejected = prev_index;
@@ -36,7 +36,7 @@ static void answer_old_leader(struct group *group, uint64_t to, uint64_t prev_in
     }
 }
 
-/* An index up to which this log surely equals that of every leader to come. */
+/* Returns a committed position, up to which this log matches that of every future leader. */
 static void anchor_at_committed(const struct group *group, uint64_t *index, uint64_t *term) {
     enum log_entry_kind kind;
     uint64_t commit = raft_commit_index(&group->raft);
@@ -51,14 +51,14 @@ static void anchor_at_committed(const struct group *group, uint64_t *index, uint
     *term = libraft_snapshot_term(&group->raft);
 }
 
-/* libraft knows the term of the last entry that was cut off only when the snapshot ends there. */
+/* libraft knows the term of the last truncated entry only if the snapshot ends there. */
 static bool is_cut_off(const struct group *group, uint64_t index) {
     uint64_t cut = libraft_cut(&group->raft);
     return cut > 0 && index <= cut && index != libraft_snapshot_index(&group->raft);
 }
 
-/* libraft sets its commit index to what the message covers even when that is less than it knows,
- * and while the state machine is being replaced. */
+/* Limits the commit index passed to libraft. It would otherwise lower its commit index to the end
+ * of the message, or advance it during a snapshot installation. */
 static uint64_t usable_commit(const struct group *group, uint64_t leader_commit, uint64_t covered) {
     uint64_t commit = raft_commit_index(&group->raft);
     if (group->installing || covered < commit) {
@@ -67,9 +67,9 @@ static uint64_t usable_commit(const struct group *group, uint64_t leader_commit,
     return leader_commit;
 }
 
-/* The leader says when, by this node's own clock, the newest answer was sent that it had received:
- * what it says itself is younger than that, however long it was on its way. Not its arrival, which
- * a congested link or a pause of this process may have put off. 0: nothing of this boot. */
+/* Returns a local time before which the APPEND cannot have been sent, or 0 if `heard_ms` is not
+ * from this boot. The leader echoes the send time of this node's last reply. The arrival time would
+ * be no such bound, because congestion or a process pause can delay a message. */
 static uint64_t younger_than_ms(const struct group *group, uint64_t heard_ms) {
     bool is_own = heard_ms >= group->started_ms && heard_ms <= group->now_ms;
     return is_own ? heard_ms : 0;
@@ -77,7 +77,7 @@ static uint64_t younger_than_ms(const struct group *group, uint64_t heard_ms) {
 
 static void note_freshness(struct group *group, uint64_t commit, uint64_t since_ms) {
     bool is_older = group->contact_noted_term == group->contact_term &&
-                    since_ms < group->contact.at_ms; /* queues overtake each other */
+                    since_ms < group->contact.at_ms; /* priorities can reorder messages */
     if (since_ms == 0 || is_older) {
         return;
     }
@@ -100,8 +100,8 @@ static bool is_maintenance(const struct group_port *port, const struct raft_wire
     return true;
 }
 
-/* For entries in the log, and for what they make of the state machine. What a new leader has to
- * commit before it answers anybody, if only by a refusal, makes nothing of it. */
+/* Reserves disk space for the entries and their effect on the state machine. Maintenance entries
+ * need only log space. A new leader must commit such entries before it can even reject requests. */
 static bool claim_room(const struct group *group, const struct raft_wire *wire,
                        const struct peer_message *message) {
     const struct group_port *port = &group->options.port;
@@ -228,7 +228,7 @@ static bool is_voter(const struct group *group, uint64_t id) {
     return false;
 }
 
-/* Voters but this one that hold the log up to `index`, the leader among them. */
+/* Counts the voters other than `node` that have the log up to `index`, including the leader. */
 static unsigned holders_besides(const struct group *group, uint64_t node, uint64_t index,
                                 unsigned *n_voters) {
     uint64_t voters[LIMIT_NODES];
@@ -242,11 +242,11 @@ static unsigned holders_besides(const struct group *group, uint64_t node, uint64
     return n;
 }
 
-/* Over a new link, a follower's log ends before what it had acknowledged over the old one: a disk
- * that lied, or damage to the very end of its log, which recovery cannot tell from a torn write.
- * libraft does not go back behind an acknowledged index, so the follower would wait for ever. A new
- * leader begins anew with everybody. It must be one that holds these entries: so a majority has to,
- * without the follower. */
+/* Detects a reconnected follower whose log ends before an index that it had acknowledged. The cause
+ * is a disk that ignored a sync, or corruption at the end of the log that looked like a torn write.
+ * libraft never lowers a match index, so only a new election or a snapshot unblocks the follower.
+ * The next leader must have the lost entries, so this returns true only if a quorum of other voters
+ * has them. */
 static bool has_lost_entries(const struct group *group, const struct group_peer *peer,
                              const struct raft_wire *wire) {
     if (peer == NULL || libraft_state(&group->raft) != RAFT_LEADER ||
@@ -259,15 +259,15 @@ static bool has_lost_entries(const struct group *group, const struct group_peer 
     return quorum_is_reached(n, n_voters);
 }
 
-/* It was told that it is no member, and heard of that only when it was one again. All that it gave
- * up is committed. */
+/* Detects a follower that discarded its log because it learned of its removal only after it had
+ * been added again. All entries that it discarded are committed. */
 static bool has_vacated(const struct group *group, uint64_t node, const struct raft_wire *wire) {
     return (wire->sender_flags & RAFT_SENDER_REFILLS) != 0 &&
            wire->term == raft_current_term(&group->raft) && wire->append_result.rejected > 0 &&
            wire->append_result.last_index < group_match(group, node);
 }
 
-/* As when somebody answers from a newer term. */
+/* Steps down by simulating a reply from a higher term. */
 static void step_down(struct group *group, struct raft_message *message) {
     message->type = RAFT_APPEND_ENTRIES_RESULT;
     message->append_entries_result = (struct raft_append_entries_result){
@@ -275,7 +275,8 @@ static void step_down(struct group *group, struct raft_message *message) {
     deliver(group, message);
 }
 
-/* Who does not vote is not worth an election: a snapshot brings it what it had, and more. */
+/* Repairs a follower that lost entries. A non-voter does not justify an election, and gets a
+ * snapshot instead. */
 static void make_good(struct group *group, const struct group_peer *peer,
                       struct raft_message *message) {
     if (is_voter(group, peer->id)) {
@@ -324,8 +325,8 @@ static void receive_append_result(struct group *group, struct raft_message *mess
     message->type = RAFT_APPEND_ENTRIES_RESULT;
     message->append_entries_result.version = APPEND_RESULT_VERSION;
     message->append_entries_result.term = wire->term;
-    /* The follower holds this leader's log up to `match` for certain. An older answer that says
-     * less would bring libraft to go on from an index behind that, and to wait there for ever. */
+    /* The follower is known to have the log up to its match index. A delayed reply with a lower
+     * index would make libraft resume before that point and stall forever. */
     uint64_t rejected = wire->append_result.rejected;
     uint64_t last_index = wire->append_result.last_index;
     if (rejected > 0) {
@@ -337,7 +338,7 @@ static void receive_append_result(struct group *group, struct raft_message *mess
     message->append_entries_result.features = 0;
     message->append_entries_result.capacity = 0;
     if (peer != NULL && rejected > 0) {
-        peer->handed_to = 0; /* unless libraft hands over something in this step */
+        peer->handed_to = 0; /* libraft may queue entries again in this step */
     }
     deliver(group, message);
     if (peer == NULL || libraft_state(&group->raft) != RAFT_LEADER ||
@@ -361,11 +362,11 @@ static void receive_append_result(struct group *group, struct raft_message *mess
     }
 }
 
-/* Who is asked for its vote gives it whatever its own configuration says (dissertation 4.2.2): the
- * entry that made it a voter may have reached nobody but the candidate, which then cannot lead
- * without it. libraft looks for this node in the configuration, for nothing else, when a follower
- * is asked; and it takes its leader for alive for ever where this node does not vote. A node that
- * knows no configuration at all has nothing to vote with, but see group_options.votes_blank. */
+/* A server must answer vote requests regardless of its own configuration (dissertation 4.2.2),
+ * because only the candidate may have the entry that promoted it. libraft refuses unless this node
+ * is a voter, and uses the configuration for nothing else here, so a temporary one is substituted.
+ * libraft also never times out a non-voter's leader. A node with no configuration does not vote,
+ * except with group_options.votes_blank. */
 static void deliver_to_voter(struct group *group, struct raft_message *message) {
     bool votes_blank = group->options.votes_blank && group->options.floor.index == 0;
     if (is_voter(group, group->options.self) ||
@@ -409,7 +410,7 @@ static void receive_vote(struct group *group, struct raft_message *message,
 static void receive_vote_result(struct group *group, struct raft_message *message,
                                 const struct raft_wire *wire) {
     if (libraft_state(&group->raft) != RAFT_CANDIDATE) {
-        return; /* libraft would look at a candidate's state that is not there */
+        return; /* libraft would access invalid candidate state */
     }
     message->type = RAFT_REQUEST_VOTE_RESULT;
     message->request_vote_result.version = VOTE_RESULT_VERSION;
@@ -421,8 +422,8 @@ static void receive_vote_result(struct group *group, struct raft_message *messag
     deliver(group, message);
 }
 
-/* Is the sender still the leader? Yes, as far as this voter knows, when its term is the same. A
- * term that is not durable yet does not count: it could be forgotten. */
+/* Confirms the sender's leadership if the terms match. A term that is not durable yet does not
+ * count, because a crash could lose it. */
 static void receive_probe(struct group *group, uint64_t from, const struct raft_wire *wire) {
     struct group_port *port = &group->options.port;
     struct group_clock clock;
@@ -466,8 +467,8 @@ static bool is_member(const struct group *group, uint64_t id) {
     return config->n == 0;
 }
 
-/* What only voters answer: a candidate, or a leader, whose configuration names an earlier node of
- * this reader's id. */
+/* Returns true for messages that only voters may answer. A read replica can receive them if the
+ * sender's configuration lists an earlier node with the same ID. */
 static bool is_for_voters(uint8_t kind) {
     return kind == PEER_MESSAGE_VOTE || kind == PEER_MESSAGE_TIMEOUT_NOW ||
            kind == PEER_MESSAGE_PROBE;
@@ -525,8 +526,8 @@ static bool dispatch(struct group *group, uint64_t from, const struct raft_wire 
     return false;
 }
 
-/* Answers count from members only. What a leader or a candidate sends counts from anybody: this
- * node's configuration may be the older one. */
+/* Replies are accepted only from members. Requests from leaders and candidates are accepted from
+ * any node, because this node's configuration may be outdated. */
 static bool is_accepted(const struct group *group, uint64_t from, uint8_t type) {
     if (from == 0 || from == group->options.self) {
         return false;

@@ -1,5 +1,5 @@
-/* From libraft's messages to peer messages; above all, sending log entries: libraft only says which
- * ones, their payloads come from the log's cache or, for a follower far behind, from its files. */
+/* Converts libraft's messages to peer messages. libraft only selects the entries to send. Their
+ * payloads come from the log's cache, or from disk for a follower that lags. */
 
 #include "base/assert.h"
 #include "base/threshold.h"
@@ -45,14 +45,14 @@ void group_send_wire(struct group *group, uint64_t to, struct raft_wire *wire) {
     (void)send_with_payloads(group, to, PEER_PRIORITY_URGENT, wire, NULL, 0);
 }
 
-/* Messages other than APPEND keep the term that libraft gave them, which may be the one asked about
- * rather than the current one (pre-votes). */
+/* Messages other than APPEND keep the term that libraft set, which for a pre-vote is not the
+ * current term. */
 static void send_plain(struct group *group, uint64_t to, uint64_t term, struct raft_wire *wire) {
     wire->term = term;
     (void)send_encoded(group, to, PEER_PRIORITY_URGENT, wire, NULL, 0);
 }
 
-/* 0 until this leader has opened its clock. */
+/* Returns the cluster time for an APPEND, or 0 until this leader's clock is anchored. */
 static uint64_t time_to_tell(const struct group *group) {
     const struct group_port *port = &group->options.port;
     struct group_clock clock;
@@ -64,10 +64,10 @@ bool group_has_open_clock(const struct group *group) {
     return time_to_tell(group) > 0;
 }
 
-/* By the follower's clock, a time until which this leader's word holds: the newest answer was sent
- * then, or earlier, as far as a majority has been silent since. A leader that was deposed without
- * knowing it knows nothing of what its successor commits, and its followers must not take what they
- * have for new. 0: none. */
+/* Returns a time on the follower's clock at which this leader was still current, or 0. It is the
+ * send time of the follower's last reply, minus how long the leader had then been without a quorum.
+ * A deposed leader does not see its successor's commits, so its followers must not consider their
+ * data fresh. */
 static uint64_t time_to_vouch_for(const struct group_peer *peer) {
     uint64_t followed_ms = group_majority_followed_ms(peer->group);
     uint64_t silent_ms = peer->heard_ms > followed_ms ? peer->heard_ms - followed_ms : 0;
@@ -75,7 +75,7 @@ static uint64_t time_to_vouch_for(const struct group_peer *peer) {
     return is_known ? peer->heard_sent_ms - silent_ms : 0;
 }
 
-/* --- what waits to be sent ------------------------------------------------------------------ */
+/* ---- the append queue ---- */
 
 void append_queue_clear(struct append_queue *queue) {
     *queue = (struct append_queue){.n = 0};
@@ -137,8 +137,8 @@ static void frame_release(struct frame *frame) {
 
 static enum peer_priority lane_for(struct group *group, uint64_t to, uint64_t bytes) {
     struct group_port *port = &group->options.port;
-    /* Behind something large of the same group, stay behind it: out of order it would be rejected.
-     */
+    /* Use the bulk queue while it holds messages of this group, because a reordered APPEND would be
+     * rejected. */
     if (bytes > THRESHOLD(GROUP_NORMAL_BYTES) ||
         port->bulk_queued(port->data, to, (uint16_t)group->options.number) > 0) {
         return PEER_PRIORITY_BULK;
@@ -146,7 +146,7 @@ static enum peer_priority lane_for(struct group *group, uint64_t to, uint64_t by
     return PEER_PRIORITY_NORMAL;
 }
 
-/* An append of which the follower takes everything up to `covered` as this leader's log left. */
+/* Records the commit index that a follower learns from an APPEND that ends at index `covered`. */
 static void note_told(struct group_peer *peer, uint64_t covered) {
     uint64_t commit = raft_commit_index(&peer->group->raft);
     uint64_t told = covered < commit ? covered : commit;
@@ -154,7 +154,7 @@ static void note_told(struct group_peer *peer, uint64_t covered) {
     peer->told_commit = told > peer->told_commit ? told : peer->told_commit;
 }
 
-/* Sends the frame's entries, which are the first ones that wait. */
+/* Sends the frame, whose entries are at the front of the append queue. */
 static bool send_frame(struct group_peer *peer, struct frame *frame) {
     struct group *group = peer->group;
     uint64_t prev = peer->queue.prev;
@@ -183,7 +183,7 @@ static bool send_frame(struct group_peer *peer, struct frame *frame) {
     return true;
 }
 
-/* What was handed over is lost: libraft's next heartbeat finds the gap. */
+/* Drops the queued entries. libraft's next heartbeat detects the gap. */
 static void give_up_sending(struct group_peer *peer) {
     append_queue_clear(&peer->queue);
     peer->entries_sent_ms = 0;
@@ -210,7 +210,7 @@ static void entries_read(void *data, enum error_code code, uint64_t first,
     while (current && next < n) {
         struct append_queue *queue = &peer->queue;
         if (append_queue_is_empty(queue) || queue->prev + 1 != first + next) {
-            break; /* something else is to be sent by now */
+            break; /* the queued range changed during the read */
         }
         struct frame frame;
         frame.wire.append.n = 0;
@@ -229,7 +229,7 @@ static void entries_read(void *data, enum error_code code, uint64_t first,
         payload_unref(entries[next].payload);
     }
     if (current && n == 0) {
-        give_up_sending(peer); /* cut meanwhile: a snapshot will be needed */
+        give_up_sending(peer); /* truncated, so the follower needs a snapshot */
     }
     if (libraft_state(&group->raft) == RAFT_LEADER) {
         pump_peer(peer);
@@ -277,7 +277,7 @@ static void pump_peer(struct group_peer *peer) {
         enum log_entry_kind kind;
         uint64_t first = peer->queue.prev + 1;
         if (!log_lookup(group->options.log, group->options.number, first, &term, &kind)) {
-            give_up_sending(peer); /* cut meanwhile: a snapshot will be needed */
+            give_up_sending(peer); /* truncated, so the follower needs a snapshot */
             return;
         }
         struct frame frame;
@@ -315,16 +315,16 @@ void group_forget_peer(struct group_peer *peer) {
     peer->last_start = 0;
 }
 
-/* Hands entries prev+1 .. prev+n over for sending. */
+/* Queues entries prev+1 .. prev+n and starts sending them. */
 static void hand_over(struct group_peer *peer, uint64_t prev, uint64_t n) {
     append_queue_push(&peer->queue, prev, n);
     peer->handed_to = prev + n;
     pump_peer(peer);
 }
 
-/* libraft takes a follower that did not answer between two of its timeouts off the pipeline, and on
- * an idle leader that is easily everybody. Such a follower gets new entries with its next heartbeat
- * only. When it is known to have everything before them, send them at once. */
+/* libraft stops pipelining to a follower that did not reply between two timeouts, which is common
+ * on an idle leader. New entries would then wait for the next heartbeat. Send them immediately if
+ * the follower has, or was sent, all earlier entries. */
 void group_feed_idle(struct group *group, uint64_t first, uint64_t n) {
     if (libraft_state(&group->raft) != RAFT_LEADER || group->votes_pending > 0) {
         return;
@@ -344,11 +344,11 @@ void group_feed_idle(struct group *group, uint64_t first, uint64_t n) {
 
 /* --- heartbeats ------------------------------------------------------------------------------- */
 
-/* libraft anchors a heartbeat behind the entries that it has sent last. While those are still on
- * their way on a slower priority the heartbeat would overtake them and be rejected, and libraft
- * would send everything again. Then it is anchored at what the follower is known to have: it keeps
- * the leadership alive and is true in any case. After an election timeout without news the original
- * goes out, so that a real gap is found. */
+/* libraft uses the last entry sent as a heartbeat's previous index. If that entry is still in a
+ * lower-priority queue, the heartbeat overtakes it and is rejected, and libraft resends everything.
+ * While entries are in flight, heartbeats therefore use the match index, which is always valid.
+ * After an election timeout without progress, they use the original index again to detect a real
+ * gap. */
 static bool entries_are_under_way(struct group *group, struct group_peer *peer) {
     struct group_port *port = &group->options.port;
     return !append_queue_is_empty(&peer->queue) ||
@@ -381,9 +381,9 @@ static void send_heartbeat(struct group *group, struct group_peer *peer, uint64_
     }
 }
 
-/* A session's read waits at a follower for a commit that the follower would learn of with the next
- * entries or heartbeat only. Under load the next entries are soon there and nothing is sent here;
- * otherwise one heartbeat, anchored at what the follower holds for certain. */
+/* A session read on a follower may be waiting for a commit index that would otherwise arrive only
+ * with the next APPEND. Under load, that happens soon enough. On an idle shard, this sends an extra
+ * heartbeat at the follower's match index. */
 uint64_t group_tell_commit(struct group *group, uint64_t next_ms) {
     uint64_t commit = raft_commit_index(&group->raft);
     for (unsigned i = 0; i < group->n_peers; i++) {
@@ -404,7 +404,7 @@ uint64_t group_tell_commit(struct group *group, uint64_t next_ms) {
             next_ms = due_ms < next_ms ? due_ms : next_ms;
         } else if (group->votes_pending == 0) {
             send_heartbeat(group, peer, match, term);
-            peer->told_ms = group->now_ms; /* also when the link is down: not again at once */
+            peer->told_ms = group->now_ms; /* even on failure, to delay the retry */
         }
     }
     return next_ms;
@@ -416,9 +416,9 @@ static void send_append(struct group *group, const struct raft_message *message)
     struct group_port *port = &group->options.port;
     if (peer == NULL || args->term != raft_current_term(&group->raft) ||
         libraft_state(&group->raft) != RAFT_LEADER) {
-        return; /* was held back, and is of a leadership that is over */
+        return; /* a held message from an earlier leadership */
     }
-    /* libraft repeats itself while probing: not while the same entries are still being sent. */
+    /* libraft repeats entries while probing. Do not resend them while they are still queued. */
     bool repeated = peer->last_start == args->prev_log_index && peer->entries_sent_ms > 0 &&
                     port->bulk_queued(port->data, peer->id, (uint16_t)group->options.number) > 0;
     if (args->n_entries == 0 || repeated) {
@@ -438,9 +438,9 @@ void group_note_snapshot_needed(struct group *group, uint64_t to) {
     }
 }
 
-/* libraft answers a pre-vote with the term that was asked about. A candidate whose term is behind
- * would ask about the same one for ever: where no other candidate's log is as good as its own, the
- * cluster would stay without a leader. So a refusal tells it the newer term. */
+/* libraft answers a pre-vote with the requested term, so a candidate with an old term would never
+ * learn the current one. If it also has the best log, no leader could be elected. A rejection
+ * therefore carries the current term. */
 static uint64_t vote_result_term(const struct group *group,
                                  const struct raft_request_vote_result *result) {
     uint64_t current = raft_current_term(&group->raft);
@@ -448,8 +448,9 @@ static uint64_t vote_result_term(const struct group *group,
     return refused && result->term < current ? current : result->term;
 }
 
-/* libraft tells its successor to start as soon as that answered anything. While it does not hold
- * the whole log it ignores that, and libraft does not repeat it: see group_send_timeout_now(). */
+/* libraft sends TimeoutNow once, after any reply from the successor, which ignores it unless it has
+ * the whole log. A premature message is dropped here, and group_send_timeout_now() sends it
+ * later. */
 static void send_timeout_now(struct group *group, uint64_t to,
                              const struct raft_timeout_now *args) {
     if (libraft_state(&group->raft) != RAFT_LEADER ||

@@ -1,4 +1,4 @@
-/* What a group begins with: its part of the log, checked before libraft takes it for granted. */
+/* Bootstraps and starts a group. Validates its log first, because libraft does not. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "raft/core/group_internal.h"
@@ -18,7 +18,7 @@ void group_bootstrap(struct group *group, struct payload *config, struct log_req
     log_append(group->options.log, group->options.number, 1, &entry, 1, request);
 }
 
-/* What libraft takes for granted about a log. */
+/* Checks libraft's preconditions for a log entry. */
 static enum error_code check_entry(const struct group *group, const struct log_group_state *state,
                                    uint64_t index, uint64_t term, enum log_entry_kind kind,
                                    uint64_t previous_term, struct error *error) {
@@ -97,8 +97,9 @@ static void free_entries(struct raft_entry *entries, uint64_t n) {
     mem_free(entries);
 }
 
-/* A lone voter leads at once, and libraft keeps the term. But what this node sent before a crash
- * may be gone from its own log and not from a standby's: a new term tells the two apart. */
+/* libraft makes a sole voter the leader without starting a new term. But entries sent before a
+ * crash may exist on a learner and be missing locally, so new entries at those indexes need a new
+ * term. */
 static void open_term_of_lone_voter(struct group *group, struct log_group_state *state,
                                     struct slice config, uint64_t config_index,
                                     const struct raft_entry *entries) {

@@ -1,4 +1,4 @@
-/* What a group tells of itself. */
+/* Queries of a group's state. */
 #include "raft/core/group_internal.h"
 #include "raft/core/quorum.h"
 
@@ -21,7 +21,7 @@ uint64_t group_leader(const struct group *group) {
     case RAFT_LEADER:
         return group->options.self;
     case RAFT_FOLLOWER:
-        /* libraft goes on naming the leader of an older term. */
+        /* libraft keeps reporting the leader of an older term. */
         return group->contact_term == raft_current_term(&group->raft) ? libraft_leader(&group->raft)
                                                                       : 0;
     default:

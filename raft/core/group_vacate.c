@@ -1,4 +1,4 @@
-/* A replica gives its log up, and may get it again later: see group_vacate(). */
+/* Discards a replica's log and tracks its refilling; see group_vacate(). */
 #include "base/assert.h"
 #include "raft/core/group_internal.h"
 
@@ -13,7 +13,8 @@ struct log_position group_last_position(const struct group *group) {
     return end;
 }
 
-/* The log's completions refer to the group as it is. */
+/* Returns true while log I/O is in flight, whose completions depend on the group's current
+ * state. */
 static bool waits_for_log(const struct group *group) {
     for (unsigned i = 0; i < group->n_peers; i++) {
         if (group->peers[i].reading) {

@@ -1,6 +1,5 @@
-/* What consensus needs of libraft beyond its interface. Private fields are touched here and nowhere
- * else: a new version of libraft is checked against this file. docs/replication.md lists its traps.
- */
+/* All access to libraft's private fields. Review this module when upgrading libraft.
+ * docs/replication.md lists the behavior that it works around. */
 #pragma once
 
 #include <raft.h>
@@ -12,53 +11,55 @@ static inline int libraft_state(const struct raft *raft) {
     return raft->state;
 }
 
-/* Otherwise it writes a line about each message, and throws it away. */
+/* Disables tracing. Otherwise libraft formats and discards a line for every message. */
 static inline void libraft_describe_nothing(struct raft *raft) {
     raft->tracer = NULL;
 }
 
 /* The newest configuration, committed or not. */
 const struct raft_configuration *libraft_configuration(const struct raft *raft);
-/* The newest committed one's index; that of a newer one that is not, 0: none. */
+/* Return the index of the last committed configuration, and that of the uncommitted one or 0. */
 uint64_t libraft_committed_configuration(const struct raft *raft);
 uint64_t libraft_changing_configuration(const struct raft *raft);
-/* libraft takes note of a committed configuration only while it knows of no newer one. Should that
- * one get lost it would go back to a configuration that is older than this: so it is put in its
- * place here. True: `config` was taken over. False: it is for RAFT_CONFIGURATION. */
+/* libraft records a committed configuration only if no newer one is pending. If the newer one were
+ * then discarded, it would roll back too far. In that case, this function stores `config`, takes
+ * ownership of it and returns true. Otherwise the caller must pass it in a RAFT_CONFIGURATION
+ * event. */
 bool libraft_confirm_configuration(struct raft *raft, uint64_t index,
                                    const struct raft_configuration *config);
 
-/* The last entry that it knows to be on this disk. */
+/* Returns the last index that libraft knows to be durable locally. */
 uint64_t libraft_stored(const struct raft *raft);
-/* The snapshot that its log begins with, and the last entry that was cut off; 0: none. */
+/* Return the last snapshot's index and term, and the last truncated index. Each is 0 if there is
+ * none. */
 uint64_t libraft_snapshot_index(const struct raft *raft);
 uint64_t libraft_snapshot_term(const struct raft *raft);
 uint64_t libraft_cut(const struct raft *raft);
-/* The entry that libraft itself submits when it is elected. */
+/* Returns true for the barrier entry that libraft submits after winning an election. */
 bool libraft_is_barrier(const struct raft *raft, const struct raft_entry *batch);
 
-/* Of a follower: also the leader of an older term; 0: none. */
+/* Returns a follower's last known leader, which may be from an older term, or 0. */
 uint64_t libraft_leader(const struct raft *raft);
 void libraft_forget_leader(struct raft *raft);
 /* Restarts a follower's election timer, and lets the follower vote for other candidates. */
 void libraft_skip_election(struct raft *raft, uint64_t now_ms);
-/* A leader has asked this server to take its place. */
+/* Returns true if this leader has told `server` to take over. */
 bool libraft_transfers_to(const struct raft *raft, uint64_t server);
 
-/* As raft_step(), but libraft does not find itself in its configuration: it elects who does, at the
- * start or when time is over. */
+/* Like raft_step(), but hides this node from its own configuration, so that it does not campaign at
+ * startup or after a timeout. */
 int libraft_step_unseen(struct raft *raft, struct raft_event *event, struct raft_update *update);
-/* A candidate repeats a lost election without asking beforehand again: terms would grow as long as
- * this node is alone, and depose the leader when it comes back. */
+/* Forces a new pre-vote. libraft repeats a failed election without one, so an isolated candidate
+ * would keep raising its term and depose the leader when it reconnects. */
 void libraft_ask_before_election(struct raft *raft);
-/* When a leader that hears of no majority gives up. */
+/* Returns the time at which a leader without contact to a quorum steps down. */
 uint64_t libraft_end_of_wait(const struct raft *raft);
-/* A leader's timeout is a heartbeat's, which must leave, and at the same time the end of its wait
- * for its followers, which may have answered: what came after `heard_until_ms` is still to be read.
- */
+/* A leader's timeout both sends heartbeats and checks for a quorum. This postpones only the check
+ * while replies that arrived after `heard_until_ms` may still be unread. */
 void libraft_wait_for_answers(struct raft *raft, uint64_t now_ms, uint64_t heard_until_ms);
-/* Puts another configuration in the place of the newest one, and returns that. */
+/* Replaces the current configuration and returns the old one. */
 struct raft_configuration libraft_swap_configuration(struct raft *raft,
                                                      struct raft_configuration config);
-/* Of one that does not lead: its election timeout is over now. False: it waits for real votes. */
+/* Expires the election timer of a non-leader. Returns false and does nothing during a real
+ * election, as opposed to a pre-vote. */
 bool libraft_end_wait(struct raft *raft, uint64_t now_ms);

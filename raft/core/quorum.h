@@ -1,4 +1,4 @@
-/* How many voters decide: the one place that counts majorities. Pure. */
+/* The single definition of a quorum: more than half of the voters. */
 #pragma once
 
 #include <stdbool.h>
@@ -7,7 +7,6 @@ static inline unsigned quorum_size(unsigned n_voters) {
     return n_voters / 2 + 1;
 }
 
-/* `n` of them do. */
 static inline bool quorum_is_reached(unsigned n, unsigned n_voters) {
     return n >= quorum_size(n_voters);
 }

@@ -12,8 +12,8 @@ void read_index_reset(struct read_index *reads) {
 }
 
 uint64_t read_index_join(struct read_index *reads) {
-    /* Always a round that has not been sent yet: an answer to one under way may have left its voter
-     * before this read arrived. */
+    /* Join a round that has not been sent yet, because replies to the current round may predate
+     * this read. */
     reads->wanted = reads->started + 1;
     return reads->wanted;
 }
@@ -91,7 +91,7 @@ bool read_index_check(struct read_index *reads, const uint64_t *voters, unsigned
 bool read_index_ack(struct read_index *reads, uint64_t node, uint64_t round, const uint64_t *voters,
                     unsigned n_voters, uint64_t self) {
     if (round > reads->started) {
-        return false; /* never asked */
+        return false; /* this round was never sent */
     }
     note_ack(reads, node, round);
     return read_index_check(reads, voters, n_voters, self);

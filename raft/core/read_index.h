@@ -1,14 +1,13 @@
-/* Read index: proof that a leader is still the leader, without a log write and without trusting
+/* ReadIndex confirms that a leader is still current, without writing to the log or relying on
  * clocks (Raft dissertation, section 6.4).
  *
- * A leader numbers rounds. Reads that arrive join the next round; a round sends one PROBE to as
- * many other voters as it needs, and to all when these are slow; a voter whose current term equals
- * the leader's answers. Once a majority (with the leader itself) has answered a round, no other
- * leader can have existed when the round began, so that the commit index noted at the read's
- * arrival covers everything acknowledged before it. One round is under way at a time, so that under
- * load all reads of a round trip share it.
+ * The leader runs numbered rounds, and each read joins the next one. A round sends PROBE to enough
+ * voters for a quorum, and to all if those are slow. A voter replies if its term equals the
+ * leader's. Once a quorum, including the leader, has replied, no newer leader existed when the
+ * round began. The commit index at the read's arrival therefore covers all earlier acknowledged
+ * writes. Only one round is in flight at a time, so concurrent reads share it.
  *
- * Pure: the caller sends and counts time. */
+ * The caller sends the messages and handles timeouts. */
 #pragma once
 
 #include <stdbool.h>
@@ -17,9 +16,9 @@
 #include "base/limits.h"
 
 struct read_index {
-    uint64_t started;   /* number of the newest round that was sent or given up */
+    uint64_t started;   /* last round that was sent or abandoned */
     uint64_t confirmed; /* newest round that a majority answered */
-    uint64_t wanted;    /* newest round that somebody waits for */
+    uint64_t wanted;    /* last round that a read is waiting for */
     bool under_way;     /* `started` was sent and is not confirmed */
     struct {
         uint64_t node;
@@ -28,9 +27,9 @@ struct read_index {
     unsigned n_acks;
 };
 
-/* Gives up the round under way: on each change of role or term. Round numbers go on growing, so
- * that an answer to an older term's round can never count. Nothing gets confirmed by this; who
- * still waits must drop the read, since a later term's round proves nothing about its index. */
+/* Abandons the current round. Call it on every change of role or term. Round numbers keep
+ * increasing, so replies from an older term never count. The caller must drop all waiting reads,
+ * because a later term's round does not validate their index. */
 void read_index_reset(struct read_index *reads);
 
 /* A read arrives. Returns the round that it has to wait for. */
@@ -39,12 +38,12 @@ uint64_t read_index_join(struct read_index *reads);
 /* True when the next round should be sent now; the caller sends PROBE(reads->started). */
 bool read_index_start(struct read_index *reads);
 
-/* Whether this voter is among those that are asked first: as many as make a majority with the
- * leader, who answered the newest rounds. */
+/* Returns true if `node` is probed first. These are the voters that answered the most recent
+ * rounds, and that form a quorum with the leader. */
 bool read_index_is_first(const struct read_index *reads, uint64_t node, const uint64_t *voters,
                          unsigned n_voters, uint64_t self);
 
-/* The round under way was perhaps lost: its probes should be sent again. */
+/* Returns true while a round is unconfirmed, so that its probes may need to be resent. */
 bool read_index_is_waiting(const struct read_index *reads);
 
 /* Voter `node` answered `round`. `voters` are the ids of the current configuration's voters, `self`
@@ -52,6 +51,6 @@ bool read_index_is_waiting(const struct read_index *reads);
 bool read_index_ack(struct read_index *reads, uint64_t node, uint64_t round, const uint64_t *voters,
                     unsigned n_voters, uint64_t self);
 
-/* The same without a new answer: for a leader that is its only voter. */
+/* Like read_index_ack() without a new reply, for a leader that is the only voter. */
 bool read_index_check(struct read_index *reads, const uint64_t *voters, unsigned n_voters,
                       uint64_t self);

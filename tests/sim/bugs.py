@@ -350,11 +350,11 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    return quorum_is_reached(n, n_voters);\n"
         "}\n"
         "\n"
-        "/* It was told",
+        "/* Detects a follower",
         "    return n > 100;\n"
         "}\n"
         "\n"
-        "/* It was told"),
+        "/* Detects a follower"),
     "rejection-sends-back": (
         "a late rejection sends the leader back behind what the follower holds",
         "scenario/late_rejections", "raft/core/group_receive.c",
