@@ -46,7 +46,9 @@ static const struct {
      "the file is a SQLite database; run: sqlite3 FILE .dump | invoke-kv import"},
     {"PGDMP", 5, "this is a PostgreSQL archive; run: pg_restore -f - FILE | invoke-kv import"},
     {"REDIS0", 6,
-     "the file is a Redis RDB dump: load it into a redis-server, then import redis://HOST"}};
+     "the file is a Redis RDB dump: load it into a redis-server, then import redis://HOST"},
+    {"VALKEY0", 7,
+     "the file is a Valkey RDB dump: load it into a valkey-server, then import redis://HOST"}};
 
 static enum error_code refuse_others(struct text_input *input) {
     for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {

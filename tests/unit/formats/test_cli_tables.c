@@ -135,6 +135,8 @@ TEST(encodings) {
 TEST(other_files_are_named) {
     static const char sqlite[] = "SQLite format 3\0\x10";
     check("PK\3\4xxxxxxxxxxxxxx", TABLE_CSV, "this is a workbook or a ZIP archive");
+    check("REDIS0011\xfa\tredis-ver", TABLE_NONE, "the file is a Redis RDB dump");
+    check("VALKEY080\xfa\nvalkey-ver", TABLE_NONE, "the file is a Valkey RDB dump");
     check("PGDMPxxxxxxxxxxxxx", TABLE_NONE, "this is a PostgreSQL archive");
     check_bytes(slice_make(sqlite, sizeof sqlite - 1), (struct way){.table = TABLE_NONE},
                 "the file is a SQLite database");
