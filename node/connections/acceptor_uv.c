@@ -1,6 +1,7 @@
 #include "node/connections/acceptor_uv.h"
 
 #include <errno.h>
+#include <netinet/tcp.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
@@ -9,6 +10,9 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+
+/* With these defaults of Redis, a client whose host has vanished is dropped after ten minutes. */
+enum { KEEPALIVE_IDLE_S = 300, KEEPALIVE_INTERVAL_S = 100, KEEPALIVE_PROBES = 3 };
 
 struct acceptor {
     struct acceptor_callbacks callbacks;
@@ -97,14 +101,25 @@ static enum error_code resolve(uv_loop_t *loop, const char *host, uint16_t port,
     return ERROR_NONE;
 }
 
+static bool set_option(int fd, int level, int name, int value) {
+    return setsockopt(fd, level, name, &value, sizeof value) == 0;
+}
+
+/* Accepted sockets inherit these options, which saves four system calls per connection. */
+static bool enable_keepalive(int fd) {
+    return set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1) &&
+           set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_IDLE_S) &&
+           set_option(fd, IPPROTO_TCP, TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S) &&
+           set_option(fd, IPPROTO_TCP, TCP_KEEPCNT, KEEPALIVE_PROBES);
+}
+
 /* The socket, or libuv's error. *address becomes the one that it has. */
 static int listen_on(struct sockaddr_storage *address) {
-    const int yes = 1;
     socklen_t length =
         address->ss_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in);
     struct sockaddr *bare = (struct sockaddr *)address;
     int fd = socket(address->ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) == 0 &&
+    if (fd >= 0 && set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1) && enable_keepalive(fd) &&
         bind(fd, bare, length) == 0 && listen(fd, ACCEPTOR_BACKLOG) == 0 &&
         getsockname(fd, bare, &length) == 0) {
         return fd;
