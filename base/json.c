@@ -394,8 +394,9 @@ static bool decode_unicode(struct slice raw, size_t *at, struct buffer *out) {
     return true;
 }
 
-bool json_decode_string(struct slice raw, struct buffer *out) {
-    size_t before = out->size;
+/* Returns false if it has replaced a lone surrogate. */
+static bool decode_string(struct slice raw, struct buffer *out) {
+    bool is_exact = true;
     for (size_t at = 1; at + 1 < raw.size;) {
         const uint8_t *run = raw.data + at;
         const uint8_t *slash = memchr(run, '\\', raw.size - 1 - at);
@@ -410,11 +411,24 @@ bool json_decode_string(struct slice raw, struct buffer *out) {
         if (c != 'u') {
             buffer_put_u8(out, escaped_byte(c));
         } else if (!decode_unicode(raw, &at, out)) {
-            out->size = before;
-            return false;
+            utf8_append(out, 0xFFFD);
+            is_exact = false;
         }
     }
+    return is_exact;
+}
+
+bool json_decode_string(struct slice raw, struct buffer *out) {
+    size_t before = out->size;
+    if (!decode_string(raw, out)) {
+        out->size = before;
+        return false;
+    }
     return true;
+}
+
+void json_decode_string_lossy(struct slice raw, struct buffer *out) {
+    (void)decode_string(raw, out);
 }
 
 /* --- writing ---------------------------------------------------------------------------------- */

@@ -52,6 +52,8 @@ bool json_is_value(struct slice text);
 /* Appends what a string says that json_skip_string() has passed. False, with nothing appended: a
  * lone surrogate, which stands for no character. */
 bool json_decode_string(struct slice raw, struct buffer *out);
+/* The same, but a lone surrogate becomes U+FFFD, as it does when JavaScript encodes a string. */
+void json_decode_string_lossy(struct slice raw, struct buffer *out);
 
 /* Appends a string in quotes; the text must be valid UTF-8. */
 void json_append_string(struct buffer *out, struct slice text);

@@ -66,6 +66,8 @@ enum resp_status resp_parser_next(struct resp_parser *parser, struct resp_comman
 struct payload *resp_parser_take(struct resp_parser *parser, struct slice value, size_t room);
 /* Text as Redis has it, for example "Protocol error: invalid bulk length". */
 const char *resp_parser_error(const struct resp_parser *parser);
+/* After RESP_FOREIGN: returns whether the other protocol is HTTP. */
+bool resp_parser_saw_http(const struct resp_parser *parser);
 
 /* Signs of another protocol where a command begins: in its first byte, and in its first line. */
 bool resp_is_foreign_byte(uint8_t first);

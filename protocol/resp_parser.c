@@ -86,6 +86,7 @@ struct resp_parser {
     size_t bulk_done; /* bytes of it that were received (large) or dropped (skip) */
 
     char error[ERROR_TEXT_SIZE];
+    bool saw_http;
 };
 
 /* What one step of the parser came to. */
@@ -164,6 +165,11 @@ const char *resp_parser_error(const struct resp_parser *parser) {
     return parser->error;
 }
 
+bool resp_parser_saw_http(const struct resp_parser *parser) {
+    ASSERT(parser->state == STATE_FOREIGN);
+    return parser->saw_http;
+}
+
 /* ---- the input buffer ---- */
 
 /* Moves the kept arguments and the unread bytes to the front, over what nobody needs. */
@@ -228,7 +234,8 @@ __attribute__((format(printf, 2, 3))) static enum step parser_break(struct resp_
     return STEP_BROKEN;
 }
 
-static enum step parser_refuse_foreign(struct resp_parser *parser) {
+static enum step parser_refuse_foreign(struct resp_parser *parser, bool is_http) {
+    parser->saw_http = is_http;
     (void)parser_break(parser, "Protocol error: this port speaks the Redis protocol only");
     parser->state = STATE_FOREIGN;
     return STEP_FOREIGN;
@@ -464,7 +471,7 @@ static enum step step_inline(struct resp_parser *parser) {
         break;
     }
     if (resp_is_foreign_line(line)) {
-        return parser_refuse_foreign(parser);
+        return parser_refuse_foreign(parser, true);
     }
     command_begin(parser, parser->limits.max_args);
     return inline_split(parser, line);
@@ -485,7 +492,7 @@ static enum step step_array_header(struct resp_parser *parser) {
     int64_t count;
     if (!header_number(line, &count) || count > ANNOUNCED_ARGS_MAX) {
         return resp_is_foreign_line(line)
-                   ? parser_refuse_foreign(parser)
+                   ? parser_refuse_foreign(parser, true)
                    : parser_break(parser, "Protocol error: invalid multibulk length");
     }
     line_consume(parser, line);
@@ -558,7 +565,7 @@ static enum step step_start(struct resp_parser *parser) {
     }
     uint8_t first = parser->input[parser->next];
     if (resp_is_foreign_byte(first)) {
-        return parser_refuse_foreign(parser);
+        return parser_refuse_foreign(parser, false);
     }
     if (first != '*') {
         return step_inline(parser);

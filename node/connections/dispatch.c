@@ -65,13 +65,40 @@ static void session_break_at(struct session *session, enum bound bound, const st
                            error->message);
 }
 
+/* HTTP clients show only a well-formed response to their user. */
+static void session_refuse_http(struct session *session) {
+    const char *url = session->host->limits.http_url;
+    struct call call = {.session = session};
+    struct buffer body = {0};
+    buffer_put_text(&body, "ERR this port speaks the Redis protocol only; ");
+    if (url != NULL && url[0] != '\0') {
+        buffer_printf(&body, "send HTTP requests to %s\n", url);
+    } else {
+        buffer_put_text(&body, "HTTP is off on this node (http_listen)\n");
+    }
+    session->answered = false;
+    struct buffer *out = call_reply(&call);
+    buffer_printf(out,
+                  "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n"
+                  "Content-Length: %zu\r\nConnection: close\r\n\r\n",
+                  body.size);
+    buffer_append_slice(out, buffer_slice(&body));
+    buffer_free(&body);
+    session_count_reply(session);
+    session->closing = true;
+}
+
 static void session_refuse_foreign(struct session *session) {
     struct session_host *host = session->host;
     host->stats.foreign++;
     if (host->port.on_foreign != NULL) {
         host->port.on_foreign(host->port.data, session->peer);
     }
-    session_break(session, "ERR", resp_parser_error(session->parser));
+    if (resp_parser_saw_http(session->parser)) {
+        session_refuse_http(session);
+    } else {
+        session_break(session, "ERR", resp_parser_error(session->parser));
+    }
 }
 
 /* Makes the next complete command the pending one. False when there is none. */

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "node/http/api/tags.h"
 #include "node/http/server/doors.h"
+#include "node/http/server/gunzip.h"
 #include "node/http/server/parser.h"
 #include "node/http/server/pass.h"
 #include "node/http/server/proxy.h"
@@ -72,6 +73,19 @@ static void try_headers(struct http_request *request) {
     expect(tags_read(request->if_none_match) != TAGS_ANY || !tags_name(request->if_none_match, 1));
 }
 
+static void try_gunzip(struct slice body) {
+    struct gunzip *gunzip = gunzip_new();
+    struct buffer out = {0};
+    buffer_append_slice(gunzip_input(gunzip), body);
+    while (gunzip_read(gunzip, &out) == GUNZIP_AGAIN) {
+        expect(out.size <= GUNZIP_PART);
+        out.size = 0;
+    }
+    expect(out.size == 0);
+    buffer_free(&out);
+    gunzip_free(gunzip);
+}
+
 static void try_request(struct slice input) {
     struct parsed whole = parse(input, SIZE_MAX);
     struct parsed split = parse(input, 1 + input.size % 7);
@@ -88,6 +102,9 @@ static void try_request(struct slice input) {
         expect(!request->is_chunked || !request->has_length);
         expect(request->is_chunked || whole.body.size == request->length || !request->keeps_alive);
         try_headers(request);
+        if (http_request_is_gzip(request)) {
+            try_gunzip(buffer_slice(&whole.body));
+        }
     }
     http_parser_free(whole.parser);
     http_parser_free(split.parser);

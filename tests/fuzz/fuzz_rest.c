@@ -48,8 +48,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         struct slice rest = buffer_slice(&commands.resp);
         expect(check_replies(&rest) == commands.count + 2 * (commands.kind == REST_TRANSACTION));
         expect(commands.count > 0 && rest.size == 0);
+        for (struct reader at = reader_make(buffer_slice(&commands.rejected)); !reader_done(&at);) {
+            expect(commands.kind == REST_PIPELINE && reader_u32(&at) < commands.count);
+        }
     }
-    buffer_free(&commands.resp);
+    rest_commands_free(&commands);
     (void)check_replies(&body);
     return 0;
 }

@@ -60,15 +60,20 @@ class BadInputTest(ClusterTest):
         head = b"Host: 127.0.0.1:7101\r\nOrigin: http://example.com\r\nContent-Length: 60\r\n\r\n"
         hello = b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"
         cases = [method + b" / HTTP/1.1\r\n" + head for method in (b"GET", b"POST", b"PUT", b"OPTIONS", b"post", b"SET")]
-        cases += [b"GET / HTTP/1.1\r\nUpgrade: websocket\r\n" + head, head, b"\x00\x03\x00\x30\x21\x12\xa4\x42\n"]
+        cases += [b"GET / HTTP/1.1\r\nUpgrade: websocket\r\n" + head, head]
         for sent in cases:
-            with self.subTest(sent=sent[:40]):
-                self.assert_broken(sent + commands, b"this port speaks the Redis protocol only")
+            with self.subTest(sent=sent[:40]), self.node.client() as client:
+                client.send_raw(sent + commands)
+                headers, body = client.read_rest().decode().split("\r\n\r\n")
+                self.assertRegex(headers, rf"(?s)^HTTP/1.1 400 .*Content-Length: {len(body)}\r")
+                self.assertRegex(body, rf"Redis protocol only; .* http://127.0.0.1:{self.node.http_port}\n$")
+        stun = b"\x00\x03\x00\x30\x21\x12\xa4\x42\n"
+        self.assert_broken(stun + commands, b"this port speaks the Redis protocol only")
         with self.node.client() as client:
             client.send_raw(hello + b"\n" + commands)
             self.assertEqual(client.read_rest(), b"")
         self.assertIsNone(self.node.call("GET", "planted"))
-        self.assertIn(f"foreign_connections:{len(cases)}\r\n".encode(), self.node.call("INFO", "stats"))
+        self.assertIn(f"foreign_connections:{len(cases) + 1}\r\n".encode(), self.node.call("INFO", "stats"))
         self.assertIn("closed a connection that did not use the Redis protocol", self.node.log())
         self.assert_unharmed()
 

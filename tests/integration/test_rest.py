@@ -136,7 +136,7 @@ class RestTest(CommandLineTest):
                     b'["SET","k","v"] x',
                     [],
                     [write],
-                    ["SET", "k", "\ud800"],
+                    ["SET", "k", {}],
                     ["MULTI"],
                 )
             ),

@@ -334,7 +334,9 @@ bool api_connect(struct exchange *exchange) {
 
 bool api_check_login_early(struct exchange *exchange) {
     const struct http_request *request = exchange->request;
-    if (exchange->login.size == 0 || (request->length <= HTTP_SMALL && !request->is_chunked)) {
+    bool is_small =
+        request->length <= HTTP_SMALL && !request->is_chunked && !http_request_is_gzip(request);
+    if (exchange->login.size == 0 || is_small) {
         return true;
     }
     bool is_valid = api_connect(exchange);
@@ -509,7 +511,7 @@ static void answer_preflight(struct exchange *exchange) {
         &exchange->reply.headers,
         slice_of("Access-Control-Allow-Methods: GET, POST, PUT, PATCH, DELETE\r\n"
                  "Access-Control-Allow-Headers: Authorization, Content-Type, X-Invoke-KV, "
-                 "If-Match, If-None-Match\r\n"
+                 "If-Match, If-None-Match, Content-Encoding\r\n"
                  "Access-Control-Max-Age: 600\r\n"));
 }
 

@@ -8,6 +8,7 @@ enum { BUFFERED_MAX = 1024 * 1024 /* a longer response is streamed */ };
 struct rest {
     struct exchange *exchange;
     struct rest_commands commands;
+    size_t rejected_at;    /* the next entry of commands.rejected */
     struct buffer project; /* empty if the login selects it */
     bool is_base64;
     bool is_resp;
@@ -93,6 +94,16 @@ static bool read_options(struct rest *rest) {
            api_fail(exchange, 400, "ERR", "X-Invoke-KV-Project must be a percent-encoded name");
 }
 
+/* `curl -X POST` without data sends no length. That does not erase a value, unless options in the
+ * query show that the command is complete. */
+static struct slice body_of(const struct exchange *exchange) {
+    const struct http_request *request = exchange->request;
+    bool is_upload = http_request_is(request, "POST") || http_request_is(request, "PUT");
+    bool is_empty =
+        is_upload && !exchange->has_body && (request->has_length || request->query.size > 0);
+    return is_empty ? slice_of("") : exchange->body;
+}
+
 static bool read_commands(struct rest *rest) {
     struct exchange *exchange = rest->exchange;
     const struct http_request *request = exchange->request;
@@ -107,7 +118,7 @@ static bool read_commands(struct rest *rest) {
         return false;
     }
     enum error_code code =
-        rest_decode(request->path, request->query, exchange->body, &rest->commands, &error);
+        rest_decode(request->path, request->query, body_of(exchange), &rest->commands, &error);
     exchange->body = (struct slice){0};
     buffer_free(&exchange->received);
     return code == ERROR_NONE || api_fail(exchange, code == ERROR_TOOBIG ? 413 : 400,
@@ -188,17 +199,28 @@ static void answer_with(struct rest *rest, struct slice reply) {
     put_reply(rest, reply);
 }
 
+static void put_pipeline_reply(struct rest *rest, unsigned position, struct slice reply) {
+    const struct buffer *rejected = &rest->commands.rejected;
+    if (rest->rejected_at < rejected->size &&
+        bytes_get_u32(rejected->data + rest->rejected_at) == position) {
+        rest->rejected_at += sizeof(uint32_t);
+        reply = slice_of("-ERR " REST_BAD_ARGUMENT "\r\n");
+    }
+    put_reply(rest, reply);
+}
+
 /* Each of the following functions gets the first reply. */
 
 static void answer_pipeline(struct rest *rest, struct slice reply) {
     struct exchange *exchange = rest->exchange;
     bool is_connected = true;
     put_punctuation(rest, '[');
-    put_reply(rest, reply);
+    put_pipeline_reply(rest, 0, reply);
     for (unsigned i = 1; i < rest->commands.count && !rest->is_abandoned; i++) {
         is_connected = is_connected && link_receive(&exchange->link, LINK_WAIT_MS, &reply);
         put_punctuation(rest, ',');
-        put_reply(rest, is_connected ? reply : slice_of("-UNCERTAIN " API_INTERRUPTED "\r\n"));
+        put_pipeline_reply(rest, i,
+                           is_connected ? reply : slice_of("-UNCERTAIN " API_INTERRUPTED "\r\n"));
     }
     put_punctuation(rest, ']');
 }
@@ -273,6 +295,6 @@ void rest_answer(struct exchange *exchange) {
         answer(&rest, first);
     }
     api_recheck_login(exchange);
-    buffer_free(&rest.commands.resp);
+    rest_commands_free(&rest.commands);
     buffer_free(&rest.project);
 }

@@ -102,13 +102,12 @@ static bool decode_binary(struct slice object, struct buffer *out) {
 static bool decode_argument(struct decoder *decoder, struct slice json) {
     switch (json.data[0]) {
     case '"':
-        return json_decode_string(json, &decoder->argument) ||
-               invalid(decoder, "an argument contains an unpaired surrogate");
+        json_decode_string_lossy(json, &decoder->argument);
+        return true;
     case '[':
+        return false;
     case '{':
-        return decode_binary(json, &decoder->argument) ||
-               invalid(decoder, "an argument must be a string, a number, a boolean or "
-                                "{\"base64\": \"...\"}; send several commands to /pipeline");
+        return decode_binary(json, &decoder->argument);
     default:
         buffer_append_slice(&decoder->argument, json);
         return true;
@@ -120,12 +119,33 @@ static bool is_array(struct slice json) {
     return json_expect(&cursor, '[') == JSON_OK;
 }
 
+/* Clients batch unrelated calls into a pipeline, so only this command fails. A connection command
+ * is the exception, because the commands after it depend on its effect. */
+static bool reject_command(struct decoder *decoder) {
+    struct rest_commands *commands = decoder->commands;
+    const struct verb *verb = decoder->argc > 0 ? decoder->verb : NULL;
+    if (commands->kind == REST_COMMAND) {
+        return invalid(decoder, REST_BAD_ARGUMENT "; send several commands to /pipeline");
+    }
+    if (commands->kind != REST_PIPELINE || (verb != NULL && (verb->flags & VERB_CONNECTION) != 0)) {
+        return invalid(decoder, REST_BAD_ARGUMENT "; no command was run");
+    }
+    buffer_put_u32(&commands->rejected, commands->count);
+    decoder->arguments.size = 0;
+    decoder->argc = 0;
+    buffer_assign(&decoder->argument, slice_of("(rejected)"));
+    return end_argument(decoder) && end_command(decoder);
+}
+
 static bool decode_command(struct decoder *decoder, struct slice json) {
     struct json_cursor cursor = json_cursor_make(json, true);
     struct slice element;
     bool is_valid = is_array(json) || invalid(decoder, "each command must be a JSON array");
     while (is_valid && json_next_element(&cursor, &element)) {
-        is_valid = decode_argument(decoder, element) && end_argument(decoder);
+        if (!decode_argument(decoder, element)) {
+            return reject_command(decoder);
+        }
+        is_valid = end_argument(decoder);
     }
     return is_valid && end_command(decoder);
 }
@@ -152,6 +172,20 @@ static bool add_escaped(struct decoder *decoder, struct slice text, bool is_quer
                : invalid(decoder, "the URL has an invalid percent escape");
 }
 
+/* Clients also send an empty body with commands that need none, as in POST /get/k. It is therefore
+ * an argument only where the command's syntax requires a value. */
+static bool needs_value(const struct decoder *decoder) {
+    struct slice syntax = slice_of(decoder->verb != NULL ? decoder->verb->syntax : "");
+    struct slice word = {0};
+    for (unsigned i = 0; i < decoder->argc; i++) {
+        word = slice_cut(&syntax, ' ');
+        if (slice_has_prefix(word, "[")) {
+            return false;
+        }
+    }
+    return slice_equal(word, slice_of("value")) || slice_equal(word, slice_of("message"));
+}
+
 static bool decode_url(struct decoder *decoder, struct slice segments, struct slice query,
                        struct slice body) {
     struct slice name, value;
@@ -159,7 +193,7 @@ static bool decode_url(struct decoder *decoder, struct slice segments, struct sl
     while (is_valid && segments.size > 0) {
         is_valid = add_escaped(decoder, slice_cut(&segments, '/'), false);
     }
-    if (is_valid && body.size > 0) {
+    if (is_valid && (body.size > 0 || (body.data != NULL && needs_value(decoder)))) {
         buffer_append_slice(&decoder->argument, body);
         is_valid = end_argument(decoder);
     }
@@ -223,6 +257,11 @@ enum error_code rest_decode(struct slice path, struct slice query, struct slice 
     buffer_free(&decoder.argument);
     buffer_free(&decoder.arguments);
     return is_valid ? ERROR_NONE : error->code;
+}
+
+void rest_commands_free(struct rest_commands *commands) {
+    buffer_free(&commands->resp);
+    buffer_free(&commands->rejected);
 }
 
 /* --- replies --- */

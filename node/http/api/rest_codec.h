@@ -6,21 +6,30 @@
 
 enum { REST_ARGUMENTS_MAX = 1000000 /* of all commands of a request */ };
 
+#define REST_BAD_ARGUMENT                                                                          \
+    "an argument must be a string, a number, a boolean or {\"base64\": \"...\"}"
+
 enum rest_kind { REST_COMMAND, REST_PIPELINE, REST_TRANSACTION, REST_SUBSCRIPTION };
 
 struct rest_commands {
     enum rest_kind kind;
-    struct buffer resp; /* the caller frees it, also after an error */
-    unsigned count;     /* without the MULTI and EXEC of a transaction */
-    bool has_local;     /* the node may answer some command without asking a shard */
-    bool has_script;    /* or ONCE, which may wrap one */
+    struct buffer resp;
+    unsigned count;  /* without the MULTI and EXEC of a transaction */
+    bool has_local;  /* the node may answer some command without asking a shard */
+    bool has_script; /* or ONCE, which may wrap one */
+    /* The positions (u32, ascending) of a pipeline's commands that fail with REST_BAD_ARGUMENT. In
+     * `resp`, an unknown command replaces each, which also aborts an enclosing MULTI. */
+    struct buffer rejected;
 };
 
 /* Returns true if the first segment of the path is an endpoint or the name of a command. */
 bool rest_knows_path(struct slice path);
-/* Fills a zeroed `commands`. Returns ERROR_INVALID or ERROR_TOOBIG if none of them may run. */
+/* Fills a zeroed `commands`. Returns ERROR_INVALID or ERROR_TOOBIG if none of them may run.
+ * body.data is NULL if the request has no body, as opposed to an empty one. */
 enum error_code rest_decode(struct slice path, struct slice query, struct slice body,
                             struct rest_commands *commands, struct error *error);
+/* Call this after an error too. */
+void rest_commands_free(struct rest_commands *commands);
 
 /* As JSON, a reply can grow to six times its size, so it is encoded in parts. */
 struct rest_writer {

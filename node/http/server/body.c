@@ -1,4 +1,4 @@
-/* Receives request bodies, which have a Content-Length or are chunked. */
+/* Receives request bodies, which have a Content-Length or are chunked, and may be compressed. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -12,22 +12,28 @@ static bool refuse(struct exchange *exchange, unsigned status, const char *code,
     return false;
 }
 
+static bool hold(struct exchange *exchange, uint64_t size) {
+    return http_hold(exchange->connection, size) ||
+           refuse(exchange, 429, "BUSY",
+                  "memory limit for request bodies reached; try again later");
+}
+
 static bool is_complete(const struct exchange *exchange) {
     return http_parser_state(exchange->connection->parser) == PARSER_DONE;
 }
 
-/* Waits until exchange->received has grown or the body is complete. */
-static bool receive_more(struct exchange *exchange, uint64_t until_ms) {
+/* Waits until `out` has grown or the body is complete. */
+static bool receive_raw(struct exchange *exchange, struct buffer *out, uint64_t until_ms) {
     struct http_parser *parser = exchange->connection->parser;
     struct http_socket *socket = &exchange->connection->socket;
-    size_t before = exchange->received.size;
+    size_t before = out->size;
     for (;;) {
-        http_socket_consume(socket, http_parser_read_body(parser, buffer_slice(&socket->input),
-                                                          &exchange->received));
+        http_socket_consume(socket,
+                            http_parser_read_body(parser, buffer_slice(&socket->input), out));
         if (http_parser_state(parser) == PARSER_FAILED) {
             return false;
         }
-        if (is_complete(exchange) || exchange->received.size > before) {
+        if (is_complete(exchange) || out->size > before) {
             return true;
         }
         http_socket_read(socket);
@@ -37,6 +43,44 @@ static bool receive_more(struct exchange *exchange, uint64_t until_ms) {
     }
 }
 
+/* Appends decoded bytes to exchange->received. It appends none only at the end of the body. */
+static bool receive_more(struct exchange *exchange, uint64_t until_ms) {
+    struct buffer *received = &exchange->received;
+    if (exchange->gunzip == NULL) {
+        return receive_raw(exchange, received, until_ms);
+    }
+    for (size_t before = received->size; received->size == before;) {
+        fiber_yield_if_due();
+        enum gunzip_state state = gunzip_read(exchange->gunzip, received);
+        if (state == GUNZIP_AGAIN) {
+            continue;
+        }
+        if (state == GUNZIP_INVALID || is_complete(exchange)) {
+            return state == GUNZIP_COMPLETE;
+        }
+        if (!receive_raw(exchange, gunzip_input(exchange->gunzip), until_ms)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool http_check_body(struct exchange *exchange) {
+    const struct http_request *request = exchange->request;
+    struct slice encoding = request->content_encoding;
+    bool has_body = http_request_has_body(request);
+    if (request->content_range.data != NULL && (has_body || !http_request_is(request, "GET"))) {
+        return refuse(exchange, 400, "ERR",
+                      "Content-Range is not supported: send the whole value, or use SETRANGE");
+    }
+    if (has_body && encoding.size > 0 && !http_request_is_gzip(request) &&
+        !slice_equal_nocase(encoding, "identity")) {
+        buffer_put_text(&exchange->reply.headers, "Accept-Encoding: gzip\r\n");
+        return refuse(exchange, 415, "ERR", "the only supported Content-Encoding is gzip");
+    }
+    return true;
+}
+
 bool http_begin_body(struct exchange *exchange) {
     const struct http_request *request = exchange->request;
     struct http_socket *socket = &exchange->connection->socket;
@@ -44,6 +88,12 @@ bool http_begin_body(struct exchange *exchange) {
     if (!request->has_length && !request->is_chunked) {
         return refuse(exchange, 411, "ERR",
                       "a request body requires Content-Length or Transfer-Encoding: chunked");
+    }
+    if (http_request_is_gzip(request)) {
+        if (!hold(exchange, GUNZIP_MEMORY)) {
+            return false;
+        }
+        exchange->gunzip = gunzip_new();
     }
     if (request->expects_continue && !request->is_old && socket->input.size == 0) {
         http_socket_write(socket, slice_of("HTTP/1.1 100 Continue\r\n\r\n"));
@@ -78,9 +128,8 @@ static bool admit_size(struct exchange *exchange, uint64_t size, uint64_t max, u
     if (size <= HTTP_SMALL || size <= *held) {
         return true;
     }
-    if (!http_hold(exchange->connection, size - *held)) {
-        return refuse(exchange, 429, "BUSY",
-                      "memory limit for request bodies reached; try again later");
+    if (!hold(exchange, size - *held)) {
+        return false;
     }
     *held = size;
     return true;
@@ -90,15 +139,19 @@ bool http_take_body(struct exchange *exchange, uint64_t max) {
     struct buffer *received = &exchange->received;
     uint64_t until_ms = clock_coarse_ms() + HTTP_RECEIVE_MS;
     uint64_t held = 0;
-    if (!admit_size(exchange, exchange->request->length, max, &held) ||
-        !http_begin_body(exchange)) {
+    uint64_t length = http_request_is_gzip(exchange->request) ? 0 : exchange->request->length;
+    if (!admit_size(exchange, length, max, &held) || !http_begin_body(exchange)) {
         return false;
     }
-    buffer_reserve(received, exchange->request->length > 0 ? exchange->request->length : 1);
-    while (!is_complete(exchange)) {
+    buffer_reserve(received, length > 0 ? length : 1);
+    for (size_t before = SIZE_MAX; received->size != before;) {
+        before = received->size;
         if (!receive_more(exchange, until_ms + received->size * 1000 / RATE_MIN)) {
-            return refuse(exchange, 400, "ERR",
-                          "the request body is malformed or truncated, or it timed out");
+            return refuse(
+                exchange, 400, "ERR",
+                exchange->gunzip != NULL
+                    ? "the request body is not valid gzip or is truncated, or it timed out"
+                    : "the request body is malformed or truncated, or it timed out");
         }
         if (!admit_size(exchange, received->size, max, &held)) {
             return false;

@@ -7,6 +7,7 @@
 
 #include "node/http/server/doors.h"
 #include "node/http/server/fiber.h"
+#include "node/http/server/gunzip.h"
 #include "node/http/server/gzip.h"
 #include "node/http/server/http.h"
 #include "node/http/server/link.h"
@@ -125,6 +126,7 @@ struct exchange {
     size_t received_at;     /* how much of that part http_read_body() has returned */
     struct slice body;      /* set by http_take_body() */
     bool has_body;
+    struct gunzip *gunzip; /* NULL unless the body is compressed */
 
     struct http_reply reply;
     bool keeps_alive;
@@ -179,7 +181,9 @@ void http_end_request(struct exchange *exchange);
 
 /* --- body.c; these write the refusal if they return false --- */
 
-/* Receives the whole body, which may have `max` bytes. */
+/* Refuses a body that would be stored wrongly: a fragment, or one in an unknown encoding. */
+bool http_check_body(struct exchange *exchange);
+/* Receives the whole body, which may have `max` bytes after decompression. */
 bool http_take_body(struct exchange *exchange, uint64_t max);
 /* Prepares to read a body of any length in parts. */
 bool http_begin_body(struct exchange *exchange);

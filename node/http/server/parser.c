@@ -19,6 +19,8 @@ static const struct header {
 } headers[] = {HEADER("Host", host, false),
                HEADER("Authorization", authorization, false),
                HEADER("Content-Type", content_type, false),
+               HEADER("Content-Encoding", content_encoding, false),
+               HEADER("Content-Range", content_range, true),
                HEADER("Accept-Encoding", accept_encoding, true),
                HEADER("Origin", origin, false),
                HEADER("If-Match", if_match, true),
@@ -77,14 +79,47 @@ static int on_text(llhttp_t *llhttp, const char *at, size_t size) {
     return 0;
 }
 
+/* Removes the scheme and the authority from a target in absolute form (RFC 9112, 3.2.2), and
+ * returns the authority. Returns an empty slice for any other target. */
+static struct slice cut_authority(struct slice *target) {
+    struct slice rest = *target;
+    struct slice scheme = slice_cut(&rest, '/');
+    if (!(slice_equal_nocase(scheme, "http:") || slice_equal_nocase(scheme, "https:")) ||
+        !slice_has_prefix(rest, "/")) {
+        return (struct slice){0};
+    }
+    size_t end = 1;
+    while (end < rest.size && rest.data[end] != '/' && rest.data[end] != '?') {
+        end++;
+    }
+    *target = slice_make(rest.data + end, rest.size - end);
+    return slice_make(rest.data + 1, end - 1);
+}
+
+static void read_target(struct http_request *request, struct slice target) {
+    struct slice authority = cut_authority(&target);
+    struct slice path = slice_cut(&target, '?');
+    request->host = authority.size > 0 ? authority : request->host;
+    request->path = path.size > 0 ? path : slice_of("/");
+    request->query = target;
+}
+
 static int on_target_complete(llhttp_t *llhttp) {
     struct http_parser *parser = llhttp->data;
     parser->target_size = parser->name_at = parser->text.size;
-    bool is_valid = slice_has_prefix(buffer_slice(&parser->text), "/");
+    struct slice target = buffer_slice(&parser->text);
+    bool is_valid = slice_has_prefix(target, "/");
+    if (!is_valid) {
+        struct slice authority = cut_authority(&target);
+        is_valid = authority.size > 0 && !slice_contains(authority, "@");
+    }
     for (size_t i = 0; i < parser->text.size && is_valid; i++) {
         is_valid = parser->text.data[i] > ' ' && parser->text.data[i] < 0x7f;
     }
-    return is_valid ? 0 : reject(parser, 400, "the request target must be a percent-encoded path");
+    return is_valid ? 0
+                    : reject(parser, 400,
+                             "the request target must be a percent-encoded path, or an HTTP URL "
+                             "without a user");
 }
 
 static int on_name_complete(llhttp_t *llhttp) {
@@ -139,8 +174,7 @@ static int on_headers_complete(llhttp_t *llhttp) {
         }
     }
     request->method = slice_of(llhttp_method_name((llhttp_method_t)llhttp->method));
-    request->query = slice_make(parser->text.data, parser->target_size);
-    request->path = slice_cut(&request->query, '?');
+    read_target(request, slice_make(parser->text.data, parser->target_size));
     request->is_old = llhttp->http_minor == 0;
     request->keeps_alive = llhttp_should_keep_alive(llhttp) && llhttp->method != HTTP_CONNECT;
     request->has_length = (llhttp->flags & F_CONTENT_LENGTH) != 0;

@@ -91,6 +91,14 @@ static bool is_refused(struct slice parameter) {
     return parameter.size > 0;
 }
 
+static bool is_gzip(struct slice coding) {
+    return slice_equal_nocase(coding, "gzip") || slice_equal_nocase(coding, "x-gzip");
+}
+
+bool http_request_is_gzip(const struct http_request *request) {
+    return is_gzip(request->content_encoding);
+}
+
 bool http_accepts_gzip(struct slice accept_encoding) {
     bool takes_others = false;
     bool is_last = accept_encoding.size == 0;
@@ -101,7 +109,7 @@ bool http_accepts_gzip(struct slice accept_encoding) {
         bool has_quality = slice_try_cut(&part, ';', &name);
         name = http_trim(has_quality ? name : part);
         bool is_taken = !has_quality || !is_refused(part);
-        if (slice_equal_nocase(name, "gzip") || slice_equal_nocase(name, "x-gzip")) {
+        if (is_gzip(name)) {
             return is_taken;
         }
         takes_others = takes_others || (is_taken && slice_equal(name, slice_of("*")));

@@ -18,6 +18,8 @@ struct http_request {
     struct slice if_none_match;
     struct slice accept_encoding;
     struct slice content_type;
+    struct slice content_encoding;
+    struct slice content_range;
     struct slice last_event_id;
     struct slice transfer_encoding;
     struct slice forwarded_for;
@@ -43,6 +45,8 @@ bool http_percent_decode(struct slice text, bool is_query, struct buffer *out);
 bool http_request_credential(const struct http_request *request, const char *scheme,
                              struct slice *credential);
 bool http_request_has_body(const struct http_request *request);
+/* Returns whether the Content-Encoding is gzip. */
+bool http_request_is_gzip(const struct http_request *request);
 bool http_request_is(const struct http_request *request, const char *method);
 /* Whether an Accept-Encoding takes gzip. */
 bool http_accepts_gzip(struct slice accept_encoding);

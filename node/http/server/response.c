@@ -27,6 +27,7 @@ static const char *phrase_of(unsigned status) {
                    {411, "Length Required"},
                    {412, "Precondition Failed"},
                    {413, "Content Too Large"},
+                   {415, "Unsupported Media Type"},
                    {421, "Misdirected Request"},
                    {429, "Too Many Requests"},
                    {431, "Request Header Fields Too Large"},

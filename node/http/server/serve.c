@@ -87,7 +87,7 @@ static bool admit(struct exchange *exchange, bool is_asset) {
     } else if (exchange->request->is_bare) {
         http_reply_text(exchange, 400, "a line does not end in CR LF");
     } else {
-        return http_begin_request(exchange);
+        return http_check_body(exchange) && http_begin_request(exchange);
     }
     return false;
 }
@@ -125,6 +125,7 @@ static bool finish_body(struct exchange *exchange) {
     http_socket_consume(&connection->socket,
                         http_parser_read_body(connection->parser, input, &exchange->received));
     buffer_free(&exchange->received);
+    gunzip_free(exchange->gunzip);
     return http_parser_state(connection->parser) == PARSER_DONE;
 }
 

@@ -83,7 +83,7 @@ TEST(bad_heads_are_refused) {
         {"GET /\r\n\r\n", 505},
         {"GET / HTTP/2.0\r\n\r\n", 505},
         {"GET / http/1.1\r\n\r\n", 400},
-        {"GET http://x/ HTTP/1.1\r\n\r\n", 400},
+        {"GET http://user@x/ HTTP/1.1\r\n\r\n", 400},
         {"G T / HTTP/1.1\r\n\r\n", 400},
         {"GET /\x01 HTTP/1.1\r\n\r\n", 400},
         {"GET / HTTP/1.1\nHost: x\r\n\r\n", 400},
