@@ -94,7 +94,7 @@ def more_jobs(options, jobs):
     return 0 if options.jobs or Options.sanitizer() == "tsan" else jobs // 2
 
 
-def parse_arguments():
+def parse_arguments(arguments=None):
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("words", nargs="*", help="run only tests whose name contains one of these")
     parser.add_argument("--without", action="append", default=[], metavar="WORD", help="leave out tests with this word")
@@ -109,7 +109,7 @@ def parse_arguments():
     parser.add_argument("--counts", help='file to write "PASSED FAILED" to')
     parser.add_argument("--jobs", type=int, help="tests at a time (default: by cores and load)")
     parser.add_argument("--list", action="store_true", help="only print the names")
-    return parser.parse_args()
+    return parser.parse_args(arguments)
 
 
 def tell_end(runner):
