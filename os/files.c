@@ -77,11 +77,17 @@ char *files_join(const char *path, const char *suffix) {
     return joined;
 }
 
+enum error_code files_read_error(const char *path, int number, struct error *error) {
+    /* File systems report their own checksum failures as EIO, EBADMSG or EUCLEAN. */
+    bool is_lost = number == ENOENT || number == EIO || number == EBADMSG || number == EUCLEAN;
+    return is_lost ? error_set(error, ERROR_CORRUPT, "cannot read %s: %s", path, strerror(number))
+                   : error_set_errno(error, number, "cannot read %s", path);
+}
+
 enum error_code files_read_at(int fd, const char *path, uint64_t offset, uint8_t *bytes,
                               size_t size, struct error *error) {
     ssize_t n = fs_read_at(fd, offset, bytes, size);
-    return n == (ssize_t)size ? ERROR_NONE
-                              : error_set_errno(error, n < 0 ? errno : EIO, "cannot read %s", path);
+    return n == (ssize_t)size ? ERROR_NONE : files_read_error(path, n < 0 ? errno : EIO, error);
 }
 
 /* The disk takes it at once, so that the last sync is short, and others' syncs wait for little. */

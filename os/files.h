@@ -27,7 +27,10 @@ enum error_code files_copy(const char *from, const char *to, struct error *error
  * on a file system that supports holes. */
 enum error_code files_move_range(int fd, const char *from, uint64_t offset, uint64_t size,
                                  const char *to, struct error *error);
-/* Reads exactly `size` bytes. */
+/* Classifies the errno `number` from opening or reading a shard file. A lost or unreadable file is
+ * ERROR_CORRUPT, so that the replica is rebuilt and the node keeps running. */
+enum error_code files_read_error(const char *path, int number, struct error *error);
+/* Reads exactly `size` bytes. A failure is classified by files_read_error(). */
 enum error_code files_read_at(int fd, const char *path, uint64_t offset, uint8_t *bytes,
                               size_t size, struct error *error);
 /* Does one bounded step of removing a file, and returns true if more steps are needed. A file that

@@ -163,6 +163,12 @@ static void finish_shard(struct scrubber *scrubber, unsigned shard) {
     }
 }
 
+/* A recount keeps obsolete files on the disk, so it is finished even if its result is not needed.
+ */
+static bool is_recounting(const struct shard_scrub *scrub) {
+    return scrub->shard != NULL && scrub->cursor.phase == SCRUB_RECOUNT;
+}
+
 static void on_step(struct shard_scrub *scrub, const struct job *job) {
     struct scrubber *scrubber = LIST_ENTRY(scrub, struct scrubber, scrub);
     uint64_t bytes = scrub->cursor.step_bytes;
@@ -170,7 +176,7 @@ static void on_step(struct shard_scrub *scrub, const struct job *job) {
     scrubber->read_bytes += bytes;
     scrubber->resume_ms += throttle_cost_us(bytes, scrubber->local->config->scrub_rate) / 1000;
     if (shard_is_quarantined(scrub->shard)) {
-        scrub->shard = NULL;
+        scrub->shard = job->code == ERROR_NONE && is_recounting(scrub) ? scrub->shard : NULL;
     } else if (job->code != ERROR_NONE) {
         if (local_is_due(&scrubber->logged_ms, LOG_MS)) {
             say_warn("cannot scrub a shard; retrying", "shard=%u reason=%s", job->shard,
@@ -179,7 +185,7 @@ static void on_step(struct shard_scrub *scrub, const struct job *job) {
         scrubber->progress.next = job->shard + 1;
         scrubber->resume_ms += RETRY_MS;
         scrub->shard = NULL;
-    } else if (scrub->cursor.is_done) {
+    } else if (scrub->cursor.phase == SCRUB_DONE) {
         finish_shard(scrubber, job->shard);
         scrub->shard = NULL;
     }
@@ -210,7 +216,8 @@ static void step(struct scrubber *scrubber, uint64_t now_ms) {
     if (scrub->shard != NULL) {
         scrubber->resume_ms = now_ms;
         scrubber->is_in_flight = shard_scrub(scrub);
-        scrub->shard = scrubber->is_in_flight ? scrub->shard : NULL;
+        bool must_resume = is_recounting(scrub) && scrub->shard->is_replacing;
+        scrub->shard = scrubber->is_in_flight || must_resume ? scrub->shard : NULL;
     } else if (clock_wall_ms() - scrubber->progress.began_ms >=
                scrubber->local->config->scrub_interval) {
         begin_pass(scrubber); /* also if the clock was set back */

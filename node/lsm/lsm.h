@@ -43,6 +43,12 @@ struct file_cache;
 struct lsm;
 struct lsm_metadata;
 
+struct legacy_step {
+    enum file_kind kind; /* selects one of the file's two names */
+    bool restarts;       /* discards the progress of earlier steps */
+    uint64_t bytes;      /* to read, approximately */
+};
+
 struct lsm_options {
     /* The prefix of all file names. NULL creates a tree that is only in memory, and has no
      * flushes, compactions or snapshots. */
@@ -56,6 +62,11 @@ struct lsm_options {
     struct lsm_metadata *spares;
     struct throttle *throttle; /* of lsm_flush_write(); may be NULL */
     struct file_cache *files;  /* NULL selects a small private cache */
+    /* Runs one step of comparing the legacy file with its own row hashes and totals, which the tree
+     * cannot interpret. Compaction calls it before it replaces that file. May be NULL. */
+    enum error_code (*verify_legacy)(void *data, struct legacy_step step, bool *is_done,
+                                     struct error *error);
+    void *data;
 };
 
 /* Opens the files in the manifest and removes all others. No transaction may be open. On error
@@ -223,7 +234,7 @@ bool lsm_snapshot_has_legacy_file(const struct lsm_snapshot *snapshot);
 /* Verifies the structure and the checksums of every file, including indexes and filters. The values
  * in a legacy file are covered only by the hashes of their rows, which a recount compares. */
 enum error_code lsm_snapshot_verify(struct lsm_snapshot *snapshot, struct error *error);
-/* The same, one file at a time. The list has no sizes. */
+/* The same, one file at a time. Only blob files have a size in the list: that of their values. */
 void lsm_snapshot_list(const struct lsm_snapshot *snapshot, struct bundle_parts *parts);
 enum error_code lsm_verify_file(const char *path, struct bundle_part part, struct error *error);
 /* Whether keys are still read from a legacy file, which has no block checksums. Thread-safe. */

@@ -74,6 +74,7 @@ struct lsm {
 
     /* Used only by the compaction thread. */
     bool is_blob_turn;
+    bool are_legacy_rows_verified;
     struct blob_copy *conversion;     /* in progress, or NULL; see blob_compaction.c */
     uint64_t conversion_margin_bytes; /* extra free space that the next attempt needs */
 

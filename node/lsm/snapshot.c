@@ -195,7 +195,6 @@ static bool has_part(const struct bundle_parts *parts, uint64_t number) {
     return false;
 }
 
-/* Without sizes. */
 static void list_files(const struct lsm_version *version, struct bundle_parts *parts) {
     for (unsigned i = 0; i < version->n_parts; i++) {
         const struct lsm_file *file = version->parts[i].file;
@@ -207,7 +206,8 @@ static void list_files(const struct lsm_version *version, struct bundle_parts *p
         const struct lsm_file *file = version->values[i];
         bundle_parts_add(parts, (struct bundle_part){.kind = FILE_BLOB,
                                                      .number = file->number,
-                                                     .salt = file->values.salt});
+                                                     .salt = file->values.salt,
+                                                     .size = file->values.value_bytes});
     }
 }
 
@@ -235,7 +235,8 @@ bool lsm_has_legacy_rows(struct lsm *lsm) {
 
 enum error_code lsm_verify_file(const char *path, struct bundle_part part, struct error *error) {
     if (part.kind == FILE_BLOB) {
-        return blob_file_check(path, part.salt, error);
+        uint64_t n_values;
+        return blob_file_check(path, part.salt, part.size, &n_values, error);
     }
     return part.number == LEGACY_FILE ? legacy_table_check(path, &part.salt, error)
                                       : sstable_check(path, part.salt, error);
@@ -289,7 +290,7 @@ enum error_code lsm_snapshot_share(struct lsm_snapshot *snapshot, const char *pa
         char *to = bundle_path(path, parts.items[i].kind, parts.items[i].number);
         code = files_share(from, to, error);
         if (code == ERROR_IO && access(from, F_OK) != 0) {
-            code = database_read_error(from, errno, error);
+            code = files_read_error(from, errno, error);
         }
         mem_free(from);
         mem_free(to);

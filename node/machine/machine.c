@@ -28,6 +28,7 @@ struct machine *machine_new(const struct machine_options *options) {
         (struct row_share){.budget = options->filters_budget, .own_bytes = options->filter_bytes};
     machine->rows_limit = options->rows_bytes;
     machine->ownership = options->ownership;
+    machine->files = options->files;
     machine->is_in_memory = options->is_in_memory;
     return machine;
 }
@@ -61,6 +62,8 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
                                      .spares = options->spares,
                                      .throttle = options->throttle,
                                      .files = options->files,
+                                     .verify_legacy = old_form_verify_step,
+                                     .data = machine,
                                      .file_bytes = THRESHOLD(FILE_BYTES)};
     enum error_code code = lsm_open(&machine->lsm, &rows, error);
     if (code == ERROR_NONE) {
@@ -121,8 +124,13 @@ enum error_code machine_open(struct machine **machine, const struct machine_opti
 
 void machine_abandon(struct machine *machine) {
     machine->ownership = NULL; /* nobody else may use it any more */
+    recount_cancel(&machine->scrub_recount);
+    recount_cancel(&machine->legacy_recount);
     if (machine->lsm != NULL) {
         lsm_close(machine->lsm);
+    }
+    if (machine->pinned != NULL) {
+        lsm_snapshot_release(machine->pinned);
     }
     tables_close(&machine->tables);
     row_share_note(&machine->share, 0);
@@ -146,18 +154,13 @@ void machine_close(struct machine *machine) {
     }
 }
 
-enum error_code machine_check_files(struct machine *machine, struct error *error) {
+enum error_code machine_check(struct machine *machine, struct error *error) {
     enum error_code code = database_check_pages(&machine->tables.database, error);
     if (code == ERROR_NONE && !machine->tables.is_old_form) {
         struct lsm_snapshot *rows = lsm_snapshot_take(machine->lsm);
         code = lsm_snapshot_verify(rows, error);
         lsm_snapshot_release(rows);
     }
-    return code;
-}
-
-enum error_code machine_check(struct machine *machine, struct error *error) {
-    enum error_code code = machine_check_files(machine, error);
     return code == ERROR_NONE ? machine_recount(machine, error) : code;
 }
 

@@ -11,6 +11,7 @@
 #include "node/machine/once_table.h"
 #include "node/machine/ownership.h"
 #include "node/machine/projects.h"
+#include "node/machine/recount.h"
 #include "node/machine/scan_cursors.h"
 #include "node/machine/tables.h"
 #include "node/machine/token_table.h"
@@ -90,6 +91,11 @@ struct machine {
     struct listings listings;
     struct machine_work *work;     /* see machine_count_work() */
     struct machine_events *events; /* NULL: nobody wants to know */
+
+    struct file_cache *files;      /* see machine_options */
+    struct lsm_snapshot *pinned;   /* keeps the files of machine_export_open() from being deleted */
+    struct recount *scrub_recount; /* used only by machine_scrub() */
+    struct recount *legacy_recount; /* used only by old_form_verify_step() */
 };
 
 /* machine.c */
@@ -101,8 +107,10 @@ enum error_code machine_open_file(struct machine **machine, const struct machine
                                   struct error *error);
 enum error_code machine_open_rows(struct machine *machine, const struct machine_options *options,
                                   struct error *error);
-/* Verifies the structure and the checksums of the database and of every file in its manifest. */
-enum error_code machine_check_files(struct machine *machine, struct error *error);
+/* Opens the state that the export holds for reading, on any thread. The new machine takes over the
+ * export's files, and must be closed before the shard's own machine. It is NULL on error. */
+enum error_code machine_export_open(struct machine_export *export, struct machine **machine,
+                                    struct error *error);
 /* What machine_replace() was kept from doing, by a crash. */
 enum error_code machine_finish_replacement(const struct machine_options *options,
                                            struct error *error);
@@ -154,6 +162,9 @@ void machine_share_filters(struct machine *machine);
  * rows stay where they are: compactions replace them in time. A crash leaves the old database or
  * the new one, whole. */
 enum error_code old_form_convert(const struct machine_options *options, struct error *error);
+/* Implements lsm_options.verify_legacy for the machine `data`. */
+enum error_code old_form_verify_step(void *data, struct legacy_step step, bool *is_done,
+                                     struct error *error);
 /* Loads a machine that only reads such a file, whose tables are open. */
 enum error_code old_form_load(struct machine *machine, const char *path, struct error *error);
 

@@ -34,6 +34,33 @@ enum error_code old_form_load(struct machine *machine, const char *path, struct 
     return code;
 }
 
+/* A legacy file is a complete shard, so its rows must add up to its own totals. */
+static enum error_code begin_recount(struct machine *machine, enum file_kind kind,
+                                     struct error *error) {
+    struct machine *legacy;
+    char *path = bundle_path(machine->tables.database.path, kind, LEGACY_FILE);
+    const struct machine_options options = {.path = path, .level_max = machine->level_max};
+    enum error_code code = machine_open_to_read(&legacy, &options, error);
+    if (code == ERROR_VERSION) { /* The format was a known one when the file was adopted. */
+        code = database_error(&(struct database){.path = path}, SQLITE_CORRUPT, error);
+    }
+    mem_free(path);
+    return code == ERROR_NONE ? recount_begin(&machine->legacy_recount, legacy, error) : code;
+}
+
+enum error_code old_form_verify_step(void *data, struct legacy_step step, bool *is_done,
+                                     struct error *error) {
+    struct machine *machine = data;
+    if (step.restarts) {
+        recount_cancel(&machine->legacy_recount);
+    }
+    enum error_code code =
+        machine->legacy_recount == NULL ? begin_recount(machine, step.kind, error) : ERROR_NONE;
+    code = code == ERROR_NONE ? recount_step(&machine->legacy_recount, &step.bytes, error) : code;
+    *is_done = code == ERROR_NONE && machine->legacy_recount == NULL;
+    return code;
+}
+
 /* ---- converting ---- */
 
 static enum error_code copy(const struct machine *machine, const struct database *old,

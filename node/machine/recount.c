@@ -1,4 +1,5 @@
-/* Counting everything again from the rows. */
+#include "node/machine/recount.h"
+
 #include <inttypes.h>
 
 #include "base/mem.h"
@@ -17,8 +18,10 @@ struct sums {
 struct recount {
     struct machine *machine;
     struct sums *projects; /* in the order of machine->projects.by_id */
+    struct lsm_iterator *rows;
     uint64_t large_results;
-    uint64_t next_expiry_ms;
+    uint64_t expected_large_results;
+    uint64_t next_expiry_ms; /* of the keys and tokens */
 };
 
 static enum error_code differs(const struct recount *recount, struct error *error, const char *what,
@@ -76,24 +79,26 @@ static enum error_code count_row(struct recount *recount, struct row_place place
     return code == ERROR_NONE ? count_expiry(recount, row, error) : code;
 }
 
-static enum error_code count_rows(struct recount *recount, struct error *error) {
-    struct lsm_iterator *walk = lsm_iterator_begin(recount->machine->lsm, (struct row_place){0});
+static enum error_code count_rows(struct recount *recount, uint64_t *bytes, bool *has_more,
+                                  struct error *error) {
+    enum { ROW_OVERHEAD_BYTES = 24 };
+    const uint64_t most_bytes = *bytes;
     struct buffer value = {0};
     struct row_place place;
     struct row row;
-    bool found;
-    enum error_code code;
-    while ((code = lsm_iterator_next(walk, &found, &place, &row, error)) == ERROR_NONE && found) {
-        value.size = 0;
-        code = lsm_iterator_value(walk, &value, error);
-        code = code == ERROR_NONE ? count_row(recount, place, &row, buffer_slice(&value), error)
-                                  : code;
-        if (code != ERROR_NONE) {
+    enum error_code code = ERROR_NONE;
+    for (*bytes = 0; code == ERROR_NONE && *bytes < most_bytes;) {
+        code = lsm_iterator_next(recount->rows, has_more, &place, &row, error);
+        if (!*has_more) {
             break;
         }
+        value.size = 0;
+        code = lsm_iterator_value(recount->rows, &value, error);
+        code = code == ERROR_NONE ? count_row(recount, place, &row, buffer_slice(&value), error)
+                                  : code;
+        *bytes += ROW_OVERHEAD_BYTES + place.key.size + value.size;
     }
     buffer_free(&value);
-    lsm_iterator_end(walk);
     return code;
 }
 
@@ -134,12 +139,9 @@ static enum error_code compare_projects(const struct recount *recount, struct er
 
 static enum error_code compare_expiry(const struct recount *recount, struct error *error) {
     struct machine *machine = recount->machine;
-    uint64_t token_expiry_ms = 0;
-    enum error_code code = tokens_recount(machine, &token_expiry_ms, error);
-    uint64_t next_ms = expiry_earlier(
-        recount->next_expiry_ms, expiry_earlier(once_next_expiry(&machine->once), token_expiry_ms));
+    uint64_t next_ms = expiry_earlier(recount->next_expiry_ms, once_next_expiry(&machine->once));
     lsm_rewind_sweep(machine->lsm);
-    code = code == ERROR_NONE ? expiry_settle(machine, error) : code;
+    enum error_code code = expiry_settle(machine, error);
     return code != ERROR_NONE || next_ms == 0 ||
                    expiry_is_due(machine->state.next_expiry_ms, next_ms)
                ? code
@@ -147,34 +149,79 @@ static enum error_code compare_expiry(const struct recount *recount, struct erro
                          machine->state.next_expiry_ms);
 }
 
-static enum error_code compare_results(const struct recount *recount, struct error *error) {
-    uint64_t large = 0;
-    enum error_code code = once_recount(recount->machine, &large, error);
-    return code != ERROR_NONE || large == recount->large_results
-               ? code
-               : differs(recount, error, "number of large stored ONCE results",
-                         recount->large_results, large);
+static enum error_code compare_totals(const struct recount *recount, struct error *error) {
+    enum error_code code = compare_projects(recount, error);
+    if (code == ERROR_NONE && recount->large_results != recount->expected_large_results) {
+        return differs(recount, error, "number of large stored ONCE results",
+                       recount->large_results, recount->expected_large_results);
+    }
+    return code == ERROR_NONE ? compare_expiry(recount, error) : code;
+}
+
+/* Checks the metadata tables. The caller must call release() even after an error. */
+static enum error_code start(struct recount *recount, struct machine *machine,
+                             struct error *error) {
+    *recount = (struct recount){
+        .machine = machine,
+        .projects = mem_zalloc(machine->projects.count, sizeof(struct sums)),
+    };
+    enum error_code code = once_recount(machine, &recount->expected_large_results, error);
+    recount->rows = lsm_iterator_begin(machine->lsm, (struct row_place){0});
+    return code == ERROR_NONE ? tokens_recount(machine, &recount->next_expiry_ms, error) : code;
+}
+
+static enum error_code advance(struct recount *recount, uint64_t *bytes, bool *has_more,
+                               struct error *error) {
+    *has_more = true;
+    enum error_code code = count_rows(recount, bytes, has_more, error);
+    return code == ERROR_NONE && !*has_more ? compare_totals(recount, error) : code;
+}
+
+static void release(struct recount *recount) {
+    lsm_iterator_end(recount->rows);
+    mem_free(recount->projects);
+}
+
+enum error_code recount_begin(struct recount **recount, struct machine *machine,
+                              struct error *error) {
+    *recount = mem_alloc(sizeof **recount);
+    enum error_code code = start(*recount, machine, error);
+    /* The WAL of a live shard would grow for as long as this connection reads its old state. */
+    database_disconnect(&machine->tables.database);
+    if (code != ERROR_NONE) {
+        recount_cancel(recount);
+    }
+    return code;
+}
+
+enum error_code recount_step(struct recount **recount, uint64_t *bytes, struct error *error) {
+    bool has_more;
+    enum error_code code = advance(*recount, bytes, &has_more, error);
+    if (code != ERROR_NONE || !has_more) {
+        recount_cancel(recount);
+    }
+    return code;
+}
+
+void recount_cancel(struct recount **recount) {
+    if (*recount != NULL) {
+        release(*recount);
+        machine_abandon((*recount)->machine);
+        mem_free(*recount);
+        *recount = NULL;
+    }
 }
 
 enum error_code machine_recount(struct machine *machine, struct error *error) {
+    struct recount recount;
+    uint64_t bytes = UINT64_MAX;
+    bool has_more;
     enum error_code code = machine_flush(machine, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    struct recount recount = {
-        .machine = machine,
-        .projects = mem_zalloc(machine->projects.count, sizeof(struct sums)),
-    };
-    code = count_rows(&recount, error);
-    if (code == ERROR_NONE) {
-        code = compare_projects(&recount, error);
-    }
-    if (code == ERROR_NONE) {
-        code = compare_results(&recount, error);
-    }
-    if (code == ERROR_NONE) {
-        code = compare_expiry(&recount, error);
-    }
-    mem_free(recount.projects);
+    code = start(&recount, machine, error);
+    code = code == ERROR_NONE ? advance(&recount, &bytes, &has_more, error) : code;
+    release(&recount);
     return code;
 }

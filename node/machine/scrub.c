@@ -5,43 +5,15 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/threshold.h"
 #include "node/machine/machine_internal.h"
+#include "os/files.h"
 #include "os/fs.h"
 
-enum { STEP_BYTES = 4 << 20, PIECE_BYTES = 128 << 10 };
+enum { STEP_BYTES = 4 << 20, PIECE_BYTES = 128 << 10, RECOUNT_STEP_BYTES = STEP_BYTES };
 
 bool machine_verifies_reads(struct machine *machine) {
     return !lsm_has_legacy_rows(machine->lsm);
-}
-
-/* A new connection is needed because the machine's own has most pages in its cache. */
-static enum error_code verify_metadata(const char *path, struct scrub_cursor *cursor,
-                                       struct error *error) {
-    if (access(path, F_OK) != 0) {
-        return database_read_error(path, errno, error);
-    }
-    struct database database = {.path = mem_strdup(path)};
-    bool has_checksum = false;
-    int64_t n = 0;
-    int rc =
-        sqlite3_open_v2(path, &database.handle,
-                        SQLITE_OPEN_READONLY | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, NULL);
-    enum error_code code = rc == SQLITE_OK ? database_check_header(&database, error)
-                                           : database_error(&database, rc, error);
-    code = code == ERROR_NONE
-               ? database_execute(&database, "PRAGMA cell_size_check = ON; BEGIN", error)
-               : code;
-    code =
-        code == ERROR_NONE ? database_query(&database, "SELECT level FROM form", &n, error) : code;
-    code =
-        code == ERROR_NONE ? database_has_table(&database, "checksum", &has_checksum, error) : code;
-    if (code == ERROR_NONE && (has_checksum || n >= CHECKSUM_LEVEL)) {
-        code = checksum_verify(&database, error);
-    }
-    code = code == ERROR_NONE ? database_check_pages(&database, error) : code;
-    cursor->step_bytes = database_file_bytes(&database);
-    database_close(&database);
-    return code;
 }
 
 /* Replaces the next range of the file in the page cache by what the disk holds. The verification
@@ -50,7 +22,7 @@ static enum error_code reload_range(const char *path, struct scrub_cursor *curso
                                     struct error *error) {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return database_read_error(path, errno, error);
+        return files_read_error(path, errno, error);
     }
     (void)posix_fadvise(fd, (off_t)cursor->offset, STEP_BYTES, POSIX_FADV_DONTNEED);
     uint8_t *piece = mem_alloc(PIECE_BYTES);
@@ -59,7 +31,7 @@ static enum error_code reload_range(const char *path, struct scrub_cursor *curso
         n = fs_read_at(fd, cursor->offset + cursor->step_bytes, piece, PIECE_BYTES);
         cursor->step_bytes += n > 0 ? (uint64_t)n : 0;
     }
-    enum error_code code = n >= 0 ? ERROR_NONE : database_read_error(path, errno, error);
+    enum error_code code = n >= 0 ? ERROR_NONE : files_read_error(path, errno, error);
     cursor->offset += cursor->step_bytes;
     mem_free(piece);
     (void)close(fd);
@@ -81,7 +53,7 @@ static enum error_code scrub_next_file(const char *database, const struct bundle
         }
     }
     if (next == NULL) {
-        cursor->is_done = true;
+        cursor->phase = SCRUB_PIN;
         return ERROR_NONE;
     }
     cursor->offset = id_of(next) == cursor->file ? cursor->offset : 0;
@@ -97,25 +69,51 @@ static enum error_code scrub_next_file(const char *database, const struct bundle
     return code;
 }
 
-enum error_code machine_scrub(struct machine *machine, struct scrub_cursor *cursor,
-                              struct error *error) {
-    const char *path = machine->tables.database.path;
+static enum error_code scrub_files(struct machine *machine, struct scrub_cursor *cursor,
+                                   struct error *error) {
     struct lsm_snapshot *files = lsm_snapshot_take(machine->lsm);
     struct bundle_parts parts = {0};
-    enum error_code code;
     lsm_snapshot_list(files, &parts);
-    cursor->step_bytes = 0;
-    if (cursor->has_begun) {
-        code = scrub_next_file(path, &parts, cursor, error);
-    } else {
-        for (unsigned i = 0; i < parts.n; i++) {
-            uint64_t id = id_of(&parts.items[i]);
-            cursor->last_file = id > cursor->last_file ? id : cursor->last_file;
-        }
-        code = verify_metadata(path, cursor, error);
-        cursor->has_begun = code == ERROR_NONE;
+    for (unsigned i = 0; i < parts.n && cursor->phase == SCRUB_START; i++) {
+        uint64_t id = id_of(&parts.items[i]);
+        cursor->last_file = id > cursor->last_file ? id : cursor->last_file;
     }
+    cursor->phase = SCRUB_FILES;
+    enum error_code code = scrub_next_file(machine->tables.database.path, &parts, cursor, error);
     bundle_parts_free(&parts);
     lsm_snapshot_release(files);
+    return code;
+}
+
+static enum error_code begin_recount(struct machine *machine, struct scrub_cursor *cursor,
+                                     struct machine_export *export, struct error *error) {
+    struct machine *flushed;
+    recount_cancel(&machine->scrub_recount);
+    enum error_code code = machine_export_open(export, &flushed, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    cursor->step_bytes = database_file_bytes(&flushed->tables.database);
+    return recount_begin(&machine->scrub_recount, flushed, error);
+}
+
+enum error_code machine_scrub(struct machine *machine, struct scrub_cursor *cursor,
+                              struct machine_export *export, struct error *error) {
+    cursor->step_bytes = 0;
+    if (cursor->phase < SCRUB_PIN) {
+        return scrub_files(machine, cursor, error);
+    }
+    enum error_code code =
+        cursor->phase == SCRUB_PIN ? begin_recount(machine, cursor, export, error) : ERROR_NONE;
+    /* The machine was replaced, or another cursor has finished the recount and taken its result. */
+    if (machine->scrub_recount == NULL) {
+        cursor->phase = SCRUB_PIN;
+        return code;
+    }
+    uint64_t bytes = cursor->is_urgent ? UINT64_MAX : THRESHOLD(RECOUNT_STEP_BYTES);
+    code = recount_step(&machine->scrub_recount, &bytes, error);
+    cursor->step_bytes += bytes;
+    cursor->phase =
+        code == ERROR_NONE && machine->scrub_recount == NULL ? SCRUB_DONE : SCRUB_RECOUNT;
     return code;
 }

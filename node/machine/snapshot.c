@@ -1,6 +1,8 @@
 /* Snapshots: a shard as its files, or as one of the old form; and either in place of a shard. */
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
@@ -15,7 +17,7 @@ struct machine_export {
     struct machine_state state;
     struct database tables; /* reads the small tables as they were */
     struct lsm_snapshot *rows;
-    unsigned level_max;
+    struct machine_options options; /* for machines that read the export; without a path */
 };
 
 enum error_code machine_export_begin(struct machine *machine, struct machine_export **out,
@@ -29,14 +31,19 @@ enum error_code machine_export_begin(struct machine *machine, struct machine_exp
                                               .term = flushed->applied_term,
                                               .config_index = flushed->config_index};
     export->state = *flushed;
-    export->level_max = machine->level_max;
+    export->options = (struct machine_options){
+        .shard = machine->shard, .level_max = machine->level_max, .files = machine->files};
     export->rows = lsm_snapshot_take(machine->lsm);
     tables->path = mem_strdup(machine->tables.database.path);
     int rc =
         sqlite3_open_v2(tables->path, &tables->handle,
                         SQLITE_OPEN_READONLY | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, NULL);
-    enum error_code code = rc == SQLITE_OK ? database_execute(tables, "BEGIN", error)
-                                           : database_error(tables, rc, error);
+    enum error_code code =
+        rc == SQLITE_OK ? database_execute(tables, "PRAGMA cell_size_check = ON; BEGIN", error)
+                        : database_error(tables, rc, error);
+    if (code == ERROR_IO && access(tables->path, F_OK) != 0) {
+        code = files_read_error(tables->path, errno, error);
+    }
     /* The first read says as of when it reads on. */
     code =
         code == ERROR_NONE ? database_query(tables, "SELECT count(*) FROM meta", &n, error) : code;
@@ -68,22 +75,14 @@ static enum error_code fill(struct machine_export *export, const struct database
     return code == ERROR_NONE ? lsm_snapshot_export(export->rows, to->handle, error) : code;
 }
 
-/* Rows that come from SSTables and blob files are verified as they are read. Rows that come from a
- * legacy file are not, so the source and the finished export need a check of their own. */
-static enum error_code verify_legacy_rows(struct machine_export *export, const char *path,
-                                          struct error *error) {
-    struct machine *copy = machine_new(&(struct machine_options){.level_max = export->level_max});
-    copy->only_reads = true;
-    enum error_code code = lsm_snapshot_verify(export->rows, error);
-    code = code == ERROR_NONE ? tables_open_to_read(&copy->tables, path, copy->level_max, error)
-                              : code;
-    code = code == ERROR_NONE ? old_form_load(copy, path, error) : code;
-    code = code == ERROR_NONE ? machine_recount(copy, error) : code;
-    machine_abandon(copy);
-    if (code != ERROR_NONE) {
-        (void)files_remove(path, "", NULL);
-    }
-    return code;
+/* Runs the receiver's check on the finished snapshot, so that a corrupt replica quarantines itself
+ * instead of offering its state to others. */
+static enum error_code verify_output(const struct machine_export *export, const char *path,
+                                     struct error *error) {
+    struct machine_options options = export->options;
+    struct machine_state state;
+    options.path = path;
+    return machine_verify(&options, true, &state, error);
 }
 
 enum error_code machine_export_write(struct machine_export *export, const char *path,
@@ -103,9 +102,15 @@ enum error_code machine_export_write(struct machine_export *export, const char *
         return code;
     }
     code = immutable_db_finish(&to, &size, error);
-    return code == ERROR_NONE && lsm_snapshot_has_legacy_file(export->rows)
-               ? verify_legacy_rows(export, path, error)
-               : code;
+    /* Only the checksum of the whole file covers the versions of the rows in a legacy file. */
+    if (code == ERROR_NONE && lsm_snapshot_has_legacy_file(export->rows)) {
+        code = lsm_snapshot_verify(export->rows, error);
+    }
+    code = code == ERROR_NONE ? verify_output(export, path, error) : code;
+    if (code != ERROR_NONE) {
+        (void)files_remove(path, "", NULL);
+    }
+    return code;
 }
 
 enum error_code machine_export_link(struct machine_export *export, const char *path,
@@ -119,11 +124,7 @@ enum error_code machine_export_link(struct machine_export *export, const char *p
     }
     enum error_code code = tables_copy_whole(&export->tables, path, error);
     database_close(&export->tables);
-    /* Damage would go with the bytes to all who get them. */
-    struct tables copy = {0};
-    code = code == ERROR_NONE ? tables_open_to_read(&copy, path, export->level_max, error) : code;
-    tables_close(&copy);
-    code = code == ERROR_NONE ? lsm_snapshot_verify(export->rows, error) : code;
+    code = code == ERROR_NONE ? verify_output(export, path, error) : code;
     if (code != ERROR_NONE) {
         (void)files_remove(path, "", NULL);
         (void)files_remove_all(path, "-", NULL);
@@ -134,7 +135,9 @@ enum error_code machine_export_link(struct machine_export *export, const char *p
 
 void machine_export_end(struct machine_export *export) {
     if (export != NULL) {
-        lsm_snapshot_release(export->rows);
+        if (export->rows != NULL) {
+            lsm_snapshot_release(export->rows);
+        }
         database_close(&export->tables);
         mem_free(export);
     }
@@ -164,21 +167,50 @@ enum error_code machine_close_to_file(struct machine *machine, struct error *err
 
 /* ---- checking ---- */
 
+static enum error_code load_rows(struct machine *machine, const struct machine_options *options,
+                                 struct error *error) {
+    const struct lsm_options rows = {.path = machine->tables.database.path,
+                                     .shard = machine->tables.database.handle,
+                                     .filter_bytes = options->filter_bytes,
+                                     .defers_filters = options->defers_filters,
+                                     .files = options->files,
+                                     .only_reads = true};
+    enum error_code code = lsm_open(&machine->lsm, &rows, error);
+    return code == ERROR_NONE ? machine_load(machine, error) : code;
+}
+
 static enum error_code load_to_read(struct machine *machine, const struct machine_options *options,
                                     struct error *error) {
     enum error_code code =
         tables_open_to_read(&machine->tables, options->path, machine->level_max, error);
-    code = code == ERROR_NONE ? machine_check_identity(machine, options, error) : code;
-    if (code != ERROR_NONE || machine->tables.is_old_form) {
-        return code == ERROR_NONE ? old_form_load(machine, options->path, error) : code;
+    if (code == ERROR_NONE && options->cluster != NULL) {
+        code = machine_check_identity(machine, options, error);
     }
-    const struct lsm_options rows = {.path = options->path,
-                                     .shard = machine->tables.database.handle,
-                                     .filter_bytes = options->filter_bytes,
-                                     .files = options->files,
-                                     .only_reads = true};
-    code = lsm_open(&machine->lsm, &rows, error);
-    return code == ERROR_NONE ? machine_load(machine, error) : code;
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    return machine->tables.is_old_form ? old_form_load(machine, options->path, error)
+                                       : load_rows(machine, options, error);
+}
+
+enum error_code machine_export_open(struct machine_export *export, struct machine **machine,
+                                    struct error *error) {
+    struct machine_options options = export->options;
+    options.defers_filters = true; /* Opening then reads only the headers of the SSTables. */
+    struct machine *opened = machine_new(&options);
+    opened->only_reads = true;
+    opened->pinned = export->rows;
+    opened->tables.database = export->tables;
+    export->rows = NULL;
+    export->tables = (struct database){0};
+    enum error_code code = tables_verify(&opened->tables, opened->level_max, error);
+    code = code == ERROR_NONE ? load_rows(opened, &options, error) : code;
+    if (code != ERROR_NONE) {
+        machine_abandon(opened);
+        opened = NULL;
+    }
+    *machine = opened;
+    return code;
 }
 
 enum error_code machine_open_to_read(struct machine **machine,
@@ -217,9 +249,8 @@ enum error_code machine_verify(const struct machine_options *options, bool recou
     if (code != ERROR_NONE) {
         return code;
     }
-    /* Only a recount compares the rows of a legacy file with their hashes. */
-    code = recount || machine->tables.is_old_form ? machine_check(machine, error)
-                                                  : machine_check_files(machine, error);
+    (void)recount;
+    code = machine_check(machine, error);
     *state = machine_state(machine);
     machine_abandon(machine);
     return code;

@@ -121,10 +121,12 @@ static enum error_code check_format(struct tables *tables, unsigned level_max,
 
 /* The checksum comes first, so that a corrupt format number or level is not mistaken for that of
  * another release. */
-static enum error_code verify(struct tables *tables, unsigned level_max, struct error *error) {
+enum error_code tables_verify(struct tables *tables, unsigned level_max, struct error *error) {
     const struct database *database = &tables->database;
     bool has_checksum = false;
-    enum error_code code = database_has_table(database, "checksum", &has_checksum, error);
+    enum error_code code = database_check_header(database, error);
+    code =
+        code == ERROR_NONE ? database_has_table(database, "checksum", &has_checksum, error) : code;
     code = code == ERROR_NONE && has_checksum ? checksum_verify(database, error) : code;
     code = code == ERROR_NONE ? check_format(tables, level_max, error) : code;
     if (code == ERROR_NONE && !has_checksum && tables->level >= CHECKSUM_LEVEL) {
@@ -181,7 +183,7 @@ enum error_code tables_open(struct tables *tables, const struct tables_options *
         code = create(tables, options, error);
     }
     if (code == ERROR_NONE) {
-        code = verify(tables, options->level_max, error);
+        code = tables_verify(tables, options->level_max, error);
     }
     if (code == ERROR_NONE && !options->is_in_memory) {
         code = database_execute(&tables->database,
@@ -200,8 +202,7 @@ enum error_code tables_open_to_read(struct tables *tables, const char *path, uns
     if (code != ERROR_NONE) {
         return code;
     }
-    code = database_check_header(&tables->database, error);
-    code = code == ERROR_NONE ? verify(tables, level_max, error) : code;
+    code = tables_verify(tables, level_max, error);
     if (code != ERROR_NONE) {
         tables_close(tables);
     }

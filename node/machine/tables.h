@@ -101,6 +101,8 @@ enum error_code tables_open_to_read(struct tables *tables, const char *path, uns
 enum error_code tables_empty_wal(const struct tables *tables, struct error *error);
 /* Harmless on a zeroed struct. */
 void tables_close(struct tables *tables);
+/* Verifies the checksum, the format and the pages of tables->database, as opening does. */
+enum error_code tables_verify(struct tables *tables, unsigned level_max, struct error *error);
 
 /* Says what the parameters of the next statement are, in their order. Bytes must live until it is
  * noted. */

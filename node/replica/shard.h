@@ -153,6 +153,8 @@ struct shard {
     bool is_last_resort; /* The replica is corrupt but serves, because no healthy one can lead. */
     enum shard_repair repair; /* Set by the owner while the replica is quarantined. */
     bool is_paused; /* Set by the owner to keep the replica from serving as a last resort. */
+    uint64_t
+        corrupt_source; /* the node whose snapshot has failed verification; the owner clears it */
 
     /* Shared by the parts of the replica. */
     bool is_short_of_room;

@@ -127,6 +127,9 @@ static void verify_done(struct job *job) {
     bool wanted = good && (is_in_place || shard_enqueued(shard) < shard->install->info.index) &&
                   shard_snapshot_pins(shard) == 0;
     struct error error = job->error;
+    if (job->code == ERROR_CORRUPT && shard_is_quarantined(shard)) {
+        shard->corrupt_source = shard->install->from;
+    }
     if (job->code == ERROR_NONE) {
         (void)error_set(&error, ERROR_MISMATCH,
                         "the snapshot ends at a different log entry than its sender announced");

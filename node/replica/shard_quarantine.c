@@ -125,10 +125,30 @@ void shard_discard_files(struct shard *shard) {
 
 static void on_scrubbed(struct job *job) {
     struct shard_scrub *scrub = job->data;
-    scrub->shard->is_scrubbing = false;
-    (void)shard_found_corruption(scrub->shard, job);
-    shard_go_on(scrub->shard);
+    struct shard *shard = scrub->shard;
+    shard->is_scrubbing = false;
+    (void)shard_found_corruption(shard, job);
     scrub->done(scrub, job);
+    job_free(job);
+    shard_go_on(shard);
+}
+
+static void submit_scrub(struct shard_scrub *scrub, struct machine_export *export) {
+    const struct shard *shard = scrub->shard;
+    struct job *job = job_new(JOB_SCRUB, shard->options.number, on_scrubbed, scrub);
+    scrub->cursor.is_urgent = scrub->cursor.is_urgent || shard->is_short_of_room;
+    job->scrub = &scrub->cursor;
+    job->export = export;
+    workers_submit(shard->options.workers, job);
+}
+
+static void on_pinned_for_scrub(struct job *job) {
+    if (job->code != ERROR_NONE) {
+        on_scrubbed(job);
+        return;
+    }
+    submit_scrub(job->data, job->export);
+    job->export = NULL;
     job_free(job);
 }
 
@@ -137,9 +157,12 @@ bool shard_scrub(struct shard_scrub *scrub) {
     if (shard->stopped || shard->is_replacing || shard->state.applied_index == 0) {
         return false;
     }
-    struct job *job = job_new(JOB_SCRUB, shard->options.number, on_scrubbed, scrub);
-    job->scrub = &scrub->cursor;
     shard->is_scrubbing = true;
-    workers_submit(shard->options.workers, job);
+    if (scrub->cursor.phase == SCRUB_PIN) {
+        workers_submit(shard->options.workers,
+                       job_new(JOB_PIN, shard->options.number, on_pinned_for_scrub, scrub));
+    } else {
+        submit_scrub(scrub, NULL);
+    }
     return true;
 }

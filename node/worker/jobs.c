@@ -374,7 +374,7 @@ static void run_beside(struct job *job, struct machine *machine,
         job->spares = machine_open_spares(machine);
         break;
     case JOB_SCRUB:
-        job->code = machine_scrub(machine, job->scrub, &job->error);
+        job->code = machine_scrub(machine, job->scrub, job->export, &job->error);
         break;
     case JOB_EXPORT:
         run_export(job, options);

@@ -28,7 +28,7 @@ void rot_on_scrub(const struct node *node, unsigned shard) {
 }
 
 void rot_on_job(const struct node *node, const struct job *job) {
-    if (node == victim && job->kind == JOB_SCRUB && job->scrub->is_done) {
+    if (node == victim && job->kind == JOB_SCRUB && job->scrub->phase == SCRUB_DONE) {
         verified |= begun & (uint64_t)1 << job->shard;
     }
     if (job->code == ERROR_CORRUPT) {

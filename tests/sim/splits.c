@@ -222,7 +222,7 @@ void __wrap_job_run(struct job *job, struct machine **machine,
     if (node != NULL && (job->kind == JOB_MAKE_CHILD || job->kind == JOB_BIRTH)) {
         nemesis_on_split(node);
     }
-    bool begins_scrub = job->kind == JOB_SCRUB && !job->scrub->has_begun;
+    bool begins_scrub = job->kind == JOB_SCRUB && job->scrub->phase == SCRUB_START;
     if (begins_scrub) {
         rot_on_scrub(node, job->shard);
     }

@@ -41,6 +41,7 @@ static const struct {
     {"STEP_ROWS_MIN", 4},
     {"STEP_ROWS_MAX", 16},
     {"WATERMARK_WORK", 4},
+    {"RECOUNT_STEP_BYTES", 16384},
     {"STEP_BYTES", 512},
     {"MACHINE_READ_BYTES", 64},
     {"READ_BYTES_MAX", 64},

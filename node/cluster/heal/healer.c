@@ -16,6 +16,8 @@ enum {
     CATCH_UP_MS = 600000, /* A replica that gets no snapshot applies its log this often. */
     CATCH_UP_TIGHT_MS = 60000,
     NO_SPACE_MS = 10000, /* The source reads all of its files for each offer. */
+    REJECT_MS = 2000,    /* how long sources of corrupt snapshots are first left out */
+    REJECT_DOUBLINGS = 11,
     PRUNE_MS = 60000,
     PRUNE_TIGHT_MS = 1000
 };
@@ -30,6 +32,11 @@ struct rebuild {
     uint64_t pause_until_ms;
     uint64_t next_pause_ms;
     unsigned pauses;
+    /* See update_rejected_sources(). */
+    uint32_t rejected[LIMIT_NODES];
+    unsigned n_rejected;
+    unsigned rejections;
+    uint64_t rejected_until_ms;
 };
 
 /* The replicas of a shard on the connected peers. */
@@ -91,6 +98,15 @@ static bool may_become_current(const struct healer *healer, unsigned shard, uint
            node == locator_leader(healer->locator, shard);
 }
 
+static bool is_rejected(const struct rebuild *rebuild, uint64_t node) {
+    for (unsigned i = 0; i < rebuild->n_rejected; i++) {
+        if (rebuild->rejected[i] == node) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static struct copies find_copies(const struct healer *healer, unsigned shard) {
     const struct config *config = healer->local->config;
     uint64_t index = shard_rebuild_index(shards_get(healer->shards, shard));
@@ -98,7 +114,8 @@ static struct copies find_copies(const struct healer *healer, unsigned shard) {
     for (unsigned i = 0; i < config->n_nodes; i++) {
         uint64_t id = config->nodes[i].id;
         const struct node_info *report = registry_report(healer->registry, id);
-        if (report == NULL || node_info_shard(report, shard)->corrupt != 0) {
+        if (report == NULL || node_info_shard(report, shard)->corrupt != 0 ||
+            is_rejected(&healer->rebuilds[shard], id)) {
             continue;
         }
         if (can_provide(healer, id) && may_become_current(healer, shard, id)) {
@@ -236,6 +253,28 @@ static void send_request(const struct healer *healer, unsigned shard, uint64_t s
     healer_request_snapshot(healer->registry, shard, source, least);
 }
 
+/* A peer of an earlier release may not know that its copy is corrupt, and would send it forever. It
+ * is asked again at growing intervals, because the fault may also be in this node's disk. */
+static void update_rejected_sources(struct healer *healer, unsigned shard, uint64_t now_ms) {
+    struct rebuild *rebuild = &healer->rebuilds[shard];
+    struct shard *replica = shards_get(healer->shards, shard);
+    uint64_t source = replica->corrupt_source;
+    replica->corrupt_source = 0;
+    if (source == 0 || is_rejected(rebuild, source) || rebuild->n_rejected == LIMIT_NODES) {
+        rebuild->n_rejected = now_ms < rebuild->rejected_until_ms ? rebuild->n_rejected : 0;
+        return;
+    }
+    uint64_t delay_ms = (uint64_t)REJECT_MS << rebuild->rejections;
+    rebuild->rejections += rebuild->rejections < REJECT_DOUBLINGS;
+    rebuild->rejected[rebuild->n_rejected++] = (uint32_t)source;
+    rebuild->rejected_until_ms = now_ms + delay_ms;
+    if (find_copies(healer, shard).n_sources == 0) {
+        say_error("no peer has an intact copy; pausing the rebuild",
+                  "shard=%u retry_ms=%llu detail=%s", shard, (unsigned long long)delay_ms,
+                  "keep all data directories, and see docs/corruption.md");
+    }
+}
+
 static void pursue_rebuild(struct healer *healer, unsigned shard, uint64_t now_ms) {
     struct rebuild *rebuild = &healer->rebuilds[shard];
     struct shard *replica = shards_get(healer->shards, shard);
@@ -251,6 +290,7 @@ static void pursue_rebuild(struct healer *healer, unsigned shard, uint64_t now_m
         rebuild->waiting_since_ms = now_ms;
         shard_catch_up(replica);
     }
+    update_rejected_sources(healer, shard, now_ms);
     const struct copies copies = find_copies(healer, shard);
     replica->repair = copies.repair;
     if (copies.repair == REPAIR_NEEDS_UPGRADE) {

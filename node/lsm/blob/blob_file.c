@@ -140,9 +140,12 @@ enum error_code blob_file_next(struct blob_file *file, uint64_t *number, struct 
     if (code != ERROR_NONE) {
         return code;
     }
-    (void)sqlite3_bind_int64(file->next, 1, (int64_t)*number);
+    const int64_t from = (int64_t)*number;
+    (void)sqlite3_bind_int64(file->next, 1, from);
     int rc = sqlite3_step(file->next);
     *number = rc == SQLITE_ROW ? (uint64_t)sqlite3_column_int64(file->next, 0) : 0;
+    /* In a corrupt tree, a search can end before its key, and a scan would then never end. */
+    rc = rc == SQLITE_ROW && (int64_t)*number < from ? SQLITE_CORRUPT : rc;
     code =
         rc == SQLITE_ROW || rc == SQLITE_DONE ? ERROR_NONE : database_error(&file->file, rc, error);
     (void)sqlite3_reset(file->next);
@@ -150,20 +153,36 @@ enum error_code blob_file_next(struct blob_file *file, uint64_t *number, struct 
     return code;
 }
 
-enum error_code blob_file_check(const char *path, uint64_t salt, struct error *error) {
+enum error_code blob_file_lacks_values(const struct blob_file *file, struct error *error) {
+    return error_set(error, ERROR_CORRUPT,
+                     "%s is corrupt: some of its values are missing; see docs/corruption.md",
+                     file->file.path);
+}
+
+enum error_code blob_file_check(const char *path, uint64_t salt, uint64_t value_bytes,
+                                uint64_t *n_values, struct error *error) {
     struct blob_file file;
     struct buffer value = {0};
     uint64_t number = 1;
+    uint64_t found_bytes = 0;
+    int64_t n_rows = 0;
+    /* Most pages of a legacy file hold obsolete rows, and the manifest records the size of that
+     * whole file instead of the size of its values. */
+    const bool is_legacy = salt == 0;
     enum error_code code = blob_file_open(&file, path, salt, error);
-    if (code == ERROR_NONE && salt != 0) { /* Most pages of a legacy file are obsolete rows. */
-        code = database_check_pages(&file.file, error);
+    if (code == ERROR_NONE) {
+        code = is_legacy ? database_query(&file.file, "SELECT count(*) FROM large", &n_rows, error)
+                         : database_check_pages(&file.file, error);
     }
     code = code == ERROR_NONE ? blob_file_next(&file, &number, error) : code;
-    while (code == ERROR_NONE && number != 0) {
+    for (*n_values = 0; code == ERROR_NONE && number != 0; ++*n_values) {
         value.size = 0;
         code = blob_file_read(&file, number++, &value, error);
         code = code == ERROR_NONE ? blob_file_next(&file, &number, error) : code;
+        found_bytes += value.size;
     }
+    bool is_complete = is_legacy ? *n_values == (uint64_t)n_rows : found_bytes == value_bytes;
+    code = code == ERROR_NONE && !is_complete ? blob_file_lacks_values(&file, error) : code;
     buffer_free(&value);
     blob_file_close(&file);
     return code;

@@ -59,5 +59,9 @@ enum error_code blob_file_read(struct blob_file *file, uint64_t number, struct b
                                struct error *error);
 /* The first number that the file has at or behind *number; 0: none. */
 enum error_code blob_file_next(struct blob_file *file, uint64_t *number, struct error *error);
-/* Reads all of a file that need not be open. ERROR_CORRUPT names what is damaged. */
-enum error_code blob_file_check(const char *path, uint64_t salt, struct error *error);
+/* Verifies every value of a file, which need not be open, and that none is missing. `salt` and
+ * `value_bytes` come from the manifest. *n_values receives the number of values. */
+enum error_code blob_file_check(const char *path, uint64_t salt, uint64_t value_bytes,
+                                uint64_t *n_values, struct error *error);
+/* Returns ERROR_CORRUPT. */
+enum error_code blob_file_lacks_values(const struct blob_file *file, struct error *error);

@@ -44,6 +44,20 @@ struct blob_copy *blob_copy_begin(struct lsm *lsm, const struct lsm_version *ver
     return copy;
 }
 
+/* A corrupt row ID or page header can hide values from the scan, or make a live value look like a
+ * dead one. Neither has happened if the scan has seen every number of the file's range. A file that
+ * was collected before has gaps in its range, so it must be verified against the manifest. */
+static enum error_code account_for_values(const struct blob_file *file,
+                                          const struct blob_file_meta *meta, uint64_t n_seen,
+                                          struct error *error) {
+    uint64_t n_values = meta->last - meta->first + 1;
+    enum error_code code =
+        n_seen == n_values
+            ? ERROR_NONE
+            : blob_file_check(file->file.path, meta->salt, meta->value_bytes, &n_values, error);
+    return code == ERROR_NONE && n_seen != n_values ? blob_file_lacks_values(file, error) : code;
+}
+
 static enum error_code copy_file(struct blob_copy *copy, const struct lsm_file *source,
                                  uint64_t most_bytes, struct error *error) {
     struct blob_file file;
@@ -58,11 +72,12 @@ static enum error_code copy_file(struct blob_copy *copy, const struct lsm_file *
             copy->next = source->values.last + 1;
             break;
         }
-        if (number < copy->next || number > source->values.last) {
+        if (number < source->values.first || number > source->values.last) {
             code = immutable_db_damaged(&file.file, "value", number, error);
             break;
         }
         copy->next = number + 1;
+        copy->n_seen++;
         value.size = 0;
         if (!is_dead(copy, number)) {
             code = blob_file_read(&file, number, &value, error);
@@ -71,6 +86,10 @@ static enum error_code copy_file(struct blob_copy *copy, const struct lsm_file *
                                       : code;
             copy->copied_bytes += value.size;
         }
+    }
+    if (code == ERROR_NONE && copy->next > source->values.last) {
+        code = account_for_values(&file, &source->values, copy->n_seen, error);
+        copy->n_seen = 0;
     }
     buffer_free(&value);
     blob_file_close(&file);
@@ -106,6 +125,20 @@ static enum error_code finish(struct blob_copy *copy, const struct lsm_version *
     return ERROR_NONE;
 }
 
+/* The values of a legacy file have no checksums, so the copy of a corrupt one gets a valid
+ * checksum. The source is therefore verified after its last value was read, and before it is
+ * replaced. */
+static enum error_code verify_legacy_source(struct blob_copy *copy, uint64_t most_bytes,
+                                            bool *is_done, struct error *error) {
+    const struct lsm_options *options = &copy->writer.lsm->options;
+    const struct legacy_step step = {
+        .kind = FILE_BLOB, .restarts = !copy->is_verifying, .bytes = most_bytes};
+    copy->is_verifying = true;
+    return options->verify_legacy != NULL
+               ? options->verify_legacy(options->data, step, is_done, error)
+               : ERROR_NONE;
+}
+
 enum error_code blob_copy_step(struct blob_copy *copy, const struct lsm_version *version,
                                uint64_t most_bytes, struct version_edit *result, bool *is_done,
                                struct error *error) {
@@ -118,18 +151,15 @@ enum error_code blob_copy_step(struct blob_copy *copy, const struct lsm_version 
     }
     *is_done = code == ERROR_NONE && copy->next > copy->range.last;
     if (*is_done && version_blob_file(version, copy->range.first)->number == LEGACY_FILE) {
-        char *path = lsm_file_path(copy->writer.lsm, FILE_BLOB, LEGACY_FILE);
-        code = legacy_check_step(&copy->legacy, path, most_bytes, is_done, error);
-        mem_free(path);
+        code = verify_legacy_source(copy, most_bytes, is_done, error);
     }
-    return *is_done ? finish(copy, version, result, error) : code;
+    return code == ERROR_NONE && *is_done ? finish(copy, version, result, error) : code;
 }
 
 void blob_copy_free(struct blob_copy *copy) {
     if (copy != NULL) {
         blob_writer_abandon(&copy->writer);
         lsm_discard_edit(copy->writer.lsm, &copy->output);
-        legacy_check_close(&copy->legacy);
         buffer_free(&copy->dead);
         mem_free(copy);
     }

@@ -7,7 +7,6 @@
  * All functions run on the compaction thread, while no result waits for the manifest. */
 #pragma once
 
-#include "node/lsm/legacy/legacy_check.h"
 #include "node/lsm/output/blob_writer.h"
 
 struct blob_copy {
@@ -16,8 +15,9 @@ struct blob_copy {
     struct version_edit output;
     struct buffer dead; /* struct dead_value, sorted, as of the beginning of the copy */
     uint64_t next;      /* the number of the next value to consider */
+    uint64_t n_seen;    /* live and dead values found so far in the current source file */
     uint64_t copied_bytes;
-    struct legacy_check legacy;
+    bool is_verifying; /* see verify_legacy_source() */
 };
 
 /* Begins to copy version->values[from] to version->values[to], inclusive. */

@@ -324,6 +324,26 @@ static enum error_code merge(struct compaction_step *step, struct error *error) 
     return code == ERROR_NONE ? run_writer_end(&step->writer, &step->edit, error) : code;
 }
 
+/* The rows of a legacy file have no block checksums, so the step that drops the file verifies that
+ * it has not changed since it was adopted. */
+static enum error_code verify_dropped_legacy_file(const struct compaction_step *step,
+                                                  struct error *error) {
+    const struct lsm_version *version = step->version;
+    for (unsigned i = 0; i < version->n_parts && step->writer.is_oldest; i++) {
+        const struct lsm_file *file = version->parts[i].file;
+        if (file->number == LEGACY_FILE &&
+            (step->edit.is_whole || slice_compare(buffer_slice(&file->sstable.meta.last),
+                                                  buffer_slice(&step->edit.until)) < 0)) {
+            uint64_t checksum = file->sstable.meta.salt;
+            char *path = lsm_file_path(step->lsm, FILE_SSTABLE, LEGACY_FILE);
+            enum error_code code = legacy_table_check(path, &checksum, error);
+            mem_free(path);
+            return code;
+        }
+    }
+    return ERROR_NONE;
+}
+
 /* Takes the step's files into account, or removes them after an error. */
 static void end_step(struct compaction_step *step, bool is_done) {
     struct lsm *lsm = step->lsm;
@@ -376,6 +396,7 @@ static enum error_code compact_runs(struct lsm *lsm, struct compaction_plan *pla
     buffer_append_slice(&step.edit.since, buffer_slice(&plan->since));
     pthread_mutex_unlock(&lsm->lock);
     enum error_code code = merge(&step, error);
+    code = code == ERROR_NONE ? verify_dropped_legacy_file(&step, error) : code;
     end_step(&step, code == ERROR_NONE);
     return code;
 }
@@ -394,7 +415,16 @@ static uint64_t room_to_keep(struct lsm *lsm) {
 }
 
 static enum error_code merge_rows(struct lsm *lsm, bool is_idle, bool *did, struct error *error) {
+    const struct lsm_options *options = &lsm->options;
     pthread_mutex_lock(&lsm->lock);
+    /* The checksum of a legacy file cannot reveal corruption from before its adoption. */
+    if (options->verify_legacy != NULL && !lsm->are_legacy_rows_verified &&
+        version_has_legacy_rows(lsm->current)) {
+        const struct legacy_step step = {.kind = FILE_SSTABLE, .bytes = options->file_bytes};
+        pthread_mutex_unlock(&lsm->lock);
+        *did = true;
+        return options->verify_legacy(options->data, step, &lsm->are_legacy_rows_verified, error);
+    }
     struct compaction_plan *plan = choose(lsm, is_idle);
     *did = plan != NULL;
     if (plan != NULL) {

@@ -16,6 +16,9 @@
 
 enum file_kind { FILE_SSTABLE, FILE_BLOB };
 
+/* The file number of a legacy database, which acts as both an SSTable and a blob file. */
+enum { LEGACY_FILE = 0 };
+
 /* A file that never changes. Two with the same salt are the same one. */
 struct bundle_part {
     enum file_kind kind;

@@ -19,7 +19,9 @@ enum error_code database_error(const struct database *database, int rc, struct e
     if (primary == SQLITE_FULL) {
         return error_set(error, ERROR_NOSPACE, "%s: no space left on disk", database->path);
     }
-    if (primary == SQLITE_CORRUPT || primary == SQLITE_NOTADB) {
+    /* Only corrupt rows can make one of our statements violate a constraint or a column type. */
+    if (primary == SQLITE_CORRUPT || primary == SQLITE_NOTADB || primary == SQLITE_CONSTRAINT ||
+        primary == SQLITE_MISMATCH) {
         return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
                          database->path, sqlite3_errstr(rc));
     }
@@ -41,18 +43,16 @@ enum error_code database_error(const struct database *database, int rc, struct e
     if (primary == SQLITE_NOMEM) {
         return error_set(error, ERROR_NOMEM, "%s: out of memory", database->path);
     }
+    /* SQLite reports a read that fails with EIO as a corrupt file system. */
+    if (rc == SQLITE_IOERR_CORRUPTFS || rc == SQLITE_IOERR_READ) {
+        bool has_errno = rc == SQLITE_IOERR_READ && system_errno != 0;
+        return files_read_error(database->path, has_errno ? system_errno : EIO, error);
+    }
     bool is_system = primary == SQLITE_IOERR || primary == SQLITE_CANTOPEN;
     if (is_system && system_errno != 0) {
         return error_set_errno(error, system_errno, "%s: %s", database->path, sqlite3_errstr(rc));
     }
     return error_set(error, ERROR_IO, "%s: %s", database->path, sqlite3_errstr(rc));
-}
-
-enum error_code database_read_error(const char *path, int number, struct error *error) {
-    /* File systems report their own checksum failures as EIO, EBADMSG or EUCLEAN. */
-    bool is_lost = number == ENOENT || number == EIO || number == EBADMSG || number == EUCLEAN;
-    return is_lost ? error_set(error, ERROR_CORRUPT, "cannot read %s: %s", path, strerror(number))
-                   : error_set_errno(error, number, "cannot read %s", path);
 }
 
 /* Path as a URI that tells SQLite to take the file as it is; mem_free() it. */
@@ -88,6 +88,9 @@ enum error_code database_connect_as_it_is(struct database *database, const char 
         rc = sqlite3_exec(database->handle, pragmas, NULL, NULL, NULL);
     }
     enum error_code code = rc == SQLITE_OK ? ERROR_NONE : database_error(database, rc, error);
+    if (rc == SQLITE_CANTOPEN && sqlite3_system_errno(database->handle) != 0) {
+        code = files_read_error(path, sqlite3_system_errno(database->handle), error);
+    }
     if (code != ERROR_NONE) {
         database_disconnect(database);
     }

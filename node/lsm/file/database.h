@@ -30,9 +30,6 @@ void database_close(struct database *database);
 /* Error of SQLite's result code `rc`. A failed fsync does not return: what the kernel has then
  * dropped is unknown, and a later fsync would claim success. */
 enum error_code database_error(const struct database *database, int rc, struct error *error);
-/* Classifies the errno `number` from opening or reading a shard file. A lost file is ERROR_CORRUPT,
- * so that the replica is rebuilt and the node keeps running. */
-enum error_code database_read_error(const char *path, int number, struct error *error);
 
 /* Runs SQL without parameters. */
 enum error_code database_execute(const struct database *database, const char *sql,

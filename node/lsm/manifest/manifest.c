@@ -113,7 +113,8 @@ enum error_code manifest_load(struct lsm *lsm, struct error *error) {
         {"SELECT bytes FROM row_shrunk", take_shrunk},
         {"SELECT project, epoch, number, bytes FROM row_clears", take_clear},
     };
-    enum error_code code = database_execute(&lsm->shard, schema, error);
+    enum error_code code =
+        lsm->options.only_reads ? ERROR_NONE : database_execute(&lsm->shard, schema, error);
     for (size_t i = 0; i < sizeof tables / sizeof tables[0] && code == ERROR_NONE; i++) {
         code = load_table(lsm, tables[i].sql, tables[i].take, error);
     }

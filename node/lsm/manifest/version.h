@@ -6,11 +6,9 @@
 #pragma once
 
 #include "node/lsm/blob/blob_file.h"
+#include "node/lsm/file/bundle.h"
 #include "node/lsm/sstable/expiry_position.h"
 #include "node/lsm/sstable/sstable.h"
-
-/* The file number of a legacy database, which acts as both an SSTable and a blob file. */
-enum { LEGACY_FILE = 0 };
 
 /* An SSTable or a blob file. */
 struct lsm_file {

@@ -13,6 +13,7 @@
 #include "node/lsm/row/key_prefix.h"
 #include "node/lsm/row/row.h"
 #include "os/clock.h"
+#include "os/files.h"
 
 enum { INTERIOR = 5, LEAF = 13, LEAF_CELLS = 8, INTERIOR_CELLS = 12, DEPTH_MAX = 8 };
 enum { SEEN_BITS = 3 }; /* what the kernel had this many seconds ago, as a power of two, it has */
@@ -209,7 +210,7 @@ enum error_code block_index_open(struct block_index *index, const struct databas
     }
     *index = (struct block_index){.fd = open(file->path, O_RDONLY | O_CLOEXEC), .n = n_blocks};
     if (index->fd < 0) {
-        return error_set_errno(error, errno, "cannot open %s", file->path);
+        return files_read_error(file->path, errno, error);
     }
     index->common = key_common(first, last);
     index->n_groups = (n_blocks + GROUP - 1) / GROUP;

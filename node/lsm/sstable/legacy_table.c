@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "os/files.h"
 
 enum { ROW_BYTES = 64 /* at least, about */ };
 
@@ -22,12 +23,16 @@ static void bind_place(sqlite3_stmt *statement, struct row_place place) {
                               place.key.size, SQLITE_STATIC);
 }
 
-/* Packs the rows that the statement answers, as far as they fit into a block, and resets it. */
+/* Packs the rows that the statement returns, as far as they fit into a block, and resets it. Rows
+ * that are out of order are corrupt, and could make a scan repeat forever. */
 static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *statement,
                                  struct error *error) {
     struct block_writer writer = {0};
     struct buffer packed = {0};
     struct buffer key = {0};
+    struct buffer lowest = {0}; /* the lowest key that may come next */
+    const bool goes_back = statement == cursor->file->get_block;
+    buffer_assign(&lowest, buffer_slice(&cursor->key));
     bool fits = true;
     bool is_sound = true;
     int rc = SQLITE_ROW;
@@ -43,7 +48,10 @@ static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *st
                                          .size = database_number(statement, 6),
                                          .large = database_number(statement, 7)}};
         row.value = row.row.large == 0 ? database_column(statement, 8) : row.value;
-        is_sound = row.row.large != 0 || row.row.size == row.value.size;
+        is_sound = (row.row.large != 0 || row.row.size == row.value.size) &&
+                   (slice_compare(row.key, buffer_slice(&lowest)) < 0) == goes_back;
+        buffer_assign(&lowest, row.key);
+        buffer_put_u8(&lowest, 0);
         fits = is_sound && block_add(&writer, &row, 0);
     }
     (void)sqlite3_reset(statement);
@@ -51,9 +59,11 @@ static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *st
                                ? ERROR_NONE
                                : database_error(&cursor->file->file, rc, error);
     if (!is_sound) {
-        code = error_set(error, ERROR_CORRUPT,
-                         "%s is corrupt: the size of a value differs from its recorded size",
-                         cursor->file->file.path);
+        code =
+            error_set(error, ERROR_CORRUPT,
+                      "%s is corrupt: a key is out of order, or the size of a value differs from "
+                      "its recorded size",
+                      cursor->file->file.path);
     }
     cursor->at = 0;
     cursor->block.n = 0;
@@ -65,6 +75,7 @@ static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *st
     }
     block_writer_free(&writer);
     buffer_free(&packed);
+    buffer_free(&lowest);
     buffer_free(&key);
     return code;
 }
@@ -190,7 +201,7 @@ enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct 
     enum { PIECE_BYTES = 128 << 10 };
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return error_set_errno(error, errno, "cannot open %s", path);
+        return files_read_error(path, errno, error);
     }
     uint8_t *piece = mem_alloc(PIECE_BYTES);
     uint32_t crc = 0;
@@ -198,8 +209,7 @@ enum error_code legacy_table_check(const char *path, uint64_t *checksum, struct 
     while ((n = read(fd, piece, PIECE_BYTES)) > 0) {
         crc = crc32c(crc, piece, (size_t)n);
     }
-    enum error_code code =
-        n == 0 ? ERROR_NONE : error_set_errno(error, errno, "cannot read %s", path);
+    enum error_code code = n == 0 ? ERROR_NONE : files_read_error(path, errno, error);
     mem_free(piece);
     (void)close(fd);
     uint64_t found = UINT64_C(1) << 32 | crc; /* The extra bit keeps it from being 0. */

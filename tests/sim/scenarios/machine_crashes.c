@@ -535,9 +535,10 @@ static void convert_with_failure(void *data) {
     begin_machine();
     lone_disk()->fails_after = *(const uint64_t *)data;
     enum error_code code = machine_open(&f.machine, &f.options, &f.error);
-    /* SQLite's integrity check reports a page that it cannot read as corrupt. */
+    /* A file that cannot be read counts as corrupt, also in SQLite's integrity check. */
     bool is_unreadable =
-        code == ERROR_CORRUPT && strstr(f.error.message, "in database main") != NULL;
+        code == ERROR_CORRUPT && (strstr(f.error.message, "cannot read") != NULL ||
+                                  strstr(f.error.message, "in database main") != NULL);
     must_work(code == ERROR_IO || is_unreadable ? ERROR_NONE : code);
     fixture_end(&f);
 }

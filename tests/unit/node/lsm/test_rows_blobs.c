@@ -375,8 +375,7 @@ static void export_to(const char *file) {
     CHECK(sqlite3_exec(legacy, "BEGIN", NULL, NULL, NULL) == SQLITE_OK);
     CHECK(sqlite3_exec(legacy, lsm_legacy_schema, NULL, NULL, NULL) == SQLITE_OK);
     CHECK(lsm_snapshot_export(snapshot, legacy, NULL) == ERROR_NONE);
-    CHECK(sqlite3_exec(legacy, "CREATE TABLE projects (id, name, epoch); COMMIT", NULL, NULL,
-                       NULL) == SQLITE_OK);
+    CHECK(sqlite3_exec(legacy, "COMMIT", NULL, NULL, NULL) == SQLITE_OK);
     CHECK(sqlite3_close(legacy) == SQLITE_OK);
     lsm_snapshot_release(snapshot);
 }
