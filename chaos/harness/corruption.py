@@ -10,8 +10,21 @@ from harness.segments import flip_bit
 from harness.server import Server
 
 SETTINGS = {"scrub_interval": "2s", "scrub_rate": "64MiB", "quarantine_size": "16MiB"}
+TABLE_LEAF = 13
 # File 0 is a legacy file, which has a documented gap in its checksums.
 SHARD_FILE = re.compile(r"shard-\d+\.db(-(rows|values)-[1-9]\d*)?")
+
+
+def row_id_offset(path: str, rng: random.Random) -> int:
+    """Returns the offset of the first row ID in a random leaf page. No checksum covers the page."""
+    with open(path, "rb") as file:
+        data = file.read()
+    size = int.from_bytes(data[16:18], "big") or 4096
+    leaf = rng.choice([at for at in range(size, len(data), size) if data[at] == TABLE_LEAF])
+    cell = leaf + int.from_bytes(data[leaf + 8:leaf + 10], "big")
+    while data[cell] & 0x80:  # The size of the row comes first, as a varint.
+        cell += 1
+    return cell + 1
 
 
 def strike(data: str, rng: random.Random) -> str:
@@ -20,8 +33,10 @@ def strike(data: str, rng: random.Random) -> str:
         name = rng.choice(sorted(filter(SHARD_FILE.fullmatch, os.listdir(data))))
         path = os.path.join(data, name)
         offset = rng.randrange(max(os.path.getsize(path), 1))
-        action = "flip" if name.endswith(".db") else rng.choice(["flip", "truncate", "remove"])
-        if action == "flip":
+        action = "flip" if name.endswith(".db") else rng.choice(["flip", "flip a row ID of", "truncate", "remove"])
+        if action == "flip a row ID of":
+            offset = row_id_offset(path, rng)
+        if action.startswith("flip"):
             flip_bit(path, offset, rng.randrange(8))
         elif action == "truncate":
             os.truncate(path, offset)

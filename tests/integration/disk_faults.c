@@ -1,10 +1,11 @@
 /* The tests preload this library into a process to inject disk faults.
  *
  * FAILING_SYNC_TRIGGER=FILE  Syncs fail with EIO while FILE exists.
- * DISK_FAULT="KIND N TEXT"   A fault hits the Nth call that changes or syncs a file whose path
- *                            contains TEXT. "kill" kills the process before the call, "error" fails
- *                            the call with EIO, and "full" fails all writes from then on with
- *                            ENOSPC. "count" injects nothing, and prints a line for each call. */
+ * UNREADABLE_FILE=FILE       While FILE exists, pread() and link() fail with EIO for the file that
+ * it is a hard link to. DISK_FAULT="KIND N TEXT"   A fault hits the Nth call that changes or syncs
+ * a file whose path contains TEXT. "kill" kills the process before the call, "error" fails the call
+ * with EIO, and "full" fails all writes from then on with ENOSPC. "count" injects nothing, and
+ * prints a line for each call. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -16,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -61,8 +63,29 @@ static bool fails_on(const char *name, enum call call, int fd) {
     return readlink(entry, path, sizeof path - 1) > 0 && fails_at(name, call, path);
 }
 
+static bool is_unreadable(int fd, const char *path) {
+    const char *trigger = getenv("UNREADABLE_FILE");
+    struct stat bad;
+    struct stat file;
+    if (trigger == NULL || stat(trigger, &bad) != 0 ||
+        fstatat(fd, path, &file, AT_EMPTY_PATH) != 0 || file.st_dev != bad.st_dev ||
+        file.st_ino != bad.st_ino) {
+        return false;
+    }
+    errno = EIO;
+    return true;
+}
+
 /* POSIX guarantees that a function's address survives the conversion from void *. */
 #define REAL(name) ((__typeof__(&(name)))dlsym(RTLD_NEXT, #name))
+
+ssize_t pread(int fd, void *data, size_t size, off_t at) {
+    return is_unreadable(fd, "") ? -1 : REAL(pread)(fd, data, size, at);
+}
+
+ssize_t pread64(int fd, void *data, size_t size, off64_t at) {
+    return is_unreadable(fd, "") ? -1 : REAL(pread64)(fd, data, size, at);
+}
 
 int fsync(int fd) {
     return fails_on(__func__, CALL_SYNC, fd) ? -1 : REAL(fsync)(fd);
@@ -93,7 +116,9 @@ int rename(const char *from, const char *to) {
 }
 
 int link(const char *from, const char *to) {
-    return fails_at(__func__, CALL_METADATA, to) ? -1 : REAL(link)(from, to);
+    return is_unreadable(AT_FDCWD, from) || fails_at(__func__, CALL_METADATA, to)
+               ? -1
+               : REAL(link)(from, to);
 }
 
 int unlink(const char *path) {

@@ -1,16 +1,20 @@
 """A running node repairs corrupt shard files from its peers, and reports what it cannot repair."""
 
+import contextlib
 import json
 import os
 import shutil
+import sqlite3
 from pathlib import Path
 
 from harness.case import ClusterTest, asan, quick
 from harness.cli import invoke_kv
 from harness.cluster import run_server
+from harness.disk import DiskFaults
 from harness.segments import flip_bit
 from harness.wait import wait_for
 from test_splits import ask_for_split
+from test_upgrade import build_release
 
 VALUES = {f"key:{i:04}": b"value-%d-end" % i * 10 for i in range(500)}
 VALUES["large"] = b"large-value" * 3000
@@ -27,6 +31,13 @@ def flip(node, kind, text):
         flip_bit(path, path.read_bytes().find(text))
 
 
+def lose_large_value(node):
+    """Leaves blob files whose structure and checksums are valid, but which lack a live value."""
+    for path in files_of(node, "values"):
+        with contextlib.closing(sqlite3.connect(path)) as database, database:
+            database.execute("DELETE FROM large")
+
+
 def problems(cluster):
     _, out, _ = invoke_kv(cluster.running(), "--json", "cluster", "status")
     return {reason["code"] for reason in json.loads(out)["details"]}
@@ -36,6 +47,9 @@ class CorruptionTest(ClusterTest):
     def start_with_cold_data(self, n, **settings):
         cluster = self.start_cluster(n, shards=1, **settings)
         cluster.wait_newest_level()
+        return self.write_cold_data(cluster)
+
+    def write_cold_data(self, cluster):
         cluster[1].call("MSET", *(word for pair in VALUES.items() for word in pair))
         cluster.wait_caught_up()
         for node in cluster.nodes:
@@ -87,6 +101,48 @@ class CorruptionTest(ClusterTest):
 
     def test_a_split_finds_an_sstable_truncated(self):
         self.split_after("rows", lambda path: os.truncate(path, 4096))
+
+    def test_unreadable_files_are_rebuilt_at_startup_and_in_a_split(self):
+        cluster = self.start_with_cold_data(3, scrub_interval=0)
+        node = cluster[1]
+        trigger = Path(cluster.directory, "unreadable")
+        node.environment = {**DiskFaults(cluster.directory).environment(), "UNREADABLE_FILE": str(trigger)}
+        for count, pattern in enumerate(["shard-0.db", "shard-0.db-rows-*", "shard-0.db-values-*"], 1):
+            node.stop()
+            os.link(next(Path(node.data).glob(pattern)), trigger)
+            node.start()
+            self.wait_for_rebuilds(node, count)
+            trigger.unlink()
+        os.link(files_of(node, "values")[0], trigger)
+        ask_for_split(node, "SPLIT", 0)
+        self.wait_for_rebuilds(node, 4)
+        status, out, err = invoke_kv(cluster.nodes, "cluster", "status", "--wait-healthy")
+        self.assertEqual(status, 0, out + err)
+        self.read_locally(node)
+
+    def test_a_value_that_all_replicas_lack_is_reported_and_causes_no_rebuilds(self):
+        cluster = self.start_with_cold_data(3, scrub_interval=0)
+        for node in cluster.nodes:
+            lose_large_value(node)
+        with cluster[1].client() as client:
+            client.pipeline([("GET", "large")])
+        wait_for(lambda: "shards_corrupt" in problems(cluster), "the report")
+        for node in cluster.nodes:
+            self.assertNotIn("corrupt replica rebuilt", node.log())
+
+    def test_corrupt_snapshots_of_an_earlier_release_are_refused(self):
+        cluster = self.make_cluster(3, shards=1, scrub_interval="200ms")
+        for node in cluster.nodes[1:]:
+            node.binary = build_release("74194130")
+        cluster.start()
+        self.write_cold_data(cluster)
+        for node in cluster.nodes:
+            node.stop()
+            lose_large_value(node)
+        for node in cluster.nodes:
+            node.start()
+        cluster[1].wait_for_log("no peer has an intact copy")
+        self.assertNotIn("corrupt replica rebuilt", cluster[1].log())
 
     def test_the_scrub_finds_cold_corruption_and_reports_the_disk(self):
         cluster = self.start_with_cold_data(3, scrub_interval="200ms", quarantine_size="400KiB")
