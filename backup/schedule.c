@@ -5,10 +5,10 @@
 enum {
     HOUR = 3600,
     DAY = 24 * HOUR,
-    SKEW = HOUR,       /* tolerated clock difference between hosts */
-    MAKING = 6 * HOUR, /* an unfinished backup of this age is abandoned */
-    PROVING = HOUR,    /* time for the creating host to verify its backup */
-    PATIENCE = 2 * DAY,
+    SKEW = HOUR,               /* tolerated clock difference between hosts */
+    CREATE_TIMEOUT = 6 * HOUR, /* an unfinished backup of this age is abandoned */
+    VERIFY_GRACE = HOUR,       /* time for the creating host to verify its backup */
+    UNVERIFIED_RETENTION = 2 * DAY,
     QUARANTINE = 7 * DAY /* how long a corrupt backup is kept and reported */
 };
 
@@ -78,9 +78,9 @@ enum schedule_step schedule_next(const struct backups *backups, int64_t now_s, i
          * example after a key change. */
         if (backup->whole && backup->begun_s >= due_s) {
             *at = i;
-            return age_s < PROVING ? SCHEDULE_REST : SCHEDULE_PROVE;
+            return age_s < VERIFY_GRACE ? SCHEDULE_REST : SCHEDULE_PROVE;
         }
-        if (!backup->whole && age_s < MAKING) {
+        if (!backup->whole && age_s < CREATE_TIMEOUT) {
             step = SCHEDULE_REST;
         }
     }
@@ -131,7 +131,7 @@ void schedule_retain(const struct backups *backups, const struct schedule_keep *
             keeps[i] = !is_superseded || backup->corrupt_s > now_s - QUARANTINE;
             continue;
         }
-        bool is_recent = !backup->proved && backup->begun_s > now_s - PATIENCE;
+        bool is_recent = !backup->proved && backup->begun_s > now_s - UNVERIFIED_RETENTION;
         bool is_waiting = backup->whole && !backup->proved && !is_superseded;
         keeps[i] = backup == newest || is_future(backup, now_s) || is_recent ||
                    (is_waiting && n_waiting <= keep->daily) ||

@@ -88,7 +88,7 @@ void archive_write(const struct archive_file *file, struct buffer *out) {
 
 /* Validates a part's index range. The minimum entry size bounds the number of entries that it can
  * claim. */
-static bool part_is_sound(const struct archive_part *part) {
+static bool part_is_valid(const struct archive_part *part) {
     if (part->since == 0 || part->since > part->first || part->last == UINT64_MAX ||
         part->first > part->last + 1) {
         return false;
@@ -97,7 +97,7 @@ static bool part_is_sound(const struct archive_part *part) {
     return n == 0 ? part->size == 0 : part->size / ARCHIVE_ENTRY_HEAD >= n;
 }
 
-static enum error_code damaged(struct error *error, const char *what) {
+static enum error_code corrupt_file(struct error *error, const char *what) {
     return error_set(error, ERROR_CORRUPT, "the file is corrupt: %s", what);
 }
 
@@ -108,7 +108,7 @@ static enum error_code read_head(struct reader *reader, struct archive_file *fil
     struct slice begin = reader_take(reader, MAGIC_SIZE);
     memset(file, 0, sizeof *file);
     if (reader->failed || memcmp(begin.data, magic, MAGIC_SIZE - 1) != 0) {
-        return damaged(error, "it does not start with the magic number of a log archive file");
+        return corrupt_file(error, "it does not start with the magic number of a log archive file");
     }
     if (memcmp(begin.data, magic, MAGIC_SIZE) != 0) {
         return error_set(error, ERROR_VERSION,
@@ -118,9 +118,9 @@ static enum error_code read_head(struct reader *reader, struct archive_file *fil
     file->number = reader_u64(reader);
     file->n_shards = reader_u32(reader);
     if (reader->failed || file->n_shards == 0 || file->n_shards > LIMIT_SHARDS) {
-        return damaged(error, "its shard count is invalid");
+        return corrupt_file(error, "its shard count is invalid");
     }
-    bool is_sound = true;
+    bool is_valid = true;
     for (unsigned i = 0; i < file->n_shards; i++) {
         struct archive_part *part = &file->parts[i];
         part->since = reader_u64(reader);
@@ -128,12 +128,12 @@ static enum error_code read_head(struct reader *reader, struct archive_file *fil
         part->last = reader_u64(reader);
         part->covered_ms = reader_u64(reader);
         part->size = reader_u64(reader);
-        is_sound = is_sound && part_is_sound(part);
+        is_valid = is_valid && part_is_valid(part);
     }
     size_t size = all.size - reader->rest.size;
     uint32_t crc = reader_u32(reader);
-    if (reader->failed || crc != crc32c(0, all.data, size) || !is_sound) {
-        return damaged(error, "its header is invalid");
+    if (reader->failed || crc != crc32c(0, all.data, size) || !is_valid) {
+        return corrupt_file(error, "its header is invalid");
     }
     return ERROR_NONE;
 }
@@ -152,6 +152,6 @@ enum error_code archive_read(struct slice bytes, struct archive_file *file, stru
         part->entries = reader_take(&reader, part->size);
     }
     return code == ERROR_NONE && !reader_done(&reader)
-               ? damaged(error, "its size does not match its header")
+               ? corrupt_file(error, "its size does not match its header")
                : code;
 }

@@ -110,7 +110,7 @@ void backup_write_proof(const struct backup_proof *proof, struct buffer *out) {
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
-static enum error_code bad(struct error *error, const char *what) {
+static enum error_code corrupt_manifest(struct error *error, const char *what) {
     return error_set(error, ERROR_CORRUPT, BACKUP_MANIFEST " is corrupt: %s", what);
 }
 
@@ -186,7 +186,7 @@ static enum error_code parse_partial(struct slice text, struct backup_manifest *
     }
     if (!get_number(text, "initial_shards", &n_initial) || n_initial == 0 ||
         n_initial > manifest->n_shards || n_present == 0 || n_present == manifest->n_shards) {
-        return bad(error, "the shard counts of a partial backup are invalid");
+        return corrupt_manifest(error, "the shard counts of a partial backup are invalid");
     }
     manifest->n_initial_shards = (unsigned)n_initial;
     return ERROR_NONE;
@@ -196,7 +196,7 @@ static enum error_code parse_shards(struct slice list, struct backup_manifest *m
                                     struct error *error) {
     struct json_cursor cursor = json_cursor_make(list, true);
     if (json_expect(&cursor, '[') != JSON_OK) {
-        return bad(error, "the list of shards is missing");
+        return corrupt_manifest(error, "the list of shards is missing");
     }
     do {
         struct slice object;
@@ -204,7 +204,7 @@ static enum error_code parse_shards(struct slice list, struct backup_manifest *m
         if (manifest->n_shards == LIMIT_SHARDS || json_skip_value(&cursor, &object) != JSON_OK ||
             (!(manifest->is_partial && is_missing_shard(object, manifest->n_shards)) &&
              !parse_shard(object, manifest->n_shards, &manifest->shards[manifest->n_shards]))) {
-            return bad(error, "a shard's entry is invalid");
+            return corrupt_manifest(error, "a shard's entry is invalid");
         }
         manifest->n_shards++;
     } while (json_expect(&cursor, ',') == JSON_OK);
@@ -217,7 +217,7 @@ enum error_code backup_parse_manifest(struct slice text, struct backup_manifest 
     struct slice shards;
     memset(manifest, 0, sizeof *manifest);
     if (!json_is_value(text) || !get_number(text, "format", &format)) {
-        return bad(error, "it is not a backup manifest");
+        return corrupt_manifest(error, "it is not a backup manifest");
     }
     if (format < 1 || format > BACKUP_FORMAT) {
         return error_set(error, ERROR_VERSION,
@@ -231,7 +231,7 @@ enum error_code backup_parse_manifest(struct slice text, struct backup_manifest 
         !get_text(text, "created", manifest->created, sizeof manifest->created) ||
         !get_text(text, "release", manifest->release, sizeof manifest->release) ||
         !find_member(text, "shards", &shards)) {
-        return bad(error, "a required field is missing");
+        return corrupt_manifest(error, "a required field is missing");
     }
     manifest->is_partial = format == FORMAT_PARTIAL;
     enum error_code code = parse_shards(shards, manifest, error);

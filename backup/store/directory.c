@@ -14,25 +14,25 @@
 
 static char *path_of(const struct store *store, const char *name) {
     struct buffer path = {0};
-    buffer_printf(&path, "%s/%s", store->place.path, name);
+    buffer_printf(&path, "%s/%s", store->target.path, name);
     return (char *)path.data;
 }
 
 /* ---- detecting an unmounted disk ---- */
 
-static bool look(const struct store *store, struct stat *status) {
-    return stat(store->place.path, status) == 0 && S_ISDIR(status->st_mode);
+static bool stat_target(const struct store *store, struct stat *status) {
+    return stat(store->target.path, status) == 0 && S_ISDIR(status->st_mode);
 }
 
 /* Records the device and inode of the target directory, if it exists. */
-static enum error_code learn_directory(struct store *store, struct error *error) {
+static enum error_code record_directory_identity(struct store *store, struct error *error) {
     struct stat status;
-    bool is_there = look(store, &status);
-    if (!is_there && store->place.must_exist) {
+    bool is_there = stat_target(store, &status);
+    if (!is_there && store->target.must_exist) {
         return error_set(
             error, ERROR_IO,
             "there is no directory %s: is its disk mounted? If so, create the directory",
-            store->place.path);
+            store->target.path);
     }
     store->directory.device = is_there ? status.st_dev : 0;
     store->directory.inode = is_there ? status.st_ino : 0;
@@ -44,30 +44,30 @@ static enum error_code learn_directory(struct store *store, struct error *error)
 static enum error_code check_directory(struct store *store, struct error *error) {
     struct stat status;
     if (store->directory.inode == 0) {
-        return learn_directory(store, error);
+        return record_directory_identity(store, error);
     }
-    bool is_same = look(store, &status) && store->directory.device == status.st_dev &&
+    bool is_same = stat_target(store, &status) && store->directory.device == status.st_dev &&
                    store->directory.inode == status.st_ino;
     return is_same
                ? ERROR_NONE
                : error_set(error, ERROR_IO,
                            "%s has been replaced by a different directory: is its disk mounted?",
-                           store->place.path);
+                           store->target.path);
 }
 
 /* --- putting ---------------------------------------------------------------------------------- */
 
 /* Makes the directory entry of `path` durable. */
-static enum error_code sync_above(const char *path, struct error *error) {
+static enum error_code sync_parent(const char *path, struct error *error) {
     return fs_sync_parent(path) == 0 ? ERROR_NONE
                                      : stream_error(error, errno, "sync the directory of", path);
 }
 
 /* When running as root, gives the file to the target's owner, so that scheduled backups can still
  * access it. */
-static void give(const struct store *store, const char *path) {
+static void chown_to_target_owner(const struct store *store, const char *path) {
     struct stat status;
-    if (geteuid() == 0 && look(store, &status) && status.st_uid != 0 &&
+    if (geteuid() == 0 && stat_target(store, &status) && status.st_uid != 0 &&
         lchown(path, status.st_uid, status.st_gid) != 0) {
         errno = 0; /* network file systems may refuse chown */
     }
@@ -77,8 +77,8 @@ static enum error_code make_directory(const struct store *store, const char *pat
                                       struct error *error) {
     struct stat status;
     if (mkdir(path, 0700) == 0) {
-        give(store, path);
-        return sync_above(path, error);
+        chown_to_target_owner(store, path);
+        return sync_parent(path, error);
     }
     int reason = errno;
     return stat(path, &status) == 0 && S_ISDIR(status.st_mode)
@@ -117,7 +117,7 @@ static enum error_code put_at(const struct store *store, const char *path, struc
                                ? stream_error(error, errno, "create a temporary file for", path)
                                : write_unfinished(path, file, source, &store->pace, error);
     if (code == ERROR_NONE) {
-        give(store, name);
+        chown_to_target_owner(store, name);
         code = fs_publish(file, name, path) == 0 ? code : stream_error(error, errno, "write", path);
     } else if (file >= 0) {
         (void)fs_unlink(name);
@@ -147,7 +147,7 @@ static enum error_code copy(struct store *store, const char *from, const char *t
     code = code == ERROR_NONE ? make_directories(store, path, error) : code;
     if (code == ERROR_NONE) {
         (void)fs_unlink(path);
-        code = fs_link(old, path) == 0 ? sync_above(path, error)
+        code = fs_link(old, path) == 0 ? sync_parent(path, error)
                                        : stream_error(error, errno, "link", old);
     }
     mem_free(old);
@@ -179,7 +179,7 @@ struct listing {
     struct store_list waiting; /* queue of directories to read */
 };
 
-static bool begins_alike(const char *a, const char *b) {
+static bool is_either_prefix(const char *a, const char *b) {
     size_t a_size = strlen(a);
     size_t b_size = strlen(b);
     return memcmp(a, b, a_size < b_size ? a_size : b_size) == 0;
@@ -196,7 +196,7 @@ static void found(struct listing *listing, const char *name, const char *last) {
         if (S_ISREG(status.st_mode) && clock_wall_s() - status.st_mtime > STORE_ABANDONED_S) {
             (void)fs_unlink(path);
         }
-    } else if (S_ISDIR(status.st_mode) && begins_alike(name, listing->prefix)) {
+    } else if (S_ISDIR(status.st_mode) && is_either_prefix(name, listing->prefix)) {
         store_list_add(&listing->waiting, name, strlen(name), 0);
     } else if (S_ISREG(status.st_mode) &&
                strncmp(name, listing->prefix, strlen(listing->prefix)) == 0) {
@@ -236,7 +236,7 @@ static enum error_code read_directory(struct listing *listing, const char *name,
 static enum error_code list_files(struct store *store, const char *prefix, struct store_list *list,
                                   struct error *error) {
     struct listing listing = {.store = store, .prefix = prefix, .list = list};
-    enum error_code code = learn_directory(store, error);
+    enum error_code code = record_directory_identity(store, error);
     code = code == ERROR_NONE ? read_directory(&listing, "", error) : code;
     for (size_t i = 0; i < listing.waiting.n && code == ERROR_NONE; i++) {
         code = read_directory(&listing, listing.waiting.entries[i].name, error);
@@ -249,14 +249,14 @@ static enum error_code list_files(struct store *store, const char *prefix, struc
 
 static enum error_code remove_file(struct store *store, const char *name, struct error *error) {
     char *path = path_of(store, name);
-    size_t place = strlen(store->place.path);
+    size_t target = strlen(store->target.path);
     enum error_code code = ERROR_NONE;
     if (fs_unlink(path) != 0 && errno != ENOENT && errno != ENOTDIR) {
         code = stream_error(error, errno, "remove", path);
     }
     /* Remove empty parent directories, to match the behavior of S3. */
     char *slash = strrchr(path, '/');
-    while (code == ERROR_NONE && slash > path + place) {
+    while (code == ERROR_NONE && slash > path + target) {
         *slash = '\0';
         slash = fs_remove_directory(path) == 0 ? strrchr(path, '/') : path;
     }

@@ -14,8 +14,8 @@ void store_http_close(struct http *http) {
     (void)http;
 }
 
-enum error_code http_ask(struct http *http, const struct http_request *request,
-                         struct http_answer *answer, struct error *error) {
+enum error_code store_http_send(struct http *http, const struct http_request *request,
+                                struct http_answer *answer, struct error *error) {
     (void)http;
     (void)request;
     (void)answer;
@@ -33,7 +33,7 @@ enum error_code http_ask(struct http *http, const struct http_request *request,
 
 #include "base/mem.h"
 
-enum { ANSWER_MAX = 8 << 20, CONNECT_S = 15, SILENCE_S = 60 };
+enum { ANSWER_MAX = 8 << 20, CONNECT_S = 15, IDLE_TIMEOUT_S = 60 };
 
 struct curl {
     __typeof__(&curl_global_init) global_init;
@@ -149,7 +149,7 @@ static size_t take_header(char *data, size_t size, size_t n, void *context) {
     take_value(line, "x-amz-version-id:", version);
     http->answer->has_version = http->answer->has_version || version[0] != '\0';
     take_value(line, "etag:", http->answer->etag);
-    take_value(line, HTTP_MARK ":", http->answer->mark);
+    take_value(line, HTTP_UPLOAD_MARKER ":", http->answer->mark);
     return line.size;
 }
 
@@ -178,7 +178,7 @@ static void prepare(struct http *http, struct curl_slist *headers) {
     curl->set(handle, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_S);
     curl->set(handle, CURLOPT_LOW_SPEED_LIMIT, 1L);
     curl->set(handle, CURLOPT_LOW_SPEED_TIME,
-              request->silence_s > 0 ? (long)request->silence_s : (long)SILENCE_S);
+              request->idle_timeout_s > 0 ? (long)request->idle_timeout_s : (long)IDLE_TIMEOUT_S);
     curl->set(handle, CURLOPT_TCP_KEEPALIVE, 1L);
     curl->set(handle, CURLOPT_ERRORBUFFER, http->why);
     curl->set(handle, CURLOPT_HTTPHEADER, headers);
@@ -202,8 +202,8 @@ static void prepare(struct http *http, struct curl_slist *headers) {
     }
 }
 
-enum error_code http_ask(struct http *http, const struct http_request *request,
-                         struct http_answer *answer, struct error *error) {
+enum error_code store_http_send(struct http *http, const struct http_request *request,
+                                struct http_answer *answer, struct error *error) {
     struct curl_slist *headers = NULL;
     http->request = request;
     http->answer = answer;

@@ -4,7 +4,7 @@
 #include "backup/store/stream.h"
 
 /* An object metadata header that identifies the upload which created the object. */
-#define HTTP_MARK "x-amz-meta-upload"
+#define HTTP_UPLOAD_MARKER "x-amz-meta-upload"
 
 struct http; /* a reusable connection */
 
@@ -17,15 +17,15 @@ struct http_request {
     unsigned n_headers;
     struct slice body;
     struct pace pace;
-    unsigned silence_s; /* idle timeout; 0 selects one minute */
-    struct sink *to;    /* receives a 2xx body; if NULL, the body is buffered */
+    unsigned idle_timeout_s; /* idle timeout; 0 selects one minute */
+    struct sink *to;         /* receives a 2xx body; if NULL, the body is buffered */
 };
 
 struct http_answer {
     long status;          /* 0 if no response arrived */
     struct buffer answer; /* the body, up to 8 MiB; the caller frees it */
     char etag[HTTP_HEADER_SIZE];
-    char mark[HTTP_HEADER_SIZE]; /* the header HTTP_MARK */
+    char mark[HTTP_HEADER_SIZE]; /* the header HTTP_UPLOAD_MARKER */
     bool has_version;            /* the bucket keeps versions of this file */
     enum error_code sink_code;   /* error from the sink, which must not be retried */
 };
@@ -36,5 +36,5 @@ void store_http_close(struct http *http);
 
 /* Sends a request. Returns ERROR_NONE for a complete response with any status, the sink's error if
  * it failed, and ERROR_IO otherwise. */
-enum error_code http_ask(struct http *http, const struct http_request *request,
-                         struct http_answer *answer, struct error *error);
+enum error_code store_http_send(struct http *http, const struct http_request *request,
+                                struct http_answer *answer, struct error *error);

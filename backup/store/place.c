@@ -10,18 +10,18 @@
 static const char s3_scheme[] = "s3://";
 static const char file_scheme[] = "file://";
 
-bool store_is_url(const char *place) {
-    return slice_has_prefix(slice_of(place), s3_scheme) ||
-           slice_has_prefix(slice_of(place), file_scheme);
+bool store_is_url(const char *target) {
+    return slice_has_prefix(slice_of(target), s3_scheme) ||
+           slice_has_prefix(slice_of(target), file_scheme);
 }
 
-void place_free(struct place *place) {
-    char *texts[] = {place->path,    place->bucket,   place->endpoint,   place->region,
-                     place->ca_file, place->key_file, place->credentials};
+void target_free(struct target *target) {
+    char *texts[] = {target->path,    target->bucket,   target->endpoint,   target->region,
+                     target->ca_file, target->key_file, target->credentials};
     for (unsigned i = 0; i < sizeof texts / sizeof texts[0]; i++) {
         mem_free(texts[i]);
     }
-    *place = (struct place){0};
+    *target = (struct target){0};
 }
 
 /* --- parts of a URL --------------------------------------------------------------------------- */
@@ -47,19 +47,19 @@ static bool has_only(const char *text, const char *others) {
 
 /* Returns the field for a URL parameter. For an unknown name, returns NULL and may leave a
  * suggestion in *nearest. */
-static char **parameter(struct place *place, struct slice name, struct nearest *nearest) {
+static char **parameter(struct target *target, struct slice name, struct nearest *nearest) {
     struct {
         const char *name;
         char **value;
         bool of_s3;
-    } const known[] = {{"endpoint", &place->endpoint, true},
-                       {"region", &place->region, true},
-                       {"ca_file", &place->ca_file, true},
-                       {"credentials", &place->credentials, true},
-                       {"key_file", &place->key_file, false}};
+    } const known[] = {{"endpoint", &target->endpoint, true},
+                       {"region", &target->region, true},
+                       {"ca_file", &target->ca_file, true},
+                       {"credentials", &target->credentials, true},
+                       {"key_file", &target->key_file, false}};
     *nearest = (struct nearest){.word = name};
     for (unsigned i = 0; i < sizeof known / sizeof known[0]; i++) {
-        if (!place->is_s3 && known[i].of_s3) {
+        if (!target->is_s3 && known[i].of_s3) {
             continue;
         }
         if (slice_equal(name, slice_of(known[i].name))) {
@@ -71,20 +71,20 @@ static char **parameter(struct place *place, struct slice name, struct nearest *
 }
 
 /* `text` follows the question mark. */
-static enum error_code parse_parameters(const char *text, struct place *place,
+static enum error_code parse_parameters(const char *text, struct target *target,
                                         struct error *error) {
     while (*text != '\0') {
         size_t size = strcspn(text, "&");
         size_t name = strcspn(text, "=&");
         struct nearest nearest;
-        char **value = parameter(place, slice_make(text, name), &nearest);
+        char **value = parameter(target, slice_make(text, name), &nearest);
         if (value == NULL || *value != NULL || name == size) {
             return error_set(error, ERROR_INVALID,
                              "invalid URL parameter '%.*s': expected NAME=VALUE without "
                              "duplicates, where NAME is one of %s%s",
                              (int)size, text,
-                             place->is_s3 ? "endpoint, region, credentials, key_file, ca_file"
-                                          : "key_file",
+                             target->is_s3 ? "endpoint, region, credentials, key_file, ca_file"
+                                           : "key_file",
                              value == NULL ? nearest_hint(&nearest) : "");
         }
         *value = decode(text + name + 1, size - name - 1);
@@ -100,43 +100,44 @@ static enum error_code parse_parameters(const char *text, struct place *place,
 
 /* --- S3 --------------------------------------------------------------------------------------- */
 
-static enum error_code check_endpoint(struct place *place, struct error *error) {
-    if (place->endpoint == NULL) {
+static enum error_code check_endpoint(struct target *target, struct error *error) {
+    if (target->endpoint == NULL) {
         return error_set(error, ERROR_INVALID,
                          "an s3:// URL must specify the endpoint: s3://%s?endpoint=https://HOST",
-                         place->bucket);
+                         target->bucket);
     }
-    const char *host = strstr(place->endpoint, "://");
-    bool known = slice_has_prefix(slice_of(place->endpoint), "https://") ||
-                 slice_has_prefix(slice_of(place->endpoint), "http://");
-    if (!known || host[3] == '\0' || !has_only(place->endpoint, ":/.-_[]")) {
+    const char *host = strstr(target->endpoint, "://");
+    bool known = slice_has_prefix(slice_of(target->endpoint), "https://") ||
+                 slice_has_prefix(slice_of(target->endpoint), "http://");
+    if (!known || host[3] == '\0' || !has_only(target->endpoint, ":/.-_[]")) {
         return error_set(error, ERROR_INVALID, "endpoint=%s: expected https://HOST or http://HOST",
-                         place->endpoint);
+                         target->endpoint);
     }
-    size_t size = strlen(place->endpoint);
-    while (place->endpoint[size - 1] == '/') {
-        place->endpoint[--size] = '\0';
+    size_t size = strlen(target->endpoint);
+    while (target->endpoint[size - 1] == '/') {
+        target->endpoint[--size] = '\0';
     }
     return ERROR_NONE;
 }
 
-static enum error_code check_s3(struct place *place, struct error *error) {
-    if (strlen(place->bucket) < 3 || !has_only(place->bucket, ".-_")) {
+static enum error_code check_s3(struct target *target, struct error *error) {
+    if (strlen(target->bucket) < 3 || !has_only(target->bucket, ".-_")) {
         return error_set(error, ERROR_INVALID,
                          "'%s' is not a bucket name: expected s3://BUCKET/PREFIX?endpoint=...",
-                         place->bucket);
+                         target->bucket);
     }
-    if (place->region == NULL) {
-        place->region = mem_strdup("us-east-1");
+    if (target->region == NULL) {
+        target->region = mem_strdup("us-east-1");
     }
-    if (!has_only(place->region, "-_")) {
-        return error_set(error, ERROR_INVALID, "region=%s: not a valid region name", place->region);
+    if (!has_only(target->region, "-_")) {
+        return error_set(error, ERROR_INVALID, "region=%s: not a valid region name",
+                         target->region);
     }
-    return check_endpoint(place, error);
+    return check_endpoint(target, error);
 }
 
 /* Returns a copy without leading slashes and, unless it is empty, with one trailing slash. */
-static char *tidy_prefix(const char *text) {
+static char *normalize_prefix(const char *text) {
     struct buffer out = {0};
     text += strspn(text, "/");
     buffer_append(&out, text, strlen(text));
@@ -149,48 +150,48 @@ static char *tidy_prefix(const char *text) {
     return prefix;
 }
 
-static enum error_code parse_s3(const char *rest, size_t size, struct place *place,
+static enum error_code parse_s3(const char *rest, size_t size, struct target *target,
                                 struct error *error) {
     size_t bucket = strcspn(rest, "/?");
     char *path = decode(rest + bucket, size - bucket);
-    place->bucket = decode(rest, bucket);
-    place->path = path != NULL ? tidy_prefix(path) : NULL;
+    target->bucket = decode(rest, bucket);
+    target->path = path != NULL ? normalize_prefix(path) : NULL;
     mem_free(path);
-    return place->bucket != NULL && place->path != NULL
-               ? check_s3(place, error)
+    return target->bucket != NULL && target->path != NULL
+               ? check_s3(target, error)
                : error_set(error, ERROR_INVALID,
                            "a %% in the URL must start a percent escape (%%XX)");
 }
 
 /* ---- any target ---- */
 
-static enum error_code parse_url(const char *text, struct place *place, struct error *error) {
-    place->is_s3 = slice_has_prefix(slice_of(text), s3_scheme);
-    const char *rest = text + strlen(place->is_s3 ? s3_scheme : file_scheme);
+static enum error_code parse_url(const char *text, struct target *target, struct error *error) {
+    target->is_s3 = slice_has_prefix(slice_of(text), s3_scheme);
+    const char *rest = text + strlen(target->is_s3 ? s3_scheme : file_scheme);
     size_t size = strcspn(rest, "?");
-    enum error_code code = parse_parameters(rest + size + (rest[size] == '?'), place, error);
+    enum error_code code = parse_parameters(rest + size + (rest[size] == '?'), target, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    if (place->is_s3) {
-        return parse_s3(rest, size, place, error);
+    if (target->is_s3) {
+        return parse_s3(rest, size, target, error);
     }
-    place->path = decode(rest, size);
-    return place->path != NULL && place->path[0] == '/'
+    target->path = decode(rest, size);
+    return target->path != NULL && target->path[0] == '/'
                ? ERROR_NONE
                : error_set(error, ERROR_INVALID, "expected file:///PATH with an absolute path");
 }
 
-enum error_code place_parse(const char *text, struct place *place, struct error *error) {
-    *place = (struct place){0};
+enum error_code target_parse(const char *text, struct target *target, struct error *error) {
+    *target = (struct target){0};
     if (store_is_url(text)) {
-        return parse_url(text, place, error);
+        return parse_url(text, target, error);
     }
     if (text[0] == '\0' || strstr(text, "://") != NULL) {
         return error_set(
             error, ERROR_INVALID,
             "'%s' is not a valid backup target: expected a directory, s3:// or file://", text);
     }
-    place->path = mem_strdup(text);
+    target->path = mem_strdup(text);
     return ERROR_NONE;
 }

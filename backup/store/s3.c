@@ -3,18 +3,18 @@
 #include "base/mem.h"
 #include "base/number.h"
 
-enum { WHOLE_MAX = 16 << 20 /* larger files use a multipart upload */ };
+enum { SINGLE_PUT_MAX = 16 << 20 /* larger files use a multipart upload */ };
 
 static enum error_code put(struct store *store, const char *name, struct source *source,
                            struct error *error) {
-    if (source->size > WHOLE_MAX) {
+    if (source->size > SINGLE_PUT_MAX) {
         return s3_put_large(store, name, source, error);
     }
     uint8_t *data = mem_alloc((size_t)source->size + 1);
     struct s3_call call = {.method = "PUT", .name = name, .query = ""};
     enum error_code code = source->read(source, data, (size_t)source->size, error);
     call.body = slice_make(data, (size_t)source->size);
-    code = code == ERROR_NONE ? s3_tell(store, &call, error) : code;
+    code = code == ERROR_NONE ? s3_send_ignoring_body(store, &call, error) : code;
     mem_free(data);
     return code;
 }
@@ -22,8 +22,8 @@ static enum error_code put(struct store *store, const char *name, struct source 
 static enum error_code copy(struct store *store, const char *from, const char *to,
                             struct error *error) {
     struct buffer source = {0};
-    buffer_printf(&source, "/%s/", store->place.bucket);
-    percent_encode(store->place.path, true, &source);
+    buffer_printf(&source, "/%s/", store->target.bucket);
+    percent_encode(store->target.path, true, &source);
     percent_encode(from, true, &source);
     buffer_append(&source, "", 1);
     /* A copy can fail after the status 200 has been sent. */
@@ -32,7 +32,7 @@ static enum error_code copy(struct store *store, const char *from, const char *t
                            .query = "",
                            .copy_source = (const char *)source.data,
                            .end = "</CopyObjectResult>"};
-    enum error_code code = s3_tell(store, &call, error);
+    enum error_code code = s3_send_ignoring_body(store, &call, error);
     buffer_free(&source);
     return code;
 }
@@ -42,7 +42,7 @@ static enum error_code copy(struct store *store, const char *from, const char *t
 static enum error_code get(struct store *store, const char *name, struct sink *sink,
                            struct error *error) {
     struct s3_call call = {.method = "GET", .name = name, .query = "", .to = sink};
-    return s3_tell(store, &call, error);
+    return s3_send_ignoring_body(store, &call, error);
 }
 
 static enum error_code tidy(struct store *store, const char *prefix, struct error *error) {
@@ -73,10 +73,10 @@ static const struct store_kind kind = {.put = put,
 
 enum error_code store_s3_open(struct store *store, struct error *error) {
     struct s3 *s3 = mem_zalloc(1, sizeof *s3);
-    s3->host = strstr(store->place.endpoint, "://") + 3;
+    s3->host = strstr(store->target.endpoint, "://") + 3;
     s3->host_size = strcspn(s3->host, "/");
-    enum error_code code = s3_keys_read(store->place.credentials, &s3->keys, error);
-    code = code == ERROR_NONE ? store_http_open(&s3->http, store->place.ca_file, error) : code;
+    enum error_code code = s3_keys_read(store->target.credentials, &s3->keys, error);
+    code = code == ERROR_NONE ? store_http_open(&s3->http, store->target.ca_file, error) : code;
     store->kind = &kind;
     store->data = s3;
     return code;

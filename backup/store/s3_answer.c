@@ -14,26 +14,26 @@ static bool is_one_of(struct slice code, const char *const *codes, size_t n) {
     return false;
 }
 
-static enum s3_verdict judge_code(struct slice code, enum s3_verdict other) {
-    static const char *const passing[] = {"RequestTimeout",
-                                          "IncompleteBody",
-                                          "BadDigest",
-                                          "OperationAborted",
-                                          "SlowDown",
-                                          "XAmzContentSHA256Mismatch",
-                                          "RequestTimeTooSkewed",
-                                          "InternalError",
-                                          "ServiceUnavailable",
-                                          "ThrottlingException",
-                                          "Throttling",
-                                          "TooManyRequests",
-                                          "TooManyRequestsException",
-                                          "ConditionalRequestConflict"};
+static enum s3_verdict classify_code(struct slice code, enum s3_verdict other) {
+    static const char *const transient[] = {"RequestTimeout",
+                                            "IncompleteBody",
+                                            "BadDigest",
+                                            "OperationAborted",
+                                            "SlowDown",
+                                            "XAmzContentSHA256Mismatch",
+                                            "RequestTimeTooSkewed",
+                                            "InternalError",
+                                            "ServiceUnavailable",
+                                            "ThrottlingException",
+                                            "Throttling",
+                                            "TooManyRequests",
+                                            "TooManyRequestsException",
+                                            "ConditionalRequestConflict"};
     static const char *const keys[] = {"ExpiredToken",         "ExpiredTokenException",
                                        "TokenRefreshRequired", "InvalidToken",
                                        "InvalidAccessKeyId",   "SignatureDoesNotMatch"};
-    if (is_one_of(code, passing, sizeof passing / sizeof passing[0])) {
-        return S3_PASSING;
+    if (is_one_of(code, transient, sizeof transient / sizeof transient[0])) {
+        return S3_TRANSIENT;
     }
     return is_one_of(code, keys, sizeof keys / sizeof keys[0]) ? S3_EXPIRED : other;
 }
@@ -53,18 +53,18 @@ static bool begins_with_error(struct slice text) {
 
 enum s3_verdict s3_answer_judge(long status, struct slice text) {
     struct buffer code = {0};
-    enum s3_verdict verdict = S3_FINAL;
+    enum s3_verdict verdict = S3_PERMANENT;
     if (status / 100 == 2 && !begins_with_error(text)) {
-        return S3_GOOD;
+        return S3_SUCCESS;
     }
     if ((status >= 500 && status != 501) || status == 429 || status == 408 || status == 425) {
-        return S3_PASSING;
+        return S3_TRANSIENT;
     }
     if (status == 401 || status == 403) {
         verdict = S3_DENIED;
     }
     (void)xml_find(text, "Code", &code);
-    verdict = judge_code(buffer_slice(&code), verdict);
+    verdict = classify_code(buffer_slice(&code), verdict);
     buffer_free(&code);
     return verdict;
 }

@@ -6,11 +6,11 @@
 #include "base/error.h"
 
 enum s3_verdict {
-    S3_GOOD,
-    S3_PASSING, /* a retry may succeed */
-    S3_DENIED,  /* the credentials lack permission */
-    S3_EXPIRED, /* the credentials are invalid or have expired */
-    S3_FINAL
+    S3_SUCCESS,
+    S3_TRANSIENT, /* a retry may succeed */
+    S3_DENIED,    /* the credentials lack permission */
+    S3_EXPIRED,   /* the credentials are invalid or have expired */
+    S3_PERMANENT
 };
 
 /* Classifies a response by its status and body. A 2xx response can contain an error, because S3 may

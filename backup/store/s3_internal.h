@@ -9,12 +9,12 @@
 struct s3 {
     struct http *http;
     struct s3_keys keys;
-    const char *host;    /* the endpoint without its scheme */
-    size_t host_size;    /* length of the host and port, which a path may follow */
-    bool has_answered;   /* a request has succeeded, so failures may be transient */
-    bool keeps_versions; /* the bucket has versioning enabled */
-    bool versions_stay;  /* deleting old versions was refused */
-    char kept[512];      /* the message for store_kept() */
+    const char *host;            /* the endpoint without its scheme */
+    size_t host_size;            /* length of the host and port, which a path may follow */
+    bool has_succeeded;          /* a request has succeeded, so failures may be transient */
+    bool keeps_versions;         /* the bucket has versioning enabled */
+    bool cannot_delete_versions; /* deleting old versions was refused */
+    char kept[512];              /* the message for store_kept() */
 };
 
 /* One request on a file, or on the bucket. */
@@ -26,20 +26,21 @@ struct s3_call {
     struct sink *to;
     uint64_t from;           /* GET: offset */
     const char *etag;        /* GET: required ETag (If-Match), or NULL */
-    const char *mark;        /* value of the HTTP_MARK header, or NULL */
+    const char *mark;        /* value of the HTTP_UPLOAD_MARKER header, or NULL */
     const char *copy_source; /* PUT: encoded /BUCKET/NAME to copy, or NULL */
-    unsigned silence_s;      /* idle timeout, or 0 for the default */
-    bool tidies;             /* a cleanup request, which signals do not interrupt */
+    unsigned idle_timeout_s; /* idle timeout, or 0 for the default */
+    bool is_cleanup;         /* a cleanup request, which signals do not interrupt */
     const char *end;         /* closing tag that a complete response contains, or NULL */
 };
 
 /* Sends a request. On success, the caller frees the response body. Failures caused by throttling,
  * lost connections or credential rotation are retried for a limited time, so the request must be
  * safe to repeat. */
-enum error_code s3_ask(const struct store *store, const struct s3_call *call,
-                       struct http_answer *answer, struct error *error);
-/* Like s3_ask(), but discards the response. */
-enum error_code s3_tell(const struct store *store, const struct s3_call *call, struct error *error);
+enum error_code s3_send(const struct store *store, const struct s3_call *call,
+                        struct http_answer *answer, struct error *error);
+/* Like s3_send(), but discards the response. */
+enum error_code s3_send_ignoring_body(const struct store *store, const struct s3_call *call,
+                                      struct error *error);
 
 /* --- s3_list.c -------------------------------------------------------------------------------- */
 

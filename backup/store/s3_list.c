@@ -64,7 +64,7 @@ static enum error_code refuse(const struct store *store, const char *what, struc
     return error_set(error, ERROR_IO,
                      "%s: the store's list of %s does not end: the store repeats pages, returns no "
                      "usable continuation token, or exceeds the limit of %d pages or %d entries",
-                     store->place.endpoint, what, PAGES_MAX, ENTRIES_MAX);
+                     store->target.endpoint, what, PAGES_MAX, ENTRIES_MAX);
 }
 
 /* --- queries, whose parameters must be sorted for the signature ------------------------------- */
@@ -82,7 +82,7 @@ static void put_parameter(struct buffer *query, const char *name, struct buffer 
 
 static void put_prefix(struct buffer *query, const struct store *store, const char *prefix) {
     buffer_printf(query, "prefix=");
-    percent_encode(store->place.path, false, query);
+    percent_encode(store->target.path, false, query);
     percent_encode(prefix, false, query);
     buffer_append(query, "&", 1);
 }
@@ -93,7 +93,7 @@ static enum error_code request_page(const struct store *store, struct buffer *qu
                                     struct error *error) {
     query->data[query->size - 1] = '\0';
     struct s3_call call = {.method = "GET", .query = (const char *)query->data, .end = end};
-    enum error_code code = s3_ask(store, &call, answer, error);
+    enum error_code code = s3_send(store, &call, answer, error);
     buffer_free(query);
     return code;
 }
@@ -114,7 +114,7 @@ static enum error_code read_objects(const struct store *store, const char *prefi
     }
     enum error_code code = request_page(store, &query, "</ListBucketResult>", &answer, error);
     if (code == ERROR_NONE) {
-        code = s3_answer_list(buffer_slice(&answer.answer), strlen(store->place.path), list, more,
+        code = s3_answer_list(buffer_slice(&answer.answer), strlen(store->target.path), list, more,
                               error);
         buffer_free(&answer.answer);
     }

@@ -7,12 +7,12 @@
 #include "backup/store/xml.h"
 #include "base/mem.h"
 
-enum { AT_ONCE = 1000 /* maximum objects per DeleteObjects request */ };
+enum { DELETE_BATCH_MAX = 1000 /* maximum objects per DeleteObjects request */ };
 
 /* --- versions --------------------------------------------------------------------------------- */
 
 /* The object versions for the next DeleteObjects request. */
-struct doomed {
+struct delete_batch {
     struct buffer xml;
     unsigned n;
 };
@@ -27,13 +27,13 @@ static void put_escaped(struct buffer *out, const char *text) {
     }
 }
 
-static void doom(struct doomed *doomed, const char *name, const char *id) {
-    buffer_printf(&doomed->xml, "<Object><Key>");
-    put_escaped(&doomed->xml, name);
-    buffer_printf(&doomed->xml, "</Key><VersionId>");
-    put_escaped(&doomed->xml, id);
-    buffer_printf(&doomed->xml, "</VersionId></Object>");
-    doomed->n++;
+static void add_to_batch(struct delete_batch *delete_batch, const char *name, const char *id) {
+    buffer_printf(&delete_batch->xml, "<Object><Key>");
+    put_escaped(&delete_batch->xml, name);
+    buffer_printf(&delete_batch->xml, "</Key><VersionId>");
+    put_escaped(&delete_batch->xml, id);
+    buffer_printf(&delete_batch->xml, "</VersionId></Object>");
+    delete_batch->n++;
 }
 
 /* DeleteObjects reports per-object errors in the body of a successful response. */
@@ -50,40 +50,41 @@ static enum error_code check_removed(const struct http_answer *answer, struct er
     return good ? ERROR_NONE : ERROR_NOPERM;
 }
 
-static enum error_code remove_doomed(const struct store *store, struct doomed *doomed,
-                                     struct error *error) {
+static enum error_code send_delete_batch(const struct store *store,
+                                         struct delete_batch *delete_batch, struct error *error) {
     struct buffer body = {0};
     struct http_answer answer;
-    if (doomed->n == 0) {
+    if (delete_batch->n == 0) {
         return ERROR_NONE;
     }
     buffer_printf(&body, "<Delete><Quiet>true</Quiet>");
-    buffer_append_slice(&body, buffer_slice(&doomed->xml));
+    buffer_append_slice(&body, buffer_slice(&delete_batch->xml));
     buffer_printf(&body, "</Delete>");
     struct s3_call call = {.method = "POST", .query = "delete=", .body = buffer_slice(&body)};
-    enum error_code code = s3_ask(store, &call, &answer, error);
+    enum error_code code = s3_send(store, &call, &answer, error);
     if (code == ERROR_NONE) {
         code = check_removed(&answer, error);
         buffer_free(&answer.answer);
     }
-    doomed->n = 0;
-    doomed->xml.size = 0;
+    delete_batch->n = 0;
+    delete_batch->xml.size = 0;
     buffer_free(&body);
     return code;
 }
 
 static enum error_code remove_ids(const struct store *store, struct s3_ids *ids,
                                   struct error *error) {
-    struct doomed doomed = {.n = 0};
+    struct delete_batch delete_batch = {.n = 0};
     const char *key;
     const char *id;
     enum error_code code = ERROR_NONE;
     while (code == ERROR_NONE && s3_ids_next(ids, &key, &id)) {
-        doom(&doomed, key, id);
-        code = doomed.n == AT_ONCE ? remove_doomed(store, &doomed, error) : code;
+        add_to_batch(&delete_batch, key, id);
+        code = delete_batch.n == DELETE_BATCH_MAX ? send_delete_batch(store, &delete_batch, error)
+                                                  : code;
     }
-    code = code == ERROR_NONE ? remove_doomed(store, &doomed, error) : code;
-    buffer_free(&doomed.xml);
+    code = code == ERROR_NONE ? send_delete_batch(store, &delete_batch, error) : code;
+    buffer_free(&delete_batch.xml);
     return code;
 }
 
@@ -115,11 +116,11 @@ static enum error_code remove_obsolete(const struct store *store, const char *pr
 
 /* Returns true if a lifecycle rule expires old versions. Returns false if the rules cannot be read,
  * which needs its own permission. */
-static bool has_rule(const struct store *store) {
+static bool has_lifecycle_rule(const struct store *store) {
     struct s3_call call = {.method = "GET", .query = "lifecycle="};
     struct http_answer answer;
     struct buffer rule = {0};
-    if (s3_ask(store, &call, &answer, NULL) != ERROR_NONE) {
+    if (s3_send(store, &call, &answer, NULL) != ERROR_NONE) {
         return false;
     }
     bool found = xml_find(buffer_slice(&answer.answer), "NoncurrentVersionExpiration", &rule);
@@ -130,20 +131,20 @@ static bool has_rule(const struct store *store) {
 
 static void explain(const struct store *store, const struct error *error) {
     struct s3 *s3 = store->data;
-    if (!has_rule(store)) {
+    if (!has_lifecycle_rule(store)) {
         snprintf(s3->kept, sizeof s3->kept,
                  "bucket %s retains old versions of deleted files: allow s3:ListBucketVersions and "
                  "s3:DeleteObjectVersion, or give the bucket a lifecycle rule with "
                  "NoncurrentVersionExpiration (%.*s)",
-                 store->place.bucket, 200, error->message);
+                 store->target.bucket, 200, error->message);
     }
-    s3->versions_stay = true;
+    s3->cannot_delete_versions = true;
 }
 
 enum error_code s3_drop_versions(struct store *store, const char *prefix, struct error *error) {
     const struct s3 *s3 = store->data;
     struct error why = {0};
-    if (!s3->keeps_versions || s3->versions_stay) {
+    if (!s3->keeps_versions || s3->cannot_delete_versions) {
         return ERROR_NONE;
     }
     enum error_code code = remove_obsolete(store, prefix, &why);
@@ -173,8 +174,8 @@ enum error_code s3_remove(struct store *store, const struct store_list *files,
     enum error_code code = ERROR_NONE;
     for (size_t i = 0; i < files->n && code == ERROR_NONE; i++) {
         struct s3_call call = {
-            .method = "DELETE", .name = files->entries[i].name, .query = "", .tidies = true};
-        code = s3_tell(store, &call, error);
+            .method = "DELETE", .name = files->entries[i].name, .query = "", .is_cleanup = true};
+        code = s3_send_ignoring_body(store, &call, error);
         code = code == ERROR_MISSING ? ERROR_NONE : code;
     }
     if (code == ERROR_NONE) {

@@ -13,7 +13,7 @@ enum {
     PAUSE_MS = 250, /* initial retry delay, which doubles with each attempt */
     PAUSE_MAX_MS = 10000,
     /* Retry limit before the first success, since the endpoint may be wrong. */
-    FIRST_PATIENCE_MS = 8000,
+    FIRST_RETRY_TIMEOUT_MS = 8000,
     HEADERS = 12
 };
 
@@ -21,10 +21,10 @@ enum {
 
 static void put_path(const struct store *store, const struct s3_call *call, struct buffer *out) {
     const struct s3 *s3 = store->data;
-    buffer_printf(out, "%s/%s", s3->host + s3->host_size, store->place.bucket);
+    buffer_printf(out, "%s/%s", s3->host + s3->host_size, store->target.bucket);
     if (call->name != NULL) {
         buffer_append(out, "/", 1);
-        percent_encode(store->place.path, true, out);
+        percent_encode(store->target.path, true, out);
         percent_encode(call->name, true, out);
     }
     buffer_append(out, "", 1);
@@ -80,7 +80,7 @@ static enum error_code send(const struct store *store, const struct s3_request *
         add_header(&headers, "Range", signed_request->range);
     }
     if (signed_request->mark != NULL) {
-        add_header(&headers, HTTP_MARK, signed_request->mark);
+        add_header(&headers, HTTP_UPLOAD_MARKER, signed_request->mark);
     }
     if (signed_request->copy_source != NULL) {
         add_header(&headers, "x-amz-copy-source", signed_request->copy_source);
@@ -98,19 +98,19 @@ static enum error_code send(const struct store *store, const struct s3_request *
         texts[i] = (const char *)headers.text.data + headers.starts[i];
     }
     buffer_printf(&url, "%.*s%s%s%s",
-                  (int)(s3->host - store->place.endpoint + (ptrdiff_t)s3->host_size),
-                  store->place.endpoint, signed_request->path, call->query[0] != '\0' ? "?" : "",
+                  (int)(s3->host - store->target.endpoint + (ptrdiff_t)s3->host_size),
+                  store->target.endpoint, signed_request->path, call->query[0] != '\0' ? "?" : "",
                   call->query);
-    pace.stops = call->tidies ? NULL : pace.stops;
+    pace.stops = call->is_cleanup ? NULL : pace.stops;
     struct http_request request = {.method = call->method,
                                    .url = (const char *)url.data,
                                    .headers = texts,
                                    .n_headers = headers.n,
                                    .body = call->body,
                                    .pace = pace,
-                                   .silence_s = call->silence_s,
+                                   .idle_timeout_s = call->idle_timeout_s,
                                    .to = call->to};
-    enum error_code code = http_ask(s3->http, &request, answer, error);
+    enum error_code code = store_http_send(s3->http, &request, answer, error);
     buffer_free(&url);
     buffer_free(&md5);
     buffer_free(&signature);
@@ -123,7 +123,7 @@ static enum error_code attempt(const struct store *store, const struct s3_call *
     const struct s3 *s3 = store->data;
     struct s3_request request = {.method = call->method,
                                  .query = call->query,
-                                 .region = store->place.region,
+                                 .region = store->target.region,
                                  .mark = call->mark,
                                  .copy_source = call->copy_source};
     struct buffer path = {0};
@@ -166,7 +166,7 @@ static enum error_code s3_refuse(const struct store *store, const struct s3_call
         return error_set(
             error, ERROR_IO,
             "%s: the response is truncated, or not from an S3 store; check the endpoint",
-            store->place.endpoint);
+            store->target.endpoint);
     }
     (void)xml_find(xml, "Code", &reason);
     (void)xml_find(xml, "Message", &text);
@@ -182,11 +182,11 @@ static enum error_code s3_refuse(const struct store *store, const struct s3_call
     }
     (void)error_set(error, code, "%s%s%s in bucket %s at %s: status %ld%s%.*s%s%.*s%s",
                     call->method, call->name != NULL ? " " : "",
-                    call->name != NULL ? call->name : "", store->place.bucket,
-                    store->place.endpoint, answer->status, reason.size > 0 ? ", " : "",
+                    call->name != NULL ? call->name : "", store->target.bucket,
+                    store->target.endpoint, answer->status, reason.size > 0 ? ", " : "",
                     (int)reason.size, (const char *)reason.data, text.size > 0 ? ": " : "",
                     (int)text.size, (const char *)text.data,
-                    is_expired && store->place.credentials == NULL
+                    is_expired && store->target.credentials == NULL
                         ? "; put temporary access keys in a file that is kept up to date, and set "
                           "`credentials` to its path"
                         : "");
@@ -197,7 +197,7 @@ static enum error_code s3_refuse(const struct store *store, const struct s3_call
 
 /* ---- retries ---- */
 
-struct trying {
+struct retry_state {
     uint64_t since_ms; /* time of the first failure since data last arrived */
     uint64_t pause_ms;
 };
@@ -207,8 +207,8 @@ struct trying {
 static bool renew_keys(const struct store *store) {
     struct s3 *s3 = store->data;
     struct s3_keys keys = {0};
-    bool is_new = store->place.credentials != NULL &&
-                  s3_keys_read(store->place.credentials, &keys, NULL) == ERROR_NONE &&
+    bool is_new = store->target.credentials != NULL &&
+                  s3_keys_read(store->target.credentials, &keys, NULL) == ERROR_NONE &&
                   !s3_keys_equal(&keys, &s3->keys);
     if (is_new) {
         s3_keys_free(&s3->keys);
@@ -220,31 +220,32 @@ static bool renew_keys(const struct store *store) {
 }
 
 /* Returns true if the request should be retried, after any backoff delay. */
-static bool goes_on(const struct store *store, const struct s3_call *call, enum s3_verdict verdict,
-                    struct trying *trying) {
+static bool wait_for_retry(const struct store *store, const struct s3_call *call,
+                           enum s3_verdict verdict, struct retry_state *retry_state) {
     const struct s3 *s3 = store->data;
     uint64_t patience_ms = store->patience_ms;
-    if (!s3->has_answered && patience_ms > FIRST_PATIENCE_MS) {
-        patience_ms = FIRST_PATIENCE_MS;
+    if (!s3->has_succeeded && patience_ms > FIRST_RETRY_TIMEOUT_MS) {
+        patience_ms = FIRST_RETRY_TIMEOUT_MS;
     }
-    bool is_over = (!call->tidies && pace_is_over(&store->pace)) ||
-                   clock_monotonic_ms() + trying->pause_ms > trying->since_ms + patience_ms;
-    if (is_over || verdict == S3_GOOD || verdict == S3_FINAL) {
+    bool is_over =
+        (!call->is_cleanup && pace_is_over(&store->pace)) ||
+        clock_monotonic_ms() + retry_state->pause_ms > retry_state->since_ms + patience_ms;
+    if (is_over || verdict == S3_SUCCESS || verdict == S3_PERMANENT) {
         return false;
     }
-    if (verdict != S3_PASSING && renew_keys(store)) {
+    if (verdict != S3_TRANSIENT && renew_keys(store)) {
         return true;
     }
     /* Retry expired keys only if they worked before and come from a file, which may soon be
      * updated. */
     if (verdict == S3_DENIED ||
-        (verdict == S3_EXPIRED && (!s3->has_answered || store->place.credentials == NULL))) {
+        (verdict == S3_EXPIRED && (!s3->has_succeeded || store->target.credentials == NULL))) {
         return false;
     }
-    clock_sleep_ms(trying->pause_ms);
-    trying->pause_ms =
-        2 * trying->pause_ms < PAUSE_MAX_MS ? 2 * trying->pause_ms : (uint64_t)PAUSE_MAX_MS;
-    return call->tidies || !pace_is_over(&store->pace);
+    clock_sleep_ms(retry_state->pause_ms);
+    retry_state->pause_ms = 2 * retry_state->pause_ms < PAUSE_MAX_MS ? 2 * retry_state->pause_ms
+                                                                     : (uint64_t)PAUSE_MAX_MS;
+    return call->is_cleanup || !pace_is_over(&store->pace);
 }
 
 /* Counts the received bytes, so that a retry can resume the download. */
@@ -260,26 +261,26 @@ static enum error_code write_counted(struct sink *sink, struct slice data, struc
     return counting->to->write(counting->to, data, error);
 }
 
-static enum s3_verdict judge(const struct s3_call *call, enum error_code code,
-                             const struct http_answer *answer) {
+static enum s3_verdict classify(const struct s3_call *call, enum error_code code,
+                                const struct http_answer *answer) {
     if (code != ERROR_NONE) {
-        return answer->sink_code == ERROR_NONE ? S3_PASSING : S3_FINAL;
+        return answer->sink_code == ERROR_NONE ? S3_TRANSIENT : S3_PERMANENT;
     }
     enum s3_verdict verdict = s3_answer_judge(answer->status, buffer_slice(&answer->answer));
-    return verdict == S3_GOOD && is_cut(call, answer) ? S3_PASSING : verdict;
+    return verdict == S3_SUCCESS && is_cut(call, answer) ? S3_TRANSIENT : verdict;
 }
 
-enum error_code s3_ask(const struct store *store, const struct s3_call *wanted,
-                       struct http_answer *answer, struct error *error) {
+enum error_code s3_send(const struct store *store, const struct s3_call *wanted,
+                        struct http_answer *answer, struct error *error) {
     struct s3 *s3 = store->data;
     struct counting_sink counting = {.sink = {.write = write_counted}, .to = wanted->to};
     struct s3_call call = *wanted;
     char etag[HTTP_HEADER_SIZE] = "";
     call.to = wanted->to != NULL ? &counting.sink : NULL;
     enum error_code code = attempt(store, &call, answer, error);
-    enum s3_verdict verdict = judge(&call, code, answer);
-    struct trying trying = {.since_ms = clock_monotonic_ms(), .pause_ms = PAUSE_MS};
-    while (goes_on(store, &call, verdict, &trying)) {
+    enum s3_verdict verdict = classify(&call, code, answer);
+    struct retry_state retry_state = {.since_ms = clock_monotonic_ms(), .pause_ms = PAUSE_MS};
+    while (wait_for_retry(store, &call, verdict, &retry_state)) {
         buffer_free(&answer->answer);
         call.from = wanted->from + counting.size;
         if (counting.size > 0 && etag[0] == '\0') {
@@ -287,9 +288,10 @@ enum error_code s3_ask(const struct store *store, const struct s3_call *wanted,
             call.etag = etag[0] != '\0' ? etag : NULL;
         }
         code = attempt(store, &call, answer, error);
-        verdict = judge(&call, code, answer);
+        verdict = classify(&call, code, answer);
         if (wanted->from + counting.size > call.from) {
-            trying = (struct trying){.since_ms = clock_monotonic_ms(), .pause_ms = PAUSE_MS};
+            retry_state =
+                (struct retry_state){.since_ms = clock_monotonic_ms(), .pause_ms = PAUSE_MS};
         }
         if (code == ERROR_NONE && call.from > 0 && answer->status == 200) {
             code = error_set(
@@ -298,12 +300,12 @@ enum error_code s3_ask(const struct store *store, const struct s3_call *wanted,
             break;
         }
     }
-    if (code == ERROR_NONE && verdict != S3_GOOD) {
+    if (code == ERROR_NONE && verdict != S3_SUCCESS) {
         code = s3_refuse(store, &call, answer, error);
     } else if (code != ERROR_NONE && answer->sink_code == ERROR_NONE) {
-        error_wrap(error, "%s", store->place.endpoint);
+        error_wrap(error, "%s", store->target.endpoint);
     }
-    s3->has_answered = s3->has_answered || code == ERROR_NONE;
+    s3->has_succeeded = s3->has_succeeded || code == ERROR_NONE;
     s3->keeps_versions = s3->keeps_versions || answer->has_version;
     if (code != ERROR_NONE) {
         buffer_free(&answer->answer);
@@ -311,10 +313,10 @@ enum error_code s3_ask(const struct store *store, const struct s3_call *wanted,
     return code;
 }
 
-enum error_code s3_tell(const struct store *store, const struct s3_call *call,
-                        struct error *error) {
+enum error_code s3_send_ignoring_body(const struct store *store, const struct s3_call *call,
+                                      struct error *error) {
     struct http_answer answer;
-    enum error_code code = s3_ask(store, call, &answer, error);
+    enum error_code code = s3_send(store, call, &answer, error);
     if (code == ERROR_NONE) {
         buffer_free(&answer.answer);
     }

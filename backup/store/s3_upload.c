@@ -13,9 +13,9 @@ enum {
     PART = 16 << 20,
     PARTS_MAX = 9000, /* S3 allows 10,000 */
     MARK_SIZE = 33,
-    JOINING_S = 900, /* a store may send almost nothing while it completes an upload */
-    LOOKS = 12,      /* checks for an upload whose completion was not confirmed */
-    LOOK_S = 5
+    COMPLETION_TIMEOUT_S = 900, /* a store may send almost nothing while it completes an upload */
+    COMPLETION_POLLS = 12,      /* checks for an upload whose completion was not confirmed */
+    POLL_INTERVAL_S = 5
 };
 
 struct upload {
@@ -38,7 +38,7 @@ static enum error_code begin_upload(struct upload *upload, struct error *error) 
                          "cannot get random bytes from OpenSSL's random number generator");
     }
     hex_encode(random, sizeof random, upload->mark);
-    enum error_code code = s3_ask(upload->store, &call, &answer, error);
+    enum error_code code = s3_send(upload->store, &call, &answer, error);
     if (code != ERROR_NONE) {
         return code;
     }
@@ -62,7 +62,7 @@ static enum error_code put_part(struct upload *upload, unsigned number, struct s
     buffer_printf(&query, "partNumber=%u&uploadId=%s", number, (const char *)upload->id.data);
     struct s3_call call = {
         .method = "PUT", .name = upload->name, .query = (const char *)query.data, .body = part};
-    enum error_code code = s3_ask(upload->store, &call, &answer, error);
+    enum error_code code = s3_send(upload->store, &call, &answer, error);
     if (code == ERROR_NONE) {
         buffer_printf(&upload->list, "<Part><PartNumber>%u</PartNumber><ETag>%s</ETag></Part>",
                       number, answer.etag);
@@ -82,14 +82,14 @@ static enum error_code drop(const struct upload *upload, struct error *error) {
     struct s3_call call = {.method = "DELETE",
                            .name = upload->name,
                            .query = (const char *)query.data,
-                           .tidies = true};
-    enum error_code code = s3_tell(upload->store, &call, error);
+                           .is_cleanup = true};
+    enum error_code code = s3_send_ignoring_body(upload->store, &call, error);
     buffer_free(&query);
     return code;
 }
 
 /* Sends CompleteMultipartUpload. */
-static enum error_code join(const struct upload *upload, struct error *error) {
+static enum error_code complete_upload(const struct upload *upload, struct error *error) {
     struct buffer query = {0};
     struct buffer body = {0};
     struct http_answer answer;
@@ -100,12 +100,12 @@ static enum error_code join(const struct upload *upload, struct error *error) {
                            .name = upload->name,
                            .query = (const char *)query.data,
                            .body = buffer_slice(&body),
-                           .silence_s = JOINING_S};
-    enum error_code code = s3_ask(upload->store, &call, &answer, error);
+                           .idle_timeout_s = COMPLETION_TIMEOUT_S};
+    enum error_code code = s3_send(upload->store, &call, &answer, error);
     if (code == ERROR_NONE) {
         struct buffer etag = {0};
-        bool is_told = xml_find(buffer_slice(&answer.answer), "ETag", &etag);
-        code = is_told
+        bool has_etag = xml_find(buffer_slice(&answer.answer), "ETag", &etag);
+        code = has_etag
                    ? code
                    : error_set(
                          error, ERROR_IO,
@@ -139,11 +139,11 @@ static enum error_code put_parts(struct upload *upload, struct source *source,
 /* Returns true if the object exists with this upload's marker and size. If a completion response is
  * lost, the retry fails because the store no longer knows the upload, so only the object shows the
  * outcome. */
-static bool is_joined(const struct upload *upload) {
+static bool is_completed(const struct upload *upload) {
     struct s3_call call = {
         .method = "GET", .name = upload->name, .query = "", .from = upload->size - 1};
     struct http_answer answer;
-    if (s3_ask(upload->store, &call, &answer, NULL) != ERROR_NONE) {
+    if (s3_send(upload->store, &call, &answer, NULL) != ERROR_NONE) {
         return false;
     }
     bool joined = answer.answer.size == 1 && strcmp(answer.mark, upload->mark) == 0;
@@ -153,13 +153,13 @@ static bool is_joined(const struct upload *upload) {
 
 /* Polls for the object, because the store may still be completing the upload after the connection
  * was lost. */
-static bool becomes_joined(const struct upload *upload, enum error_code failure) {
+static bool poll_for_completion(const struct upload *upload, enum error_code failure) {
     bool may_come = failure == ERROR_IO || failure == ERROR_MISSING;
-    bool joined = is_joined(upload);
-    for (unsigned i = 1; i < LOOKS && may_come && !joined && !pace_is_over(&upload->store->pace);
-         i++) {
-        clock_sleep_ms(LOOK_S * UINT64_C(1000));
-        joined = is_joined(upload);
+    bool joined = is_completed(upload);
+    for (unsigned i = 1;
+         i < COMPLETION_POLLS && may_come && !joined && !pace_is_over(&upload->store->pace); i++) {
+        clock_sleep_ms(POLL_INTERVAL_S * UINT64_C(1000));
+        joined = is_completed(upload);
     }
     return joined;
 }
@@ -171,8 +171,8 @@ enum error_code s3_put_large(const struct store *store, const char *name, struct
     if (code == ERROR_NONE) {
         code = put_parts(&upload, source, error);
         bool all_there = code == ERROR_NONE;
-        code = all_there ? join(&upload, error) : code;
-        if (code != ERROR_NONE && all_there && becomes_joined(&upload, code)) {
+        code = all_there ? complete_upload(&upload, error) : code;
+        if (code != ERROR_NONE && all_there && poll_for_completion(&upload, code)) {
             code = ERROR_NONE;
         } else if (code != ERROR_NONE) {
             (void)drop(&upload, NULL);
@@ -195,7 +195,7 @@ static size_t collect_abandoned(void *data, struct slice xml) {
 }
 
 enum error_code s3_drop_uploads(struct store *store, const char *prefix, struct error *error) {
-    struct abandoned abandoned = {.prefix_size = strlen(store->place.path)};
+    struct abandoned abandoned = {.prefix_size = strlen(store->target.path)};
     time_t when = clock_wall_s() - STORE_ABANDONED_S;
     const char *name;
     const char *id;

@@ -161,7 +161,8 @@ static enum error_code take(void *data, const struct assignment *line, struct er
 
 /* Extracts `client` and `target` from an invalid file, so that the caller can still report the
  * error to the cluster. */
-static enum error_code take_way(void *data, const struct assignment *line, struct error *error) {
+static enum error_code take_reporting_settings(void *data, const struct assignment *line,
+                                               struct error *error) {
     struct backup_settings *settings = data;
     (void)error;
     if (settings_text_is_key(line->key, "client")) {
@@ -181,7 +182,7 @@ enum error_code backup_settings_parse(const char *name, struct slice file,
                                          .keep_monthly = 12};
     enum error_code code = settings_text_each(name, file, take, settings, error);
     if (code != ERROR_NONE) {
-        (void)settings_text_each(name, file, take_way, settings, NULL);
+        (void)settings_text_each(name, file, take_reporting_settings, settings, NULL);
     }
     return code;
 }

@@ -13,7 +13,7 @@
 #include "base/settings_text.h"
 #include "os/fs.h"
 
-enum { KEY_FILE_MAX = 4096, PATIENCE_MS = 300000 };
+enum { KEY_FILE_MAX = 4096, RETRY_TIMEOUT_MS = 300000 };
 
 /* --- opening ---------------------------------------------------------------------------------- */
 
@@ -25,18 +25,19 @@ static void take_default(char **to, char **from) {
 }
 
 /* Reads the target from a settings file. */
-static enum error_code parse_settings(const char *path, struct place *place, struct error *error) {
+static enum error_code parse_settings(const char *path, struct target *target,
+                                      struct error *error) {
     struct backup_settings settings;
     enum error_code code = backup_settings_read(path, &settings, error);
     if (code == ERROR_NONE && settings.target == NULL) {
         code = error_set(error, ERROR_INVALID,
                          "%s does not set a backup target: add a `target` line", path);
     }
-    code = code == ERROR_NONE ? place_parse(settings.target, place, error) : code;
+    code = code == ERROR_NONE ? target_parse(settings.target, target, error) : code;
     if (code == ERROR_NONE) {
-        place->must_exist = true;
-        take_default(&place->key_file, &settings.key_file);
-        take_default(&place->credentials, &settings.credentials);
+        target->must_exist = true;
+        take_default(&target->key_file, &settings.key_file);
+        take_default(&target->credentials, &settings.credentials);
     }
     backup_settings_free(&settings);
     return code;
@@ -48,7 +49,7 @@ static bool is_file(const char *text) {
 }
 
 static enum error_code read_key(struct store *store, struct error *error) {
-    const char *path = store->place.key_file;
+    const char *path = store->target.key_file;
     struct buffer file = {0};
     buffer_reserve(&file, KEY_FILE_MAX);
     enum error_code code = stream_read_file(path, KEY_FILE_MAX, &file, error);
@@ -68,15 +69,15 @@ static enum error_code read_key(struct store *store, struct error *error) {
 
 enum error_code store_open(const char *text, struct store **opened, struct error *error) {
     struct store *store = mem_zalloc(1, sizeof *store);
-    store->patience_ms = PATIENCE_MS;
+    store->patience_ms = RETRY_TIMEOUT_MS;
     *opened = NULL;
-    enum error_code code = is_file(text) ? parse_settings(text, &store->place, error)
-                                         : place_parse(text, &store->place, error);
-    if (code == ERROR_NONE && store->place.key_file != NULL) {
+    enum error_code code = is_file(text) ? parse_settings(text, &store->target, error)
+                                         : target_parse(text, &store->target, error);
+    if (code == ERROR_NONE && store->target.key_file != NULL) {
         code = read_key(store, error);
     }
     store->kind = &store_directory;
-    if (code == ERROR_NONE && store->place.is_s3) {
+    if (code == ERROR_NONE && store->target.is_s3) {
         code = store_s3_open(store, error);
     }
     if (code != ERROR_NONE) {
@@ -95,12 +96,12 @@ void store_close(struct store *store) {
         store->kind->close(store);
     }
     buffer_wipe(&store->key);
-    place_free(&store->place);
+    target_free(&store->target);
     mem_free(store);
 }
 
 const char *store_path(const struct store *store) {
-    return store->place.is_s3 ? NULL : store->place.path;
+    return store->target.is_s3 ? NULL : store->target.path;
 }
 
 void store_set_rate(struct store *store, uint64_t rate) {

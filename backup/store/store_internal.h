@@ -10,7 +10,7 @@
 
 /* A parsed backup target; backup/store/store.h describes the syntax. A zeroed struct is valid. The
  * strings are owned, and are NULL if not set. */
-struct place {
+struct target {
     bool is_s3;
     /* Set for targets from a settings file, whose directory the operator must create. */
     bool must_exist;
@@ -24,8 +24,8 @@ struct place {
 };
 
 /* The caller must free the result, even on failure. */
-enum error_code place_parse(const char *text, struct place *place, struct error *error);
-void place_free(struct place *place);
+enum error_code target_parse(const char *text, struct target *target, struct error *error);
+void target_free(struct target *target);
 
 struct store_kind {
     enum error_code (*put)(struct store *store, const char *name, struct source *source,
@@ -48,7 +48,7 @@ struct store_kind {
 
 struct store {
     const struct store_kind *kind;
-    struct place place;
+    struct target target;
     struct buffer key;   /* the decoded key file, which `secret` points into */
     struct slice secret; /* empty if encryption is disabled */
     struct pace pace;

@@ -16,7 +16,7 @@
 enum {
     PIECE = 1 << 20, /* maximum reply size, unless a single entry is larger */
     PIECE_ENTRIES = 1024,
-    FORGOTTEN_MS = 2000, /* a piece that is not fetched within this time may be replaced */
+    PIECE_EXPIRY_MS = 2000, /* a piece that is not fetched within this time may be replaced */
     /* A follower's estimate of cluster time may be ahead of its leader's by this. */
     CLOCK_SLACK_MS = 100,
     MARKER_SIZE = 24,
@@ -161,7 +161,7 @@ static bool take_piece(struct archive *archive, unsigned shard, uint64_t index, 
         return false;
     }
     if (piece->first != index || piece->shard != shard) {
-        if (piece->first == 0 || now_ms >= piece->since_ms + FORGOTTEN_MS) {
+        if (piece->first == 0 || now_ms >= piece->since_ms + PIECE_EXPIRY_MS) {
             begin_reading(archive, shard, index);
         }
         return false;
@@ -212,7 +212,7 @@ static void read_entries(struct archive *archive, unsigned shard, uint64_t index
 
 /* A partitioned leader keeps its role for up to two election timeouts, while another may be
  * elected. The leader notices this from its quorum, but the followers that still hear it do not. */
-static uint64_t doubt_ms(const struct archive *archive, unsigned shard) {
+static uint64_t leader_uncertainty_ms(const struct archive *archive, unsigned shard) {
     return shards_is_leader(archive->shards, shard) ? 0 : 2 * archive->local->config->election_ms;
 }
 
@@ -220,13 +220,13 @@ static uint64_t doubt_ms(const struct archive *archive, unsigned shard) {
 static uint64_t age_ms(const struct archive *archive, unsigned shard, uint64_t now_ms) {
     uint64_t fresh_ms = router_fresh_ms(archive->router, shard);
     return now_ms - (fresh_ms > 0 ? fresh_ms : archive->local->started_ms) +
-           doubt_ms(archive, shard);
+           leader_uncertainty_ms(archive, shard);
 }
 
 /* This node has all writes that were acknowledged before the returned cluster time; 0: unknown. */
 static uint64_t covered_ms(const struct archive *archive, unsigned shard) {
     uint64_t fresh_ms = router_fresh_time_ms(archive->router, shard);
-    uint64_t before_ms = doubt_ms(archive, shard) + CLOCK_SLACK_MS;
+    uint64_t before_ms = leader_uncertainty_ms(archive, shard) + CLOCK_SLACK_MS;
     return fresh_ms > before_ms ? fresh_ms - before_ms : 0;
 }
 

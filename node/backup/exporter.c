@@ -10,7 +10,7 @@
 
 enum { PIECE = 1 << 20, IDLE_MS = 30000 };
 
-enum backup_state { BACKUP_HOLDING, BACKUP_SUMMING, BACKUP_READY, BACKUP_FAILED };
+enum backup_state { BACKUP_PINNING, BACKUP_CHECKSUMMING, BACKUP_READY, BACKUP_FAILED };
 
 struct backup {
     uv_loop_t *loop;
@@ -21,7 +21,7 @@ struct backup {
     uint64_t ticket;
     unsigned shard;
     bool working; /* `work` is in flight */
-    uint64_t asked_ms;
+    uint64_t last_request_ms;
     struct snapshot_file *file;
     uint64_t size;
     struct machine_state machine;
@@ -68,7 +68,7 @@ static void drop(struct exporter *exporter, bool stops) {
     if (backup == NULL) {
         return;
     }
-    if (backup->state == BACKUP_HOLDING || backup->working) {
+    if (backup->state == BACKUP_PINNING || backup->working) {
         backup->exporter = NULL; /* the completion callback frees it */
         backup->held = stops ? NULL : backup->held;
     } else {
@@ -81,7 +81,7 @@ void exporter_close(struct exporter *exporter) {
 }
 
 void exporter_update(struct exporter *exporter, uint64_t now_ms) {
-    if (exporter->backup != NULL && now_ms >= exporter->backup->asked_ms + IDLE_MS) {
+    if (exporter->backup != NULL && now_ms >= exporter->backup->last_request_ms + IDLE_MS) {
         say_warn("backup download timed out", "shard=%u detail=%s", exporter->backup->shard,
                  "the backup client stopped reading, so its snapshot was released; check that "
                  "client's output");
@@ -91,7 +91,7 @@ void exporter_update(struct exporter *exporter, uint64_t now_ms) {
 
 /* --- on the thread pool ----------------------------------------------------------------------- */
 
-static uint32_t sum_range(struct backup *backup, uint64_t offset, uint64_t size) {
+static uint32_t checksum_range(struct backup *backup, uint64_t offset, uint64_t size) {
     uint32_t crc = 0;
     while (size > 0 && backup->error.code == ERROR_NONE) {
         size_t some = size < PIECE ? (size_t)size : PIECE;
@@ -106,13 +106,13 @@ static uint32_t sum_range(struct backup *backup, uint64_t offset, uint64_t size)
 }
 
 /* Computes the checksum of each file, which can be slow. */
-static void sum_work(uv_work_t *work) {
+static void checksum_work(uv_work_t *work) {
     struct backup *backup = work->data;
     const struct bundle_parts *parts = snapshot_file_parts(backup->file);
     uint64_t offset = snapshot_file_database_size(backup->file);
-    backup->crcs[0] = sum_range(backup, 0, offset);
+    backup->crcs[0] = checksum_range(backup, 0, offset);
     for (unsigned i = 0; i < parts->n; i++) {
-        backup->crcs[i + 1] = sum_range(backup, offset, parts->items[i].size);
+        backup->crcs[i + 1] = checksum_range(backup, offset, parts->items[i].size);
         offset += parts->items[i].size;
     }
 }
@@ -178,10 +178,10 @@ static void read_piece(struct backup *backup, uint64_t offset) {
     start_work(backup, read_work, on_read);
 }
 
-static void on_summed(uv_work_t *work, int status) {
+static void on_checksummed(uv_work_t *work, int status) {
     struct backup *backup = work->data;
     (void)status;
-    if (finish_work(backup) && backup->state == BACKUP_SUMMING) {
+    if (finish_work(backup) && backup->state == BACKUP_CHECKSUMMING) {
         backup->state = BACKUP_READY;
         read_piece(backup, 0);
     }
@@ -189,7 +189,7 @@ static void on_summed(uv_work_t *work, int status) {
 
 static void on_pinned(void *data, struct job *job) {
     struct backup *backup = data;
-    backup->state = BACKUP_SUMMING;
+    backup->state = BACKUP_CHECKSUMMING;
     if (job->code != ERROR_NONE) {
         (void)error_set(&backup->error, job->code, "%s", job->error.message);
         (void)finish_work(backup);
@@ -206,7 +206,7 @@ static void on_pinned(void *data, struct job *job) {
     backup->size = snapshot_file_size(backup->file);
     backup->crcs = mem_zalloc(snapshot_file_parts(backup->file)->n + 1, sizeof *backup->crcs);
     job->snapshot_file = NULL;
-    start_work(backup, sum_work, on_summed);
+    start_work(backup, checksum_work, on_checksummed);
 }
 
 static enum error_code begin(struct exporter *exporter, const struct backup_request *request,
@@ -228,7 +228,7 @@ static enum error_code begin(struct exporter *exporter, const struct backup_requ
     backup->held = shards_get(exporter->shards, shard);
     backup->shard = shard;
     backup->ticket = clock_monotonic_ms() | 1;
-    backup->asked_ms = clock_monotonic_ms();
+    backup->last_request_ms = clock_monotonic_ms();
     backup->piece = mem_alloc(PIECE);
     if (!shard_pin_backup(shards_get(exporter->shards, shard), request->kind == BACKUP_BEGIN,
                           on_pinned, backup)) {
@@ -336,7 +336,7 @@ enum error_code exporter_command(struct exporter *exporter, const struct backup_
         return error_set(error, ERROR_INVALID,
                          "this backup is not in progress on this node; start a new backup");
     }
-    backup->asked_ms = clock_monotonic_ms();
+    backup->last_request_ms = clock_monotonic_ms();
     if (backup->state == BACKUP_FAILED) {
         (void)error_set(error, backup->error.code, "%s", backup->error.message);
         drop(exporter, false);

@@ -27,7 +27,7 @@ enum value_kind {
     VALUE_SIZE,     /* uint64_t, bytes */
     VALUE_TIME,     /* uint64_t, milliseconds */
     VALUE_BOOL,
-    VALUE_AUTH, /* this and the next three are enums; see words_of() */
+    VALUE_AUTH, /* this and the next three are enums; see enum_names_of() */
     VALUE_TLS,
     VALUE_LEVEL,
     VALUE_ROLE
@@ -56,7 +56,7 @@ static const struct key_spec key_specs[CONFIG_KEYS] = {
 };
 
 /* Returns the names of an enum's values, in enum order. */
-static const char *const *words_of(enum value_kind kind) {
+static const char *const *enum_names_of(enum value_kind kind) {
     static const char *const auth[] = {"off", "required", NULL};
     static const char *const tls[] = {"off", "optional", "required", NULL};
     static const char *const levels[] = {"error", "warn", "info", "debug", NULL};
@@ -188,7 +188,7 @@ static void format_range(const struct key_spec *spec, char *text, size_t size) {
     case VALUE_TLS:
     case VALUE_LEVEL:
     case VALUE_ROLE:
-        format_words(words_of(spec->kind), text, size);
+        format_words(enum_names_of(spec->kind), text, size);
         break;
     case VALUE_SIZE:
         snprintf(text, size, "a size from %s to %s (units: KiB, MiB, GiB)", min, max);
@@ -373,7 +373,7 @@ static bool set_field(struct config *config, const struct key_spec *spec, struct
     case VALUE_TLS:
     case VALUE_LEVEL:
     case VALUE_ROLE:
-        return parse_word(value, words_of(spec->kind), field);
+        return parse_word(value, enum_names_of(spec->kind), field);
     default:
         ASSERT(spec->kind != VALUE_NODES);
     }

@@ -6,7 +6,7 @@
 static const char prefix[] = "INVOKE_KVD_";
 
 /* Kubernetes injects these variables for a service named invoke-kvd. */
-static bool is_of_kubernetes(struct slice name) {
+static bool is_kubernetes_variable(struct slice name) {
     return slice_has_prefix(name, "SERVICE_HOST") || slice_has_prefix(name, "SERVICE_PORT") ||
            slice_has_prefix(name, "PORT");
 }
@@ -37,7 +37,7 @@ static enum error_code set_one(struct config *config, const char *variable, stru
     }
     struct slice key = slice_make(name, (size_t)(equals - name));
     struct slice value = settings_text_variable(equals + 1);
-    if (value.size == 0 || is_of_kubernetes(key)) {
+    if (value.size == 0 || is_kubernetes_variable(key)) {
         return ERROR_NONE;
     }
     enum error_code code = settings_text_is_key(key, "node")

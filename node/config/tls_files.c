@@ -15,8 +15,8 @@ struct file_set {
     const char *certificate_path;
     enum config_key key_key;
     const char *key_path;
-    enum config_key authorities_key;
-    const char *authorities_path; /* empty if not set */
+    enum config_key ca_key;
+    const char *ca_path; /* empty if not set */
     enum tls_verify verify;
     const char *peer_uri;
 };
@@ -57,7 +57,7 @@ static enum error_code load_set(struct tls_keys **keys, const struct file_set *s
         code = read_file(set->key_key, set->key_path, true, &key, error);
     }
     if (code == ERROR_NONE && set->verify != TLS_VERIFY_OFF) {
-        code = read_file(set->authorities_key, set->authorities_path, false, &authorities, error);
+        code = read_file(set->ca_key, set->ca_path, false, &authorities, error);
     }
     if (code == ERROR_NONE) {
         const struct tls_settings settings = {.certificate = buffer_slice(&certificate),
@@ -98,8 +98,8 @@ enum error_code tls_files_load(struct tls_files *files, const struct config *con
                                      .certificate_path = config->tls_cert,
                                      .key_key = CONFIG_KEY_tls_key,
                                      .key_path = config->tls_key,
-                                     .authorities_key = CONFIG_KEY_tls_ca,
-                                     .authorities_path = config->tls_ca,
+                                     .ca_key = CONFIG_KEY_tls_ca,
+                                     .ca_path = config->tls_ca,
                                      .verify = verify_of(config->tls_clients)};
         code = load_set(&files->clients, &set, error);
     }
@@ -110,8 +110,8 @@ enum error_code tls_files_load(struct tls_files *files, const struct config *con
                                      .certificate_path = config->peer_tls_cert,
                                      .key_key = CONFIG_KEY_peer_tls_key,
                                      .key_path = config->peer_tls_key,
-                                     .authorities_key = CONFIG_KEY_peer_tls_ca,
-                                     .authorities_path = config->peer_tls_ca,
+                                     .ca_key = CONFIG_KEY_peer_tls_ca,
+                                     .ca_path = config->peer_tls_ca,
                                      .verify = TLS_VERIFY_REQUIRED,
                                      .peer_uri = uri};
         code = load_set(&files->peers, &set, error);
@@ -128,7 +128,7 @@ void tls_files_free(struct tls_files *files) {
     *files = (struct tls_files){0};
 }
 
-static void say_expiry(const struct tls_keys *keys, enum config_key key) {
+static void log_expiry(const struct tls_keys *keys, enum config_key key) {
     if (keys == NULL) {
         return;
     }
@@ -144,6 +144,6 @@ static void say_expiry(const struct tls_keys *keys, enum config_key key) {
 }
 
 void tls_files_say_expiry(const struct tls_files *files) {
-    say_expiry(files->clients, CONFIG_KEY_tls_cert);
-    say_expiry(files->peers, CONFIG_KEY_peer_tls_cert);
+    log_expiry(files->clients, CONFIG_KEY_tls_cert);
+    log_expiry(files->peers, CONFIG_KEY_peer_tls_cert);
 }

@@ -9,7 +9,7 @@ enum {
     SAMPLE_US = 10000, /* target interval between samples */
     GAP_MIN = 16,      /* range of the average number of requests per sample */
     GAP_MAX = 4096,
-    FADES_OVER_S = 50 /* time constant of the exponential decay */
+    DECAY_WINDOW_S = 50 /* time constant of the exponential decay */
 };
 
 /* The request counter of one key. */
@@ -28,33 +28,33 @@ struct busy_project {
     struct counter keys[BUSY_KEYS];
 };
 
-struct neighbour {
+struct peer_report {
     uint32_t node; /* 0 if the slot is unused */
-    uint64_t heard_ms;
+    uint64_t received_ms;
     struct buffer news;
 };
 
 struct busy_keys {
     uint32_t gap;
-    uint64_t noted_us;
+    uint64_t sampled_us;
     struct prng prng;
-    uint64_t told_ms;             /* time of the last decay */
+    uint64_t decayed_ms;          /* time of the last decay */
     float span_s;                 /* time span that the counts covered at that point */
     uint32_t sums[BUSY_PROJECTS]; /* hashes of the project names */
     struct busy_project projects[BUSY_PROJECTS];
-    struct neighbour neighbours[LIMIT_NODES];
+    struct peer_report peer_reports[LIMIT_NODES];
     struct buffer own; /* for busy_keys_list() */
 };
 
 struct busy_keys *busy_keys_new(uint64_t now_ms) {
     struct busy_keys *busy = mem_zalloc(1, sizeof *busy);
-    busy->told_ms = now_ms;
+    busy->decayed_ms = now_ms;
     busy->gap = GAP_MIN;
     prng_seed(&busy->prng, 1);
     return busy;
 }
 
-static void empty(struct busy_project *project) {
+static void clear_project(struct busy_project *project) {
     for (unsigned i = 0; i < project->n; i++) {
         buffer_free(&project->keys[i].key);
     }
@@ -64,10 +64,10 @@ static void empty(struct busy_project *project) {
 
 void busy_keys_free(struct busy_keys *busy) {
     for (unsigned i = 0; busy != NULL && i < BUSY_PROJECTS; i++) {
-        empty(&busy->projects[i]);
+        clear_project(&busy->projects[i]);
     }
     for (unsigned i = 0; busy != NULL && i < LIMIT_NODES; i++) {
-        buffer_free(&busy->neighbours[i].news);
+        buffer_free(&busy->peer_reports[i].news);
     }
     if (busy != NULL) {
         buffer_free(&busy->own);
@@ -77,13 +77,13 @@ void busy_keys_free(struct busy_keys *busy) {
 
 /* --- counting --------------------------------------------------------------------------------- */
 
-static uint32_t sum_of(struct slice bytes) {
+static uint32_t checksum_of(struct slice bytes) {
     return crc32c(0, bytes.data, bytes.size);
 }
 
 /* Returns NULL if the project is not tracked. */
 static struct busy_project *find(struct busy_keys *busy, struct slice name) {
-    uint32_t sum = sum_of(name);
+    uint32_t sum = checksum_of(name);
     for (unsigned i = 0; i < BUSY_PROJECTS; i++) {
         if (busy->sums[i] == sum && slice_equal(buffer_slice(&busy->projects[i].name), name)) {
             return &busy->projects[i];
@@ -101,8 +101,8 @@ static struct busy_project *find_or_add(struct busy_keys *busy, struct slice nam
     for (unsigned i = 1; i < BUSY_PROJECTS; i++) {
         project = busy->projects[i].count < project->count ? &busy->projects[i] : project;
     }
-    empty(project);
-    busy->sums[project - busy->projects] = sum_of(name);
+    clear_project(project);
+    busy->sums[project - busy->projects] = checksum_of(name);
     buffer_append_slice(&project->name, name);
     return project;
 }
@@ -120,7 +120,7 @@ static struct counter *add_counter(struct busy_project *project) {
 }
 
 static struct counter *find_counter(struct busy_project *project, struct slice key) {
-    uint32_t sum = sum_of(key);
+    uint32_t sum = checksum_of(key);
     struct slice begin = slice_make(key.data, key.size < BUSY_KEY_SIZE ? key.size : BUSY_KEY_SIZE);
     for (unsigned i = 0; i < project->n; i++) {
         struct counter *counter = &project->keys[i];
@@ -144,12 +144,12 @@ void busy_keys_note(struct busy_keys *busy, struct slice project, struct slice k
 }
 
 uint32_t busy_keys_next(struct busy_keys *busy, uint64_t now_us, uint32_t *weight) {
-    if (now_us < busy->noted_us + SAMPLE_US) {
+    if (now_us < busy->sampled_us + SAMPLE_US) {
         busy->gap = busy->gap < GAP_MAX ? busy->gap * 2 : GAP_MAX;
     } else {
         busy->gap = busy->gap > GAP_MIN ? busy->gap / 2 : GAP_MIN;
     }
-    busy->noted_us = now_us;
+    busy->sampled_us = now_us;
     *weight = busy->gap;
     /* Randomize the gap, because a fixed one could align with a periodic request pattern. */
     return 1 + (uint32_t)prng_below(&busy->prng, 2 * (uint64_t)busy->gap - 1);
@@ -158,7 +158,7 @@ uint32_t busy_keys_next(struct busy_keys *busy, uint64_t now_us, uint32_t *weigh
 /* ---- sending reports ---- */
 
 static float span_of(const struct busy_keys *busy, uint64_t now_ms) {
-    float span_s = busy->span_s + (float)(now_ms - busy->told_ms) / 1000;
+    float span_s = busy->span_s + (float)(now_ms - busy->decayed_ms) / 1000;
     return span_s > 1 ? span_s : 1;
 }
 
@@ -178,14 +178,14 @@ static void put_project(const struct busy_project *project, float span_s, struct
     }
 }
 
-static void fade(struct busy_project *project, float by) {
+static void decay(struct busy_project *project, float by) {
     project->count *= by;
     for (unsigned i = 0; i < project->n; i++) {
         project->keys[i].count *= by;
         project->keys[i].error *= by;
     }
     if (project->count < 0.5F) {
-        empty(project);
+        clear_project(project);
     }
 }
 
@@ -198,7 +198,7 @@ static int compare_projects(const void *a, const void *b) {
 void busy_keys_tell(struct busy_keys *busy, uint64_t now_ms, struct buffer *out) {
     struct busy_project *sorted[BUSY_PROJECTS];
     float span_s = span_of(busy, now_ms);
-    float by = span_s > FADES_OVER_S ? FADES_OVER_S / span_s : 1;
+    float by = span_s > DECAY_WINDOW_S ? DECAY_WINDOW_S / span_s : 1;
     for (unsigned i = 0; i < BUSY_PROJECTS; i++) {
         sorted[i] = &busy->projects[i];
     }
@@ -213,22 +213,22 @@ void busy_keys_tell(struct busy_keys *busy, uint64_t now_ms, struct buffer *out)
     }
     for (unsigned i = 0; i < BUSY_PROJECTS; i++) {
         if (busy->projects[i].name.size > 0) {
-            fade(&busy->projects[i], by);
+            decay(&busy->projects[i], by);
         }
     }
     busy->span_s = span_s * by;
-    busy->told_ms = now_ms;
+    busy->decayed_ms = now_ms;
 }
 
 /* ---- receiving reports ---- */
 
-struct told_project {
+struct reported_project {
     struct slice name;
     uint64_t per_1000s;
     uint32_t n; /* number of keys that follow */
 };
 
-static bool take_project(struct reader *reader, struct told_project *project) {
+static bool take_project(struct reader *reader, struct reported_project *project) {
     project->name = reader_bytes(reader);
     project->per_1000s = reader_u64(reader);
     project->n = reader_u32(reader);
@@ -242,9 +242,9 @@ static struct busy_key take_key(struct reader *reader) {
     return key;
 }
 
-static bool is_sound(struct slice news) {
+static bool is_valid(struct slice news) {
     struct reader reader = reader_make(news);
-    struct told_project project;
+    struct reported_project project;
     while (reader.rest.size > 0) {
         if (!take_project(&reader, &project)) {
             return false;
@@ -259,18 +259,18 @@ static bool is_sound(struct slice news) {
 }
 
 bool busy_keys_hear(struct busy_keys *busy, uint32_t node, uint64_t now_ms, struct slice news) {
-    struct neighbour *neighbour = &busy->neighbours[0];
-    if (news.size > BUSY_NEWS || !is_sound(news)) {
+    struct peer_report *peer_report = &busy->peer_reports[0];
+    if (news.size > BUSY_NEWS || !is_valid(news)) {
         return false;
     }
-    for (unsigned i = 0; i < LIMIT_NODES && neighbour->node != node; i++) {
-        struct neighbour *other = &busy->neighbours[i];
-        bool is_better = other->node == node || other->heard_ms < neighbour->heard_ms;
-        neighbour = is_better ? other : neighbour;
+    for (unsigned i = 0; i < LIMIT_NODES && peer_report->node != node; i++) {
+        struct peer_report *other = &busy->peer_reports[i];
+        bool is_better = other->node == node || other->received_ms < peer_report->received_ms;
+        peer_report = is_better ? other : peer_report;
     }
-    neighbour->node = node;
-    neighbour->heard_ms = now_ms;
-    buffer_assign(&neighbour->news, news);
+    peer_report->node = node;
+    peer_report->received_ms = now_ms;
+    buffer_assign(&peer_report->news, news);
     return true;
 }
 
@@ -298,17 +298,17 @@ static void merge(struct busy_list *list, const struct busy_key *key) {
 /* Merges the project's rates from a validated report, which lists each project at most once. */
 static void gather(struct busy_list *list, struct slice news) {
     struct reader reader = reader_make(news);
-    struct told_project project;
+    struct reported_project project;
     while (reader.rest.size > 0 && take_project(&reader, &project)) {
-        bool is_it = slice_equal(project.name, list->project);
-        list->per_1000s += is_it ? project.per_1000s : 0;
+        bool is_match = slice_equal(project.name, list->project);
+        list->per_1000s += is_match ? project.per_1000s : 0;
         for (uint32_t i = 0; i < project.n; i++) {
             struct busy_key key = take_key(&reader);
-            if (is_it && key.per_1000s > 0) {
+            if (is_match && key.per_1000s > 0) {
                 merge(list, &key);
             }
         }
-        if (is_it) {
+        if (is_match) {
             return;
         }
     }
@@ -331,9 +331,9 @@ unsigned busy_keys_list(struct busy_keys *busy, struct slice project, uint64_t n
         gather(list, buffer_slice(&busy->own));
     }
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
-        const struct neighbour *neighbour = &busy->neighbours[i];
-        if (neighbour->node != 0 && now_ms < neighbour->heard_ms + BUSY_TOLD_MS) {
-            gather(list, buffer_slice(&neighbour->news));
+        const struct peer_report *peer_report = &busy->peer_reports[i];
+        if (peer_report->node != 0 && now_ms < peer_report->received_ms + BUSY_TOLD_MS) {
+            gather(list, buffer_slice(&peer_report->news));
         }
     }
     qsort(list->keys, list->n, sizeof list->keys[0], compare_keys);

@@ -8,14 +8,15 @@
 #include "protocol/resp.h"
 
 enum {
-    UNHEARD_MS = 5000, /* nodes normally report every second */
-    REPORTED_S = 2,    /* every live node has reported data of this age */
-    MERGED_MS = 10000, /* repeats of a node's event within this time are merged */
-    OFTEN_MS = 600000, /* a node gets at most OFTEN marks of one kind in this time */
-    OFTEN = 5,
+    DOWN_AFTER_MS = 5000,    /* nodes normally report every second */
+    REPORT_DELAY_S = 2,      /* every live node has reported data of this age */
+    MERGE_WINDOW_MS = 10000, /* repeats of a node's event within this time are merged */
+    RATE_WINDOW_MS =
+        600000, /* a node gets at most MARKS_PER_WINDOW marks of one kind in this time */
+    MARKS_PER_WINDOW = 5,
     STEP_S = 10, /* resolution of the first ring */
-    TO_MARKS = 0,
-    TO_NODES = HISTORY_MARKS * HISTORY_MARK
+    MARKS_OFFSET = 0,
+    NODES_OFFSET = HISTORY_MARKS * HISTORY_MARK
 };
 
 static const struct ring {
@@ -28,48 +29,48 @@ static const struct ring {
 
 enum fold { UNUSED, MEAN, MOST, LEAST, LAST };
 
-static const struct figure {
+static const struct metric {
     const char *name;
     enum fold fold;
-} figures[HISTORY_FIGURES] = {
+} metrics[HISTORY_FIGURES] = {
 #define KEPT(number, name, fold, value, help) [number] = {name, fold},
 #include "node/history/kept.def"
 };
 
 /* Accumulates several samples into one value per metric. */
-struct folded {
+struct aggregate {
     unsigned n[HISTORY_FIGURES]; /* number of samples that were not NaN */
     float values[HISTORY_FIGURES];
 };
 
-static void fold_in(struct folded *folded, const float values[HISTORY_FIGURES]) {
+static void aggregate_add(struct aggregate *aggregate, const float values[HISTORY_FIGURES]) {
     for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
         float value = values[i];
-        float *to = &folded->values[i];
+        float *to = &aggregate->values[i];
         if (isnan(value)) {
             continue;
         }
-        bool replaces = figures[i].fold == LAST || folded->n[i] == 0 ||
-                        (figures[i].fold == MOST && value > *to) ||
-                        (figures[i].fold == LEAST && value < *to);
-        if (figures[i].fold == MEAN && folded->n[i] > 0) {
+        bool replaces = metrics[i].fold == LAST || aggregate->n[i] == 0 ||
+                        (metrics[i].fold == MOST && value > *to) ||
+                        (metrics[i].fold == LEAST && value < *to);
+        if (metrics[i].fold == MEAN && aggregate->n[i] > 0) {
             *to += value;
         } else if (replaces) {
             *to = value;
         }
-        folded->n[i]++;
+        aggregate->n[i]++;
     }
 }
 
-static void fold_end(const struct folded *folded, float values[HISTORY_FIGURES]) {
+static void aggregate_finish(const struct aggregate *aggregate, float values[HISTORY_FIGURES]) {
     for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
-        unsigned n = folded->n[i];
-        float by = figures[i].fold == MEAN && n > 0 ? (float)n : 1;
-        values[i] = n > 0 ? folded->values[i] / by : NAN;
+        unsigned n = aggregate->n[i];
+        float by = metrics[i].fold == MEAN && n > 0 ? (float)n : 1;
+        values[i] = n > 0 ? aggregate->values[i] / by : NAN;
     }
 }
 
-static void read_figures(const struct node_info *info, float values[HISTORY_FIGURES]) {
+static void read_metrics(const struct node_info *info, float values[HISTORY_FIGURES]) {
     for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
         values[i] = NAN;
     }
@@ -83,13 +84,13 @@ static void read_figures(const struct node_info *info, float values[HISTORY_FIGU
 
 struct series {
     uint64_t node; /* 0 if the slot is unused */
-    uint64_t heard_ms;
+    uint64_t received_ms;
     struct seen seen;
-    uint32_t slot_s;    /* start of the current ten-second interval */
-    struct folded slot; /* the samples of that interval */
-    bool is_unsaved;    /* the whole section must be written */
-    uint32_t saved_s;   /* intervals before this time are saved */
-    uint8_t *bytes;     /* the node's file section, of HISTORY_NODE bytes */
+    uint32_t slot_s;       /* start of the current ten-second interval */
+    struct aggregate slot; /* the samples of that interval */
+    bool is_unsaved;       /* the whole section must be written */
+    uint32_t saved_s;      /* intervals before this time are saved */
+    uint8_t *bytes;        /* the node's file section, of HISTORY_NODE bytes */
 };
 
 struct history {
@@ -106,24 +107,24 @@ struct history {
 static_assert(HISTORY_MARK == 32 + MARK_TEXT, "a mark's text ends with it");
 static_assert(HISTORY_NODE / HISTORY_RECORD == 2221 + 1100, "the rings fill a node's part");
 
-static uint32_t place_of(const struct history *history, const struct series *series,
-                         unsigned record) {
+static uint32_t file_offset_of(const struct history *history, const struct series *series,
+                               unsigned record) {
     unsigned number = (unsigned)(series - history->series);
-    return TO_NODES + number * (uint32_t)HISTORY_NODE + record * (uint32_t)HISTORY_RECORD;
+    return NODES_OFFSET + number * (uint32_t)HISTORY_NODE + record * (uint32_t)HISTORY_RECORD;
 }
 
-static uint32_t sum_of(uint32_t place, const uint8_t *bytes, size_t size) {
+static uint32_t checksum_of(uint32_t place, const uint8_t *bytes, size_t size) {
     uint8_t start[4];
     bytes_put_u32(start, place);
     return crc32c(crc32c(0, start, sizeof start), bytes + 4, size - 4);
 }
 
 static void seal(uint32_t place, uint8_t *bytes, size_t size) {
-    bytes_put_u32(bytes, sum_of(place, bytes, size));
+    bytes_put_u32(bytes, checksum_of(place, bytes, size));
 }
 
-static bool is_sound(uint32_t place, const uint8_t *bytes, size_t size) {
-    return bytes_get_u32(bytes) == sum_of(place, bytes, size);
+static bool is_valid(uint32_t place, const uint8_t *bytes, size_t size) {
+    return bytes_get_u32(bytes) == checksum_of(place, bytes, size);
 }
 
 static unsigned record_at(const struct ring *ring, uint32_t time_s) {
@@ -141,12 +142,12 @@ static void put_record(const struct history *history, struct series *series,
         memcpy(&bits, &values[i], sizeof bits);
         bytes_put_u32(bytes + 8 + 4 * (size_t)i, bits);
     }
-    seal(place_of(history, series, record), bytes, HISTORY_RECORD);
+    seal(file_offset_of(history, series, record), bytes, HISTORY_RECORD);
 }
 
 /* Adds the ring's record for `time_s`, if it has one. */
-static void fold_record(const struct series *series, const struct ring *ring, uint32_t time_s,
-                        struct folded *folded) {
+static void aggregate_record(const struct series *series, const struct ring *ring, uint32_t time_s,
+                             struct aggregate *aggregate) {
     const uint8_t *bytes = series->bytes + (size_t)record_at(ring, time_s) * HISTORY_RECORD;
     float values[HISTORY_FIGURES];
     if (bytes_get_u32(bytes + 4) != time_s) {
@@ -156,22 +157,22 @@ static void fold_record(const struct series *series, const struct ring *ring, ui
         uint32_t bits = bytes_get_u32(bytes + 8 + 4 * (size_t)i);
         memcpy(&values[i], &bits, sizeof bits);
     }
-    fold_in(folded, values);
+    aggregate_add(aggregate, values);
 }
 
 /* Stores the current interval, and recomputes the enclosing record of each coarser ring from the
  * next finer ring. */
 static void update_rings(const struct history *history, struct series *series) {
     float values[HISTORY_FIGURES];
-    fold_end(&series->slot, values);
+    aggregate_finish(&series->slot, values);
     put_record(history, series, &rings[0], series->slot_s, values);
     for (unsigned i = 1; i < HISTORY_RINGS; i++) {
-        struct folded folded = {.n = {0}};
+        struct aggregate aggregate = {.n = {0}};
         uint32_t begin_s = series->slot_s / rings[i].step_s * rings[i].step_s;
         for (uint32_t at_s = begin_s; at_s <= series->slot_s; at_s += rings[i - 1].step_s) {
-            fold_record(series, &rings[i - 1], at_s, &folded);
+            aggregate_record(series, &rings[i - 1], at_s, &aggregate);
         }
-        fold_end(&folded, values);
+        aggregate_finish(&aggregate, values);
         put_record(history, series, &rings[i], begin_s, values);
     }
 }
@@ -187,7 +188,7 @@ static void put_seen(const struct history *history, struct series *series) {
     bytes_put_u32(bytes + 20, seen->level);
     bytes[24] = seen->is_down;
     bytes[25] = seen->is_disk_full;
-    seal(place_of(history, series, 0), bytes, HISTORY_RECORD);
+    seal(file_offset_of(history, series, 0), bytes, HISTORY_RECORD);
 }
 
 static void take_seen(struct series *series) {
@@ -208,7 +209,7 @@ static struct series *series_of(struct history *history, uint64_t node) {
         if (series->node == node) {
             return series;
         }
-        bool is_older = series->node == 0 || series->heard_ms < oldest->heard_ms;
+        bool is_older = series->node == 0 || series->received_ms < oldest->received_ms;
         oldest = oldest->node != 0 && is_older ? series : oldest;
     }
     mem_free(oldest->bytes);
@@ -260,7 +261,7 @@ static void put_mark(struct history *history, uint32_t number, const struct mark
     bytes[28] = (uint8_t)mark->kind;
     bytes[29] = (uint8_t)size;
     memcpy(bytes + 32, mark->text, size);
-    seal(TO_MARKS + number % HISTORY_MARKS * HISTORY_MARK, bytes, HISTORY_MARK);
+    seal(MARKS_OFFSET + number % HISTORY_MARKS * HISTORY_MARK, bytes, HISTORY_MARK);
     history->saved_marks = number < history->saved_marks ? number : history->saved_marks;
 }
 
@@ -281,13 +282,13 @@ static void add_mark(void *data, const struct mark *mark) {
     unsigned n = 0;
     for (uint32_t i = history->n_marks; i-- > oldest_mark(history);) {
         if (read_mark(history, i, &known) && known.node == mark->node && known.kind == mark->kind &&
-            is_within(known.at_ms, mark->at_ms, OFTEN_MS)) {
+            is_within(known.at_ms, mark->at_ms, RATE_WINDOW_MS)) {
             number = n == 0 ? i : number;
             newest = n == 0 ? known : newest;
             n++;
         }
     }
-    if (n >= OFTEN || (n > 0 && is_within(newest.at_ms, mark->at_ms, MERGED_MS))) {
+    if (n >= MARKS_PER_WINDOW || (n > 0 && is_within(newest.at_ms, mark->at_ms, MERGE_WINDOW_MS))) {
         newest.value = mark->kind == MARK_LEADS ? newest.value | mark->value : mark->value;
         if (mark->kind == MARK_LEADS) {
             memcpy(newest.text, mark->text, sizeof newest.text);
@@ -308,31 +309,31 @@ void history_hear(struct history *history, uint64_t node, struct slice report,
     memset(&history->info, 0, sizeof history->info);
     node_info_parse(&history->info, report);
     history->info.id = node;
-    series->heard_ms = time.now_ms;
+    series->received_ms = time.now_ms;
     marks_compare(&series->seen, &history->info, node == history->self, time.wall_ms, add_mark,
                   history);
     if (slot_s != series->slot_s) {
         series->slot_s = slot_s;
-        series->slot = (struct folded){.n = {0}};
+        series->slot = (struct aggregate){.n = {0}};
     }
-    read_figures(&history->info, values);
+    read_metrics(&history->info, values);
     node_info_free(&history->info);
-    fold_in(&series->slot, values);
+    aggregate_add(&series->slot, values);
     update_rings(history, series);
 }
 
 void history_tick(struct history *history, struct history_time time) {
     /* If this process was paused, missing reports do not mean that other nodes are down. */
-    bool was_away = time.now_ms > history->ticked_ms + UNHEARD_MS;
+    bool was_paused = time.now_ms > history->ticked_ms + DOWN_AFTER_MS;
     history->ticked_ms = time.now_ms;
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
         struct series *series = &history->series[i];
-        if (was_away) {
-            series->heard_ms = time.now_ms;
+        if (was_paused) {
+            series->received_ms = time.now_ms;
         }
         if (series->node != 0 && series->node != history->self && !series->seen.is_down &&
-            time.now_ms > series->heard_ms + UNHEARD_MS) {
-            uint64_t silent_ms = time.now_ms - series->heard_ms;
+            time.now_ms > series->received_ms + DOWN_AFTER_MS) {
+            uint64_t silent_ms = time.now_ms - series->received_ms;
             struct mark mark = {
                 .at_ms = time.wall_ms - silent_ms, .node = series->node, .kind = MARK_DOWN};
             series->seen.is_down = true;
@@ -354,19 +355,19 @@ static void take_records(const struct history *history, const struct series *ser
     uint32_t at_s = series->saved_s / ring->step_s * ring->step_s;
     for (; at_s <= series->slot_s; at_s += ring->step_s) {
         unsigned record = record_at(ring, at_s);
-        put_piece(out, place_of(history, series, record),
+        put_piece(out, file_offset_of(history, series, record),
                   series->bytes + (size_t)record * HISTORY_RECORD, HISTORY_RECORD);
     }
 }
 
 static void take_series(const struct history *history, struct series *series, struct buffer *out) {
     /* Rewrite the whole section after a long gap or a backward clock step. */
-    bool is_far = series->slot_s < series->saved_s || series->slot_s - series->saved_s > 600;
+    bool has_time_jump = series->slot_s < series->saved_s || series->slot_s - series->saved_s > 600;
     put_seen(history, series);
-    if (series->is_unsaved || is_far) {
-        put_piece(out, place_of(history, series, 0), series->bytes, (size_t)HISTORY_NODE);
+    if (series->is_unsaved || has_time_jump) {
+        put_piece(out, file_offset_of(history, series, 0), series->bytes, (size_t)HISTORY_NODE);
     } else {
-        put_piece(out, place_of(history, series, 0), series->bytes, HISTORY_RECORD);
+        put_piece(out, file_offset_of(history, series, 0), series->bytes, HISTORY_RECORD);
         for (unsigned i = 0; i < HISTORY_RINGS; i++) {
             take_records(history, series, &rings[i], out);
         }
@@ -379,10 +380,10 @@ void history_take_changes(struct history *history, struct buffer *out) {
     uint32_t oldest = oldest_mark(history);
     uint32_t at = history->saved_marks > oldest ? history->saved_marks : oldest;
     if (history->are_marks_unsaved) {
-        put_piece(out, TO_MARKS, history->marks, sizeof history->marks);
+        put_piece(out, MARKS_OFFSET, history->marks, sizeof history->marks);
     }
     for (; at < history->n_marks && !history->are_marks_unsaved; at++) {
-        put_piece(out, TO_MARKS + at % HISTORY_MARKS * HISTORY_MARK, mark_bytes(history, at),
+        put_piece(out, MARKS_OFFSET + at % HISTORY_MARKS * HISTORY_MARK, mark_bytes(history, at),
                   HISTORY_MARK);
     }
     history->saved_marks = history->n_marks;
@@ -403,25 +404,25 @@ void history_is_unsaved(struct history *history) {
 
 static void load_marks(struct history *history, struct slice file) {
     for (uint32_t i = 0; i < HISTORY_MARKS; i++) {
-        uint32_t place = TO_MARKS + i * HISTORY_MARK;
+        uint32_t place = MARKS_OFFSET + i * HISTORY_MARK;
         const uint8_t *bytes = file.data + place;
-        if (place + (size_t)HISTORY_MARK <= file.size && is_sound(place, bytes, HISTORY_MARK)) {
+        if (place + (size_t)HISTORY_MARK <= file.size && is_valid(place, bytes, HISTORY_MARK)) {
             uint32_t number = bytes_get_u32(bytes + 4);
             memcpy(history->marks + (size_t)i * HISTORY_MARK, bytes, HISTORY_MARK);
             history->n_marks = number >= history->n_marks ? number + 1 : history->n_marks;
         }
     }
     history->saved_marks = history->n_marks;
-    history->are_marks_unsaved = file.size < TO_NODES;
+    history->are_marks_unsaved = file.size < NODES_OFFSET;
 }
 
 /* Skips the whole section if its first record, which identifies the node, is invalid. */
 static void load_series(struct history *history, struct series *series, struct slice file) {
-    uint32_t begin = place_of(history, series, 0);
+    uint32_t begin = file_offset_of(history, series, 0);
     for (unsigned i = 0; i <= HISTORY_RECORDS; i++) {
-        uint32_t place = place_of(history, series, i);
+        uint32_t place = file_offset_of(history, series, i);
         bool is_good = place + (size_t)HISTORY_RECORD <= file.size &&
-                       is_sound(place, file.data + place, HISTORY_RECORD);
+                       is_valid(place, file.data + place, HISTORY_RECORD);
         if (i == 0 && !is_good) {
             return;
         }
@@ -509,22 +510,22 @@ static void write_series(const struct series *series, const struct span *span, s
                          int version) {
     float(*values)[HISTORY_FIGURES] = mem_zalloc(span->n + 1, sizeof *values);
     struct buffer text = {0};
-    unsigned n_figures = 0;
+    unsigned n_metrics = 0;
     for (unsigned i = 0; i < span->n; i++) {
-        struct folded folded = {.n = {0}};
+        struct aggregate aggregate = {.n = {0}};
         uint32_t begin_s = span->from_s + i * span->step_s;
         for (uint32_t at_s = begin_s; at_s < begin_s + span->step_s; at_s += span->ring->step_s) {
-            fold_record(series, span->ring, at_s, &folded);
+            aggregate_record(series, span->ring, at_s, &aggregate);
         }
-        fold_end(&folded, values[i]);
+        aggregate_finish(&aggregate, values[i]);
     }
     for (unsigned k = 0; k < HISTORY_FIGURES; k++) {
-        n_figures += figures[k].fold != UNUSED;
+        n_metrics += metrics[k].fold != UNUSED;
     }
-    resp_write_map(out, 1 + n_figures, version);
+    resp_write_map(out, 1 + n_metrics, version);
     resp_write_number_field(out, "id", series->node);
     for (unsigned k = 0; k < HISTORY_FIGURES; k++) {
-        if (figures[k].fold == UNUSED) {
+        if (metrics[k].fold == UNUSED) {
             continue;
         }
         text.size = 0;
@@ -532,21 +533,21 @@ static void write_series(const struct series *series, const struct span *span, s
             buffer_append(&text, ",", i > 0);
             put_value(&text, values[i][k]);
         }
-        resp_write_bulk(out, slice_of(figures[k].name));
+        resp_write_bulk(out, slice_of(metrics[k].name));
         resp_write_bulk(out, buffer_slice(&text));
     }
     buffer_free(&text);
     mem_free(values);
 }
 
-static bool is_asked(const struct history_question *question, uint64_t node) {
+static bool matches_query(const struct history_question *question, uint64_t node) {
     return node != 0 && (question->node == 0 || question->node == node);
 }
 
 /* Reads a mark and returns true if it matches the query. */
 static bool find_mark(const struct history *history, const struct history_question *question,
                       uint32_t number, struct mark *mark) {
-    return read_mark(history, number, mark) && is_asked(question, mark->node) &&
+    return read_mark(history, number, mark) && matches_query(question, mark->node) &&
            mark->at_ms >= question->from_ms && mark->at_ms <= question->to_ms;
 }
 
@@ -570,7 +571,7 @@ static void write_marks(const struct history *history, const struct history_ques
     }
 }
 
-static bool knows_time(const struct series *series, const struct span *span) {
+static bool has_first_point(const struct series *series, const struct span *span) {
     for (uint32_t at_s = span->from_s; at_s < span->from_s + span->step_s;
          at_s += span->ring->step_s) {
         size_t record = record_at(span->ring, at_s);
@@ -582,12 +583,12 @@ static bool knows_time(const struct series *series, const struct span *span) {
 }
 
 /* Drops the leading points for which no selected node has data. */
-static void skip_nothing(const struct history *history, const struct history_question *question,
-                         struct span *span) {
+static void skip_leading_gap(const struct history *history, const struct history_question *question,
+                             struct span *span) {
     while (span->n > 0) {
         for (unsigned i = 0; i < LIMIT_NODES; i++) {
             const struct series *series = &history->series[i];
-            if (is_asked(question, series->node) && knows_time(series, span)) {
+            if (matches_query(question, series->node) && has_first_point(series, span)) {
                 return;
             }
         }
@@ -600,17 +601,17 @@ void history_write(const struct history *history, const struct history_question 
                    uint64_t wall_ms, struct buffer *out, int version) {
     size_t n = 0;
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
-        n += is_asked(question, history->series[i].node);
+        n += matches_query(question, history->series[i].node);
     }
-    struct span span = make_span(question, wall_ms / 1000 - REPORTED_S);
-    skip_nothing(history, question, &span);
+    struct span span = make_span(question, wall_ms / 1000 - REPORT_DELAY_S);
+    skip_leading_gap(history, question, &span);
     resp_write_map(out, 5, version);
     resp_write_number_field(out, "from_ms", (uint64_t)span.from_s * 1000);
     resp_write_number_field(out, "step_ms", (uint64_t)span.step_s * 1000);
     resp_write_number_field(out, "points", span.n);
     resp_write_array_field(out, "nodes", n);
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
-        if (is_asked(question, history->series[i].node)) {
+        if (matches_query(question, history->series[i].node)) {
             write_series(&history->series[i], &span, out, version);
         }
     }

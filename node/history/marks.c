@@ -25,28 +25,28 @@ unsigned marks_count_leads(const struct node_info *info) {
     return n;
 }
 
-struct teller {
+struct emitter {
     marks_tell tell;
     void *data;
     struct mark mark;
 };
 
-static void tell(struct teller *teller, enum mark_kind kind, uint64_t value, const char *text) {
-    struct mark mark = teller->mark;
+static void tell(struct emitter *emitter, enum mark_kind kind, uint64_t value, const char *text) {
+    struct mark mark = emitter->mark;
     mark.kind = kind;
     mark.value = value;
     snprintf(mark.text, sizeof mark.text, "%s", text);
-    teller->tell(teller->data, &mark);
+    emitter->tell(emitter->data, &mark);
 }
 
 static void compare_start(struct seen *seen, const struct node_info *info, uint64_t wall_ms,
-                          struct teller *teller) {
+                          struct emitter *emitter) {
     uint64_t started_s = wall_ms / 1000 - info->uptime_s;
     if (started_s <= seen->started_s + (uint64_t)CLOCK_STEP_S) {
         return;
     }
     if (seen->started_s != 0 || info->uptime_s < FRESH_S) {
-        struct teller earlier = *teller;
+        struct emitter earlier = *emitter;
         earlier.mark.at_ms = started_s * 1000;
         tell(&earlier, MARK_STARTED, 0, info->version);
     }
@@ -54,29 +54,29 @@ static void compare_start(struct seen *seen, const struct node_info *info, uint6
 }
 
 static void compare_few_leads(struct seen *seen, const struct node_info *info,
-                              struct teller *teller) {
+                              struct emitter *emitter) {
     uint64_t leads = 0;
     for (unsigned i = 0; i < LIMIT_FEW_SHARDS; i++) {
         leads |= (uint64_t)node_info_shard(info, i)->leads << i;
     }
     if ((leads & ~seen->leads) != 0) {
-        tell(teller, MARK_LEADS, leads & ~seen->leads, "");
+        tell(emitter, MARK_LEADS, leads & ~seen->leads, "");
     }
     seen->leads = leads;
 }
 
 static void compare_many_leads(struct seen *seen, const struct node_info *info,
-                               struct teller *teller) {
+                               struct emitter *emitter) {
     unsigned n = marks_count_leads(info);
     char text[MARK_TEXT + 1];
     if (n > seen->leads) {
         snprintf(text, sizeof text, "%u shard%s", n, n == 1 ? "" : "s");
-        tell(teller, MARK_LEADS, 0, text);
+        tell(emitter, MARK_LEADS, 0, text);
     }
     seen->leads = n;
 }
 
-static bool knows_trouble(const struct seen *seen, uint32_t sum) {
+static bool is_known_failure(const struct seen *seen, uint32_t sum) {
     unsigned i = 0;
     while (i < seen->n_troubles && seen->troubles[i] != sum) {
         i++;
@@ -85,18 +85,18 @@ static bool knows_trouble(const struct seen *seen, uint32_t sum) {
 }
 
 /* Reports repeat a backup failure while it lasts, so only new failures create a mark. */
-static void compare_troubles(struct seen *seen, const struct node_info *info,
-                             struct teller *teller) {
+static void compare_backup_failures(struct seen *seen, const struct node_info *info,
+                                    struct emitter *emitter) {
     uint32_t sums[INFO_TROUBLES] = {0};
     for (unsigned i = 0; i < info->n_troubles; i++) {
         const struct trouble_info *trouble = &info->troubles[i];
         bool is_archive = strcmp(trouble->task, "archive") == 0;
         char text[sizeof trouble->host + sizeof ": " + sizeof trouble->reason];
         sums[i] = crc32c(is_archive, trouble->host, strlen(trouble->host));
-        if (!knows_trouble(seen, sums[i])) {
+        if (!is_known_failure(seen, sums[i])) {
             snprintf(text, sizeof text, "%s: %s", trouble->host, trouble->reason);
             text[MARK_TEXT] = '\0';
-            tell(teller, is_archive ? MARK_ARCHIVE_FAILED : MARK_BACKUP_FAILED, 0, text);
+            tell(emitter, is_archive ? MARK_ARCHIVE_FAILED : MARK_BACKUP_FAILED, 0, text);
         }
     }
     memcpy(seen->troubles, sums, info->n_troubles * sizeof sums[0]);
@@ -105,27 +105,27 @@ static void compare_troubles(struct seen *seen, const struct node_info *info,
 
 void marks_compare(struct seen *seen, const struct node_info *info, bool is_self, uint64_t wall_ms,
                    marks_tell tell_mark, void *data) {
-    struct teller teller = {
+    struct emitter emitter = {
         .tell = tell_mark, .data = data, .mark = {.at_ms = wall_ms, .node = info->id}};
-    compare_start(seen, info, wall_ms, &teller);
+    compare_start(seen, info, wall_ms, &emitter);
     if (seen->is_down) {
-        tell(&teller, MARK_UP, 0, "");
+        tell(&emitter, MARK_UP, 0, "");
         seen->is_down = false;
     }
     if (info->n_shards > LIMIT_FEW_SHARDS) {
-        compare_many_leads(seen, info, &teller);
+        compare_many_leads(seen, info, &emitter);
     } else {
-        compare_few_leads(seen, info, &teller);
+        compare_few_leads(seen, info, &emitter);
     }
     if (info->disk_is_full != seen->is_disk_full) {
-        tell(&teller, info->disk_is_full ? MARK_DISK_FULL : MARK_DISK_HAS_ROOM, 0, "");
+        tell(&emitter, info->disk_is_full ? MARK_DISK_FULL : MARK_DISK_HAS_ROOM, 0, "");
         seen->is_disk_full = info->disk_is_full;
     }
     if (is_self && info->level > seen->level) {
-        tell(&teller, MARK_LEVEL, info->level, "");
+        tell(&emitter, MARK_LEVEL, info->level, "");
         seen->level = (uint32_t)info->level;
     }
     if (is_self) {
-        compare_troubles(seen, info, &teller);
+        compare_backup_failures(seen, info, &emitter);
     }
 }

@@ -34,7 +34,7 @@ struct slow_log *slow_log_new(uint32_t self) {
     return log;
 }
 
-static void empty(struct slow_project *project) {
+static void clear_project(struct slow_project *project) {
     for (unsigned i = 0; i < SLOW_KEPT; i++) {
         mem_free(project->ring[i]);
     }
@@ -44,7 +44,7 @@ static void empty(struct slow_project *project) {
 
 void slow_log_free(struct slow_log *log) {
     for (unsigned i = 0; log != NULL && i < SLOW_PROJECTS; i++) {
-        empty(&log->projects[i]);
+        clear_project(&log->projects[i]);
     }
     if (log != NULL) {
         buffer_free(&log->resets);
@@ -72,7 +72,7 @@ static struct slow_project *find_or_add(struct slow_log *log, struct slice name)
     for (unsigned i = 1; i < SLOW_PROJECTS; i++) {
         project = log->projects[i].newest < project->newest ? &log->projects[i] : project;
     }
-    empty(project);
+    clear_project(project);
     buffer_append_slice(&project->name, name);
     return project;
 }
@@ -141,7 +141,7 @@ void slow_log_add(struct slow_log *log, const struct slow_operation *operation) 
 void slow_log_reset(struct slow_log *log, struct slice project) {
     struct slow_project *known = find(log, project);
     if (known != NULL) {
-        empty(known);
+        clear_project(known);
     }
     /* Peers may have entries even if this node has none, for example after it restarted. */
     if (known != NULL || log->resets.size < SLOW_NEWS) {
@@ -151,7 +151,7 @@ void slow_log_reset(struct slow_log *log, struct slice project) {
 }
 
 /* Appends the project's oldest unsent local operation. Returns false if there is none. */
-static bool tell_one(struct slow_project *project, uint32_t self, struct buffer *out) {
+static bool encode_next_unsent(struct slow_project *project, uint32_t self, struct buffer *out) {
     if (project->n - project->n_told > SLOW_KEPT) {
         project->n_told = project->n - SLOW_KEPT;
     }
@@ -171,7 +171,7 @@ void slow_log_take_news(struct slow_log *log, struct buffer *out) {
     log->resets.size = 0;
     /* Use round-robin order, so that one slow project cannot crowd out the others. */
     for (unsigned silent = 0; silent < SLOW_PROJECTS && out->size < full;) {
-        silent = tell_one(&log->projects[log->turn], log->self, out) ? 0 : silent + 1;
+        silent = encode_next_unsent(&log->projects[log->turn], log->self, out) ? 0 : silent + 1;
         log->turn = (log->turn + 1) % SLOW_PROJECTS;
     }
 }
@@ -214,7 +214,7 @@ bool slow_log_hear(struct slow_log *log, uint32_t node, struct slice news) {
         if (kind == RECORD_RESET) {
             struct slow_project *known = find(log, operation.project);
             if (known != NULL) {
-                empty(known);
+                clear_project(known);
             }
         } else if (kind == RECORD_OPERATION && take_operation(&reader, &operation)) {
             keep(log, &operation);
@@ -239,8 +239,8 @@ unsigned slow_log_list(const struct slow_log *log, struct slice project,
     unsigned n = 0;
     for (unsigned i = 0; i < SLOW_PROJECTS; i++) {
         const struct slow_project *known = &log->projects[i];
-        bool is_asked = project.size == 0 || slice_equal(buffer_slice(&known->name), project);
-        for (unsigned k = 0; k < SLOW_KEPT && is_asked; k++) {
+        bool matches_query = project.size == 0 || slice_equal(buffer_slice(&known->name), project);
+        for (unsigned k = 0; k < SLOW_KEPT && matches_query; k++) {
             if (known->ring[k] != NULL) {
                 all[n++] = &known->ring[k]->operation;
             }

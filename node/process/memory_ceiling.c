@@ -2,7 +2,7 @@
 
 /* Thresholds in sixteenths of the limit. Requests are rejected at the higher value of each pair,
  * and accepted again below the lower. */
-enum { WRITES_BEGIN = 11, WRITES_END = 12, READS_BEGIN = 13, READS_END = 14, PARTS = 16 };
+enum { WRITES_RESUME = 11, WRITES_STOP = 12, READS_RESUME = 13, READS_STOP = 14, PARTS = 16 };
 
 void memory_ceiling_init(struct memory_ceiling *ceiling, uint64_t max) {
     *ceiling = (struct memory_ceiling){.max = max, .level = MEMORY_ENOUGH};
@@ -32,9 +32,9 @@ enum memory_level memory_ceiling_level(struct memory_ceiling *ceiling, uint64_t 
         return MEMORY_ENOUGH;
     }
     uint64_t used = memory_ceiling_used(ceiling, counted) + expected;
-    if (is_over(ceiling, used, READS_BEGIN, READS_END, ceiling->level >= MEMORY_NO_DATA)) {
+    if (is_over(ceiling, used, READS_RESUME, READS_STOP, ceiling->level >= MEMORY_NO_DATA)) {
         ceiling->level = MEMORY_NO_DATA;
-    } else if (is_over(ceiling, used, WRITES_BEGIN, WRITES_END,
+    } else if (is_over(ceiling, used, WRITES_RESUME, WRITES_STOP,
                        ceiling->level >= MEMORY_NO_WRITES)) {
         ceiling->level = MEMORY_NO_WRITES;
     } else {

@@ -37,7 +37,7 @@ static bool parse_address(const char *path, struct sockaddr_un *to, socklen_t *s
 }
 
 /* Returns the value of an environment variable, or 0 unless it is a positive integer. */
-static uint64_t number_from(const char *name) {
+static uint64_t number_from_environment(const char *name) {
     const char *text = getenv(name);
     int64_t number = 0;
     if (text == NULL) {
@@ -51,11 +51,11 @@ static uint64_t number_from(const char *name) {
 }
 
 static uint64_t watchdog_us(void) {
-    uint64_t pid = number_from("WATCHDOG_PID");
+    uint64_t pid = number_from_environment("WATCHDOG_PID");
     if (getenv("WATCHDOG_PID") != NULL && pid != (uint64_t)getpid()) {
         return 0; /* meant for another process, such as the one that started this one */
     }
-    return number_from("WATCHDOG_USEC");
+    return number_from_environment("WATCHDOG_USEC");
 }
 
 void notify_open(struct notify *notify) {
@@ -90,7 +90,7 @@ void notify_close(struct notify *notify) {
     }
 }
 
-static void ask_for_time(struct notify *notify, uint64_t now_ms) {
+static void extend_start_timeout(struct notify *notify, uint64_t now_ms) {
     if (notify->extended_ms == 0 || now_ms >= notify->extended_ms + NOTIFY_EXTEND_EVERY_MS) {
         char text[64];
         snprintf(text, sizeof text, "EXTEND_TIMEOUT_USEC=%" PRIu64,
@@ -108,7 +108,7 @@ static void ping(struct notify *notify, uint64_t now_ms) {
     }
 }
 
-static void tell_status(struct notify *notify, const char *status) {
+static void send_status(struct notify *notify, const char *status) {
     char text[NOTIFY_STATUS_SIZE + 8];
     char shown[NOTIFY_STATUS_SIZE];
     snprintf(shown, sizeof shown, "%s", status);
@@ -128,7 +128,7 @@ void notify_tick(struct notify *notify, uint64_t now_ms, bool ready, const char 
     if (notify->fd < 0) {
         return;
     }
-    tell_status(notify, status);
+    send_status(notify, status);
     ping(notify, now_ms);
     if (notify->ready || notify->stopping) {
         return;
@@ -137,7 +137,7 @@ void notify_tick(struct notify *notify, uint64_t now_ms, bool ready, const char 
         notify->ready = true;
         send_text(notify, "READY=1");
     } else {
-        ask_for_time(notify, now_ms);
+        extend_start_timeout(notify, now_ms);
     }
 }
 

@@ -15,15 +15,15 @@ static unsigned n_lines;
 
 /* Returns a slot at the end of the list. Evicts an identical line, or else the oldest line if the
  * list is full. */
-static struct recent_line *make_place(struct slice text) {
-    unsigned gone = n_lines < RECENT_LINES ? n_lines : 0;
+static struct recent_line *allocate_line(struct slice text) {
+    unsigned evicted = n_lines < RECENT_LINES ? n_lines : 0;
     for (unsigned i = 0; i < n_lines; i++) {
         if (slice_equal(slice_make(lines[i].text, lines[i].size), text)) {
-            gone = i;
+            evicted = i;
         }
     }
-    n_lines += gone == n_lines;
-    memmove(&lines[gone], &lines[gone + 1], (n_lines - 1 - gone) * sizeof lines[0]);
+    n_lines += evicted == n_lines;
+    memmove(&lines[evicted], &lines[evicted + 1], (n_lines - 1 - evicted) * sizeof lines[0]);
     return &lines[n_lines - 1];
 }
 
@@ -39,7 +39,7 @@ void recent_note(uint64_t unix_ms, struct slice line) {
     }
     text.size = text.size < RECENT_SIZE ? text.size : RECENT_SIZE;
     pthread_mutex_lock(&mutex);
-    struct recent_line *place = make_place(text);
+    struct recent_line *place = allocate_line(text);
     place->unix_ms = unix_ms;
     place->size = text.size;
     memcpy(place->text, text.data, text.size);

@@ -5,7 +5,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { TURN_NS = 100000 /* the kernel's minimum time slice */ };
+enum { TIME_SLICE_NS = 100000 /* the kernel's minimum time slice */ };
 
 /* struct sched_attr of sched_setattr(2). The C library has it in its newest releases only. */
 struct attributes {
@@ -24,7 +24,7 @@ bool short_turns_ask(void) {
     if (syscall(SYS_sched_getattr, 0, &attributes, (unsigned)sizeof attributes, 0) != 0) {
         return false;
     }
-    attributes.runtime_ns = TURN_NS;
+    attributes.runtime_ns = TIME_SLICE_NS;
     attributes.flags |= SCHED_FLAG_RESET_ON_FORK;
     return syscall(SYS_sched_setattr, 0, &attributes, 0) == 0;
 }

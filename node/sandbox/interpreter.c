@@ -44,7 +44,7 @@ static void open_state(struct interpreter *interpreter) {
     }
     interpreter->memory = 0;
     interpreter->n_functions = 0;
-    interpreter->is_spoilt = false;
+    interpreter->needs_reset = false;
     interpreter->lua = lua_newstate(allocate, interpreter);
     if (interpreter->lua == NULL || lua_cpcall(interpreter->lua, set_up, NULL) != 0) {
         assert_fatal("cannot start Lua: %s", interpreter->lua != NULL
@@ -148,14 +148,14 @@ static void push_words(lua_State *lua, const char *name, const struct slice *wor
 }
 
 /* Creates fresh globals for the function on top of the stack and for any code that it loads. */
-static void give_globals(lua_State *lua, const struct interpreter_call *call) {
+static void set_fresh_globals(lua_State *lua, const struct interpreter_call *call) {
     lua_createtable(lua, 0, GLOBALS);
     push_words(lua, "KEYS", call->keys, call->n_keys);
     push_words(lua, "ARGV", call->args, call->n_args);
     lua_pushliteral(lua, "_G");
     lua_pushvalue(lua, -2);
     lua_rawset(lua, -3);
-    library_give(lua);
+    library_install(lua);
     lua_pushvalue(lua, -1);
     lua_replace(lua, LUA_GLOBALSINDEX);
     lua_setfenv(lua, -2);
@@ -181,7 +181,7 @@ static int run(lua_State *lua) {
     if (shebang.no_writes) {
         stage_forbid_writes(stage);
     }
-    give_globals(lua, call);
+    set_fresh_globals(lua, call);
     lua_pushcfunction(lua, describe_error);
     lua_insert(lua, -2);
     int status = lua_pcall(lua, 0, 1, -2);
@@ -196,7 +196,7 @@ static int run(lua_State *lua) {
 }
 
 static void begin(struct interpreter *interpreter, struct slice sha) {
-    if (interpreter->is_spoilt || interpreter->n_functions >= FUNCTIONS_MAX) {
+    if (interpreter->needs_reset || interpreter->n_functions >= FUNCTIONS_MAX) {
         open_state(interpreter);
     }
     /* Undo any collectgarbage() settings of the previous script. */
@@ -220,7 +220,7 @@ static void run_protected(struct interpreter *interpreter, lua_CFunction functio
         snprintf(text, sizeof text, "ERR %s", lua_tostring(lua, -1));
         work->reply->size = start;
         write_error(work->reply, text);
-        interpreter->is_spoilt = true;
+        interpreter->needs_reset = true;
     }
     lua_settop(lua, 0);
 }

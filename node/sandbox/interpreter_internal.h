@@ -17,7 +17,7 @@ struct interpreter {
     uint64_t random;      /* state of math.random() */
     uint64_t seed;        /* seeds `random` for each script */
     /* The next script needs a new Lua state, for example after a library setting changed. */
-    bool is_spoilt;
+    bool needs_reset;
     struct slice sha; /* of the running script */
 };
 
@@ -42,7 +42,7 @@ void values_push_field(lua_State *lua, const char *field, struct slice text);
 /* Creates the global functions and libraries. Call it once per Lua state. */
 void library_open(lua_State *lua);
 /* Installs the libraries in a script's globals table, which is on top of the stack. */
-void library_give(lua_State *lua);
+void library_install(lua_State *lua);
 /* Compiles `text` and pushes the function. On failure, pushes the error message and returns
  * false. */
 bool library_load(lua_State *lua, struct slice text, const char *name);

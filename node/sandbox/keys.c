@@ -44,7 +44,7 @@ struct sandbox_key *sandbox_keys_get(struct sandbox_keys *keys, struct slice nam
     if (key->batch != keys->batch) {
         key->batch = keys->batch;
         key->is_known = false;
-        key->is_ready = false;
+        key->is_loaded = false;
         key->is_written = false;
     }
     return key;
@@ -59,18 +59,18 @@ void sandbox_keys_touch(struct sandbox_keys *keys, struct sandbox_key *key) {
     }
 }
 
-void sandbox_keys_untouch(struct sandbox_keys *keys) {
+void sandbox_keys_begin_script(struct sandbox_keys *keys) {
     for (struct sandbox_key *key = keys->touched; key != NULL; key = key->next_touched) {
         key->is_touched = false;
         key->is_set = false;
-        key->is_moved = false;
+        key->is_expiry_changed = false;
     }
     keys->touched = NULL;
     keys->last_touched = &keys->touched;
 }
 
-void sandbox_keys_forget(struct sandbox_keys *keys) {
-    sandbox_keys_untouch(keys);
+void sandbox_keys_begin_batch(struct sandbox_keys *keys) {
+    sandbox_keys_begin_script(keys);
     keys->batch++;
 }
 

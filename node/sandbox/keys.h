@@ -7,20 +7,20 @@
 struct sandbox_key {
     struct sandbox_key *next_in_bucket;
     struct sandbox_key *next_touched; /* next key that the current script accessed */
-    bool is_placed; /* the state machine may hold this key from any batch or project */
+    bool may_be_in_machine; /* the state machine may hold this key from any batch or project */
 
     /* State within the current batch. */
     uint64_t batch;
     struct script_row row; /* the shard's row; its value is cleared once loaded */
     bool is_known;         /* `row` is filled */
-    bool is_ready;         /* loaded into the sandbox's state machine */
+    bool is_loaded;        /* loaded into the sandbox's state machine */
     bool is_written;       /* written by an earlier script in the batch */
 
     /* State within the current script. */
     bool is_touched;
-    bool is_set;   /* its value was written, or the key removed */
-    bool is_moved; /* its expiry changed */
-    bool exists;   /* the key existed when the script began */
+    bool is_set;            /* its value was written, or the key removed */
+    bool is_expiry_changed; /* its expiry changed */
+    bool exists;            /* the key existed when the script began */
 
     uint32_t hash;
     uint32_t size;
@@ -44,7 +44,7 @@ static inline struct slice sandbox_key_name(const struct sandbox_key *key) {
 struct sandbox_key *sandbox_keys_get(struct sandbox_keys *keys, struct slice name);
 void sandbox_keys_touch(struct sandbox_keys *keys, struct sandbox_key *key);
 /* Resets the per-script state of all keys. */
-void sandbox_keys_untouch(struct sandbox_keys *keys);
+void sandbox_keys_begin_script(struct sandbox_keys *keys);
 /* Resets the per-batch state of all keys. */
-void sandbox_keys_forget(struct sandbox_keys *keys);
+void sandbox_keys_begin_batch(struct sandbox_keys *keys);
 void sandbox_keys_clear(struct sandbox_keys *keys);

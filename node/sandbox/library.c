@@ -76,7 +76,7 @@ static int refuse_write(lua_State *lua) {
 }
 
 /* Pushes the backing table of the proxy at `index`. Returns false if the value is not a proxy. */
-static bool push_behind(lua_State *lua, int index) {
+static bool push_backing_table(lua_State *lua, int index) {
     if (!lua_getmetatable(lua, index)) {
         return false;
     }
@@ -98,7 +98,7 @@ static int base_rawset(lua_State *lua) {
     luaL_checktype(lua, 1, LUA_TTABLE);
     luaL_checkany(lua, 3);
     lua_settop(lua, 3);
-    if (push_behind(lua, 1)) {
+    if (push_backing_table(lua, 1)) {
         return library_error(lua, "Attempt to modify a readonly table", true);
     }
     lua_rawset(lua, 1);
@@ -111,7 +111,7 @@ static int base_rawget(lua_State *lua) {
     lua_settop(lua, 2);
     lua_pushvalue(lua, 2);
     lua_rawget(lua, 1);
-    if (lua_isnil(lua, -1) && push_behind(lua, 1)) {
+    if (lua_isnil(lua, -1) && push_backing_table(lua, 1)) {
         lua_pushvalue(lua, 2);
         lua_rawget(lua, -2);
     }
@@ -134,18 +134,18 @@ static bool push_next(lua_State *lua, int table, int key) {
 
 /* For a proxy, next() visits its own fields and then those of the backing table. */
 static int base_next(lua_State *lua) {
-    enum { TABLE = 1, KEY = 2, BEHIND = 3 };
+    enum { TABLE = 1, KEY = 2, BACKING = 3 };
     luaL_checktype(lua, TABLE, LUA_TTABLE);
     lua_settop(lua, KEY);
-    bool has_behind = push_behind(lua, TABLE);
-    if (!has_behind || lua_isnil(lua, KEY) || has_own(lua, TABLE, KEY)) {
+    bool has_backing = push_backing_table(lua, TABLE);
+    if (!has_backing || lua_isnil(lua, KEY) || has_own(lua, TABLE, KEY)) {
         if (push_next(lua, TABLE, KEY)) {
             return 2;
         }
         lua_pushnil(lua);
         lua_replace(lua, KEY);
     }
-    if (has_behind && push_next(lua, BEHIND, KEY)) {
+    if (has_backing && push_next(lua, BACKING, KEY)) {
         return 2;
     }
     lua_pushnil(lua);
@@ -161,7 +161,7 @@ static int base_pairs(lua_State *lua) {
 }
 
 /* Returns the results of load(): the function on top of the stack, or nil and the error message. */
-static int answer_load(lua_State *lua, bool is_good) {
+static int return_load_result(lua_State *lua, bool is_good) {
     if (is_good) {
         return 1;
     }
@@ -174,7 +174,7 @@ static int base_loadstring(lua_State *lua) {
     size_t size;
     const char *text = luaL_checklstring(lua, 1, &size);
     const char *name = luaL_optstring(lua, 2, text);
-    return answer_load(lua, library_load(lua, slice_make(text, size), name));
+    return return_load_result(lua, library_load(lua, slice_make(text, size), name));
 }
 
 /* Fails load() with the message on top of the stack, converted to an error table as in Redis. */
@@ -182,7 +182,7 @@ static int refuse_reader(lua_State *lua) {
     if (lua_type(lua, -1) == LUA_TSTRING) {
         library_error(lua, lua_tostring(lua, -1), false);
     }
-    return answer_load(lua, false);
+    return return_load_result(lua, false);
 }
 
 /* load() concatenates the pieces that a reader function returns, until it returns nil or "". */
@@ -212,7 +212,7 @@ static int base_load(lua_State *lua) {
     luaL_pushresult(&pieces);
     size_t size;
     const char *text = lua_tolstring(lua, -1, &size);
-    return answer_load(lua, library_load(lua, slice_make(text, size), name));
+    return return_load_result(lua, library_load(lua, slice_make(text, size), name));
 }
 
 /* Lua's own unpack() counts the results in an int, whose overflow corrupts memory. */
@@ -249,8 +249,8 @@ static int bit_tohex(lua_State *lua) {
 }
 
 /* Wraps a function that changes library settings, so that the next script gets a new Lua state. */
-static int spoil(lua_State *lua) {
-    interpreter_of(lua)->is_spoilt = true;
+static int call_and_require_reset(lua_State *lua) {
+    interpreter_of(lua)->needs_reset = true;
     int given = lua_gettop(lua);
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_insert(lua, 1);
@@ -317,7 +317,7 @@ static void push_cjson(lua_State *lua) {
     lua_call(lua, 0, 1);
     for (size_t i = 0; i < sizeof settings / sizeof settings[0]; i++) {
         lua_getfield(lua, -1, settings[i]);
-        lua_pushcclosure(lua, spoil, 1);
+        lua_pushcclosure(lua, call_and_require_reset, 1);
         lua_setfield(lua, -2, settings[i]);
     }
 }
@@ -393,7 +393,7 @@ void library_open(lua_State *lua) {
     lua_setfield(lua, LUA_REGISTRYINDEX, "globals");
 }
 
-void library_give(lua_State *lua) {
+void library_install(lua_State *lua) {
     int globals = lua_gettop(lua);
     lua_getfield(lua, LUA_REGISTRYINDEX, "libraries");
     lua_pushnil(lua);

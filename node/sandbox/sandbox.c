@@ -108,11 +108,11 @@ static volatile sig_atomic_t ticks;
 static volatile sig_atomic_t script_ticks; /* since the current script began */
 static volatile sig_atomic_t script_number = -1;
 
-static struct buffer asked; /* the node's reply to the last request */
+static struct buffer node_reply; /* the node's reply to the last request */
 
 /* ---- the connection ---- */
 
-static void leave(void) {
+static void exit_on_disconnect(void) {
     _exit(EXIT_SUCCESS); /* the node closed the connection */
 }
 
@@ -124,14 +124,14 @@ static void read_all(void *to, size_t size) {
             at += n;
             size -= (size_t)n;
         } else if (n == 0 || errno != EINTR) {
-            leave();
+            exit_on_disconnect();
         }
     }
 }
 
 static void write_all(const void *from, size_t size) {
     if (fs_write(NODE, slice_make(from, size)) != 0) {
-        leave();
+        exit_on_disconnect();
     }
 }
 
@@ -154,9 +154,9 @@ static struct slice ask_node(struct buffer *question) {
     script_frame_end(question);
     write_all(question->data, question->size);
     buffer_free(question);
-    read_frame(&asked);
+    read_frame(&node_reply);
     (void)sigprocmask(SIG_SETMASK, &before, NULL);
-    return buffer_slice(&asked);
+    return buffer_slice(&node_reply);
 }
 
 static void ask(void *data, struct slice key, struct script_row *row) {
@@ -256,11 +256,11 @@ static void run_script(struct interpreter *interpreter, const struct script_call
     mem_free(args);
 }
 
-static void bring_rows(struct stage *stage, struct reader *batch) {
+static void preload_rows(struct stage *stage, struct reader *batch) {
     for (uint32_t left = reader_u32(batch); left > 0; left--) {
         struct slice key = reader_bytes(batch);
         struct script_row row = script_row_read(batch);
-        stage_bring(stage, key, &row);
+        stage_preload(stage, key, &row);
     }
 }
 
@@ -274,7 +274,7 @@ static struct text *read_texts(struct reader *batch) {
     return texts;
 }
 
-static bool may_go_on(int began, const struct buffer *answer) {
+static bool batch_has_budget(int began, const struct buffer *answer) {
     return ticks == began && answer->size < ANSWER_BYTES;
 }
 
@@ -286,13 +286,13 @@ static void run_batch(struct stage *stage, struct interpreter *interpreter, stru
     uint64_t max_value = reader_u64(batch);
     struct slice project = reader_bytes(batch);
     stage_begin_batch(stage, time_ms, max_value);
-    bring_rows(stage, batch);
+    preload_rows(stage, batch);
     struct text *texts = read_texts(batch);
     uint32_t n_scripts = reader_u32(batch);
     struct buffer reply = {0};
     int began = ticks;
     uint32_t done = 0;
-    for (; done < n_scripts && (done == 0 || may_go_on(began, answer)); done++) {
+    for (; done < n_scripts && (done == 0 || batch_has_budget(began, answer)); done++) {
         struct script_call call = {0};
         uint64_t token = reader_u64(batch);
         const struct text *text = &texts[reader_u32(batch)];
@@ -315,7 +315,7 @@ static void run_batch(struct stage *stage, struct interpreter *interpreter, stru
 }
 
 /* Makes the OOM killer choose this process before the node. */
-static void offer_itself(void) {
+static void raise_oom_score(void) {
     int file = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
     if (file >= 0) {
         ssize_t written = write(file, "900", 3);
@@ -325,7 +325,7 @@ static void offer_itself(void) {
 }
 
 /* Releases the memory of an unusually large batch. */
-static void give_back(struct buffer *buffer) {
+static void free_if_large(struct buffer *buffer) {
     if (buffer->capacity > 4 * ANSWER_BYTES) {
         buffer_free(buffer);
     }
@@ -334,7 +334,7 @@ static void give_back(struct buffer *buffer) {
 int sandbox_main(void) {
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)close_range(3, ~0U, 0);
-    offer_itself();
+    raise_oom_score();
     struct stage *stage = stage_new(ask, admit, NULL);
     struct interpreter *interpreter = interpreter_new(stage, LUA_MEMORY);
     struct buffer batch = {0};
@@ -355,7 +355,7 @@ int sandbox_main(void) {
         run_batch(stage, interpreter, &reader, &answer);
         script_frame_end(&answer);
         write_all(answer.data, answer.size);
-        give_back(&batch);
-        give_back(&answer);
+        free_if_large(&batch);
+        free_if_large(&answer);
     }
 }

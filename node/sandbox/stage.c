@@ -11,9 +11,9 @@
 #include "protocol/resp.h"
 
 enum {
-    FORGET_KEYS = 16384,     /* the state machine is recreated after this many keys */
-    FORGET_BYTES = 32 << 20, /* or when it holds this many bytes */
-    HELD_BYTES = 128 << 20   /* commands fail once the loaded keys exceed this size */
+    RESET_AFTER_KEYS = 16384,     /* the state machine is recreated after this many keys */
+    RESET_AFTER_BYTES = 32 << 20, /* or when it holds this many bytes */
+    BATCH_MEMORY_MAX = 128 << 20  /* commands fail once the loaded keys exceed this size */
 };
 
 /* Stands for the version of a key that a script has written, which is unknown until the script's
@@ -48,7 +48,7 @@ static void open_machine(struct stage *stage) {
                                             .cluster = "scripts",
 
                                             .is_in_memory = true,
-                                            .rows_bytes = FORGET_BYTES};
+                                            .rows_bytes = RESET_AFTER_BYTES};
     struct error error;
     machine_close(stage->machine);
     if (machine_open(&stage->machine, &options, &error) != ERROR_NONE) {
@@ -162,7 +162,7 @@ static void place(struct stage *stage, struct sandbox_key *key) {
         command.expiry_mode = COMMAND_EXPIRY_AT;
         command.expiry_ms = row->expires_at_ms;
     }
-    if (row->exists || key->is_placed) {
+    if (row->exists || key->may_be_in_machine) {
         struct buffer bytes = {0};
         command_encode(&bytes, &command, args, row->exists ? 2 : 1);
         struct result result = apply(stage, buffer_slice(&bytes));
@@ -170,10 +170,10 @@ static void place(struct stage *stage, struct sandbox_key *key) {
         buffer_free(&bytes);
     }
     machine_set_version(stage->machine, command.project, args[0], row->version);
-    key->is_placed = true; /* even if absent, since the script may write it */
+    key->may_be_in_machine = true; /* even if absent, since the script may write it */
     key->row.value = (struct slice){0};
     key->exists = row->exists;
-    key->is_ready = true;
+    key->is_loaded = true;
 }
 
 static void take_row(const struct stage *stage, struct sandbox_key *key,
@@ -193,7 +193,7 @@ static void touch(struct stage *stage, struct slice name) {
         stage->ask(stage->ask_data, name, &row);
         take_row(stage, key, &row);
     }
-    if (!key->is_ready) {
+    if (!key->is_loaded) {
         place(stage, key);
     }
     sandbox_keys_touch(&stage->keys, key);
@@ -217,7 +217,7 @@ static void note_changes(struct stage *stage) {
     while (machine_event_next(buffer_slice(&stage->events.bytes), &cursor, &event)) {
         struct sandbox_key *key = sandbox_keys_get(&stage->keys, event.key);
         bool moved = event.kind == MACHINE_EVENT_EXPIRE || event.kind == MACHINE_EVENT_PERSIST;
-        key->is_moved = key->is_moved || (key->is_touched && moved);
+        key->is_expiry_changed = key->is_expiry_changed || (key->is_touched && moved);
         key->is_set = key->is_set || (key->is_touched && !moved);
         machine_set_version(stage->machine, session_project(stage->session), event.key,
                             VERSION_PENDING);
@@ -244,7 +244,7 @@ static bool is_keyless(const struct verb *verb) {
 }
 
 /* Returns true for commands on the whole keyspace, which would see only the loaded keys here. */
-static bool walks(const struct verb *verb) {
+static bool scans_keyspace(const struct verb *verb) {
     return verb->first_key == 0 && (verb->flags & VERB_QUEUED) != 0 && !is_keyless(verb);
 }
 
@@ -274,7 +274,7 @@ static struct slice publish(struct stage *stage, struct slice channel, struct sl
 
 /* Returns the error message if scripts may not run the command, or NULL if they may. */
 static const char *refusal_of(const struct stage *stage, const struct verb *leaf) {
-    if (walks(leaf)) {
+    if (scans_keyspace(leaf)) {
         return "Scripts cannot operate on the whole keyspace: this command is not allowed from "
                "script";
     }
@@ -296,7 +296,7 @@ static bool may_read_version(struct stage *stage, struct slice name) {
         return true; /* The command reports the invalid key. */
     }
     const struct sandbox_key *key = sandbox_keys_get(&stage->keys, name);
-    if (key->is_set || key->is_moved) {
+    if (key->is_set || key->is_expiry_changed) {
         return false;
     }
     stage->must_rerun = stage->must_rerun || key->is_written;
@@ -328,7 +328,7 @@ struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned 
     if (leaf->handler == verb_publish) {
         return publish(stage, argv[1], argv[2]);
     }
-    if (machine_state(stage->machine).used_bytes > HELD_BYTES) {
+    if (machine_state(stage->machine).used_bytes > BATCH_MEMORY_MAX) {
         return refuse(stage, "the keys accessed by this script and by others in the same batch "
                              "exceed the memory limit");
     }
@@ -436,7 +436,7 @@ void stage_end_script(struct stage *stage, struct slice project, uint64_t token,
     uint64_t watched = add_watches(stage, &args, &n_args);
     bytes_put_u64(args.data + count_at, watched);
     for (struct sandbox_key *key = stage->keys.touched; key != NULL; key = key->next_touched) {
-        if (key->is_set || key->is_moved) {
+        if (key->is_set || key->is_expiry_changed) {
             add_write(stage, key, &command, &args, &n_args);
         }
     }
@@ -455,7 +455,7 @@ void stage_begin_script(struct stage *stage, bool is_read_only) {
     buffer_free(&stage->messages);
     stage->n_messages = 0;
     stage->published_bytes = 0;
-    sandbox_keys_untouch(&stage->keys);
+    sandbox_keys_begin_script(&stage->keys);
 }
 
 bool stage_is_read_only(const struct stage *stage) {
@@ -469,17 +469,17 @@ void stage_forbid_writes(struct stage *stage) {
 void stage_begin_batch(struct stage *stage, uint64_t time_ms, uint64_t max_value) {
     /* Time can go backwards between batches, because each shard has its own clock. */
     struct machine_state state = machine_state(stage->machine);
-    if (time_ms < state.clock_ms || stage->keys.count > FORGET_KEYS ||
-        state.used_bytes > FORGET_BYTES) {
+    if (time_ms < state.clock_ms || stage->keys.count > RESET_AFTER_KEYS ||
+        state.used_bytes > RESET_AFTER_BYTES) {
         open_machine(stage);
     }
     stage->time_ms = time_ms;
     stage->host.limits.max_value = max_value;
     machine_set_read_time(stage->machine, time_ms);
-    sandbox_keys_forget(&stage->keys);
+    sandbox_keys_begin_batch(&stage->keys);
 }
 
-void stage_bring(struct stage *stage, struct slice key, const struct script_row *row) {
+void stage_preload(struct stage *stage, struct slice key, const struct script_row *row) {
     take_row(stage, sandbox_keys_get(&stage->keys, key), row);
 }
 

@@ -25,7 +25,7 @@ struct stage *stage_new(stage_ask ask, stage_admit admit, void *data);
 void stage_begin_batch(struct stage *stage, uint64_t time_ms, uint64_t max_value);
 /* Supplies a row that was sent with the batch. The key and value must stay valid until the batch
  * ends. */
-void stage_bring(struct stage *stage, struct slice key, const struct script_row *row);
+void stage_preload(struct stage *stage, struct slice key, const struct script_row *row);
 
 void stage_begin_script(struct stage *stage, bool is_read_only);
 bool stage_is_read_only(const struct stage *stage);

@@ -166,8 +166,8 @@ static struct segment_use *segment_find(const struct log_index *index, uint32_t 
     return &index->segments[number - index->segment_oldest];
 }
 
-static void entry_occupy(struct log_index *index, unsigned group,
-                         const struct log_index_entry *entry) {
+static void add_segment_usage(struct log_index *index, unsigned group,
+                              const struct log_index_entry *entry) {
     struct segment_use *use = segment_find(index, entry->location.segment);
     use->bytes += log_record_size(entry->size);
     index->groups[group].bytes += log_record_size(entry->size);
@@ -175,8 +175,8 @@ static void entry_occupy(struct log_index *index, unsigned group,
     use->by_group[group]++;
 }
 
-static void entry_vacate(struct log_index *index, unsigned group,
-                         const struct log_index_entry *entry) {
+static void remove_segment_usage(struct log_index *index, unsigned group,
+                                 const struct log_index_entry *entry) {
     struct segment_use *use = segment_find(index, entry->location.segment);
     ASSERT(use->entries > 0 && use->by_group[group] > 0);
     use->bytes -= log_record_size(entry->size);
@@ -204,7 +204,7 @@ static void entry_drop(struct log_index *index, unsigned group, struct log_index
         return;
     }
     if (!entry->pending) {
-        entry_vacate(index, group, entry);
+        remove_segment_usage(index, group, entry);
     }
     entry_uncache(index, entry);
     *entry = (struct log_index_entry){.term = 0};
@@ -367,8 +367,8 @@ void log_index_append(struct log_index *index, unsigned group, uint64_t first,
     }
 }
 
-void log_index_durable(struct log_index *index, unsigned group, uint64_t i, uint64_t ticket,
-                       struct log_location location) {
+void log_index_mark_durable(struct log_index *index, unsigned group, uint64_t i, uint64_t ticket,
+                            struct log_location location) {
     struct group *g = group_of(index, group);
     struct log_index_entry *entry = group_has(g, i) ? group_find(g, i) : NULL;
     if (entry == NULL || !entry->pending || entry->location.segment != (uint32_t)(ticket >> 32) ||
@@ -377,7 +377,7 @@ void log_index_durable(struct log_index *index, unsigned group, uint64_t i, uint
     }
     entry->pending = false;
     entry->location = location;
-    entry_occupy(index, group, entry);
+    add_segment_usage(index, group, entry);
 }
 
 void log_index_relocated(struct log_index *index, unsigned group, uint64_t i,
@@ -388,9 +388,9 @@ void log_index_relocated(struct log_index *index, unsigned group, uint64_t i,
         entry->location.unit != from.unit) {
         return;
     }
-    entry_vacate(index, group, entry);
+    remove_segment_usage(index, group, entry);
     entry->location = to;
-    entry_occupy(index, group, entry);
+    add_segment_usage(index, group, entry);
 }
 
 void log_index_reset(struct log_index *index, unsigned group, uint64_t i, uint64_t term) {
@@ -495,8 +495,9 @@ bool log_index_restore(struct log_index *index, unsigned group,
     return true;
 }
 
-bool log_index_place(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
-                     enum log_entry_kind kind, uint32_t size, struct log_location location) {
+bool log_index_replay_append(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
+                             enum log_entry_kind kind, uint32_t size,
+                             struct log_location location) {
     struct group *g = group_of(index, group);
     if (i < g->state.first || i - 1 > g->state.last || i > LOG_INDEX_MAX) {
         return false;
@@ -505,13 +506,14 @@ bool log_index_place(struct log_index *index, unsigned group, uint64_t i, uint64
     struct log_index_entry *entry = group_slot(g, i);
     *entry = (struct log_index_entry){
         .term = term, .location = location, .size = size, .kind = (uint8_t)kind};
-    entry_occupy(index, group, entry);
+    add_segment_usage(index, group, entry);
     g->state.last = i;
     return true;
 }
 
-bool log_index_replace(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
-                       enum log_entry_kind kind, uint32_t size, struct log_location location) {
+bool log_index_replay_relocation(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
+                                 enum log_entry_kind kind, uint32_t size,
+                                 struct log_location location) {
     struct group *g = group_of(index, group);
     if (!group_has(g, i)) {
         return false;
@@ -523,7 +525,7 @@ bool log_index_replace(struct log_index *index, unsigned group, uint64_t i, uint
     entry_drop(index, group, entry);
     *entry = (struct log_index_entry){
         .term = term, .location = location, .size = size, .kind = (uint8_t)kind};
-    entry_occupy(index, group, entry);
+    add_segment_usage(index, group, entry);
     return true;
 }
 
@@ -535,7 +537,8 @@ bool log_index_replay_cut(struct log_index *index, unsigned group, uint64_t i, u
     return true;
 }
 
-void log_index_keep(struct log_index *index, unsigned group, uint64_t i, struct slice bytes) {
+void log_index_pin_configuration(struct log_index *index, unsigned group, uint64_t i,
+                                 struct slice bytes) {
     struct group *g = group_of(index, group);
     struct log_index_entry *entry = group_has(g, i) ? group_find(g, i) : NULL;
     ASSERT(entry != NULL && entry->kind == LOG_ENTRY_CHANGE && entry->payload == NULL);

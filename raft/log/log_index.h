@@ -2,9 +2,9 @@
  * location and, for recent entries, payload. It also counts the live data in each segment. It does
  * no I/O.
  *
- * An entry is pending from log_index_append() until log_index_durable() supplies its location, and
- * its payload stays cached during that time. Entries take 32 bytes each and are stored in chunks,
- * so that appending and truncating are cheap. */
+ * An entry is pending from log_index_append() until log_index_mark_durable() supplies its location,
+ * and its payload stays cached during that time. Entries take 32 bytes each and are stored in
+ * chunks, so that appending and truncating are cheap. */
 #pragma once
 
 #include <stdbool.h>
@@ -45,13 +45,14 @@ const struct log_index_entry *log_index_get(const struct log_index *index, unsig
                                             uint64_t i);
 
 void log_index_set_vote(struct log_index *index, unsigned group, uint64_t term, uint64_t voted_for);
-/* See log_append(). `ticket` identifies this append in log_index_durable() and must be unique. */
+/* See log_append(). `ticket` identifies this append in log_index_mark_durable() and must be unique.
+ */
 void log_index_append(struct log_index *index, unsigned group, uint64_t first,
                       const struct log_entry *entries, unsigned n, uint64_t ticket);
 /* Records that the entry is durable at `location`. Does nothing if the entry has since been
  * replaced or discarded. */
-void log_index_durable(struct log_index *index, unsigned group, uint64_t i, uint64_t ticket,
-                       struct log_location location);
+void log_index_mark_durable(struct log_index *index, unsigned group, uint64_t i, uint64_t ticket,
+                            struct log_location location);
 /* Records that the entry was copied to `to`. Does nothing if it is no longer at `from`. */
 void log_index_relocated(struct log_index *index, unsigned group, uint64_t i,
                          struct log_location from, struct log_location to);
@@ -89,15 +90,17 @@ uint64_t log_index_oldest_live_bytes(const struct log_index *index);
 bool log_index_restore(struct log_index *index, unsigned group,
                        const struct log_group_state *state);
 /* Replays an append of one durable entry. False when it would leave a gap or is out of range. */
-bool log_index_place(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
-                     enum log_entry_kind kind, uint32_t size, struct log_location location);
+bool log_index_replay_append(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
+                             enum log_entry_kind kind, uint32_t size, struct log_location location);
 /* Replays a relocation. False when the entry is not there or has another term. */
-bool log_index_replace(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
-                       enum log_entry_kind kind, uint32_t size, struct log_location location);
+bool log_index_replay_relocation(struct log_index *index, unsigned group, uint64_t i, uint64_t term,
+                                 enum log_entry_kind kind, uint32_t size,
+                                 struct log_location location);
 /* Replays a cut. False when it lies outside the log. */
 bool log_index_replay_cut(struct log_index *index, unsigned group, uint64_t i, uint64_t term);
 /* Caches the payload of a configuration entry (LOG_ENTRY_CHANGE) that was just replayed. Like an
  * appended configuration, it stays in memory as long as the entry is retained. */
-void log_index_keep(struct log_index *index, unsigned group, uint64_t i, struct slice bytes);
+void log_index_pin_configuration(struct log_index *index, unsigned group, uint64_t i,
+                                 struct slice bytes);
 /* Returns the index of the group's first entry that recovery has not found, or 0. */
 uint64_t log_index_unplaced(const struct log_index *index, unsigned group);

@@ -45,7 +45,7 @@ struct shared {
     struct segment_list started; /* new segments that the loop has not seen */
     struct log_spare spares[LOG_SPARES_MAX];
     unsigned n_spares;
-    uint64_t room; /* bytes left in the current segment */
+    uint64_t free_bytes; /* bytes left in the current segment */
     struct log_writer_stats stats;
     uint64_t starved_ns; /* when the log thread began to wait for disk space, or 0 */
     bool exited;
@@ -63,7 +63,7 @@ struct log {
     struct log_op_list pending; /* not yet submitted to the log thread */
     bool pending_urgent;
     uint64_t queued_bytes;
-    uint64_t room;
+    uint64_t free_bytes;
     /* Writes whose completions the event loop has not seen are in this segment or a later one. */
     uint32_t settled_segment;
 
@@ -77,11 +77,11 @@ struct log {
     struct segment_list retiring; /* unused, but the truncation is not durable yet */
     struct segment_list retired;  /* to be recycled or removed, oldest first */
     bool job_running;
-    bool prepare_failed;   /* preparing a spare failed, and none is left */
-    bool is_stalled;       /* see log_set_stalled() */
-    bool is_short_of_room; /* see log_set_short_of_room() */
-    bool starved;          /* the log thread waits for space, as last seen in `shared` */
-    unsigned n_spares;     /* as last seen in `shared` */
+    bool prepare_failed; /* preparing a spare failed, and none is left */
+    bool is_stalled;     /* see log_set_stalled() */
+    bool is_disk_low;    /* see log_set_short_of_room() */
+    bool starved;        /* the log thread waits for space, as last seen in `shared` */
+    unsigned n_spares;   /* as last seen in `shared` */
     uint32_t next_spare;
     struct log_filling filling;
     uv_timer_t retry; /* delays the next housekeeping job while active */
@@ -100,7 +100,7 @@ struct log {
 void log_push(struct log *log, struct log_op *op, bool urgent);
 /* Submits pending background operations without waiting for log_kick(). Does nothing if urgent
  * operations are pending too, so that those still share one sync. */
-void log_hand_over_lazy(struct log *log);
+void log_submit_background(struct log *log);
 void log_maybe_closed(struct log *log);
 
 /* log_segments_uv.c */

@@ -327,7 +327,7 @@ static bool is_mostly_garbage(const struct log *log) {
 
 bool log_relocation_is_due(const struct log *log) {
     /* On a nearly full disk, relocate early only if a spare exists to take the copies. */
-    bool is_early = log->is_short_of_room && log->n_spares > 0;
+    bool is_early = log->is_disk_low && log->n_spares > 0;
     if (log->relocating || log->relocations > 0 || log->closing ||
         log->segments.n <= (is_early ? 1 : THRESHOLD(RELOCATE_SEGMENTS))) {
         return false;
@@ -367,7 +367,7 @@ static void relocate_after(uv_work_t *work, int status) {
         log_push(log, op, false);
     }
     read_free(read);
-    log_hand_over_lazy(log);
+    log_submit_background(log);
     log_maybe_closed(log);
 }
 

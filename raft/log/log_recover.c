@@ -66,40 +66,40 @@ static enum error_code replay_group_record(const struct replay *replay, uint64_t
                                            const struct log_record *record) {
     const struct log_location location = {.segment = (uint32_t)replay->header->number,
                                           .unit = (uint32_t)(offset / 8)};
-    bool fine = true;
+    bool is_valid = true;
     switch (record->type) {
     case LOG_RECORD_ENTRY:
-        fine = log_index_place(replay->index, record->group, record->index, record->term,
-                               record->kind, record->size, location);
+        is_valid = log_index_replay_append(replay->index, record->group, record->index,
+                                           record->term, record->kind, record->size, location);
         break;
     case LOG_RECORD_RELOCATED:
-        fine = log_index_replace(replay->index, record->group, record->index, record->term,
-                                 record->kind, record->size, location);
+        is_valid = log_index_replay_relocation(replay->index, record->group, record->index,
+                                               record->term, record->kind, record->size, location);
         break;
     case LOG_RECORD_VOTE:
         log_index_set_vote(replay->index, record->group, record->term, record->index);
         break;
     case LOG_RECORD_RESET:
-        fine = record->index <= LOG_INDEX_MAX;
-        if (fine) {
+        is_valid = record->index <= LOG_INDEX_MAX;
+        if (is_valid) {
             log_index_reset(replay->index, record->group, record->index, record->term);
         }
         break;
     case LOG_RECORD_CUT:
-        fine = log_index_replay_cut(replay->index, record->group, record->index, record->term);
+        is_valid = log_index_replay_cut(replay->index, record->group, record->index, record->term);
         break;
     case LOG_RECORD_STATE:
     case LOG_RECORD_PAD:
     case LOG_RECORD_SEAL:
         ASSERT(false);
     }
-    if (!fine) {
+    if (!is_valid) {
         return replay_contradiction(replay, offset, "a record's index is outside its shard's log");
     }
     if ((record->type == LOG_RECORD_ENTRY || record->type == LOG_RECORD_RELOCATED) &&
         record->kind == LOG_ENTRY_CHANGE) {
-        log_index_keep(replay->index, record->group, record->index,
-                       log_record_payload(replay->segment, offset, record));
+        log_index_pin_configuration(replay->index, record->group, record->index,
+                                    log_record_payload(replay->segment, offset, record));
     }
     return ERROR_NONE;
 }
@@ -582,9 +582,9 @@ static enum error_code recover_directory(struct recover *recover, bool must_exis
 enum error_code log_recover(const struct log_files *files, bool must_exist, struct log_index *index,
                             struct log_recovery *recovery, struct error *error) {
     ASSERT(files->segment_size % LOG_BLOCK == 0 && files->segment_size >= 2 * LOG_BLOCK);
-    struct error unheard;
+    struct error ignored_error;
     if (error == NULL) {
-        error = &unheard;
+        error = &ignored_error;
     }
     *recovery = (struct log_recovery){.n_segments = 0};
     struct recover recover = {.files = files, .index = index, .recovery = recovery, .error = error};

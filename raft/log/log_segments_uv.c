@@ -10,7 +10,7 @@
 
 enum {
     RETRY_MS = 1000,
-    REST_MS = 20, /* pause between fill steps if the spare is not urgent */
+    FILL_PAUSE_MS = 20, /* pause between fill steps if the spare is not urgent */
 };
 
 struct job {
@@ -185,10 +185,10 @@ static void job_after(uv_work_t *work, int status) {
     log->filling = job->filling;
     log->prepare_failed = job->failed && job->have_spares + job->n_spares == 0;
     log->job_running = false;
-    bool has_time = log->n_spares > 0 || log->room >= log->files.segment_size / 2;
-    bool rests = log->filling.spare.file >= 0 && has_time;
-    if ((job->failed || rests) && !log->closing) {
-        uv_timer_start(&log->retry, retry_fired, job->failed ? RETRY_MS : REST_MS, 0);
+    bool has_time = log->n_spares > 0 || log->free_bytes >= log->files.segment_size / 2;
+    bool should_pause = log->filling.spare.file >= 0 && has_time;
+    if ((job->failed || should_pause) && !log->closing) {
+        uv_timer_start(&log->retry, retry_fired, job->failed ? RETRY_MS : FILL_PAUSE_MS, 0);
     }
     mem_free(job);
     log_service(log);
@@ -207,7 +207,7 @@ static void job_take_excess(struct job *job) {
 }
 
 static void job_maybe_start(struct log *log) {
-    unsigned max_spares = log->is_short_of_room ? 1 : LOG_SPARES_MAX;
+    unsigned max_spares = log->is_disk_low ? 1 : LOG_SPARES_MAX;
     bool has_enough = log->n_spares > 0 && log->filling.spare.file < 0;
     if (log->job_running || uv_is_active((uv_handle_t *)&log->retry) ||
         (log->retired.first == NULL && has_enough && log->n_spares <= max_spares)) {
@@ -233,7 +233,7 @@ static void job_maybe_start(struct log *log) {
 /* Retires the oldest segments that contain no live entries and no writes with undelivered
  * completions. A file is removed only when its LOG_OP_RETIRE completes, which means that the
  * preceding truncations are durable. */
-static void collect_dead(struct log *log) {
+static void retire_unused_segments(struct log *log) {
     if (log->queued_bytes == 0) {
         log->settled_segment = log_index_segment_newest(log->index);
     }
@@ -265,10 +265,10 @@ void log_service(struct log *log) {
     if (log->closing) {
         return;
     }
-    collect_dead(log);
+    retire_unused_segments(log);
     if (log_relocation_is_due(log)) {
         log_relocate(log);
     }
     job_maybe_start(log);
-    log_hand_over_lazy(log);
+    log_submit_background(log);
 }

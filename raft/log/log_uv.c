@@ -41,15 +41,15 @@ static bool thread_wait_for_space(void *context) {
     uv_mutex_lock(&shared->mutex);
     bool begins = shared->starved_ns == 0;
     shared->starved_ns = begins ? now_ns : shared->starved_ns;
-    bool go_on = !shared->closing && now_ns < shared->starved_ns + STARVED_MAX_S * NS_PER_S;
+    bool should_retry = !shared->closing && now_ns < shared->starved_ns + STARVED_MAX_S * NS_PER_S;
     if (begins) {
         waker_wake(log->waker); /* see log_has_space() */
     }
-    if (go_on) {
+    if (should_retry) {
         (void)uv_cond_timedwait(&shared->wake, &shared->mutex, STARVED_RETRY_MS * NS_PER_S / 1000);
     }
     uv_mutex_unlock(&shared->mutex);
-    return go_on;
+    return should_retry;
 }
 
 static void thread_segment_started(void *context, uint32_t number, int file, uint64_t size) {
@@ -65,10 +65,10 @@ static void thread_segment_started(void *context, uint32_t number, int file, uin
 static void thread_completed(void *context, struct log_op_list *ops) {
     struct log *log = context;
     struct shared *shared = &log->shared;
-    uint64_t room = log_writer_room(log->writer);
+    uint64_t free_bytes = log_writer_free_bytes(log->writer);
     uv_mutex_lock(&shared->mutex);
     log_op_list_move(&shared->completed, ops);
-    shared->room = room;
+    shared->free_bytes = free_bytes;
     shared->stats = log_writer_stats(log->writer);
     uv_mutex_unlock(&shared->mutex);
     waker_wake(log->waker);
@@ -128,7 +128,7 @@ void log_push(struct log *log, struct log_op *op, bool urgent) {
     log->pending_urgent = log->pending_urgent || urgent;
 }
 
-static void log_hand_over(struct log *log, bool closing) {
+static void log_submit(struct log *log, bool closing) {
     if (log->pending.first == NULL && !closing) {
         return;
     }
@@ -147,12 +147,12 @@ void log_collect(struct log *log) {
 }
 
 void log_kick(struct log *log) {
-    log_hand_over(log, log->closing);
+    log_submit(log, log->closing);
 }
 
-void log_hand_over_lazy(struct log *log) {
+void log_submit_background(struct log *log) {
     if (!log->pending_urgent && !log->closing) {
-        log_hand_over(log, false);
+        log_submit(log, false);
     }
 }
 
@@ -260,17 +260,17 @@ bool log_has_space(const struct log *log) {
     if (largest > reserve) {
         reserve = largest;
     }
-    return log->room > reserve + log->queued_bytes;
+    return log->free_bytes > reserve + log->queued_bytes;
 }
 
 bool log_has_space_for(const struct log *log, uint64_t bytes) {
     return log_has_space(log) ||
-           (!log->starved && log->room > vote_reserve(log) + log->queued_bytes + bytes);
+           (!log->starved && log->free_bytes > vote_reserve(log) + log->queued_bytes + bytes);
 }
 
 void log_set_short_of_room(struct log *log, bool is_short) {
-    if (log->is_short_of_room != is_short) {
-        log->is_short_of_room = is_short;
+    if (log->is_disk_low != is_short) {
+        log->is_disk_low = is_short;
         log_service(log);
     }
 }
@@ -328,8 +328,8 @@ static void op_completed(struct log *log, const struct log_op *op) {
     switch (op->type) {
     case LOG_OP_APPEND:
         for (unsigned k = 0; k < op->n; k++) {
-            log_index_durable(log->index, op->group, op->index + k, op->ticket,
-                              op->entries[k].location);
+            log_index_mark_durable(log->index, op->group, op->index + k, op->ticket,
+                                   op->entries[k].location);
         }
         break;
     case LOG_OP_RELOCATE:
@@ -360,7 +360,7 @@ static void log_completions(void *data) {
     while (shared->started.first != NULL) {
         log_segment_list_push(&started, log_segment_list_pop(&shared->started));
     }
-    log->room = shared->room;
+    log->free_bytes = shared->free_bytes;
     log->n_spares = shared->n_spares;
     log->starved = shared->starved_ns != 0;
     bool exited = shared->exited;
@@ -406,7 +406,7 @@ static void log_start_writer(struct log *log, const struct log_recovery *recover
         .completed = thread_completed,
     };
     log->writer = log_writer_new(&log->files, &host, &recovery->tail, states, log_groups(log));
-    log->room = log_writer_room(log->writer);
+    log->free_bytes = log_writer_free_bytes(log->writer);
 }
 
 /* Takes over the files that recovery found. */
@@ -420,7 +420,7 @@ static void log_adopt(struct log *log, struct log_recovery *recovery) {
     }
     log->n_spares = log->shared.n_spares;
     log->next_spare = recovery->next_spare;
-    log->shared.room = log->room;
+    log->shared.free_bytes = log->free_bytes;
 }
 
 static struct log *log_new(struct uv_loop_s *loop, const struct log_options *options) {
@@ -562,5 +562,5 @@ void log_close(struct log *log, void (*closed)(void *data), void *data) {
     log->closed = closed;
     log->closed_data = data;
     uv_timer_stop(&log->retry);
-    log_hand_over(log, true);
+    log_submit(log, true);
 }

@@ -277,7 +277,7 @@ static int segment_prepare(struct log_writer *writer, uint32_t number, uint64_t 
 
 /* Waits if the disk is full, and returns true to retry. The queued operations have not been
  * acknowledged, so they can wait as they would on a slow disk. */
-static bool worth_waiting(const struct log_writer *writer, int result) {
+static bool wait_if_disk_full(const struct log_writer *writer, int result) {
     return (result == -ENOSPC || result == -EDQUOT) && writer->host.wait_for_space != NULL &&
            writer->host.wait_for_space(writer->host.context);
 }
@@ -294,7 +294,7 @@ static void segment_switch(struct log_writer *writer, uint64_t payload_size) {
     ASSERT(number != 0);
     struct log_spare spare;
     int result = segment_prepare(writer, number, size, &spare);
-    while (result != 0 && worth_waiting(writer, result)) {
+    while (result != 0 && wait_if_disk_full(writer, result)) {
         result = segment_prepare(writer, number, size, &spare);
     }
     if (result == 0) {
@@ -469,7 +469,7 @@ void log_writer_seal(struct log_writer *writer) {
     writer->tail.sealed = true;
 }
 
-uint64_t log_writer_room(const struct log_writer *writer) {
+uint64_t log_writer_free_bytes(const struct log_writer *writer) {
     return writer->tail.size - writer->tail.offset;
 }
 

@@ -108,5 +108,5 @@ bool log_writer_sealed(const struct log_writer *writer);
 /* Writes a seal record, which shows recovery that the last batch was synced. */
 void log_writer_seal(struct log_writer *writer);
 /* Bytes left in the current segment. */
-uint64_t log_writer_room(const struct log_writer *writer);
+uint64_t log_writer_free_bytes(const struct log_writer *writer);
 struct log_writer_stats log_writer_stats(const struct log_writer *writer);

@@ -11,11 +11,12 @@
 #include "raft/snapshot/snapshot_message.h"
 
 enum {
-    SNAPSHOT_TICK_MS = 20,   /* interval for send retries and timeout checks */
-    SNAPSHOT_ALIVE_MS = 2000 /* keepalive interval while the receiver waits for its disk */
+    SNAPSHOT_TICK_MS = 20,       /* interval for send retries and timeout checks */
+    SNAPSHOT_KEEPALIVE_MS = 2000 /* keepalive interval while the receiver waits for its disk */
 };
 
-static_assert(SNAPSHOT_ALIVE_MS * 3 < SNAPSHOT_STALL_MS, "one late sign of life is not silence");
+static_assert(SNAPSHOT_KEEPALIVE_MS * 3 < SNAPSHOT_STALL_MS,
+              "one late sign of life is not silence");
 
 struct snapshot_streams {
     uv_loop_t *loop;

@@ -49,8 +49,8 @@ struct receiver {
     uint32_t end_crc;
     bool accept_due;
     bool ack_due;
-    uint64_t told_ms;                /* when the last reply was sent */
-    uint64_t heard_ms;               /* start of the current timeout period */
+    uint64_t last_sent_ms;           /* when the last reply was sent */
+    uint64_t last_received_ms;       /* start of the current timeout period */
     char reason[ERROR_MESSAGE_SIZE]; /* why it failed */
 
     /* A deferred offer, which is handled when this stream has been freed. */
@@ -211,7 +211,7 @@ static void on_job_done(uv_work_t *work, int status) {
     }
     if (is_receiving(receiver)) {
         /* Restart the timeout, since the sender's window may have been full during the write. */
-        receiver->heard_ms = uv_now(receiver->streams->loop);
+        receiver->last_received_ms = uv_now(receiver->streams->loop);
         if (receiver->error.code != ERROR_NONE) {
             receiver_abort(receiver, receiver->error.code, receiver->error.message);
         } else if (job == JOB_WRITE) {
@@ -230,30 +230,30 @@ static void start_job(struct receiver *receiver, enum receiver_job job) {
     ASSERT(status == 0);
 }
 
-static bool tell(struct receiver *receiver, enum snapshot_kind kind) {
+static bool send_reply(struct receiver *receiver, enum snapshot_kind kind) {
     struct snapshot_message message = {
         .kind = kind, .id = receiver->id, .offset = receiver->written_bytes};
     if (!streams_send(receiver->streams, receiver->from, receiver->group, &message, NULL)) {
         return false;
     }
-    receiver->told_ms = uv_now(receiver->streams->loop);
+    receiver->last_sent_ms = uv_now(receiver->streams->loop);
     return true;
 }
 
-static void tell_sender(struct receiver *receiver) {
-    if (receiver->accept_due && tell(receiver, SNAPSHOT_ACCEPT)) {
+static void send_due_replies(struct receiver *receiver) {
+    if (receiver->accept_due && send_reply(receiver, SNAPSHOT_ACCEPT)) {
         receiver->accept_due = false;
     }
-    if (!receiver->accept_due && receiver->ack_due && tell(receiver, SNAPSHOT_ACK)) {
+    if (!receiver->accept_due && receiver->ack_due && send_reply(receiver, SNAPSHOT_ACK)) {
         receiver->ack_due = false;
     }
 }
 
-static void tell_done(struct receiver *receiver) {
-    bool told = tell(receiver, SNAPSHOT_DONE);
+static void send_done(struct receiver *receiver) {
+    bool is_sent = send_reply(receiver, SNAPSHOT_DONE);
     uint64_t now_ms = uv_now(receiver->streams->loop);
     /* The file is usable even if DONE cannot be sent. */
-    if (told || now_ms - receiver->heard_ms > SNAPSHOT_STALL_MS ||
+    if (is_sent || now_ms - receiver->last_received_ms > SNAPSHOT_STALL_MS ||
         !peers_is_up(receiver->streams->peers, receiver->from)) {
         receiver->state = RECEIVER_RECEIVED;
         streams_wake(receiver->streams);
@@ -265,12 +265,12 @@ static void receiver_pump(struct receiver *receiver) {
     if (receiver->state == RECEIVER_FAILED && receiver->job == JOB_NONE) {
         start_job(receiver, JOB_REMOVE);
     } else if (receiver->state == RECEIVER_COMPLETE) {
-        tell_done(receiver);
+        send_done(receiver);
     }
     if (!is_receiving(receiver)) {
         return;
     }
-    tell_sender(receiver);
+    send_due_replies(receiver);
     if (receiver->job != JOB_NONE) {
         return;
     }
@@ -281,11 +281,11 @@ static void receiver_pump(struct receiver *receiver) {
     }
 }
 
-static void watch_silence(struct receiver *receiver) {
+static void check_timeout(struct receiver *receiver) {
     uint64_t now_ms = uv_now(receiver->streams->loop);
     if (receiver->job != JOB_NONE) {
-        receiver->ack_due |= now_ms - receiver->told_ms > SNAPSHOT_ALIVE_MS;
-    } else if (now_ms - receiver->heard_ms > SNAPSHOT_STALL_MS) {
+        receiver->ack_due |= now_ms - receiver->last_sent_ms > SNAPSHOT_KEEPALIVE_MS;
+    } else if (now_ms - receiver->last_received_ms > SNAPSHOT_STALL_MS) {
         receiver_abort(receiver, ERROR_IO, "the sender timed out");
     }
 }
@@ -325,15 +325,15 @@ static void receiver_start(struct snapshot_streams *streams, uint64_t from, uint
     receiver->path = mem_strdup(path);
     receiver->fd = -1;
     receiver->accept_due = true;
-    receiver->heard_ms = uv_now(streams->loop);
-    receiver->told_ms = receiver->heard_ms;
+    receiver->last_received_ms = uv_now(streams->loop);
+    receiver->last_sent_ms = receiver->last_received_ms;
     list_push(&streams->receivers, &receiver->node);
     streams_wake(streams);
 }
 
 /* Defers an offer until the current stream no longer uses the staging file. */
-static void keep_offer(struct receiver *receiver, uint64_t from,
-                       const struct snapshot_message *offer) {
+static void defer_offer(struct receiver *receiver, uint64_t from,
+                        const struct snapshot_message *offer) {
     receiver->next_offer.size = 0;
     snapshot_message_encode(offer, &receiver->next_offer);
     receiver->next_from = from;
@@ -354,7 +354,7 @@ static void on_offer(struct snapshot_streams *streams, uint64_t from, uint16_t g
     if (is_receiving(current)) {
         receiver_abort(current, ERROR_STALE, "the transfer was superseded by a newer snapshot");
     }
-    keep_offer(current, from, offer);
+    defer_offer(current, from, offer);
 }
 
 static const char *check_chunk(const struct receiver *receiver,
@@ -375,9 +375,9 @@ static const char *check_chunk(const struct receiver *receiver,
 
 static void on_chunk(struct receiver *receiver, const struct snapshot_message *message,
                      struct payload *chunk) {
-    const char *wrong = check_chunk(receiver, message, chunk);
-    if (wrong != NULL) {
-        receiver_abort(receiver, ERROR_CORRUPT, wrong);
+    const char *problem = check_chunk(receiver, message, chunk);
+    if (problem != NULL) {
+        receiver_abort(receiver, ERROR_CORRUPT, problem);
         return;
     }
     receiver->arrived[receiver->n_arrived++] = (struct arrived){payload_ref(chunk), message->crc};
@@ -397,7 +397,7 @@ static void on_end(struct receiver *receiver, const struct snapshot_message *mes
 }
 
 /* Discards the deferred offer if `abort` refers to it. */
-static void forget_offer(struct receiver *receiver, const struct snapshot_message *abort) {
+static void cancel_deferred_offer(struct receiver *receiver, const struct snapshot_message *abort) {
     struct snapshot_message offer;
     if (receiver->next_offer.size > 0 &&
         snapshot_message_decode(SNAPSHOT_OFFER, buffer_slice(&receiver->next_offer), &offer) &&
@@ -414,13 +414,13 @@ void receiver_receive(struct snapshot_streams *streams, uint64_t from, uint16_t 
     }
     struct receiver *receiver = receiver_of_group(streams, group);
     if (receiver != NULL && message->kind == SNAPSHOT_ABORT && receiver->next_from == from) {
-        forget_offer(receiver, message);
+        cancel_deferred_offer(receiver, message);
     }
     if (receiver == NULL || receiver->from != from || !is_receiving(receiver) ||
         !snapshot_id_equal(receiver->id, message->id)) {
         return; /* the message belongs to an older stream */
     }
-    receiver->heard_ms = uv_now(streams->loop);
+    receiver->last_received_ms = uv_now(streams->loop);
     if (message->kind == SNAPSHOT_CHUNK_DATA) {
         on_chunk(receiver, message, chunk);
     } else if (message->kind == SNAPSHOT_END) {
@@ -458,7 +458,7 @@ void receivers_tick(struct snapshot_streams *streams) {
     struct list_node *list = &streams->receivers;
     LIST_EACH(struct receiver, receiver, list, node) {
         if (is_receiving(receiver)) {
-            watch_silence(receiver);
+            check_timeout(receiver);
         }
         receiver_pump(receiver);
     }

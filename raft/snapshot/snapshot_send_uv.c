@@ -31,7 +31,7 @@ struct sender {
     uint64_t sent_bytes;
     uint64_t acked_bytes;
     struct payload *chunk; /* read, not yet sent */
-    uint64_t heard_ms;
+    uint64_t last_received_ms;
     uint64_t read_after_us; /* earliest time of the next read under the rate limit */
     enum error_code code;   /* the stream's result */
     char reason[ERROR_MESSAGE_SIZE];
@@ -103,7 +103,7 @@ static uint64_t next_chunk_size(const struct sender *sender) {
     return left < THRESHOLD(SNAPSHOT_CHUNK) ? left : THRESHOLD(SNAPSHOT_CHUNK);
 }
 
-static bool keeps_pace(struct sender *sender) {
+static bool rate_limit_allows_read(struct sender *sender) {
     return throttle_admit(&sender->read_after_us, next_chunk_size(sender),
                           sender->source.bytes_per_s, SNAPSHOT_TICK_MS * UINT64_C(1000));
 }
@@ -117,7 +117,7 @@ static void start_read(struct sender *sender) {
 
 /* ---- sending ---- */
 
-static bool send_plain(struct sender *sender, enum snapshot_kind kind) {
+static bool send_control(struct sender *sender, enum snapshot_kind kind) {
     struct snapshot_message message = {.kind = kind,
                                        .id = sender->id,
                                        .info = sender->info,
@@ -146,7 +146,7 @@ static void pump_chunks(struct sender *sender) {
         return;
     }
     if (sender->sent_bytes == sender->info.size) {
-        if (send_plain(sender, SNAPSHOT_END)) {
+        if (send_control(sender, SNAPSHOT_END)) {
             sender->state = SENDER_ENDING;
         }
         return;
@@ -154,7 +154,7 @@ static void pump_chunks(struct sender *sender) {
     uint64_t unacked = sender->read_bytes - sender->acked_bytes;
     if (unacked + next_chunk_size(sender) <=
             (uint64_t)SNAPSHOT_WINDOW * THRESHOLD(SNAPSHOT_CHUNK) &&
-        keeps_pace(sender)) {
+        rate_limit_allows_read(sender)) {
         start_read(sender);
     }
 }
@@ -168,9 +168,9 @@ static void sender_pump(struct sender *sender) {
         sender_end(sender, ERROR_IO, "the connection to the peer is down");
         return;
     }
-    if (sender->state == SENDER_OFFERING && send_plain(sender, SNAPSHOT_OFFER)) {
+    if (sender->state == SENDER_OFFERING && send_control(sender, SNAPSHOT_OFFER)) {
         sender->state = SENDER_OFFERED;
-        sender->heard_ms = uv_now(sender->streams->loop);
+        sender->last_received_ms = uv_now(sender->streams->loop);
     }
     if (sender->state == SENDER_SENDING) {
         pump_chunks(sender);
@@ -179,14 +179,14 @@ static void sender_pump(struct sender *sender) {
 
 /* The timeout runs only while a reply is expected and the request has left the send queue. The
  * transport has its own timeout for stalled links. */
-static void watch_silence(struct sender *sender) {
+static void check_timeout(struct sender *sender) {
     struct snapshot_streams *streams = sender->streams;
     bool answer_due = sender->state == SENDER_OFFERED || sender->state == SENDER_ENDING ||
                       sender->sent_bytes > sender->acked_bytes;
     uint64_t now_ms = uv_now(streams->loop);
     if (!answer_due || peers_bulk_queued(streams->peers, sender->to, sender->group) > 0) {
-        sender->heard_ms = now_ms;
-    } else if (now_ms - sender->heard_ms > SNAPSHOT_STALL_MS) {
+        sender->last_received_ms = now_ms;
+    } else if (now_ms - sender->last_received_ms > SNAPSHOT_STALL_MS) {
         sender_abort(sender, ERROR_IO, "the peer timed out");
     }
 }
@@ -245,7 +245,7 @@ void sender_receive(struct snapshot_streams *streams, uint64_t from, uint16_t gr
         !snapshot_id_equal(sender->id, message->id)) {
         return; /* the message belongs to an older stream */
     }
-    sender->heard_ms = uv_now(streams->loop);
+    sender->last_received_ms = uv_now(streams->loop);
     if (message->kind == SNAPSHOT_ABORT) {
         on_abort(sender, message);
     } else if (message->kind == SNAPSHOT_ACCEPT && sender->state == SENDER_OFFERED) {
@@ -282,7 +282,7 @@ void senders_tick(struct snapshot_streams *streams) {
     LIST_EACH(struct sender, sender, list, node) {
         sender_pump(sender);
         if (sender->state != SENDER_ENDED) {
-            watch_silence(sender);
+            check_timeout(sender);
         }
     }
 }

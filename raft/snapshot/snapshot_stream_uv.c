@@ -6,7 +6,7 @@
 
 /* ---- helpers for senders and receivers ---- */
 
-static enum peer_priority lane_of(const struct snapshot_message *message) {
+static enum peer_priority priority_of(const struct snapshot_message *message) {
     switch (message->kind) {
     case SNAPSHOT_OFFER:
     case SNAPSHOT_CHUNK_DATA:
@@ -34,7 +34,7 @@ bool streams_send(struct snapshot_streams *streams, uint64_t to, uint16_t group,
                                         .header = buffer_slice(&header),
                                         .n_attachments = chunk == NULL ? 0 : 1,
                                         .attachments = &chunk};
-    bool sent = peers_send(streams->peers, to, lane_of(message), &peer_message);
+    bool sent = peers_send(streams->peers, to, priority_of(message), &peer_message);
     buffer_free(&header);
     return sent;
 }
@@ -131,10 +131,10 @@ static bool goes_to_sender(const struct snapshot_message *message) {
 void snapshot_streams_receive(struct snapshot_streams *streams, uint64_t from,
                               struct peer_message *peer_message) {
     struct snapshot_message message;
-    bool good = snapshot_message_decode(peer_message->type, peer_message->header, &message);
-    unsigned n_expected = good && message.kind == SNAPSHOT_CHUNK_DATA ? 1 : 0;
+    bool is_valid = snapshot_message_decode(peer_message->type, peer_message->header, &message);
+    unsigned n_expected = is_valid && message.kind == SNAPSHOT_CHUNK_DATA ? 1 : 0;
     /* Malformed messages are dropped, and the affected stream times out. */
-    if (good && peer_message->n_attachments == n_expected && !streams->closing) {
+    if (is_valid && peer_message->n_attachments == n_expected && !streams->closing) {
         if (goes_to_sender(&message)) {
             sender_receive(streams, from, peer_message->group, &message);
         } else {

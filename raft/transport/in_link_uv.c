@@ -13,7 +13,7 @@ static void on_handle_closed(uv_handle_t *handle) {
     struct peers *peers = link->peers;
     wire_decoder_free(link->decoder);
     tls_stream_free(link->tls);
-    buffer_free(&link->flying);
+    buffer_free(&link->ciphertext);
     mem_free(link);
     peers_release(peers);
 }
@@ -77,8 +77,8 @@ static int write_answer(struct in_link *link, const struct wire_handshake *answe
         if (!tls_stream_write(link->tls, slice_make(link->answer, size))) {
             return UV_ECANCELED;
         }
-        link_tls_take(link->tls, &link->flying);
-        buffer = uv_buf_init((char *)link->flying.data, (unsigned)link->flying.size);
+        link_tls_take(link->tls, &link->ciphertext);
+        buffer = uv_buf_init((char *)link->ciphertext.data, (unsigned)link->ciphertext.size);
     }
     link->write.data = link;
     return uv_write(&link->write, (uv_stream_t *)&link->tcp, &buffer, 1, done);
@@ -182,23 +182,24 @@ static void welcome(struct in_link *link, const struct wire_handshake *hello) {
     peer->in_epoch = hello->epoch;
     peer->in_incarnation = hello->incarnation;
     struct wire_handshake answer = {.kind = WIRE_WELCOME};
-    peers_introduce(peers, &answer);
+    peers_fill_identity(peers, &answer);
     if (write_answer(link, &answer, on_welcome_written) < 0) {
         /* Not reported as up yet, so not reported as down either. */
         in_link_abort(link);
         return;
     }
-    out_link_hurry(peer);
+    out_link_dial_now(peer);
     const struct peers_callbacks *callbacks = &peers->options.callbacks;
     if (callbacks->on_link_in != NULL) {
         callbacks->on_link_in(callbacks->data, peer->address.id, true, link->epoch);
     }
 }
 
-static void on_greeting(struct in_link *link, struct slice *input) {
+static void on_handshake_data(struct in_link *link, struct slice *input) {
     struct wire_handshake hello;
     struct error error = {0};
-    enum wire_status status = wire_handshake_decode(&link->greeting, input, &hello, &error);
+    enum wire_status status =
+        wire_handshake_decode(&link->handshake_decoder, input, &hello, &error);
     if (status == WIRE_MORE) {
         return;
     }
@@ -252,12 +253,12 @@ static void on_messages(struct in_link *link, struct slice input) {
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer) {
     (void)suggested;
     struct in_link *link = handle->data;
-    peers_give_read_buffer(link->peers, buffer);
+    peers_provide_read_buffer(link->peers, buffer);
 }
 
 static void on_plain(struct in_link *link, struct slice input) {
-    if (link->state == IN_GREETING) {
-        on_greeting(link, &input);
+    if (link->state == IN_HANDSHAKE) {
+        on_handshake_data(link, &input);
     }
     if (link->state == IN_UP && input.size > 0) {
         on_messages(link, input);
@@ -268,10 +269,10 @@ static void on_plain(struct in_link *link, struct slice input) {
 
 /* Detects TLS from the first byte. Closes the link and returns false if peer_tls does not allow the
  * dialer's choice. */
-static bool get_to_know(struct in_link *link, uint8_t first) {
+static bool detect_tls(struct in_link *link, uint8_t first) {
     const struct peers_options *options = &link->peers->options;
     bool speaks_tls = first == TLS_FIRST_BYTE;
-    link->is_known = true;
+    link->is_protocol_detected = true;
     if (speaks_tls == (options->tls != NULL) ||
         (!speaks_tls && options->tls != NULL && !options->tls_required)) {
         link->tls = speaks_tls ? tls_stream_accept(options->tls) : NULL;
@@ -290,7 +291,7 @@ static void on_encrypted(struct in_link *link, struct slice input) {
     tls_stream_feed(link->tls, input);
     enum tls_stream_state state = tls_stream_shake(link->tls);
     link_tls_send(link->tls, &link->tcp);
-    while (state != TLS_STREAM_SHAKING && (link->state == IN_GREETING || link->state == IN_UP)) {
+    while (state != TLS_STREAM_SHAKING && (link->state == IN_HANDSHAKE || link->state == IN_UP)) {
         size_t size = tls_stream_read(link->tls, plain, sizeof plain);
         if (size == 0) {
             break;
@@ -322,8 +323,8 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer) {
         return;
     }
     struct slice input = slice_make(buffer->base, (size_t)n);
-    link->peers->turn_bytes += input.size;
-    if (!link->is_known && !get_to_know(link, input.data[0])) {
+    link->peers->iteration_bytes += input.size;
+    if (!link->is_protocol_detected && !detect_tls(link, input.data[0])) {
         return;
     }
     if (link->tls != NULL) {
@@ -335,7 +336,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer) {
 
 /* ---- accepting ---- */
 
-static void note_remote(struct in_link *link) {
+static void format_remote_address(struct in_link *link) {
     struct sockaddr_storage address = {0};
     int size = sizeof address;
     char host[INET6_ADDRSTRLEN] = "?";
@@ -380,7 +381,7 @@ void in_link_accept(struct peers *peers) {
     struct in_link *link = in_link_new(peers);
     int status = uv_accept((uv_stream_t *)&peers->listener, (uv_stream_t *)&link->tcp);
     if (status == 0) {
-        note_remote(link);
+        format_remote_address(link);
         peers_tune_socket(&link->tcp);
         status = uv_read_start((uv_stream_t *)&link->tcp, on_alloc, on_read);
     }

@@ -17,7 +17,7 @@ static void out_link_free_when_idle(struct out_link *link) {
     struct peers *peers = link->peer->peers;
     peer_queues_free(link->queues);
     tls_stream_free(link->tls);
-    buffer_free(&link->flying);
+    buffer_free(&link->ciphertext);
     mem_free(link);
     peers_release(peers);
 }
@@ -57,7 +57,7 @@ static void schedule_retry(struct peer *peer) {
     uv_timer_start(&peer->retry, on_retry, pause_ms, 0);
 }
 
-void out_link_hurry(struct peer *peer) {
+void out_link_dial_now(struct peer *peer) {
     if (peer->out == NULL && !peer->peers->closing) {
         uv_timer_start(&peer->retry, on_retry, 0, 0);
     }
@@ -70,7 +70,7 @@ static void out_link_end(struct out_link *link, bool gone) {
     struct peers *peers = peer->peers;
     const struct peers_callbacks *callbacks = &peers->options.callbacks;
     bool was_up = link->state == OUT_UP;
-    if (link->state == OUT_GREETING) {
+    if (link->state == OUT_HANDSHAKE) {
         /* If TLS is optional here, the peer may either lack it or require it, so alternate between
          * the two. */
         peer->dials_plain = link->tls != NULL && !peers->options.tls_required &&
@@ -90,8 +90,8 @@ static void out_link_end(struct out_link *link, bool gone) {
 /* Closes the link after a failed dial. Logs the error only if it differs from the previous one. */
 static void dial_failed(struct out_link *link, const char *what, int status) {
     struct peer *peer = link->peer;
-    if (peer->logged != status) {
-        peer->logged = status;
+    if (peer->last_logged_error != status) {
+        peer->last_logged_error = status;
         peers_log(peer->peers, PEERS_LOG_WARNING, "node %llu at %s port %u: %s: %s; trying again",
                   (unsigned long long)peer->address.id, peer->address.host,
                   (unsigned)peer->address.port, what, uv_strerror(status));
@@ -155,16 +155,17 @@ static void established(struct out_link *link) {
     link->peer->has_answered = true;
     link->queues = peer_queues_new(peer->peers->options.queue_bytes);
     peer->failures = 0;
-    peer->logged = 0;
+    peer->last_logged_error = 0;
     if (callbacks->on_link_out != NULL) {
         callbacks->on_link_out(callbacks->data, peer->address.id, true, link->epoch);
     }
 }
 
-static void on_greeting(struct out_link *link, struct slice input) {
+static void on_handshake_data(struct out_link *link, struct slice input) {
     struct wire_handshake answer;
     struct error error = {0};
-    enum wire_status status = wire_handshake_decode(&link->greeting, &input, &answer, &error);
+    enum wire_status status =
+        wire_handshake_decode(&link->handshake_decoder, &input, &answer, &error);
     if (status == WIRE_MORE) {
         return;
     }
@@ -192,16 +193,16 @@ static void on_greeting(struct out_link *link, struct slice input) {
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer) {
     (void)suggested;
     struct out_link *link = handle->data;
-    peers_give_read_buffer(link->peer->peers, buffer);
+    peers_provide_read_buffer(link->peer->peers, buffer);
 }
 
-static bool means_gone(long status) {
+static bool is_closed_by_peer(long status) {
     return status == UV_EOF || status == UV_ECONNRESET || status == UV_EPIPE;
 }
 
 static void on_plain(struct out_link *link, struct slice input) {
-    if (link->state == OUT_GREETING) {
-        on_greeting(link, input);
+    if (link->state == OUT_HANDSHAKE) {
+        on_handshake_data(link, input);
         return;
     }
     struct error error;
@@ -210,7 +211,7 @@ static void on_plain(struct out_link *link, struct slice input) {
 }
 
 /* Verifies the peer's certificate and sends HELLO. Returns false if it closed the link. */
-static bool greet_encrypted(struct out_link *link) {
+static bool verify_and_send_hello(struct out_link *link) {
     struct error error;
     struct peer *peer = link->peer;
     if (link_tls_check(peer->peers, link->tls, peer->address.id, &error) != ERROR_NONE) {
@@ -223,11 +224,11 @@ static bool greet_encrypted(struct out_link *link) {
 
 static void on_encrypted(struct out_link *link, struct slice input) {
     uint8_t plain[TLS_RECORD_SIZE];
-    bool was_shaking = tls_stream_state(link->tls) == TLS_STREAM_SHAKING;
+    bool was_in_handshake = tls_stream_state(link->tls) == TLS_STREAM_SHAKING;
     tls_stream_feed(link->tls, input);
     enum tls_stream_state state = tls_stream_shake(link->tls);
     link_tls_send(link->tls, &link->tcp);
-    if (was_shaking && state == TLS_STREAM_UP && !greet_encrypted(link)) {
+    if (was_in_handshake && state == TLS_STREAM_UP && !verify_and_send_hello(link)) {
         return;
     }
     while (state != TLS_STREAM_SHAKING && link->state != OUT_CLOSED) {
@@ -257,7 +258,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer) {
         return;
     }
     if (n < 0 && link->state == OUT_UP) {
-        out_link_end(link, means_gone(n));
+        out_link_end(link, is_closed_by_peer(n));
     } else if (n < 0) {
         dial_failed(link, "connection ended during the handshake", (int)n);
     } else if (link->tls != NULL) {
@@ -276,7 +277,7 @@ static void on_written(uv_write_t *write, int status) {
         return;
     }
     if (status < 0 && link->state == OUT_UP) {
-        out_link_end(link, means_gone(status));
+        out_link_end(link, is_closed_by_peer(status));
         return;
     }
     if (status < 0) {
@@ -337,7 +338,7 @@ static bool write_batch(struct out_link *link, const struct slice *pieces, unsig
 static void write_encrypted(struct out_link *link, const struct slice *pieces, unsigned n,
                             bool may_finish_now) {
     ASSERT(!link->writing);
-    link->flying.size = 0;
+    link->ciphertext.size = 0;
     for (unsigned i = 0; i < n; i++) {
         if (!tls_stream_write(link->tls, pieces[i])) {
             /* Close the link from the timer; see start_write(). */
@@ -346,8 +347,8 @@ static void write_encrypted(struct out_link *link, const struct slice *pieces, u
             return;
         }
     }
-    link_tls_take(link->tls, &link->flying);
-    uv_buf_t buffer = uv_buf_init((char *)link->flying.data, (unsigned)link->flying.size);
+    link_tls_take(link->tls, &link->ciphertext);
+    uv_buf_t buffer = uv_buf_init((char *)link->ciphertext.data, (unsigned)link->ciphertext.size);
     int written = 0;
     if (may_finish_now) {
         written = uv_try_write((uv_stream_t *)&link->tcp, &buffer, 1);
@@ -384,7 +385,7 @@ void out_link_flush(struct out_link *link) {
 static void send_hello(struct out_link *link) {
     struct wire_handshake hello = {
         .kind = WIRE_HELLO, .epoch = link->epoch, .to = link->peer->address.id};
-    peers_introduce(link->peer->peers, &hello);
+    peers_fill_identity(link->peer->peers, &hello);
     size_t size = wire_handshake_encode(&hello, link->hello);
     if (link->tls != NULL) {
         (void)tls_stream_write(link->tls, slice_make(link->hello, size));
@@ -410,7 +411,7 @@ static void on_connected(uv_connect_t *connect, int status) {
         dial_failed(link, "cannot read", status);
         return;
     }
-    link->state = OUT_GREETING;
+    link->state = OUT_HANDSHAKE;
     const struct peers_options *options = &link->peer->peers->options;
     if (options->tls == NULL || link->peer->dials_plain) {
         send_hello(link);

@@ -208,7 +208,8 @@ static void add_fragment(struct peer_queues *queues, struct queued *queued) {
 }
 
 /* Fills the batch from one priority, leaving `reserve` bytes for others. */
-static void add_class(struct peer_queues *queues, enum peer_priority priority, uint64_t reserve) {
+static void fill_from_priority(struct peer_queues *queues, enum peer_priority priority,
+                               uint64_t reserve) {
     LIST_DRAIN(struct queued, queued, &queues->queues[priority], node) {
         uint64_t size = WIRE_FRAGMENT_HEADER + next_fragment_size(queued);
         if (queues->size + size + reserve > PEER_QUEUES_BATCH_MAX) {
@@ -226,7 +227,7 @@ unsigned peer_queues_compose(struct peer_queues *queues, const struct slice **pi
     }
     for (unsigned priority = 0; priority < PEER_PRIORITIES; priority++) {
         reserve -= list_empty(&queues->queues[priority]) ? 0 : PEER_QUEUES_FRAGMENT_MAX;
-        add_class(queues, (enum peer_priority)priority, reserve);
+        fill_from_priority(queues, (enum peer_priority)priority, reserve);
     }
     ASSERT(reserve == 0);
     queues->composed = queues->n_pieces > 0;

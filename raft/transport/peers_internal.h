@@ -21,11 +21,11 @@ enum {
     PEERS_UNIDENTIFIED_MAX = 64, /* accepted connections without a finished handshake */
     PEERS_BACKLOG = 128,
     PEERS_READ_BUFFER = 64 * 1024,
-    /* libuv reads up to 32 times in a row while each read fills its buffer. After PEERS_TURN_BYTES
-     * in one loop iteration, the buffer shrinks to this size, so that heartbeats are sent on
-     * time. */
+    /* libuv reads up to 32 times in a row while each read fills its buffer. After
+     * PEERS_ITERATION_BYTES in one loop iteration, the buffer shrinks to this size, so that
+     * heartbeats are sent on time. */
     PEERS_READ_MIN = 4 * 1024,
-    PEERS_TURN_BYTES = 512 * 1024,
+    PEERS_ITERATION_BYTES = 512 * 1024,
     PEERS_SEND_BUFFER = 1024 * 1024,
     PEERS_NOT_SENT_MAX = 256 * 1024, /* limit on unsent bytes in the kernel */
     /* A link is closed if its data or keepalive probes stay unacknowledged for this long. */
@@ -35,7 +35,7 @@ enum {
     PEERS_TRY_WRITES_MAX = 4 /* batches that one flush writes before it yields to the loop */
 };
 
-enum out_state { OUT_RESOLVING, OUT_CONNECTING, OUT_GREETING, OUT_UP, OUT_CLOSED };
+enum out_state { OUT_RESOLVING, OUT_CONNECTING, OUT_HANDSHAKE, OUT_UP, OUT_CLOSED };
 
 struct out_link {
     uv_tcp_t tcp;
@@ -50,14 +50,14 @@ struct out_link {
     bool writing;  /* `write` is in progress */
     bool batching; /* that write holds a batch from `queues` */
     struct peer_queues *queues;
-    struct wire_handshake_decoder greeting;
+    struct wire_handshake_decoder handshake_decoder;
     uint8_t hello[WIRE_HANDSHAKE_MAX];
-    struct tls_stream *tls; /* NULL: plaintext */
-    struct buffer flying;   /* the encrypted batch that is being written */
+    struct tls_stream *tls;   /* NULL: plaintext */
+    struct buffer ciphertext; /* the encrypted batch that is being written */
 };
 
 /* An accepted connection reaches IN_UP after a valid handshake. */
-enum in_state { IN_GREETING, IN_REFUSING, IN_UP, IN_CLOSED };
+enum in_state { IN_HANDSHAKE, IN_REFUSING, IN_UP, IN_CLOSED };
 
 struct in_link {
     uv_tcp_t tcp;
@@ -70,13 +70,13 @@ struct in_link {
     struct list_node node; /* in peers.unidentified until IN_UP */
     uint64_t epoch;
     struct wire_decoder *decoder;
-    struct wire_handshake_decoder greeting;
+    struct wire_handshake_decoder handshake_decoder;
     uint8_t answer[WIRE_HANDSHAKE_MAX];
-    char remote[64];        /* "address port", for logs */
-    bool is_known;          /* the first byte has shown whether the peer uses TLS */
-    bool has_unread;        /* the last read filled the buffer */
-    struct tls_stream *tls; /* NULL: plaintext */
-    struct buffer flying;   /* the encrypted handshake reply */
+    char remote[64];           /* "address port", for logs */
+    bool is_protocol_detected; /* the first byte has shown whether the peer uses TLS */
+    bool has_unread;           /* the last read filled the buffer */
+    struct tls_stream *tls;    /* NULL: plaintext */
+    struct buffer ciphertext;  /* the encrypted handshake reply */
 };
 
 /* Another node. */
@@ -87,10 +87,10 @@ struct peer {
     struct out_link *out; /* NULL while waiting for the `retry` timer */
     struct in_link *in;   /* established link, or NULL */
     uv_timer_t retry;
-    unsigned failures; /* consecutive failed dials */
-    bool dials_plain;  /* the last handshake over TLS failed, and TLS is not required */
-    int logged;        /* error of the last failed dial that was logged, 0 for none */
-    uint64_t in_epoch; /* highest epoch accepted from in_incarnation */
+    unsigned failures;     /* consecutive failed dials */
+    bool dials_plain;      /* the last handshake over TLS failed, and TLS is not required */
+    int last_logged_error; /* error of the last failed dial that was logged, 0 for none */
+    uint64_t in_epoch;     /* highest epoch accepted from in_incarnation */
     uint64_t in_incarnation;
 };
 
@@ -115,8 +115,8 @@ struct peers {
     uint32_t n_dials; /* lower half of link epochs */
     struct prng prng;
     struct log_limit log_limit;
-    uint8_t *read_buffer; /* shared by all links, since each read is consumed immediately */
-    uint64_t turn_bytes;  /* read in this loop iteration */
+    uint8_t *read_buffer;     /* shared by all links, since each read is consumed immediately */
+    uint64_t iteration_bytes; /* read in this loop iteration */
 };
 
 /* peers_uv.c */
@@ -127,7 +127,7 @@ void peers_log(struct peers *peers, enum peers_log_level level, const char *form
 void peers_log_limited(struct peers *peers, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Fills in this node's identity in a HELLO or WELCOME. */
-void peers_introduce(const struct peers *peers, struct wire_handshake *handshake);
+void peers_fill_identity(const struct peers *peers, struct wire_handshake *handshake);
 /* Validates the peer's protocol versions, and its identity through the check_peer callback. */
 bool peers_check(const struct peers *peers, const struct wire_handshake *handshake,
                  struct error *error);
@@ -135,7 +135,7 @@ bool peers_check(const struct peers *peers, const struct wire_handshake *handsha
 bool peers_parse_ip(const char *host, uint16_t port, struct sockaddr_storage *address);
 /* Disables Nagle's algorithm, enables dead peer detection, and limits unsent data in the kernel. */
 void peers_tune_socket(uv_tcp_t *tcp);
-void peers_give_read_buffer(struct peers *peers, uv_buf_t *buffer);
+void peers_provide_read_buffer(struct peers *peers, uv_buf_t *buffer);
 /* Decrements n_open, and frees `peers` when it reaches 0. */
 void peers_release(struct peers *peers);
 
@@ -143,7 +143,7 @@ void peers_release(struct peers *peers);
 void out_link_dial(struct peer *peer);
 void out_link_flush(struct out_link *link);
 /* Skips the reconnect delay, because the peer is known to be running. */
-void out_link_hurry(struct peer *peer);
+void out_link_dial_now(struct peer *peer);
 /* Closes the link without running callbacks or scheduling another dial. */
 void out_link_abort(struct out_link *link);
 

@@ -58,7 +58,7 @@ void peers_log_limited(struct peers *peers, const char *format, ...) {
     va_end(arguments);
 }
 
-void peers_introduce(const struct peers *peers, struct wire_handshake *handshake) {
+void peers_fill_identity(const struct peers *peers, struct wire_handshake *handshake) {
     snprintf(handshake->cluster, sizeof handshake->cluster, "%s", peers->options.cluster);
     handshake->from = peers->options.self;
     const struct peer_identity *identity = &peers->options.identity;
@@ -119,9 +119,10 @@ void peers_tune_socket(uv_tcp_t *tcp) {
     set_option(tcp, IPPROTO_TCP, TCP_USER_TIMEOUT, PEERS_USER_TIMEOUT_MS);
 }
 
-void peers_give_read_buffer(struct peers *peers, uv_buf_t *buffer) {
-    bool is_long = peers->turn_bytes >= PEERS_TURN_BYTES;
-    *buffer = uv_buf_init((char *)peers->read_buffer, is_long ? PEERS_READ_MIN : PEERS_READ_BUFFER);
+void peers_provide_read_buffer(struct peers *peers, uv_buf_t *buffer) {
+    bool is_over_budget = peers->iteration_bytes >= PEERS_ITERATION_BYTES;
+    *buffer = uv_buf_init((char *)peers->read_buffer,
+                          is_over_budget ? PEERS_READ_MIN : PEERS_READ_BUFFER);
 }
 
 static void peers_free(struct peers *peers) {
@@ -283,7 +284,7 @@ static void drop_peer(struct peer *peer) {
 }
 
 /* Returns an unused peer slot. A slot's timer is initialized on first use. */
-static struct peer *free_place(struct peers *peers) {
+static struct peer *unused_peer_slot(struct peers *peers) {
     for (unsigned i = 0; i < peers->n_nodes; i++) {
         if (peers->nodes[i].address.id == 0) {
             return &peers->nodes[i];
@@ -299,11 +300,11 @@ static struct peer *free_place(struct peers *peers) {
 }
 
 static void add_peer(struct peers *peers, const struct peer_address *address) {
-    struct peer *peer = free_place(peers);
+    struct peer *peer = unused_peer_slot(peers);
     peer->address = *address;
     peer->failures = 0;
     peer->dials_plain = false;
-    peer->logged = 0;
+    peer->last_logged_error = 0;
     peer->in_epoch = 0;
     peer->in_incarnation = 0;
     out_link_dial(peer);
@@ -391,7 +392,7 @@ bool peers_send(struct peers *peers, uint64_t to, enum peer_priority priority,
 }
 
 void peers_flush(struct peers *peers) {
-    peers->turn_bytes = 0;
+    peers->iteration_bytes = 0;
     for (unsigned i = 0; i < peers->n_nodes; i++) {
         struct out_link *link = peers->nodes[i].out;
         if (link != NULL && link->state == OUT_UP) {

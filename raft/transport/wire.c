@@ -393,21 +393,21 @@ static void assembly_fill_attachments(struct assembly *assembly, struct slice in
 /* Adds bytes of the current fragment. Returns an error message or NULL. */
 static const char *assembly_feed(struct assembly *assembly, struct slice input,
                                  size_t fragment_size, bool is_last) {
-    const char *wrong = NULL;
+    const char *problem = NULL;
     if (!assembly->sized) {
         if (!head_collect(assembly, &input, WIRE_PREFIX)) {
             return NULL;
         }
         if (assembly->head_size == 0) {
-            wrong = assembly_check_prefix(assembly, fragment_size);
+            problem = assembly_check_prefix(assembly, fragment_size);
         }
-        if (wrong != NULL ||
+        if (problem != NULL ||
             !head_collect(assembly, &input, WIRE_PREFIX + 4 * (size_t)assembly->n_attachments)) {
-            return wrong;
+            return problem;
         }
-        wrong = assembly_check_sizes(assembly, fragment_size, is_last);
-        if (wrong != NULL) {
-            return wrong;
+        problem = assembly_check_sizes(assembly, fragment_size, is_last);
+        if (problem != NULL) {
+            return problem;
         }
     }
     ASSERT(input.size <= assembly->left);
@@ -484,19 +484,20 @@ static const char *decoder_feed_body(struct wire_decoder *decoder, struct slice 
     decoder->body_left -= n;
     decoder->crc = crc32c(decoder->crc, body.data, body.size);
     bool is_last = (decoder->header[2] & WIRE_FLAG_LAST) != 0;
-    const char *wrong =
+    const char *problem =
         assembly_feed(&decoder->queues[decoder->header[1]], body, decoder->body_size, is_last);
-    if (wrong != NULL || decoder->body_left > 0) {
-        return wrong;
+    if (problem != NULL || decoder->body_left > 0) {
+        return problem;
     }
     decoder->header_size = 0;
     return decoder->crc == bytes_get_u32(decoder->header + 8) ? NULL : "checksum mismatch";
 }
 
-static enum wire_status decoder_broken(struct wire_decoder *decoder, const char *wrong,
+static enum wire_status decoder_broken(struct wire_decoder *decoder, const char *problem,
                                        struct error *error) {
     if (decoder->broken.code == ERROR_NONE) {
-        error_set(&decoder->broken, ERROR_CORRUPT, "corrupt data on a peer connection: %s", wrong);
+        error_set(&decoder->broken, ERROR_CORRUPT, "corrupt data on a peer connection: %s",
+                  problem);
     }
     if (error != NULL) {
         *error = decoder->broken;
@@ -511,17 +512,17 @@ enum wire_status wire_decoder_next(struct wire_decoder *decoder, struct slice *i
         return decoder_broken(decoder, "", error);
     }
     while (input->size > 0) {
-        const char *wrong = NULL;
+        const char *problem = NULL;
         if (decoder->header_size < WIRE_FRAGMENT_HEADER) {
             if (!decoder_collect_header(decoder, input)) {
                 return WIRE_MORE;
             }
-            wrong = decoder_start_fragment(decoder);
+            problem = decoder_start_fragment(decoder);
         } else {
-            wrong = decoder_feed_body(decoder, input);
+            problem = decoder_feed_body(decoder, input);
         }
-        if (wrong != NULL) {
-            return decoder_broken(decoder, wrong, error);
+        if (problem != NULL) {
+            return decoder_broken(decoder, problem, error);
         }
         if (decoder->header_size == 0 && (decoder->header[2] & WIRE_FLAG_LAST) != 0) {
             *priority = (enum peer_priority)decoder->header[1];

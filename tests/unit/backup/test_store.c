@@ -58,9 +58,9 @@ static void write_text(const char *path, const char *text) {
     assert_true(fputs(text, file) >= 0 && fclose(file) == 0);
 }
 
-static struct store *open_store(const char *place) {
+static struct store *open_store(const char *target) {
     struct store *store = NULL;
-    if (store_open(place, &store, &error) != ERROR_NONE) {
+    if (store_open(target, &store, &error) != ERROR_NONE) {
         fail_msg("%s", error.message);
     }
     return store;
@@ -88,30 +88,30 @@ static void assert_not_got(struct store *store, const char *name, enum error_cod
 /* --- names of places -------------------------------------------------------------------------- */
 
 TEST(places_are_read) {
-    struct place place;
-    assert_int_equal(place_parse("s3://shop/a%20b/c/?endpoint=https://host:9000/&region=eu-1"
-                                 "&key_file=/etc/key&credentials=/etc/keys",
-                                 &place, &error),
+    struct target target;
+    assert_int_equal(target_parse("s3://shop/a%20b/c/?endpoint=https://host:9000/&region=eu-1"
+                                  "&key_file=/etc/key&credentials=/etc/keys",
+                                  &target, &error),
                      ERROR_NONE);
-    assert_true(place.is_s3);
-    assert_string_equal(place.bucket, "shop");
-    assert_string_equal(place.path, "a b/c/");
-    assert_string_equal(place.endpoint, "https://host:9000");
-    assert_string_equal(place.region, "eu-1");
-    assert_string_equal(place.key_file, "/etc/key");
-    assert_string_equal(place.credentials, "/etc/keys");
-    place_free(&place);
-    assert_int_equal(place_parse("s3://shop?endpoint=http://[::1]:9000", &place, &error),
+    assert_true(target.is_s3);
+    assert_string_equal(target.bucket, "shop");
+    assert_string_equal(target.path, "a b/c/");
+    assert_string_equal(target.endpoint, "https://host:9000");
+    assert_string_equal(target.region, "eu-1");
+    assert_string_equal(target.key_file, "/etc/key");
+    assert_string_equal(target.credentials, "/etc/keys");
+    target_free(&target);
+    assert_int_equal(target_parse("s3://shop?endpoint=http://[::1]:9000", &target, &error),
                      ERROR_NONE);
-    assert_string_equal(place.path, "");
-    assert_string_equal(place.region, "us-east-1");
-    place_free(&place);
-    assert_int_equal(place_parse("file:///srv/a%25b?key_file=k", &place, &error), ERROR_NONE);
-    assert_string_equal(place.path, "/srv/a%b");
-    place_free(&place);
-    assert_int_equal(place_parse("srv/what?", &place, &error), ERROR_NONE);
-    assert_string_equal(place.path, "srv/what?");
-    place_free(&place);
+    assert_string_equal(target.path, "");
+    assert_string_equal(target.region, "us-east-1");
+    target_free(&target);
+    assert_int_equal(target_parse("file:///srv/a%25b?key_file=k", &target, &error), ERROR_NONE);
+    assert_string_equal(target.path, "/srv/a%b");
+    target_free(&target);
+    assert_int_equal(target_parse("srv/what?", &target, &error), ERROR_NONE);
+    assert_string_equal(target.path, "srv/what?");
+    target_free(&target);
 }
 
 TEST(places_that_cannot_be_are_refused) {
@@ -134,13 +134,13 @@ TEST(places_that_cannot_be_are_refused) {
         "file:///x?endpoint=https://host",
     };
     for (unsigned i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
-        struct place place;
+        struct target target;
         error.message[0] = '\0';
-        if (place_parse(wrong[i], &place, &error) != ERROR_INVALID) {
+        if (target_parse(wrong[i], &target, &error) != ERROR_INVALID) {
             fail_msg("taken: %s", wrong[i]);
         }
         assert_string_not_equal(error.message, "");
-        place_free(&place);
+        target_free(&target);
     }
 }
 
@@ -255,10 +255,10 @@ STORE_TEST(what_a_dead_put_left_is_no_file) {
 #define SECRET_B "another secret, as long as it must be"
 
 static struct store *open_sealed(const char *secret) {
-    char place[160];
+    char target[160];
     write_text(path_in("key"), secret);
-    snprintf(place, sizeof place, "file://%s/place?key_file=%s/key", root, root);
-    return open_store(place);
+    snprintf(target, sizeof target, "file://%s/place?key_file=%s/key", root, root);
+    return open_store(target);
 }
 
 STORE_TEST(files_are_encrypted) {
@@ -312,11 +312,11 @@ STORE_TEST(a_wrong_key_is_told_from_damage) {
     assert_not_got(store, "g", ERROR_MISSING);
     store_close(store);
     write_text(path_in("key"), "short");
-    char place[160];
-    snprintf(place, sizeof place, "file://%s/place?key_file=%s/key", root, root);
-    assert_int_equal(store_open(place, &store, &error), ERROR_INVALID);
+    char target[160];
+    snprintf(target, sizeof target, "file://%s/place?key_file=%s/key", root, root);
+    assert_int_equal(store_open(target, &store, &error), ERROR_INVALID);
     assert_int_equal(unlink(path_in("key")), 0);
-    assert_int_equal(store_open(place, &store, &error), ERROR_MISSING);
+    assert_int_equal(store_open(target, &store, &error), ERROR_MISSING);
 }
 
 /* Puts `data` behind the back of the store and expects it to notice. */

@@ -146,23 +146,24 @@ TEST(answers_tell_whether_to_try_again) {
         const char *text;
         enum s3_verdict verdict;
     } answers[] = {
-        {200, "", S3_GOOD},
-        {206, "bytes", S3_GOOD},
-        {200, "  <?xml version=\"1.0\"?>\n <CompleteMultipartUploadResult/>", S3_GOOD},
-        {200, "  <?xml version=\"1.0\"?>\n <Error><Code>InternalError</Code></Error>", S3_PASSING},
-        {200, "<Error><Code>InvalidPart</Code></Error>", S3_FINAL},
-        {400, "<Error><Code>RequestTimeout</Code></Error>", S3_PASSING},
-        {400, "<Error><Code>BadDigest</Code></Error>", S3_PASSING},
-        {400, "<Error><Code>InvalidRequest</Code></Error>", S3_FINAL},
+        {200, "", S3_SUCCESS},
+        {206, "bytes", S3_SUCCESS},
+        {200, "  <?xml version=\"1.0\"?>\n <CompleteMultipartUploadResult/>", S3_SUCCESS},
+        {200, "  <?xml version=\"1.0\"?>\n <Error><Code>InternalError</Code></Error>",
+         S3_TRANSIENT},
+        {200, "<Error><Code>InvalidPart</Code></Error>", S3_PERMANENT},
+        {400, "<Error><Code>RequestTimeout</Code></Error>", S3_TRANSIENT},
+        {400, "<Error><Code>BadDigest</Code></Error>", S3_TRANSIENT},
+        {400, "<Error><Code>InvalidRequest</Code></Error>", S3_PERMANENT},
         {400, "<Error><Code>ExpiredToken</Code></Error>", S3_EXPIRED},
         {403, "<Error><Code>InvalidAccessKeyId</Code></Error>", S3_EXPIRED},
         {403, "<Error><Code>AccessDenied</Code></Error>", S3_DENIED},
-        {403, "<Error><Code>RequestTimeTooSkewed</Code></Error>", S3_PASSING},
-        {404, "<Error><Code>NoSuchKey</Code></Error>", S3_FINAL},
-        {409, "<Error><Code>OperationAborted</Code></Error>", S3_PASSING},
-        {429, "", S3_PASSING},
-        {501, "<Error><Code>NotImplemented</Code></Error>", S3_FINAL},
-        {503, "<Error><Code>SlowDown</Code></Error>", S3_PASSING}};
+        {403, "<Error><Code>RequestTimeTooSkewed</Code></Error>", S3_TRANSIENT},
+        {404, "<Error><Code>NoSuchKey</Code></Error>", S3_PERMANENT},
+        {409, "<Error><Code>OperationAborted</Code></Error>", S3_TRANSIENT},
+        {429, "", S3_TRANSIENT},
+        {501, "<Error><Code>NotImplemented</Code></Error>", S3_PERMANENT},
+        {503, "<Error><Code>SlowDown</Code></Error>", S3_TRANSIENT}};
     for (unsigned i = 0; i < sizeof answers / sizeof answers[0]; i++) {
         assert_int_equal(s3_answer_judge(answers[i].status, slice_of(answers[i].text)),
                          answers[i].verdict);

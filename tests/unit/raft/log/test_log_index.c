@@ -32,9 +32,9 @@ TEST(pending_until_durable) {
     assert_true(entry->pending);
     assert_non_null(entry->payload);
     assert_int_equal(log_index_oldest_live_total(index), 0);
-    log_index_durable(index, 0, 2, 76, at(1, 8)); /* another append's */
+    log_index_mark_durable(index, 0, 2, 76, at(1, 8)); /* another append's */
     assert_true(entry->pending);
-    log_index_durable(index, 0, 2, 77, at(1, 8));
+    log_index_mark_durable(index, 0, 2, 77, at(1, 8));
     assert_false(entry->pending);
     assert_int_equal(log_index_oldest_live_total(index), 1);
     assert_int_equal(log_index_oldest_live(index, 0), 1);
@@ -44,7 +44,7 @@ TEST(pending_until_durable) {
     assert_int_equal(log_index_group_bytes(index, 1), 0);
     assert_null(log_index_get(index, 0, 4));
     assert_null(log_index_get(index, 0, 0));
-    log_index_durable(index, 0, 4, 77, at(1, 8)); /* not there: ignored */
+    log_index_mark_durable(index, 0, 4, 77, at(1, 8)); /* not there: ignored */
     log_index_free(index);
 }
 
@@ -53,9 +53,9 @@ TEST(replaced_entry_ignores_the_first_write) {
     append(index, 0, 1, 3, 5, 10, 1);
     append(index, 0, 2, 1, 6, 10, 2);
     assert_int_equal(log_index_state(index, 0).last, 2);
-    log_index_durable(index, 0, 2, 1, at(1, 8));
+    log_index_mark_durable(index, 0, 2, 1, at(1, 8));
     assert_true(log_index_get(index, 0, 2)->pending);
-    log_index_durable(index, 0, 2, 2, at(1, 16));
+    log_index_mark_durable(index, 0, 2, 2, at(1, 16));
     assert_int_equal(log_index_get(index, 0, 2)->location.unit, 16);
     assert_int_equal(log_index_get(index, 0, 2)->term, 6);
     log_index_free(index);
@@ -67,12 +67,12 @@ TEST(eviction_spares_the_pending) {
     append(index, 1, 1, 1, 1, 100, 2);
     log_index_evict(index);
     assert_non_null(log_index_get(index, 0, 1)->payload);
-    log_index_durable(index, 0, 1, 1, at(1, 8));
+    log_index_mark_durable(index, 0, 1, 1, at(1, 8));
     log_index_evict(index);
     assert_null(log_index_get(index, 0, 1)->payload);
     assert_non_null(log_index_get(index, 1, 1)->payload);
     assert_true(log_index_cache_bytes(index) >= 100);
-    log_index_durable(index, 1, 1, 2, at(1, 16));
+    log_index_mark_durable(index, 1, 1, 2, at(1, 16));
     log_index_evict(index);
     assert_int_equal(log_index_cache_bytes(index), 0);
     log_index_free(index);
@@ -82,7 +82,7 @@ TEST(eviction_takes_the_oldest) {
     struct log_index *index = index_new(5000);
     for (uint64_t i = 1; i <= 50; i++) {
         append(index, i % 2, (i + 1) / 2, 1, 1, 200, i);
-        log_index_durable(index, i % 2, (i + 1) / 2, i, at(1, (uint32_t)i));
+        log_index_mark_durable(index, i % 2, (i + 1) / 2, i, at(1, (uint32_t)i));
         log_index_evict(index);
         assert_true(log_index_cache_bytes(index) <= 5000);
     }
@@ -98,7 +98,7 @@ TEST(eviction_spares_what_is_expected) {
     log_index_expect(index, 0, 2);
     for (uint64_t i = 1; i <= 4; i++) {
         append(index, 0, i, 1, 1, SIZE, i);
-        log_index_durable(index, 0, i, i, at(1, (uint32_t)i));
+        log_index_mark_durable(index, 0, i, i, at(1, (uint32_t)i));
         log_index_evict(index);
     }
     assert_null(log_index_get(index, 0, 1)->payload);
@@ -107,7 +107,7 @@ TEST(eviction_spares_what_is_expected) {
     }
     for (uint64_t i = 5; i <= N; i++) {
         append(index, 0, i, 1, 1, SIZE, i);
-        log_index_durable(index, 0, i, i, at(1, (uint32_t)i));
+        log_index_mark_durable(index, 0, i, i, at(1, (uint32_t)i));
         log_index_evict(index);
         assert_true(log_index_cache_bytes(index) <= SIZE + LOG_AHEAD_SIZE);
     }
@@ -121,7 +121,7 @@ TEST(cut_and_reset) {
     struct log_index *index = index_new(1000000);
     append(index, 0, 1, 5000, 3, 1, 1);
     for (uint64_t i = 1; i <= 5000; i++) {
-        log_index_durable(index, 0, i, 1, at(1, (uint32_t)i));
+        log_index_mark_durable(index, 0, i, 1, at(1, (uint32_t)i));
     }
     assert_int_equal(log_index_cut(index, 0, 3000), 3);
     assert_null(log_index_get(index, 0, 3000));
@@ -145,9 +145,9 @@ TEST(cut_and_reset) {
 TEST(segments_free_up) {
     struct log_index *index = index_new(0);
     append(index, 0, 1, 2, 1, 10, 1);
-    log_index_durable(index, 0, 1, 1, at(1, 8));
+    log_index_mark_durable(index, 0, 1, 1, at(1, 8));
     log_index_segment_add(index, 2);
-    log_index_durable(index, 0, 2, 1, at(2, 8));
+    log_index_mark_durable(index, 0, 2, 1, at(2, 8));
     log_index_relocated(index, 0, 1, at(1, 9), at(2, 20)); /* it is not there */
     assert_int_equal(log_index_oldest_live_total(index), 1);
     log_index_relocated(index, 0, 1, at(1, 8), at(2, 20));
@@ -165,15 +165,15 @@ TEST(restored_entries_have_to_be_placed) {
     assert_true(log_index_restore(index, 0, &restored));
     assert_int_equal(log_index_unplaced(index, 0), 10);
     assert_int_equal(log_index_unplaced(index, 1), 0);
-    assert_true(log_index_replace(index, 0, 11, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
-    assert_false(log_index_replace(index, 0, 11, 3, LOG_ENTRY_COMMAND, 5, at(1, 1)));
-    assert_false(log_index_replace(index, 0, 9, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
-    assert_false(log_index_replace(index, 0, 5001, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
-    assert_true(log_index_replace(index, 0, 10, 2, LOG_ENTRY_COMMAND, 5, at(1, 2)));
+    assert_true(log_index_replay_relocation(index, 0, 11, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
+    assert_false(log_index_replay_relocation(index, 0, 11, 3, LOG_ENTRY_COMMAND, 5, at(1, 1)));
+    assert_false(log_index_replay_relocation(index, 0, 9, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
+    assert_false(log_index_replay_relocation(index, 0, 5001, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
+    assert_true(log_index_replay_relocation(index, 0, 10, 2, LOG_ENTRY_COMMAND, 5, at(1, 2)));
     assert_int_equal(log_index_unplaced(index, 0), 12);
-    assert_false(log_index_place(index, 0, 5002, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
-    assert_false(log_index_place(index, 0, 9, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
-    assert_true(log_index_place(index, 0, 12, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
+    assert_false(log_index_replay_append(index, 0, 5002, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
+    assert_false(log_index_replay_append(index, 0, 9, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
+    assert_true(log_index_replay_append(index, 0, 12, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
     assert_int_equal(log_index_state(index, 0).last, 12);
     assert_int_equal(log_index_unplaced(index, 0), 0);
     assert_int_equal(log_index_oldest_live_total(index), 3);
@@ -191,10 +191,10 @@ TEST(restored_entries_have_to_be_placed) {
 TEST(cache_queue_stays_small) {
     struct log_index *index = index_new(1000000);
     append(index, 1, 1, 1, 1, 10, 1);
-    log_index_durable(index, 1, 1, 1, at(1, 1));
+    log_index_mark_durable(index, 1, 1, 1, at(1, 1));
     for (uint64_t i = 1; i <= 100000; i++) {
         append(index, 0, i, 1, 1, 10, i + 1);
-        log_index_durable(index, 0, i, i + 1, at(1, 2));
+        log_index_mark_durable(index, 0, i, i + 1, at(1, 2));
         log_index_cut(index, 0, i);
         log_index_evict(index);
     }
@@ -231,7 +231,7 @@ TEST(random_changes_against_a_model) {
             append(index, 0, from + 1, n - 1, term, 20, ticket);
             for (uint64_t i = from; i < from + n; i++) {
                 model[i] = (struct model){.term = term, .unit = (uint32_t)prng_next(&prng)};
-                log_index_durable(index, 0, i, ticket, at(1, model[i].unit));
+                log_index_mark_durable(index, 0, i, ticket, at(1, model[i].unit));
             }
             last = from + n - 1;
         } else if (die < 98 && last >= first) {
