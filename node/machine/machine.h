@@ -18,6 +18,7 @@
  *   2  see the uses of MACHINE_LEVEL_2
  *   3  there are ATOMIC, see node/machine/command.h, and splits
  *   4  the database has a checksum (checksum.h), and keys expire before they are purged (expiry.c)
+ *   5  see the uses of MACHINE_LEVEL_5; the storage format is that of level 4
  *
  * Threads: one thread at a time per machine, but for what is said to be for any; different machines
  * are independent. */
@@ -42,7 +43,8 @@ enum {
     MACHINE_LEVEL_2 = 2,
     MACHINE_LEVEL_3 = 3,
     MACHINE_LEVEL_4 = 4,
-    MACHINE_LEVEL_MAX = MACHINE_LEVEL_4
+    MACHINE_LEVEL_5 = 5,
+    MACHINE_LEVEL_MAX = MACHINE_LEVEL_5
 };
 enum { MACHINE_PURGE_STEP = 4096 };
 /* What one call of machine_read() may gather, and several before the last, unless a single result

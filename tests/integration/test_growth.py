@@ -10,7 +10,7 @@ from harness.resp import shard_of
 from harness.wait import wait_for
 from test_members import as_map
 from test_placement import PROJECTS, SHARDS, Placed, fill, shards_of
-from test_upgrade import level_2_release, release_before
+from test_upgrade import LEVEL, RELEASES, build_release, level_2_release
 
 
 class GrowthTest(Placed):
@@ -21,9 +21,9 @@ class GrowthTest(Placed):
         wait_for(lambda: levels() == {level}, "the common level", 60)
 
     def grow(self, cluster):
-        self.wait_for_level(cluster, 3)
-        self.succeeds(cluster, "cluster", "level", "4")
-        self.wait_for_level(cluster, 4)
+        self.wait_for_level(cluster, LEVEL - 1)
+        self.succeeds(cluster, "cluster", "level", LEVEL)
+        self.wait_for_level(cluster, LEVEL)
         cluster.settings["replicas"] = 3
         for _ in range(2):
             new = cluster.add_node()
@@ -42,6 +42,7 @@ class GrowthTest(Placed):
 
     @long
     def test_from_three_nodes_to_five_under_load(self):
+        releases = [build_release(RELEASES[level]) for level in range(3, LEVEL)]
         cluster = self.make_cluster(shards=SHARDS)
         for node in cluster.nodes:
             node.binary = level_2_release()
@@ -49,7 +50,7 @@ class GrowthTest(Placed):
         self.wait_for_level(cluster, 2)
         fill(cluster[1], "before")
         with Load(list(cluster.nodes), PROJECTS, pause_s=0.005) as upgrade:
-            for binary, node in itertools.product((release_before(), None), cluster.nodes):
+            for binary, node in itertools.product((*releases, None), cluster.nodes):
                 upgrade.wait_for_writes(10, 60)
                 node.stop()
                 node.binary = binary

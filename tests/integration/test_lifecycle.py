@@ -11,7 +11,6 @@ import time
 
 from harness.case import big, long
 from harness.cluster import Options, Stopwatch, run_server
-from harness.resp import ReplyError
 from harness.wait import wait_for
 from lifecycle import KIB, MIB, PATIENCE_S, checks, operations
 from lifecycle.credentials import Credentials
@@ -107,7 +106,7 @@ class LifecycleTest(Archives):
     def start_previous_release(self):
         server = release_before()
         self.stopwatch = Stopwatch()
-        self.credentials = None
+        self.credentials = Credentials()
         self.total_bytes = int(os.environ.get("LIFECYCLE_MB", "1024")) * MIB
         # By default a shard splits at 4 GiB. The sizes of files, logs and caches are the defaults.
         self.cluster = self.make_cluster(
@@ -141,8 +140,7 @@ class LifecycleTest(Archives):
             workload.jobs.append((remove_sessions, self.sessions))
         workload.target_bytes = self.total_bytes * percent // 100
         yield
-        if self.credentials:
-            self.credentials.rotate(self.cluster)
+        self.credentials.rotate(self.cluster)
         workload.wait_grown()
         latency = self.neighbour.take_summary()
         self.progress(f"{name}: {workload.live_bytes() // MIB} MiB; neighbour: {latency}")
@@ -154,10 +152,7 @@ class LifecycleTest(Archives):
                 node.binary = None
         self.archiver.process.terminate()
         self.archiver = Archiver(self, self.cluster, self.archive)
-        with self.assertRaisesRegex(ReplyError, "feature level"):
-            self.cluster[1].call("CREDENTIAL", "CREATE", "early", "admin")
         operations.finalize_upgrade(self.cluster)
-        self.credentials = Credentials()
 
     def split_and_drain(self):
         """The drain follows the split at once, before compaction has replaced the shared files."""

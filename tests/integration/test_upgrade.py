@@ -20,8 +20,8 @@ from harness.wait import wait_for
 from test_members import as_map
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-RELEASE_BEFORE = "31ed8035"
-LEVEL_2_RELEASE = "4cc8fe9"
+LEVEL = 5  # The highest feature level of this release.
+RELEASES = {2: "4cc8fe9", 3: "31ed8035", 4: "74194130"}
 
 
 def next_release(name="next"):
@@ -42,12 +42,16 @@ def build_release(commit):
 
 
 def release_before():
-    return build_release(RELEASE_BEFORE)
+    return build_release(RELEASES[LEVEL - 1])
+
+
+def level_3_release():
+    return build_release(RELEASES[3])
 
 
 def level_2_release():
     """The last release with single-file shards, whose clients know nothing of splits."""
-    return build_release(LEVEL_2_RELEASE)
+    return build_release(RELEASES[2])
 
 
 def digests(node):
@@ -86,7 +90,7 @@ class UpgradeTest(ClusterTest):
             with cluster.running()[0].client("filler") as client:
                 for _ in range(100):
                     client.call("SET", "fill", b"x" * 70000)
-        if binary is not None and binary == self.old:
+        if node.binary is None and binary is not None and binary == self.old:
             self.go_back(node)
         node.binary = binary
         node.start()
@@ -133,18 +137,18 @@ class UpgradeTest(ClusterTest):
         def move(node, binary, needs_snapshot=False):
             self.restart(cluster, node, binary, needs_snapshot)
             load.wait_for_writes(20, 60)
-            self.assertEqual({self.level(each) for each in cluster.nodes}, {3})
+            self.assertEqual({self.level(each) for each in cluster.nodes}, {LEVEL - 1})
             for each in cluster.nodes:
                 self.use_everything(each, f"all-{next(number)}")
 
-        self.wait_for_level(cluster, 3)
+        self.wait_for_level(cluster, LEVEL - 1)
         with Load([first, second, third], projects, writers_per_project=1, pause_s=0.002) as load:
             load.wait_for_writes(20, 60)
             move(second, None)
             # Asked through a node that does not know the new level.
             code, out, _ = invoke_kv([first], "cluster", "level")
             self.assertEqual(code, 0, out)
-            self.assertRegex(out, r"level 4 waits for node 1 \(release \S+\), node 3 \(release \S+\)\n")
+            self.assertRegex(out, rf"level {LEVEL} waits for node 1 \(release \S+\), node 3 \(release \S+\)\n")
             # A leader retains its log for a minute after it has sent a snapshot. The others restart
             # after the first node, so that they retain nothing for it below.
             for node, binary in ((first, None), (second, old), (second, None), (third, None)):
@@ -154,17 +158,17 @@ class UpgradeTest(ClusterTest):
                 for node in cluster.nodes:
                     # The first node gets its snapshot from the other release, in both directions.
                     move(node, binary, needs_snapshot=node is first)
-            self.assertEqual(first.call("CLUSTER", "LEVEL", "RAISE", "4"), "OK")
-            self.wait_for_level(cluster, 4)
+            self.assertEqual(first.call("CLUSTER", "LEVEL", "RAISE", LEVEL), "OK")
+            self.wait_for_level(cluster, LEVEL)
             load.wait_for_writes(20, 60)
             # What the log holds from here on the release before cannot apply.
             first.stop()
             status, _, err = run_server("go-back", "--config", first.config_path)
-            self.assertEqual((status, "feature level 4, which the previous release cannot read" in err), (1, True), err)
+            self.assertEqual((status, f"feature level {LEVEL}, which the previous release cannot read" in err), (1, True), err)
             first.binary = old
             first.start()
             self.assertNotEqual(first.wait_exit(), 0)
-            first.wait_for_log("this release knows formats 2 to 4 and levels up to 3; start the release that wrote it")
+            first.wait_for_log(f"this release supports formats 2 to 5 and levels up to {LEVEL - 1}; start the release that wrote it")
             load.wait_for_writes(20, 60)
             first.binary = None
             first.start()
@@ -179,8 +183,8 @@ class UpgradeTest(ClusterTest):
         self.assertEqual(digests(first), digests(second))
         self.assertEqual(digests(first), digests(third))
 
-    def test_from_the_release_before_at_level_2(self):
-        """The first upgraded node makes the cluster enable level 3, which still allows a rollback."""
+    def test_through_every_release_without_finalizing(self):
+        """The first upgraded node makes the cluster enable the previous level, which still allows a rollback."""
         self.old = release_before()
         cluster = self.make_cluster(shards=2)
         for node in cluster.nodes:
@@ -188,7 +192,8 @@ class UpgradeTest(ClusterTest):
         cluster.start()
         self.wait_for_level(cluster, 2)
         cluster[1].call("SET", "kept", "1")
-        for binary, level in ((self.old, 2), (None, 3), (self.old, 3)):
+        earlier = [(build_release(RELEASES[level]), level - 1) for level in range(3, LEVEL)]
+        for binary, level in (*earlier, (None, LEVEL - 1), (self.old, LEVEL - 1)):
             for node in cluster.nodes:
                 self.restart(cluster, node, binary)
                 self.wait_for_level(cluster, level)
@@ -198,7 +203,7 @@ class UpgradeTest(ClusterTest):
         before = self.make_cluster(n=1, shards=2)
         before[1].binary = release_before()
         before.start()
-        self.wait_for_level(before, 3)
+        self.wait_for_level(before, LEVEL - 1)
         self.use_everything(before[1], "shop")
         after = self.make_cluster(n=1, shards=2)
         with tempfile.TemporaryDirectory() as directory:
@@ -207,7 +212,7 @@ class UpgradeTest(ClusterTest):
             status, _, err = run_server("restore", backup, "--config", after[1].config_path)
             self.assertEqual(status, 0, err)
         after.start()
-        self.wait_for_level(after, 4)
+        self.wait_for_level(after, LEVEL)
         self.assertEqual(after[1].client("shop").call("GETVER", "a"), before[1].client("shop").call("GETVER", "a"))
         self.use_everything(after[1], "later")
 
@@ -216,19 +221,37 @@ class UpgradeTest(ClusterTest):
         node = cluster[1]
         node.binary = release_before()
         cluster.start()
-        self.wait_for_level(cluster, 3)
+        self.wait_for_level(cluster, LEVEL - 1)
         self.restart(cluster, node, None)
-        # The previous release could not apply these, so they must stay out of its log.
+        node.call("CLUSTER", "LEVEL", "RAISE", LEVEL)
+        self.wait_for_level(cluster, LEVEL)
+        node.kill()
+        status, _, err = run_server("downgrade", "--config", node.config_path)
+        self.assertEqual((status, f"uses feature level {LEVEL}" in err), (1, True), err)
+
+    def test_level_4_commands_wait_for_a_member_that_is_down(self):
+        cluster = self.make_cluster(shards=1)
+        for node in cluster.nodes:
+            node.binary = level_3_release()
+        cluster.start()
+        self.wait_for_level(cluster, 3)
+        for node in cluster.nodes:
+            node.stop()
+            node.binary = None
+        for node in cluster.nodes[:2]:
+            node.start()
+        cluster.wait_ready(60)
+        cluster[1].call("SET", "key", "value")
+        # The third node may return with a release that cannot apply these commands.
         script = ("EVAL", "redis.call('TIME') return redis.call('PUBLISH', 'c', 'm')", 0)
         for command in (("PUBLISH", "c", "m"), script):
             with self.assertRaisesRegex(ReplyError, "'publish' needs feature level 4"):
-                node.call(*command)
-        node.call("CLUSTER", "LEVEL", "RAISE", "4")
-        self.wait_for_level(cluster, 4)
-        self.assertEqual(node.call(*script), 0)
-        node.kill()
-        status, _, err = run_server("downgrade", "--config", node.config_path)
-        self.assertEqual((status, "uses feature level 4" in err), (1, True), err)
+                cluster[1].call(*command)
+        with self.assertRaisesRegex(ReplyError, "feature level 4"):
+            cluster[1].call("CREDENTIAL", "CREATE", "early", "admin")
+        cluster[3].start()
+        self.wait_for_level(cluster, LEVEL - 1)
+        self.assertEqual(cluster[1].call(*script), 0)
 
     def test_going_back_is_killed(self):
         """Whenever that is, another attempt ends it, and nothing is lost."""
@@ -245,8 +268,8 @@ class UpgradeTest(ClusterTest):
                 client.call("SET", "long", project * 10000)
         before = None
         for round_number in range(4):
-            # This release would enable level 3 at once. The previous one converts the files and stays at level 2.
-            self.restart(cluster, node, release_before())
+            # This release would raise the level at once. That of level 3 converts the files and stays at level 2.
+            self.restart(cluster, node, level_3_release())
             node.call("SET", "round", str(round_number))
             node.stop()
             for _ in range(5):
@@ -276,7 +299,7 @@ class UpgradeTest(ClusterTest):
     def test_rolling_upgrade_under_load_and_back(self):
         cluster = self.start_cluster(shards=4)
         stays = cluster[1]
-        self.wait_for_level(cluster, 4)
+        self.wait_for_level(cluster, LEVEL)
         own = self.releases(stays)[1]
         projects = [f"project-{i}" for i in range(4)]
         with Load([stays], projects, writers_per_project=1, pause_s=0.002) as load:
@@ -286,7 +309,7 @@ class UpgradeTest(ClusterTest):
                 load.wait_for_writes(20, 60)
             wait_for(lambda: self.releases(stays) == {1: own, 2: "99.0.0", 3: "99.0.0"}, "the releases")
             # What the next release brings has to wait for the last one.
-            self.assertEqual([self.level(node) for node in cluster.nodes], [4, 4, 4])
+            self.assertEqual([self.level(node) for node in cluster.nodes], [LEVEL] * 3)
         self.assertEqual([text for _, _, text in load.errors()], [])
         with Load([cluster[3]], projects, writers_per_project=1, pause_s=0.002) as later:
             # One goes back: nothing was written yet that it could not read.
@@ -294,8 +317,8 @@ class UpgradeTest(ClusterTest):
             later.wait_for_writes(20, 60)
             self.restart(cluster, cluster[2], next_release())
             self.restart(cluster, stays, next_release())
-            self.assertEqual(stays.call("CLUSTER", "LEVEL", "RAISE", "5"), "OK")
-            self.wait_for_level(cluster, 5)
+            self.assertEqual(stays.call("CLUSTER", "LEVEL", "RAISE", LEVEL + 1), "OK")
+            self.wait_for_level(cluster, LEVEL + 1)
             later.wait_for_writes(20, 60)
         self.assertEqual([text for _, _, text in later.errors()], [])
         cluster.wait_caught_up()
@@ -308,7 +331,7 @@ class UpgradeTest(ClusterTest):
         """A release that skips a level is refused by nodes of the old one, and they by it, until
         all have gone through the level between."""
         cluster = self.start_cluster(shards=1)
-        self.wait_for_level(cluster, 4)
+        self.wait_for_level(cluster, LEVEL)
         third = cluster[3]
         cluster[1].call("SET", "before", "1")
         third.stop()
@@ -317,20 +340,20 @@ class UpgradeTest(ClusterTest):
         refusal = r"only neighbouring levels work together; upgrade one level at a time"
         for node in cluster.nodes:
             node.wait_for_log(refusal)
-        third.wait_for_log("node 1 runs release [0-9.]+ .level 4. and node 3 supports level 6")
+        third.wait_for_log(f"node 1 runs release [0-9.]+ .level {LEVEL}. and node 3 supports level {LEVEL + 2}")
         # The others go on, and the level gates nothing else: what it says to clients it says.
         self.assertEqual(cluster[2].call("SET", "meanwhile", "2"), "OK")
         self.assertEqual(third.call("PING"), "PONG")
-        self.assertEqual(self.level(cluster[1]), 4)
+        self.assertEqual(self.level(cluster[1]), LEVEL)
         third.stop()
         third.binary = None
         third.start()
         cluster.wait_ready(60)
         for number in (1, 2, 3):
             self.restart(cluster, cluster[number], next_release())
-        # Nobody has level 4 any more: now it is a neighbour, and there is nothing to go back to.
+        # No node runs this release any more: now it is a neighbour, and there is nothing to go back to.
         self.restart(cluster, third, next_release("far"))
-        self.wait_for_level(cluster, 5)
+        self.wait_for_level(cluster, LEVEL + 1)
         self.assertEqual(third.call("GET", "before"), b"1")
         self.assertEqual(third.call("GET", "meanwhile"), b"2")
 
@@ -338,11 +361,11 @@ class UpgradeTest(ClusterTest):
     def test_operators_say_when(self):
         cluster = self.start_cluster(shards=2)
         first, second, third = cluster.nodes
-        self.wait_for_level(cluster, 4)
+        self.wait_for_level(cluster, LEVEL)
         for node in (first, second):
             self.restart(cluster, node, next_release())
-        with self.assertRaisesRegex(ReplyError, "node 3 runs release .* up to 4: upgrade it first"):
-            first.call("CLUSTER", "LEVEL", "RAISE", "5")
+        with self.assertRaisesRegex(ReplyError, f"node 3 runs release .* up to {LEVEL}: upgrade it first"):
+            first.call("CLUSTER", "LEVEL", "RAISE", LEVEL + 1)
         self.restart(cluster, third, next_release())
         wait_for(lambda: self.waiting(second)["rises_in_ms"] > 0, "the day to begin")
         # Told to one node, it holds for all, and through restarts.
@@ -350,30 +373,30 @@ class UpgradeTest(ClusterTest):
         wait_for(lambda: {self.waiting(node)["after_ms"] for node in cluster.nodes} == {-1}, "all to hear of it")
         self.restart(cluster, second, next_release())
         self.assertEqual(self.waiting(second)["after_ms"], -1)
-        self.assertEqual(self.waiting(second)["level"], 4)
+        self.assertEqual(self.waiting(second)["level"], LEVEL)
         code, out, _ = invoke_kv([first], "cluster", "status")
-        self.assertEqual((code, "  (upgrade not finalized: feature level 5 is pending" in out), (0, True), out)
+        self.assertEqual((code, f"  (upgrade not finalized: feature level {LEVEL + 1} is pending" in out), (0, True), out)
         code, out, _ = invoke_kv([first], "cluster", "level", "--after", "1s")
         self.assertEqual(code, 0, out)
-        self.wait_for_level(cluster, 5)
+        self.wait_for_level(cluster, LEVEL + 1)
         code, out, _ = invoke_kv([first], "cluster", "level")
-        self.assertEqual((code, out), (0, "feature level 5 is enabled, the newest that the nodes support\n"))
+        self.assertEqual((code, out), (0, f"feature level {LEVEL + 1} is enabled, the newest that the nodes support\n"))
 
     def test_a_removed_node_that_still_runs_holds_no_level_back(self):
         cluster = self.start_cluster(shards=1)
-        self.wait_for_level(cluster, 4)
+        self.wait_for_level(cluster, LEVEL)
         for node in cluster.nodes[1:]:
             self.restart(cluster, node, next_release())
-        for words in (("transfer", 0, "--to", 2), ("remove", 1), ("level", 5)):
+        for words in (("transfer", 0, "--to", 2), ("remove", 1), ("level", LEVEL + 1)):
             code, _, err = invoke_kv(cluster.nodes, "cluster", *words)
             self.assertEqual(code, 0, f"{words}: {err}")
-        self.assertEqual([self.level(node) for node in cluster.nodes], [4, 5, 5])
+        self.assertEqual([self.level(node) for node in cluster.nodes], [LEVEL, LEVEL + 1, LEVEL + 1])
 
     @quick
     def test_a_restored_cluster_waits_for_nobody(self):
         """It has no release before to go back to."""
         before = self.start_cluster(n=1, shards=1)
-        self.wait_for_level(before, 4)
+        self.wait_for_level(before, LEVEL)
         with tempfile.TemporaryDirectory() as directory:
             backup = os.path.join(directory, "backup")
             self.assertEqual(invoke_kv(before.nodes, "backup", backup)[0], 0)
@@ -383,4 +406,4 @@ class UpgradeTest(ClusterTest):
             code, _, err = invoke_kv(after.nodes, "restore", backup, *where)
             self.assertEqual(code, 0, err)
         after.start()
-        self.wait_for_level(after, 5)
+        self.wait_for_level(after, LEVEL + 1)

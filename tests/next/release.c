@@ -3,7 +3,7 @@
 #include "node/process/release.h"
 
 #ifndef RELEASE_LEVEL
-#define RELEASE_LEVEL 5
+#define RELEASE_LEVEL 6
 #endif
 
 const char *release_name(void) {

@@ -6,8 +6,11 @@
 #include "tests/sim/places.h"
 #include "tests/sim/uv.h"
 
-enum { OLD = MACHINE_LEVEL_MAX - 1, NEW = MACHINE_LEVEL_MAX, AFTER_MS = 5000 };
+enum { AFTER_MS = 5000 };
 
+static unsigned upgrade_level = MACHINE_LEVEL_4;
+static unsigned old_level;
+static unsigned new_level = MACHINE_LEVEL_MAX;
 static bool enabled;
 static bool healing;
 static bool is_ordered;    /* now, whatever the time: nobody goes back from here on */
@@ -19,39 +22,46 @@ static uint64_t order_again_at;
 /* The release that a process is of; the simulator itself knows all. */
 uint32_t release_level(void) {
     const struct process *process = process_current();
-    return process != NULL && process->node != NULL ? process->node->release : NEW;
+    return process != NULL && process->node != NULL ? process->node->release : new_level;
 }
 
 const char *release_name(void) {
-    return release_level() == OLD ? "old" : "new";
+    return release_level() == old_level ? "old" : "new";
+}
+
+void upgrades_set_level(unsigned level) {
+    upgrade_level = level;
 }
 
 void upgrades_start(bool wanted) {
     enabled = wanted;
+    new_level = wanted ? upgrade_level : MACHINE_LEVEL_MAX;
+    old_level = new_level - 1;
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
-        cluster_node(i)->release = wanted ? OLD : NEW;
+        cluster_node(i)->release = wanted ? old_level : new_level;
     }
 }
 
 void upgrades_on_start(struct node *node) {
     bool may_go_back = !healing && !is_ordered && !is_timed;
-    bool changes = may_go_back ? kernel_random(2) == 0 : node->release == OLD;
+    bool changes = may_go_back ? kernel_random(2) == 0 : node->release == old_level;
     if (!enabled || node->starts == 1 || !changes) {
         return;
     }
-    cover(node->release == OLD ? "nodes upgraded" : "nodes that go back to the release before");
-    node->release = node->release == OLD ? NEW : OLD;
-    if (node->release == NEW) {
+    cover(node->release == old_level ? "nodes upgraded"
+                                     : "nodes that go back to the release before");
+    node->release = node->release == old_level ? new_level : old_level;
+    if (node->release == new_level) {
         upgraded_at[node->id] = kernel_now();
     }
-    sim_log("n%u comes with release %s", node->id, node->release == OLD ? "old" : "new");
+    sim_log("n%u comes with release %s", node->id, node->release == old_level ? "old" : "new");
 }
 
 /* ---- orders ---- */
 
 static bool all_are_new(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
-        if (cluster_node(i)->listed && cluster_node(i)->release == OLD) {
+        if (cluster_node(i)->listed && cluster_node(i)->release == old_level) {
             return false;
         }
     }
@@ -62,7 +72,7 @@ static void give_order(void *data) {
     struct node *node = data;
     struct error error = {0};
     struct buffer reply = {0};
-    struct level_request request = {.kind = LEVEL_RAISE, .level = NEW};
+    struct level_request request = {.kind = LEVEL_RAISE, .level = new_level};
     if (node->server == NULL || !all_are_new()) {
         return;
     }
@@ -71,7 +81,7 @@ static void give_order(void *data) {
     }
     enum error_code code = upgrade_command(node->server->upgrade, &request, &reply, 2, &error);
     buffer_free(&reply);
-    sim_log("n%u told to use level %d %s: %s", node->id, NEW,
+    sim_log("n%u told to use level %u %s: %s", node->id, new_level,
             request.kind == LEVEL_RAISE ? "now" : "later",
             code == ERROR_NONE ? "OK" : error.message);
     if (code != ERROR_NONE) {
@@ -81,7 +91,7 @@ static void give_order(void *data) {
     is_ordered = is_ordered || request.kind == LEVEL_RAISE;
     is_timed = is_timed || request.kind == LEVEL_AFTER;
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
-        cluster_node(i)->release = NEW; /* what comes later has it, too */
+        cluster_node(i)->release = new_level; /* what comes later has it, too */
     }
 }
 
@@ -114,8 +124,9 @@ void upgrades_check(const struct node *node) {
     }
     has_been_time = shards_is_leader(node->server->shards, 0) && is_time(node);
     for (unsigned i = 0; i < shards_count(node->server->shards); i++) {
-        if (shards_get(node->server->shards, i)->state.level == NEW && !is_time(node)) {
-            sim_fail("LEVEL node %u uses level %d of shard %u before its time", node->id, NEW, i);
+        if (shards_get(node->server->shards, i)->state.level == new_level && !is_time(node)) {
+            sim_fail("LEVEL node %u uses level %u of shard %u before its time", node->id, new_level,
+                     i);
         }
     }
 }
@@ -125,7 +136,7 @@ void upgrades_heal(void) {
 }
 
 static bool uses_new(const struct node *node) {
-    return node->server != NULL && locator_level(node->server->locator) == NEW;
+    return node->server != NULL && locator_level(node->server->locator) == new_level;
 }
 
 /* `replicas` needs the level. A founder whose start was cut short before that was used may have run
@@ -146,7 +157,7 @@ void upgrades_watch(void) {
     }
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         struct node *node = cluster_node(i);
-        if (node->listed && node->release == OLD) {
+        if (node->listed && node->release == old_level) {
             node_stop(node);
             order_again_at = kernel_now() + kernel_random(5 * SIM_S);
         }

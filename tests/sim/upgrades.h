@@ -4,6 +4,8 @@
 
 #include "tests/sim/cluster.h"
 
+/* Sets the feature level that an upgrade leads to, by default 4. Call this first. */
+void upgrades_set_level(unsigned level);
 /* Before the cluster starts. `wanted`: it is to be upgraded. */
 void upgrades_start(bool wanted);
 /* The node starts: perhaps another release was installed. */
