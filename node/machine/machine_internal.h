@@ -11,7 +11,6 @@
 #include "node/machine/once_table.h"
 #include "node/machine/ownership.h"
 #include "node/machine/projects.h"
-#include "node/machine/recount.h"
 #include "node/machine/scan_cursors.h"
 #include "node/machine/tables.h"
 #include "node/machine/token_table.h"
@@ -167,6 +166,18 @@ enum error_code old_form_verify_step(void *data, struct legacy_step step, bool *
                                      struct error *error);
 /* Loads a machine that only reads such a file, whose tables are open. */
 enum error_code old_form_load(struct machine *machine, const char *path, struct error *error);
+
+/* recount.c */
+
+/* Begins a recount of a machine that is open only for reading. The recount takes ownership of the
+ * machine, even on error, when *recount is NULL. */
+enum error_code recount_begin(struct recount **recount, struct machine *machine,
+                              struct error *error);
+/* Reads about *bytes of rows, and sets *bytes to the amount read. After the last step or an error,
+ * the function frees the recount and sets *recount to NULL. */
+enum error_code recount_step(struct recount **recount, uint64_t *bytes, struct error *error);
+/* Frees an unfinished recount and sets *recount to NULL, which it may be already. */
+void recount_cancel(struct recount **recount);
 
 /* load.c */
 

@@ -1,5 +1,6 @@
-#include "node/machine/recount.h"
-
+/* Recounts a shard's keys, bytes and digests from its rows, in bounded steps, and compares them
+ * with the stored totals. This finds data that is missing from files whose checksums are valid.
+ * machine_recount() runs the same code in one step. */
 #include <inttypes.h>
 
 #include "base/mem.h"

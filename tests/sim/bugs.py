@@ -39,6 +39,11 @@ BUGS: dict[str, tuple[str, ...]] = {
         "entries are acknowledged without having been synced", "raft/log/log_writer.c",
         "    result = fs_status(fs_sync_data(tail->file));\n",
         "    result = 0;\n"),
+    "collection-skips-values": (
+        "blob collection does not account for the values of its input",
+        "unit/page_sweeps", "node/lsm/compaction/blob_copy.c",
+        "        code = account_for_values(&file, &source->values, copy->n_seen, error);\n",
+        "        (void)account_for_values(&file, &source->values, copy->n_seen, error);\n"),
     "read-any-term": (
         "read index: answers of another term confirm a leader", "raft/core/group_receive.c",
         "    if (libraft_state(&group->raft) != RAFT_LEADER ||\n"
