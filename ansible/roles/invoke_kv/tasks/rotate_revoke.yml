@@ -1,9 +1,12 @@
-# A secret begins with a prefix of four characters and its public ID.
+# A secret begins with a prefix of four characters and its public ID. Each file is optional. Ansible evaluates every
+# variable that a condition names, even after a false `and`, so the test for the files is a condition of its own.
 - name: Revoke the old Prometheus credential and the old project token
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + item.revoke + [old_id] }}"
   loop: "{{ invoke_kv_rotated }}"
-  when: (saved ~ '.next') is exists and old_id != lookup('ansible.builtin.file', saved ~ '.next')[4:20]
+  when:
+    - saved is exists and (saved ~ '.next') is exists
+    - old_id != lookup('ansible.builtin.file', saved ~ '.next')[4:20]
   register: invoke_kv_revoked
   changed_when: invoke_kv_revoked.rc == 0
   failed_when: invoke_kv_revoked.rc not in [0, 1]
@@ -11,6 +14,17 @@
   vars:
     saved: "{{ invoke_kv_secrets_dir }}/{{ item.file }}"
     old_id: "{{ lookup('ansible.builtin.file', saved)[4:20] }}"
+
+- name: Warn about old secrets that cannot be identified
+  ansible.builtin.debug:
+    msg: >-
+      WARNING: {{ saved }} is missing, so this playbook cannot revoke the secret that it contained. If that secret is still
+      valid, run `invoke-kv {{ item.revoke | join(' ') }} ID` on a node.
+  loop: "{{ invoke_kv_rotated }}"
+  when: saved is not exists and (saved ~ '.next') is exists
+  run_once: true
+  vars:
+    saved: "{{ invoke_kv_secrets_dir }}/{{ item.file }}"
 
 - name: Replace the old secrets on the controller
   ansible.builtin.command:
