@@ -11,22 +11,21 @@
 enum {
     /* The input buffer starts at this size and returns to it. */
     INPUT_SIZE_MIN = 16 * 1024,
-    /* Room that a read from the socket gets at least, so that it is worth its system call. */
+    /* The minimum space for a socket read, which amortizes the system call. */
     READ_SIZE_MIN = 4 * 1024,
     /* A larger buffer grows by a quarter instead of doubling. */
     INPUT_DOUBLES_UP_TO = 1024 * 1024,
     /* Longer arguments get memory of their own instead of staying in the input buffer. */
     SMALL_BULK_MAX = 32 * 1024,
     ARGS_CAPACITY_MIN = 8,
-    /* Longer argument arrays are given back after their command. */
+    /* Larger argument arrays are freed after their command. */
     ARGS_CAPACITY_KEPT = 64,
     END_OF_LINE_SIZE = 2,
     SHORT_HEADER_MAX = 7, /* "$9999" and its line end */
     ERROR_TEXT_SIZE = 96
 };
 
-/* No client may announce more than this, whatever our own limits: they are the protocol's bounds.
- */
+/* Lengths above these are protocol errors, regardless of the configured limits. */
 #define ANNOUNCED_BULK_MAX (512 * MIB)
 #define ANNOUNCED_ARGS_MAX INT32_MAX
 
@@ -52,13 +51,13 @@ struct arg {
  *     0      base        gap       next        end       capacity
  *     | free | kept args | skipped | unread    | free    |
  *
- * Small arguments stay where they arrived, as offsets from base, until the command has been handed
- * out and the next one is asked for. `gap` means something only while `skipping`: the bytes from
- * there to `next` belong to arguments that nobody will see. */
+ * Small arguments stay in place, as offsets from `base`, until the caller requests the next
+ * command. `gap` is valid only while `skipping` is set. The bytes from `gap` to `next` belong to
+ * discarded arguments. */
 struct resp_parser {
     struct resp_limits limits;
     enum parser_state state;
-    uint8_t *input; /* NULL while there is nothing to keep: see resp_parser_rest() */
+    uint8_t *input; /* allocated on demand; see resp_parser_rest() */
     size_t capacity;
     size_t base;
     size_t gap;
@@ -68,28 +67,28 @@ struct resp_parser {
     bool skipping;  /* the command broke a limit: this argument and all after it are skipped */
 
     bool handed_out;  /* argv of the last command is still in use by the caller */
-    uint8_t *retired; /* an input buffer that only the handed out command still needs, or NULL */
+    uint8_t *retired; /* an old input buffer that the caller's argv points into, or NULL */
     size_t retired_size;
 
     struct arg *args;
     struct slice *argv;
     unsigned args_capacity;
-    uint64_t announced; /* arguments */
-    uint64_t n_begun;   /* of these */
-    unsigned argc;      /* that are handed out: all, or the first when they are too many */
-    unsigned n_args;    /* of these, begun so far */
+    uint64_t announced; /* argument count in the array header */
+    uint64_t n_begun;   /* arguments started so far, including skipped ones */
+    unsigned argc;      /* arguments to return: all, or 1 if there are too many */
+    unsigned n_args;    /* used elements of `args` */
     uint64_t total_size;
     uint64_t largest_refused; /* largest argument over max_bulk, or 0 */
     size_t owned_size;        /* bytes of all args[].owned */
 
-    size_t bulk_size; /* of the argument under way */
+    size_t bulk_size; /* size of the current argument */
     size_t bulk_done; /* bytes of it that were received (large) or dropped (skip) */
 
     char error[ERROR_TEXT_SIZE];
     bool saw_http;
 };
 
-/* What one step of the parser came to. */
+/* The result of one parser step. */
 enum step { STEP_AGAIN, STEP_MORE, STEP_COMMAND, STEP_BROKEN, STEP_FOREIGN };
 
 struct resp_parser *resp_parser_new(const struct resp_limits *limits) {
@@ -102,7 +101,7 @@ struct resp_parser *resp_parser_new(const struct resp_limits *limits) {
     return parser;
 }
 
-/* Gives back everything that the last command occupied outside of the input buffer. */
+/* Frees the last command's memory outside the input buffer. */
 static void args_release(struct resp_parser *parser) {
     for (unsigned i = 0; i < parser->n_args; i++) {
         payload_unref(parser->args[i].owned);
@@ -172,7 +171,7 @@ bool resp_parser_saw_http(const struct resp_parser *parser) {
 
 /* ---- the input buffer ---- */
 
-/* Moves the kept arguments and the unread bytes to the front, over what nobody needs. */
+/* Moves the kept arguments and the unread bytes to the front of the buffer. */
 static void input_compact(struct resp_parser *parser) {
     size_t kept = (parser->skipping ? parser->gap : parser->next) - parser->base;
     size_t unread = parser->end - parser->next;
@@ -194,7 +193,7 @@ static void input_grow(struct resp_parser *parser, size_t wanted) {
     parser->capacity = capacity;
 }
 
-/* Goes on in another buffer with the unread bytes. Returns the old one to the caller. */
+/* Moves the unread bytes to a new buffer. Returns the old buffer, which the caller must free. */
 static uint8_t *input_replace(struct resp_parser *parser, size_t capacity) {
     uint8_t *old = parser->input;
     size_t unread = parser->end - parser->next;
@@ -208,8 +207,8 @@ static uint8_t *input_replace(struct resp_parser *parser, size_t capacity) {
     return old;
 }
 
-/* Gives back what a large command made the input buffer grow to. With unread bytes in it the buffer
- * may stay a little larger, so that a pipeline of middling commands does not move all the time. */
+/* Shrinks the input buffer after a large command. The threshold is higher while there are unread
+ * bytes, so that a pipeline of medium-sized commands does not reallocate constantly. */
 static void input_trim(struct resp_parser *parser) {
     size_t unread = parser->end - parser->next;
     if (unread == 0) {
@@ -263,7 +262,7 @@ static void input_make_room(struct resp_parser *parser) {
         return;
     }
     if (parser->handed_out && parser->retired == NULL) {
-        /* The caller still looks into this buffer: leave it alone until the next command. */
+        /* The caller's argv points into this buffer, so keep it until the next command. */
         size_t old_capacity = parser->capacity;
         size_t needed = parser->end - parser->next + wanted;
         parser->retired = input_replace(parser, needed > INPUT_SIZE_MIN ? needed : INPUT_SIZE_MIN);
@@ -504,10 +503,10 @@ static enum step step_array_header(struct resp_parser *parser) {
     return STEP_AGAIN;
 }
 
-/* ---- commands that have arrived whole ---- */
+/* ---- fast path for complete commands ---- */
 
-/* The number behind `type`, with its line end: one to four digits, as nearly all headers have.
- * Negative, and nothing read, when it is anything else. */
+/* Consumes a header of `type`, one to four digits and CRLF, which covers nearly all headers. For
+ * anything else, returns -1 and consumes nothing. */
 static int short_header(const uint8_t **at, const uint8_t *end, uint8_t type) {
     const uint8_t *text = *at;
     if (end - text < SHORT_HEADER_MAX || text[0] != type || text[1] < '1' || text[1] > '9') {
@@ -525,8 +524,8 @@ static int short_header(const uint8_t **at, const uint8_t *end, uint8_t type) {
     return number;
 }
 
-/* Most commands are small and arrive whole: this reads them at once. False, and nothing read, when
- * there is anything else to say about one, which the steps then do. */
+/* Parses a small, complete and valid command in one pass. Otherwise returns false without consuming
+ * input, and the state machine takes over. */
 static bool take_whole(struct resp_parser *parser) {
     const uint8_t *end = parser->input + parser->end;
     const uint8_t *at = parser->input + parser->next;
@@ -573,7 +572,7 @@ static enum step step_start(struct resp_parser *parser) {
     return take_whole(parser) ? command_finish(parser) : step_array_header(parser);
 }
 
-/* Gives a large argument its memory and moves what has arrived of it there. */
+/* Allocates a payload for a large argument and moves the bytes received so far into it. */
 static void bulk_begin_large(struct resp_parser *parser) {
     size_t arrived = parser->end - parser->next;
     ASSERT(arrived < parser->bulk_size + END_OF_LINE_SIZE);
@@ -585,7 +584,7 @@ static void bulk_begin_large(struct resp_parser *parser) {
     parser->owned_size += parser->bulk_size;
     parser->bulk_done = arrived;
     args_push(parser, (struct arg){.size = parser->bulk_size, .owned = owned});
-    /* At most the CR of the line end is left behind it. */
+    /* At most the CR of the terminator remains in the input buffer. */
     size_t rest = parser->end - parser->next - arrived;
     memmove(parser->input + parser->next, parser->input + parser->next + arrived, rest);
     parser->end = parser->next + rest;
@@ -627,7 +626,7 @@ static enum step step_bulk_header(struct resp_parser *parser) {
     case LINE_READY:
         break;
     }
-    /* An empty line shows its line end. */
+    /* For an empty line, this is the CR or LF. */
     uint8_t type = parser->input[parser->next];
     if (type != '$') {
         return refuse_bulk_type(parser, type);
@@ -641,8 +640,8 @@ static enum step step_bulk_header(struct resp_parser *parser) {
     return STEP_AGAIN;
 }
 
-/* The line end behind an argument. Anything else means that the announced length was wrong and that
- * the rest of the stream would be read as something it is not. */
+/* Consumes the CRLF after an argument. Any other bytes mean that the announced length was wrong, so
+ * the rest of the stream cannot be parsed safely. */
 static enum step bulk_end(struct resp_parser *parser) {
     const uint8_t *at = parser->input + parser->next;
     if (at[0] != '\r' || at[1] != '\n') {

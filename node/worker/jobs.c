@@ -102,13 +102,14 @@ static void note_projects(struct job *job, struct command_batch *batch) {
     }
 }
 
-/* Looks through the batches before they are applied. */
+/* Records the batches' latest time and their projects before they are applied. */
 static void note_batches(struct job *job) {
-    enum { TOUCHED_MOST = 64 << 10 }; /* more is mostly one value */
+    enum { TOUCHED_MOST = 64 << 10 }; /* a larger entry is usually a single value */
     for (unsigned i = 0; i < job->n_entries; i++) {
         struct slice bytes = payload_slice(job->entries[i].payload);
         struct command_batch batch;
-        /* Each command tells where the next one begins, which would be waited for in turn. */
+        /* Prefetch the entry. Each command's position depends on the previous one, so cache misses
+         * would otherwise occur one after another. */
         memory_touch(bytes.data, bytes.size < TOUCHED_MOST ? bytes.size : TOUCHED_MOST);
         if (job->entries[i].kind != MACHINE_COMMANDS ||
             command_batch_decode(bytes, &batch, NULL) != ERROR_NONE) {
@@ -160,7 +161,7 @@ static void run_apply(struct job *job, struct machine *machine) {
     }
 }
 
-/* Carries out the next reads, which are few enough for the stack. Returns how much they answer. */
+/* Executes as many reads as fit in the stack arrays. Returns the total size of their results. */
 static uint64_t read_some(struct job *job, struct machine *machine) {
     enum { SOME = 64 };
     struct command commands[SOME];
@@ -173,7 +174,7 @@ static uint64_t read_some(struct job *job, struct machine *machine) {
     unsigned n_done = 0;
     uint64_t bytes = 0;
     for (unsigned i = 0; i < n; i++) {
-        commands[i] = command_view(reads[i].command); /* checked when made or received */
+        commands[i] = command_view(reads[i].command); /* validated when created or received */
     }
     enum error_code code = machine_read(machine, commands, n, results, &n_done, &job->error);
     job->code = job->code == ERROR_CORRUPT ? job->code : code;
@@ -215,7 +216,7 @@ static void run_read(struct job *job, struct machine *machine) {
         bytes += read_some(job, machine);
     }
     machine_allow_pauses(machine, false);
-    machine_set_read_time(machine, 0); /* entries know no other time than theirs */
+    machine_set_read_time(machine, 0); /* applying an entry must use only that entry's time */
 }
 
 static void run_end_flush(struct job *job, struct machine *machine) {
@@ -236,12 +237,13 @@ static void run_pin(struct job *job, struct machine *machine) {
 }
 
 static uint64_t old_form_bytes(const struct machine_state *state) {
-    enum { ROW_BYTES = 40 }; /* that a file takes for a row besides key and value */
+    enum { ROW_BYTES = 40 }; /* file overhead per row */
     return state->used_bytes + state->keys * ROW_BYTES;
 }
 
-/* Files hold what was deleted until compactions have come to it, and a full disk waits for just
- * that. */
+/* Returns true if writing only the live rows is much smaller than linking the files. Files contain
+ * deleted data until they are compacted, and hard links would keep a full disk from reclaiming
+ * it. */
 static bool is_mostly_deleted(const struct job *job) {
     uint64_t live = old_form_bytes(&job->flushed);
     return job->room.file_bytes > 3 * live + MIB && live <= job->room_bytes;
@@ -258,7 +260,7 @@ static enum error_code write_old_form(struct job *job, const char *path) {
     return machine_export_write(job->export, path, &job->error);
 }
 
-/* A start removes what has such a name. */
+/* Returns a temporary path. Files with such names are removed at startup. */
 static char *passing_path(const struct job *job, const struct machine_options *options,
                           const char *end) {
     char suffix[64];
@@ -277,7 +279,7 @@ static void run_export(struct job *job, const struct machine_options *options) {
     if (job->code == ERROR_NONE && !is_linked) {
         job->code = write_old_form(job, path);
     }
-    machine_export_end(job->export); /* its files may go */
+    machine_export_end(job->export); /* unpins the files */
     job->export = NULL;
     if (job->code == ERROR_NONE) {
         job->code =
@@ -324,7 +326,7 @@ static void run_make_child(struct job *job, struct machine *machine) {
     job->code = machine_make_child(machine, job->path, &entry, &job->error);
 }
 
-/* Clients wait for it. */
+/* Opens the child of a split. Clients are waiting, so its Bloom filters are loaded later. */
 static void run_birth(struct job *job, struct machine **machine,
                       const struct machine_options *options) {
     struct machine_options hurried = *options;

@@ -2,7 +2,7 @@
 
 #include <stddef.h>
 
-/* Whether the log can go on from what the state machine has applied. */
+/* Returns true if the log can continue from the applied position. */
 static bool log_fits(const struct log *log, unsigned number, uint64_t applied_index,
                      uint64_t applied_term) {
     uint64_t term = 0;
@@ -11,7 +11,7 @@ static bool log_fits(const struct log *log, unsigned number, uint64_t applied_in
     if (log_lookup(log, number, applied_index, &term, &kind)) {
         return applied_index == 0 || term == applied_term;
     }
-    /* Nothing was applied, or everything before was cut. */
+    /* Nothing was applied, or the log was truncated exactly at the applied index. */
     return applied_index == 0 || (state.first == applied_index + 1 && state.base_term == 0);
 }
 
