@@ -78,6 +78,10 @@ class Failure extends Error {
    * @param {any} error what fetch() or the response's body threw
    */
   static ofNetwork(node, error) {
+    // Next.js stops prerendering a route by throwing from fetch(), and must get that same error back.
+    if (typeof error?.digest === 'string' || error?.$$typeof === Symbol.for('react.postpone')) {
+      return Object.assign(new Failure('INVALID', error.message), { toError: () => error });
+    }
     const code = String(error?.cause?.code);
     const message = `cannot reach ${node}: ${error?.cause?.message || error?.message}`;
     if (code.startsWith('HPE_')) {

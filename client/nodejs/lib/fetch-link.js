@@ -281,9 +281,9 @@ class FetchLink extends CommandLink {
 
   /**
    * @param {number} id
-   * @param {{ code: string, message: string }} error
+   * @param {{ code?: string, message: string }} error
    */
-  #endWatch(id, { code, message }) {
+  #endWatch(id, { code = 'INVALID', message }) {
     this.watches.get(id)?.told(EventType.END, [ERROR_NUMBERS.get(code), 0, '', '', message]);
   }
 }

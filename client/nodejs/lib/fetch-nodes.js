@@ -13,6 +13,21 @@ const BACKOFF_MAX_MS = 500;
 // Captured before tests can install fake timers.
 const { clearTimeout, setTimeout } = globalThis;
 
+const REQUEST_PREFIX = Math.random().toString(36).slice(2);
+let requestCount = 0;
+
+/** Returns the options of fetch() that keep a response out of caches. Next.js 14 caches even a POST by default. */
+function uncachedOptions() {
+  const standard = /** @type {RequestInit} */ ({ cache: 'no-store' });
+  try {
+    void new globalThis.Request('http://localhost', standard);
+    return standard;
+  } catch {
+    // Cloudflare Workers with an old compatibility date reject `cache`. Next.js ignores it if both are given.
+    return { next: { revalidate: 0 } };
+  }
+}
+
 /**
  * @typedef {object} Request
  * @property {string} path
@@ -37,6 +52,7 @@ async function backOff(failures) {
 class Nodes {
   #fetch;
   #onEvent;
+  #uncached = uncachedOptions();
   /** @type {Set<string>} */
   #responding = new Set();
 
@@ -100,8 +116,15 @@ class Nodes {
    * @param {() => void} onProgress
    */
   async #transfer(node, { path, headers, body, abort, onData }, onProgress) {
-    // Following a redirect could send the credential and the data to another server.
-    const response = await this.#fetch(node + path, { method: body ? 'POST' : 'GET', headers, body, signal: abort.signal, redirect: 'manual' });
+    const response = await this.#fetch(node + path, {
+      ...this.#uncached,
+      method: body ? 'POST' : 'GET',
+      // A Next.js route can force caching. Headers are part of its cache key, so a unique one prevents every hit.
+      headers: { ...headers, 'X-Invoke-KV-Request': `${REQUEST_PREFIX}-${++requestCount}` },
+      body,
+      signal: abort.signal, // A signal also turns off React's request memoization.
+      redirect: 'manual', // Following a redirect could send the credential and the data to another server.
+    });
     if (response.status < 500 && !this.#responding.has(node)) {
       this.#responding.add(node);
       this.#onEvent(StoreEvent.CONNECT, node);

@@ -101,3 +101,23 @@ test('the parsers refuse mutated input only with PROTOCOL', () => {
     }
   }
 });
+
+test('requests opt out of caches, and no two are equal', async (context) => {
+  const requests = [];
+  const ping = () => storeWith((_, init) => requests.push(init) && new Response('+PONG\r\n')).ping();
+  await ping();
+  const { Request } = globalThis;
+  context.after(() => Object.assign(globalThis, { Request }));
+  Object.assign(globalThis, { Request: function rejectCacheOption() { throw new Error('not implemented'); } });
+  await ping();
+  assert.deepEqual(requests.map(({ cache, next }) => [cache, next]), [['no-store', undefined], [undefined, { revalidate: 0 }]]);
+  assert.notDeepEqual(requests[0].headers, requests[1].headers);
+});
+
+test('the error that stops prerendering reaches the caller unchanged', async () => {
+  const thrown = Object.assign(new Error('dynamic route'), { digest: 'DYNAMIC_SERVER_USAGE' });
+  const kv = storeWith(() => Promise.reject(thrown)).project('p');
+  await assert.rejects(kv.get('a'), (error) => error === thrown);
+  await assert.rejects(kv.incr('a'), (error) => error === thrown);
+  await assert.rejects(kv.watch().next(), { code: 'INVALID' });
+});
