@@ -9,6 +9,7 @@ import subprocess
 import tempfile
 
 from harness.case import ClusterTest, big, long, quick
+from harness.checkout import skip_without_commit
 from harness.cluster import ROOT, Cluster, Options
 from harness.nodejs import NodeTest, Package
 from harness.once_per_run import once_per_run
@@ -74,6 +75,16 @@ class NodePackage(ClusterTest):
         )
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
         self.assertRegex(result.stdout, r"(?m)^# pass [1-9]")
+
+    def test_sandbox_sessions_with_an_earlier_release(self):
+        commit = "74194130"  # The last release without session tags.
+        skip_without_commit(commit)
+        with tempfile.TemporaryDirectory() as folder:
+            sources = subprocess.check_output(["git", "-C", ROOT, "archive", f"{commit}:client/nodejs/lib"])
+            subprocess.run(["tar", "-x", "-C", folder], input=sources, check=True)
+            result = PACKAGE.run_tool("node", "test/unit/channel-reuse.test.mjs", environment={"IKV_UNTAGGED_LIB": folder})
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        self.assertIn("an old host", result.stdout)
 
     def test_types(self):
         """As programs see them that have the package in node_modules: ES modules, function files with one line

@@ -7,17 +7,27 @@ const { KvError } = require('./errors.js');
 const VERSION = 1;
 const NEWLINE = 10;
 const KEPT_MAX = 64 * 1024; // a larger line buffer is freed after its message
+const SESSION_LENGTH_MAX = 64;
+const CONTROL_LENGTH_MAX = 4096;
+const NO_GUEST = ''; // the tag of a host that has not been greeted
+
+/** @type {WeakMap<object, number>} */
+const openChannels = new WeakMap();
 
 /**
  * @typedef {object} Channel
  * @property {(text: string, onSent?: () => void) => void} send
  * @property {() => void} close
+ * @property {boolean} [isReusable] whether other sessions may precede and follow this one
+ * @property {boolean} [mayHaveBacklog] whether messages from before the channel was opened may still be delivered
+ * @property {string} [session] the tag that a reusable channel puts on each message
  */
 
 /**
  * @typedef {object} Receiver
  * @property {number} maxBytes of one message
- * @property {(text: string) => void} onMessage
+ * @property {(text: string, session?: string) => boolean} accepts whether a message on a reusable channel is for this session
+ * @property {(text: string, session?: string) => void} onMessage
  * @property {(error: KvError) => void} onEnd may be called more than once, but never synchronously by openChannel()
  */
 
@@ -25,6 +35,19 @@ const closed = () => new KvError('CLOSED', 'the channel between the sandbox and 
 
 /** @param {number} maxBytes */
 const tooLong = (maxBytes) => new KvError('TOO_BIG', `a message exceeds the channel's limit of ${maxBytes} bytes`);
+
+/**
+ * Returns the type of a message that is short enough to start or end a session.
+ * @param {string} text
+ * @returns {unknown}
+ */
+function peekType(text) {
+  try {
+    return text.length <= CONTROL_LENGTH_MAX ? JSON.parse(text).type : undefined;
+  } catch {
+    return undefined;
+  }
+}
 
 /**
  * A stream carries one message per line and nothing else.
@@ -65,38 +88,53 @@ function overStream(stream, { maxBytes, onMessage, onEnd }) {
 }
 
 /**
- * A port may carry other traffic, so messages are wrapped and closing only detaches from it.
+ * A port may carry other traffic and other sessions, so messages are wrapped and closing only detaches from it.
  * @param {any} port
  * @param {Receiver} receiver
  * @returns {Channel}
  */
-function overPort(port, { maxBytes, onMessage, onEnd }) {
+function overPort(port, { maxBytes, accepts, onMessage, onEnd }) {
   const end = () => onEnd(closed());
   /** @param {any} message */
   const receive = (message) => {
     const text = message?.invokeKv;
-    if (typeof text === 'string' && Buffer.byteLength(text) > maxBytes) {
+    const session = typeof message?.session === 'string' ? message.session.slice(0, SESSION_LENGTH_MAX) : undefined;
+    if (typeof text !== 'string' || !accepts(text, session)) {
+      return;
+    }
+    if (Buffer.byteLength(text) > maxBytes) {
       onEnd(tooLong(maxBytes));
-    } else if (typeof text === 'string') {
-      onMessage(text);
+    } else {
+      onMessage(text, session);
     }
   };
+  const count = () => openChannels.get(port) ?? 0;
+  // A port on which the application does not listen queues its messages between sessions.
+  const mayHaveBacklog = (port.listenerCount?.('message') ?? 0) <= count();
+  openChannels.set(port, count() + 1);
   const listeners = Object.entries({ message: receive, close: end, disconnect: end, exit: end });
   listeners.forEach(([event, listener]) => port.on(event, listener));
   return {
+    isReusable: true,
+    mayHaveBacklog,
+    session: NO_GUEST,
     send(text, onSent) {
+      const message = { invokeKv: text, session: this.session };
       try {
         if (typeof port.postMessage === 'function') {
-          port.postMessage({ invokeKv: text });
+          port.postMessage(message);
           onSent?.();
         } else {
-          port.send({ invokeKv: text }, (/** @type {unknown} */ error) => (error ? end() : onSent?.()));
+          port.send(message, (/** @type {unknown} */ error) => (error ? end() : onSent?.()));
         }
       } catch {
         void Promise.resolve().then(end);
       }
     },
-    close: () => listeners.forEach(([event, listener]) => port.off(event, listener)),
+    close() {
+      listeners.forEach(([event, listener]) => port.off(event, listener));
+      openChannels.set(port, count() - 1);
+    },
   };
 }
 
@@ -115,4 +153,4 @@ function openChannel(carrier, receiver) {
   return has('write') ? overStream(carrier, receiver) : overPort(carrier, receiver);
 }
 
-module.exports = { closed, openChannel, tooLong, VERSION };
+module.exports = { closed, NO_GUEST, openChannel, peekType, tooLong, VERSION };

@@ -1,7 +1,7 @@
 // The transport of a guest's kv: it sends requests to the host as commands. Calls beyond the host's limits wait here.
 'use strict';
 
-const { closed, openChannel, tooLong, VERSION } = require('./channel.js');
+const { closed, NO_GUEST, openChannel, peekType, tooLong, VERSION } = require('./channel.js');
 const { CommandLink } = require('./command-link.js');
 const { errorOf, KvError } = require('./errors.js');
 const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
@@ -18,6 +18,8 @@ const EVENT_TYPES = new Map(Object.entries(EventType).map(([name, number]) => [n
 // Captured before tests can install fake timers.
 const now = performance.now.bind(performance);
 const { clearTimeout, setTimeout } = globalThis;
+
+let sessionCount = 0;
 
 /**
  * @typedef {object} Call
@@ -51,6 +53,7 @@ class GuestLink extends CommandLink {
   #locks = new Map();
   /** @type {{ resolve: (welcome: any) => void, reject: (error: KvError) => void } | undefined} */
   #greeting;
+  #isHostListening = false;
   closed = false;
   timeout = 0;
   /** @type {Map<number, { told: (type: number, event: unknown[]) => void }>} */
@@ -61,9 +64,24 @@ class GuestLink extends CommandLink {
     super();
     this.#channel = openChannel(carrier, {
       maxBytes: Infinity, // the host is trusted to keep to its own limit
+      accepts: (text, session) => this.#accepts(text, session),
       onMessage: (text) => this.#receive(text),
       onEnd: (reason) => this.close(reason),
     });
+    this.#channel.session = `${Math.random().toString(36).slice(2)}-${++sessionCount}`;
+  }
+
+  /**
+   * @param {string} text
+   * @param {string} [session]
+   */
+  #accepts(text, session) {
+    if (session === undefined) {
+      // The host does not tag its messages. Those before its welcome belong to an earlier session.
+      return this.#isHostListening || peekType(text) === 'welcome';
+    }
+    // NO_GUEST marks the end of a session that saw no hello. In a backlog, that was an earlier, unused session.
+    return session === NO_GUEST ? !this.#isHostListening && !this.#channel.mayHaveBacklog : session === this.#channel.session;
   }
 
   /**
@@ -83,7 +101,9 @@ class GuestLink extends CommandLink {
       return;
     }
     this.closed = true;
-    this.#channel.send('{"type":"bye"}');
+    if (this.#isHostListening) {
+      this.#channel.send('{"type":"bye"}'); // At any other time, this would reach the next session's host.
+    }
     this.#channel.close();
     this.#greeting?.reject(reason);
     this.#queued.forEach((_, id) => this.#remove(id)?.reject(reason));
@@ -105,6 +125,7 @@ class GuestLink extends CommandLink {
       const message = JSON.parse(text);
       const { type, id } = message;
       if (type === 'welcome') {
+        this.#isHostListening = true;
         this.#limits = message.limits;
         this.timeout = message.timeout;
         this.#greeting?.resolve(message);
@@ -121,6 +142,7 @@ class GuestLink extends CommandLink {
         }
         this.#post({ type: 'ack', id });
       } else if (type === 'bye') {
+        this.#isHostListening = false;
         this.close(new KvError('CLOSED', `the host ended the session: ${message.message}`));
       }
       this.#sendQueued();

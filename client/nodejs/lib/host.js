@@ -1,7 +1,7 @@
 // Serves one project's kv to an untrusted guest over a message channel. docs/sandboxes.md specifies the messages.
 'use strict';
 
-const { closed, openChannel, tooLong, VERSION } = require('./channel.js');
+const { closed, openChannel, peekType, tooLong, VERSION } = require('./channel.js');
 const check = require('./check.js');
 const { KvError } = require('./errors.js');
 const { parseCommand, parseMessage, parseTransaction } = require('./host-input.js');
@@ -25,6 +25,9 @@ function describeError(error) {
   return { code, message: message.slice(0, ERROR_TEXT_MAX), retryable, outcome };
 }
 
+/** @param {KvError} reason */
+const bye = (reason) => JSON.stringify({ type: 'bye', ...describeError(reason) });
+
 /** @param {keyof Limits} limit */
 const busy = (limit) => new KvError('BUSY', `the sandbox has reached the ${limit} limit of serveKv()`, true);
 
@@ -33,6 +36,7 @@ class Session {
   #limits;
   #channel;
   #isGreeted = false;
+  #hasRequests = false;
   #isClosed = false;
   /** @type {Map<number, Promise<void>>} */
   #calls = new Map();
@@ -59,7 +63,8 @@ class Session {
     });
     this.#channel = openChannel(carrier, {
       maxBytes: limits.maxMessageBytes,
-      onMessage: (text) => this.#receive(text),
+      accepts: (text, session) => (this.#isGreeted && session === this.#channel.session) || peekType(text) === 'hello',
+      onMessage: (text, session) => this.#receive(text, session),
       onEnd: (reason) => void this.#end(reason),
     });
   }
@@ -69,13 +74,19 @@ class Session {
     await this.closed;
   }
 
-  /** @param {KvError} reason */
-  async #end(reason) {
+  /**
+   * @param {KvError} reason
+   * @param {boolean} [hasGuestLeft]
+   */
+  async #end(reason, hasGuestLeft = false) {
     if (this.#isClosed) {
       return;
     }
     this.#isClosed = true;
-    this.#channel.send(JSON.stringify({ type: 'bye', ...describeError(reason) }));
+    // On a reusable channel, an answer to the guest's bye would reach the next guest.
+    if (!hasGuestLeft || !this.#channel.isReusable) {
+      this.#channel.send(bye(reason));
+    }
     this.#channel.close();
     this.#watches.forEach((watch) => watch.close());
     // A call in flight may still take a lock. A lock that cannot be released expires, because nobody renews it.
@@ -105,15 +116,18 @@ class Session {
     this.#send(JSON.stringify({ type: 'error', id, ...describeError(error) }));
   }
 
-  /** @param {string} text */
-  #receive(text) {
+  /**
+   * @param {string} text
+   * @param {string} [session]
+   */
+  #receive(text, session) {
     try {
       const message = parseMessage(text);
       const { type, id } = message;
       if (type === 'bye' || this.#isClosed) {
-        void this.#end(closed());
-      } else if (!this.#isGreeted) {
-        this.#greet(message);
+        void this.#end(closed(), true);
+      } else if (!this.#isGreeted || session !== this.#channel.session) {
+        this.#greet(message, session);
       } else if (type === 'ack') {
         this.#watches.get(id)?.flush();
       } else if (type === 'cancel') {
@@ -123,6 +137,7 @@ class Session {
       } else if (!Number.isSafeInteger(id) || this.#calls.has(id) || this.#watches.has(id) || this.#locks.has(id)) {
         throw new TypeError('a request needs an integer ID that is not in use');
       } else {
+        this.#hasRequests = true;
         this.#request(message, Buffer.byteLength(text));
       }
     } catch (error) {
@@ -130,8 +145,19 @@ class Session {
     }
   }
 
-  /** @param {Message} message */
-  #greet({ type, version }) {
+  /**
+   * A hello can outlive the session that it was sent to, so a later guest replaces one that has made no request.
+   * @param {Message} message
+   * @param {string} [session]
+   */
+  #greet({ type, version }, session) {
+    if (this.#isGreeted) {
+      this.#send(bye(new KvError('CLOSED', 'another guest has connected on this channel')));
+    }
+    this.#channel.session = session;
+    if (this.#hasRequests) {
+      throw new TypeError('another guest has used this session; call serveKv() once for each guest');
+    }
     if (type !== 'hello' || version !== VERSION) {
       throw new TypeError(`the sandbox's first message must be "hello" with protocol version ${VERSION}`);
     }
