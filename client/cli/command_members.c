@@ -82,7 +82,8 @@ struct range {
 
 struct goal {
     const char *change; /* word of the command */
-    const char *done;   /* what it is then */
+    const char *done;   /* the result, for people */
+    const char *code;   /* the result, for programs: see docs/reasons.md */
     struct range root;  /* in shard 0 */
     struct range others;
     bool is_given_once;
@@ -189,14 +190,15 @@ static bool is_drained(struct cli *cli, const struct cluster_info *cluster, uint
     return is_planned_as(cli, cluster, id, "draining", "leaving");
 }
 
-static int tell_done(struct cli *cli, const char *done, uint64_t id) {
+static int tell_done(struct cli *cli, const struct goal *goal, uint64_t id) {
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_unsigned(&cli->out, "node", id);
-        json_put_text(&cli->out, "state", done);
+        json_put_text(&cli->out, "state", goal->done);
+        json_put_text(&cli->out, "code", goal->code);
         cli_json_close(cli);
     } else {
-        cli_print(cli, "node %" PRIu64 ": %s\n", id, done);
+        cli_print(cli, "node %" PRIu64 ": %s\n", id, goal->done);
     }
     return EXIT_OK;
 }
@@ -267,7 +269,7 @@ static int follow(struct cli *cli, struct following *change) {
             return code;
         }
         if (change->is_reached) {
-            return tell_done(cli, change->goal->done, change->id);
+            return tell_done(cli, change->goal, change->id);
         }
         if (change->n_done != said) {
             cli_note(cli, "node %" PRIu64 ": membership change done in %u of %u shards", change->id,
@@ -294,18 +296,21 @@ static int run_change(struct cli *cli, const struct arguments *arguments, const 
 
 int run_cluster_add(struct cli *cli, const struct arguments *arguments) {
     static const struct goal reader = {.done = "has a replica of every shard",
+                                       .code = "added_read_replica",
                                        .root = {MEMBERSHIP_READER, MEMBERSHIP_VOTER},
                                        .others = {MEMBERSHIP_READER, MEMBERSHIP_VOTER},
                                        .within_ms = ADD_MS,
                                        .is_settled = is_accepted};
     static const struct goal placed = {
         .done = "is a member; invoke-kv cluster plan shows the shards that it will receive",
+        .code = "added_member",
         .root = {MEMBERSHIP_COPY, MEMBERSHIP_VOTER},
         .others = {MEMBERSHIP_NONE, MEMBERSHIP_VOTER},
         .within_ms = ADD_MS,
         .is_settled = is_welcome};
     static const struct goal goal = {.change = "ADD",
                                      .done = "votes in every shard",
+                                     .code = "added_voter",
                                      .root = {MEMBERSHIP_VOTER, MEMBERSHIP_VOTER},
                                      .others = {MEMBERSHIP_VOTER, MEMBERSHIP_VOTER},
                                      .within_ms = ADD_MS,
@@ -318,6 +323,7 @@ int run_cluster_add(struct cli *cli, const struct arguments *arguments) {
 int run_cluster_drain(struct cli *cli, const struct arguments *arguments) {
     static const struct goal goal = {.change = "DRAIN",
                                      .done = "drained",
+                                     .code = "drained",
                                      .root = {MEMBERSHIP_NONE, MEMBERSHIP_COPY},
                                      .within_ms = MOVES_MS,
                                      .is_settled = is_drained};
@@ -325,9 +331,12 @@ int run_cluster_drain(struct cli *cli, const struct arguments *arguments) {
 }
 
 int run_cluster_remove(struct cli *cli, const struct arguments *arguments) {
-    static const struct goal placed = {.done = "removed", .within_ms = MOVES_MS};
-    static const struct goal goal = {
-        .change = "REMOVE", .done = "removed", .within_ms = 120000, .when_placed = &placed};
+    static const struct goal placed = {.done = "removed", .code = "removed", .within_ms = MOVES_MS};
+    static const struct goal goal = {.change = "REMOVE",
+                                     .done = "removed",
+                                     .code = "removed",
+                                     .within_ms = 120000,
+                                     .when_placed = &placed};
     return run_change(cli, arguments, &goal);
 }
 
@@ -336,6 +345,7 @@ int run_cluster_replace(struct cli *cli, const struct arguments *arguments) {
     static const struct goal goal = {
         .change = "REPLACE",
         .done = "removed from every shard: start it with an empty data directory",
+        .code = "replaced",
         .root = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
         .others = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
         .is_given_once = true,

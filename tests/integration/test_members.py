@@ -285,7 +285,7 @@ class MembersByCommandLineTest(CommandLineTest):
         cluster.reload()
         fourth.start()
         out = json.loads(self.succeeds(cluster, "--json", "cluster", "add", "4"))
-        self.assertEqual(out, {"node": 4, "state": "votes in every shard"})
+        self.assertEqual(out, {"node": 4, "state": "votes in every shard", "code": "added_voter"})
         health = json.loads(self.succeeds(cluster, "--json", "cluster", "status", "--wait-healthy"))
         self.assertEqual((health["healthy"], health["problems"]), (True, []))
         # One that lost its disk.
