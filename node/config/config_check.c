@@ -13,11 +13,11 @@
 /* Several times the longest key, so that a few events always fit. */
 #define FEED_HISTORY_MIN (256 * KIB)
 /* The memory that a node needs without caches, including a few requests. */
-#define MEMORY_OF_PROCESS (64 * MIB)
+#define PROCESS_OVERHEAD_BYTES (64 * MIB)
 
 /* Prefixes the error with the location where the key was set. */
-static enum error_code wrap_place(const struct config *config, enum config_key key,
-                                  struct error *error) {
+static enum error_code add_error_location(const struct config *config, enum config_key key,
+                                          struct error *error) {
     if (config->line_of[key] > 0) {
         return error_wrap(error, "%s:%u", config->source, config->line_of[key]);
     }
@@ -43,7 +43,7 @@ static enum error_code check_required(const struct config *config, struct error 
             config_key_range(required[i].key, range, sizeof range);
             error_set(error, ERROR_INVALID, "the key '%s' is missing; expected %s",
                       config_key_name(required[i].key), range);
-            return wrap_place(config, required[i].key, error);
+            return add_error_location(config, required[i].key, error);
         }
     }
     return ERROR_NONE;
@@ -66,7 +66,7 @@ static enum error_code check_loopback(const struct config *config, enum config_k
               "who reaches it could read and write everything; listen on 127.0.0.1 or ::1, or set "
               "insecure_listen = yes",
               config_key_name(key), text);
-    return wrap_place(config, key, error);
+    return add_error_location(config, key, error);
 }
 
 static enum error_code check_auth(const struct config *config, struct error *error) {
@@ -79,14 +79,14 @@ static enum error_code check_auth(const struct config *config, struct error *err
             error_set(error, ERROR_INVALID,
                       "%s: has no effect while auth = off; set auth = required",
                       config_key_name(files[i]));
-            return wrap_place(config, files[i], error);
+            return add_error_location(config, files[i], error);
         }
     }
     if (required && !has_file) {
         error_set(error, ERROR_INVALID,
                   "auth = 'required': nobody could create projects or tokens; set "
                   "admin_token_file, service_token_file or both");
-        return wrap_place(config, CONFIG_KEY_auth, error);
+        return add_error_location(config, CONFIG_KEY_auth, error);
     }
     return ERROR_NONE;
 }
@@ -98,12 +98,12 @@ static enum error_code check_tls_file(const struct config *config, enum config_k
     if (is_needed && path[0] == '\0') {
         error_set(error, ERROR_INVALID, "%s is enabled: set %s as well, see docs/security.md",
                   config_key_name(switch_key), config_key_name(key));
-        return wrap_place(config, switch_key, error);
+        return add_error_location(config, switch_key, error);
     }
     if (!is_needed && path[0] != '\0') {
         error_set(error, ERROR_INVALID, "%s: has no effect while %s = off", config_key_name(key),
                   config_key_name(switch_key));
-        return wrap_place(config, key, error);
+        return add_error_location(config, key, error);
     }
     return ERROR_NONE;
 }
@@ -113,7 +113,7 @@ static enum error_code check_tls(const struct config *config, struct error *erro
     bool for_peers = config->peer_tls != CONFIG_TLS_OFF;
     if (config->tls_clients != CONFIG_TLS_OFF && !for_clients) {
         error_set(error, ERROR_INVALID, "tls_clients: has no effect while tls = off");
-        return wrap_place(config, CONFIG_KEY_tls_clients, error);
+        return add_error_location(config, CONFIG_KEY_tls_clients, error);
     }
     const struct {
         enum config_key key;
@@ -140,14 +140,14 @@ static enum error_code check_tls(const struct config *config, struct error *erro
 /* Returns the minimum max_memory. Writes are always accepted below two thirds of the limit
  * (node/process/memory_ceiling.c). A node whose baseline usage is higher could reject them
  * forever. */
-static uint64_t least_memory(const struct config *config) {
-    uint64_t itself = MEMORY_OF_PROCESS + config->log_cache +
-                      config->shards * (config->shard_cache + config->feed_history);
-    return itself / 2 * 3;
+static uint64_t minimum_memory(const struct config *config) {
+    uint64_t baseline = PROCESS_OVERHEAD_BYTES + config->log_cache +
+                        config->shards * (config->shard_cache + config->feed_history);
+    return baseline / 2 * 3;
 }
 
 static bool fits_memory(const struct config *config) {
-    return config->max_memory == 0 || config->max_memory >= least_memory(config);
+    return config->max_memory == 0 || config->max_memory >= minimum_memory(config);
 }
 
 /* The default per-shard cache sizes assume few shards. Shrinks them so that many shards fit in
@@ -165,14 +165,14 @@ static enum error_code check_memory(struct config *config, struct error *error) 
     if (fits_memory(config)) {
         return ERROR_NONE;
     }
-    uint64_t least = least_memory(config);
+    uint64_t least = minimum_memory(config);
     error_set(error, ERROR_INVALID,
               "max_memory = '%" PRIu64 "': must be at least %" PRIu64
               "MiB, which is 1.5 times the sum of log_cache, each shard's shard_cache and "
               "feed_history, and a fixed overhead of %" PRIu64
               "MiB; raise max_memory or lower these settings",
-              config->max_memory, (least + MIB - 1) / MIB, MEMORY_OF_PROCESS / MIB);
-    return wrap_place(config, CONFIG_KEY_max_memory, error);
+              config->max_memory, (least + MIB - 1) / MIB, PROCESS_OVERHEAD_BYTES / MIB);
+    return add_error_location(config, CONFIG_KEY_max_memory, error);
 }
 
 static enum error_code check_listen_distinct(const struct config *config, struct error *error) {
@@ -187,7 +187,7 @@ static enum error_code check_listen_distinct(const struct config *config, struct
                 config_format_address(addresses[i], text, sizeof text);
                 error_set(error, ERROR_INVALID, "%s = '%s': the same address as %s",
                           config_key_name(keys[i]), text, config_key_name(keys[j]));
-                return wrap_place(config, keys[i], error);
+                return add_error_location(config, keys[i], error);
             }
         }
     }
@@ -227,7 +227,7 @@ static enum error_code check_role(struct config *config, struct error *error) {
                   "role = 'voter' conflicts with the `node` line of node %" PRIu32
                   ", which ends in `reader`",
                   config->node_id);
-        return wrap_place(config, CONFIG_KEY_role, error);
+        return add_error_location(config, CONFIG_KEY_role, error);
     }
     if (config->role == CONFIG_ROLE_READER) {
         self->role = CONFIG_ROLE_READER;
@@ -236,7 +236,7 @@ static enum error_code check_role(struct config *config, struct error *error) {
     if (config_count_nodes(config, CONFIG_ROLE_VOTER) == 0) {
         error_set(error, ERROR_INVALID,
                   "role = 'reader': a read replica needs at least one `node` line for a voter");
-        return wrap_place(config, CONFIG_KEY_role, error);
+        return add_error_location(config, CONFIG_KEY_role, error);
     }
     config->join = config->join || config->role == CONFIG_ROLE_READER;
     return ERROR_NONE;
@@ -249,14 +249,14 @@ static enum error_code check_replicas(const struct config *config, struct error 
                   "replicas = '%u': too few to survive a node failure; expected %d to %d, or 0 for "
                   "all nodes",
                   config->replicas, LIMIT_REPLICAS_MIN, LIMIT_REPLICAS);
-        return wrap_place(config, CONFIG_KEY_replicas, error);
+        return add_error_location(config, CONFIG_KEY_replicas, error);
     }
     if (config->replicas == 0 && n > LIMIT_VOTERS) {
         error_set(error, ERROR_INVALID,
                   "the `node` lines list %u voters, but a shard can have at most %d; set replicas "
                   "= 3 to store each shard on three of the nodes",
                   n, LIMIT_VOTERS);
-        return wrap_place(config, CONFIG_KEY_replicas, error);
+        return add_error_location(config, CONFIG_KEY_replicas, error);
     }
     return ERROR_NONE;
 }
@@ -274,7 +274,7 @@ static enum error_code check_public_url(const struct config *config, struct erro
               "http_public_url = '%s%s': anybody who reaches this URL could read and write "
               "everything; set auth = required, or insecure_listen = yes",
               url->origin, url->path);
-    return wrap_place(config, CONFIG_KEY_http_public_url, error);
+    return add_error_location(config, CONFIG_KEY_http_public_url, error);
 }
 
 enum error_code config_finish(struct config *config, struct error *error) {
@@ -288,24 +288,24 @@ enum error_code config_finish(struct config *config, struct error *error) {
                   "node_id = '%" PRIu32 "': no `node` line has this id; add `node = %" PRIu32
                   " CLIENT_HOST:PORT PEER_HOST:PORT`",
                   config->node_id, config->node_id);
-        return wrap_place(config, CONFIG_KEY_node_id, error);
+        return add_error_location(config, CONFIG_KEY_node_id, error);
     }
     if (config->election_ms < 4 * config->heartbeat_ms) {
         error_set(error, ERROR_INVALID,
                   "election_ms = '%" PRIu64 "': must be at least 4 times heartbeat_ms (%" PRIu64
                   " ms), so at least %" PRIu64 " ms",
                   config->election_ms, config->heartbeat_ms, 4 * config->heartbeat_ms);
-        return wrap_place(config,
-                          config->is_set[CONFIG_KEY_election_ms] ? CONFIG_KEY_election_ms
-                                                                 : CONFIG_KEY_heartbeat_ms,
-                          error);
+        return add_error_location(config,
+                                  config->is_set[CONFIG_KEY_election_ms] ? CONFIG_KEY_election_ms
+                                                                         : CONFIG_KEY_heartbeat_ms,
+                                  error);
     }
     if (config->feed_history > 0 && config->feed_history < FEED_HISTORY_MIN) {
         error_set(error, ERROR_INVALID,
                   "feed_history = '%" PRIu64 "': must be 0, which turns the change feed off, or "
                   "at least %" PRIu64 "KiB",
                   config->feed_history, FEED_HISTORY_MIN / KIB);
-        return wrap_place(config, CONFIG_KEY_feed_history, error);
+        return add_error_location(config, CONFIG_KEY_feed_history, error);
     }
     enum error_code checked = check_role(config, error);
     checked = checked == ERROR_NONE ? check_replicas(config, error) : checked;
@@ -357,12 +357,12 @@ enum error_code config_check_data_dir(const struct config *config, struct error 
     } else {
         return ERROR_NONE;
     }
-    return wrap_place(config, CONFIG_KEY_data_dir, error);
+    return add_error_location(config, CONFIG_KEY_data_dir, error);
 }
 
 /* Resolves `host` to its first address, which is the one that a listener binds, and writes it to
  * `text`. Returns true if it is a loopback address. */
-static bool leads_to_loopback(const char *host, char *text, size_t size) {
+static bool resolves_to_loopback(const char *host, char *text, size_t size) {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
     struct addrinfo *found;
     if (getaddrinfo(host, NULL, &hints, &found) != 0) {
@@ -381,7 +381,7 @@ static bool leads_to_loopback(const char *host, char *text, size_t size) {
 
 static void check_name(const char *key, const struct config_address *address) {
     char found[NI_MAXHOST];
-    if (!config_is_loopback(address) && leads_to_loopback(address->host, found, sizeof found)) {
+    if (!config_is_loopback(address) && resolves_to_loopback(address->host, found, sizeof found)) {
         say_warn("other hosts cannot reach this node", "setting=%s name=%s leads_to=%s what=%s",
                  key, address->host, found,
                  "the name resolves to loopback on this host: remove it from the 127.* line of "

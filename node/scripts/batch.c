@@ -11,54 +11,54 @@
 static const char no_script[] = "-NOSCRIPT No matching script. Please use EVAL.\r\n";
 static const char bad_script[] = "-ERR Error compiling script";
 
-static struct run *first_of(const struct line *line) {
-    return LIST_ENTRY(line->batch.next, struct run, link);
+static struct run *first_of(const struct lane *lane) {
+    return LIST_ENTRY(lane->batch.next, struct run, link);
 }
 
 /* ---- reads ---- */
 
 static void on_read(struct op *op, struct result *result) {
-    struct line *line = op->data;
-    struct result *read = op == &line->rows    ? &line->rows_read
-                          : op == &line->texts ? &line->texts_read
-                                               : &line->row_read;
+    struct lane *lane = op->data;
+    struct result *read = op == &lane->rows    ? &lane->rows_read
+                          : op == &lane->texts ? &lane->texts_read
+                                               : &lane->row_read;
     buffer_free(&op->command);
     result_free(read);
     *read = *result;
     *result = (struct result){0};
-    line->n_reads--;
+    lane->n_reads--;
 }
 
 /* Exempts these reads from backpressure, so that clients with unread replies cannot stall other
  * clients' scripts. Few such reads run at a time. A read-only script inherits its own client's
  * backpressure. */
 static bool is_modest(const struct op *op) {
-    const struct line *line = op->data;
-    const struct op *client = list_empty(&line->batch) ? NULL : first_of(line)->op;
+    const struct lane *lane = op->data;
+    const struct op *client = list_empty(&lane->batch) ? NULL : first_of(lane)->op;
     return client == NULL || client->is_modest == NULL || client->is_modest(client);
 }
 
 /* On the leader, the read must see all committed entries, so that it finds every source whose
  * storage was acknowledged. A read-only script uses its client's read consistency. */
-static void submit_read(struct line *line, struct op *op, const struct command *command,
+static void submit_read(struct lane *lane, struct op *op, const struct command *command,
                         const struct slice *args, uint32_t n_args) {
-    const struct run *run = first_of(line);
-    *op = (struct op){.shard = line->shard,
+    const struct run *run = first_of(lane);
+    *op = (struct op){.shard = lane->shard,
                       .stays = run->op == NULL, /* after a split, the gateway reroutes the script */
                       .level = READ_SESSION,
-                      .min_index = router_committed(line->scripts->options.router, line->shard),
+                      .min_index = router_committed(lane->scripts->options.router, lane->shard),
                       .is_modest = is_modest,
                       .client = (uintptr_t)op,
                       .done = on_read,
-                      .data = line};
+                      .data = lane};
     if (run->op != NULL) {
         op->level = run->op->level;
         op->min_index = run->op->min_index;
         op->max_stale_ms = run->op->max_stale_ms;
     }
     command_encode(&op->command, command, args, n_args);
-    line->n_reads++;
-    router_submit(line->scripts->options.router, op);
+    lane->n_reads++;
+    router_submit(lane->scripts->options.router, op);
 }
 
 static int compare_keys(const void *a, const void *b) {
@@ -80,14 +80,15 @@ static void add_keys(struct slice **keys, uint32_t *n, uint32_t *capacity, struc
 
 /* Collects the batch's distinct keys. Keys beyond the argument limit of one command are fetched on
  * demand. */
-static void gather_keys(struct line *line) {
+static void gather_keys(struct lane *lane) {
     struct slice *keys = NULL;
     uint32_t capacity = 0;
     uint32_t given = 0;
     uint32_t n = 0;
-    LIST_EACH(const struct run, run, &line->batch, link) {
+    LIST_EACH(const struct run, run, &lane->batch, link) {
         add_keys(&keys, &given, &capacity, run->call.keys, run->call.n_keys);
-        add_keys(&keys, &given, &capacity, buffer_slice(&run->asked), run->n_asked);
+        add_keys(&keys, &given, &capacity, buffer_slice(&run->undeclared_keys),
+                 run->n_undeclared_keys);
     }
     if (given > 0) {
         qsort(keys, given, sizeof keys[0], compare_keys);
@@ -97,39 +98,39 @@ static void gather_keys(struct line *line) {
             keys[n++] = keys[i];
         }
     }
-    mem_free(line->keys);
-    line->keys = keys;
-    line->n_keys = n;
+    mem_free(lane->keys);
+    lane->keys = keys;
+    lane->n_keys = n;
 }
 
-static void read_rows(struct line *line) {
-    const struct run *run = first_of(line);
-    struct command command = {.kind = COMMAND_ROWS, .project = line_name(line)};
+static void read_rows(struct lane *lane) {
+    const struct run *run = first_of(lane);
+    struct command command = {.kind = COMMAND_ROWS, .project = lane_project(lane)};
     command.token = run->op != NULL ? run->command.token : COMMAND_TOKEN_OPEN;
-    gather_keys(line);
-    if (line->n_keys > 0) {
-        submit_read(line, &line->rows, &command, line->keys, line->n_keys);
+    gather_keys(lane);
+    if (lane->n_keys > 0) {
+        submit_read(lane, &lane->rows, &command, lane->keys, lane->n_keys);
     }
 }
 
-static struct batch_text *find_text(const struct line *line, struct slice sha) {
-    for (uint32_t i = 0; i < line->n_texts; i++) {
-        if (slice_equal(line->batch_texts[i].sha, sha)) {
-            return &line->batch_texts[i];
+static struct batch_text *find_text(const struct lane *lane, struct slice sha) {
+    for (uint32_t i = 0; i < lane->n_texts; i++) {
+        if (slice_equal(lane->batch_texts[i].sha, sha)) {
+            return &lane->batch_texts[i];
         }
     }
     return NULL;
 }
 
-static void gather_texts(struct line *line) {
-    size_t count = list_count(&line->batch);
-    mem_free(line->batch_texts);
-    line->batch_texts = mem_zalloc(count + 1, sizeof line->batch_texts[0]);
-    line->n_texts = 0;
-    LIST_EACH(const struct run, run, &line->batch, link) {
-        struct batch_text *text = find_text(line, run->call.sha);
+static void gather_texts(struct lane *lane) {
+    size_t count = list_count(&lane->batch);
+    mem_free(lane->batch_texts);
+    lane->batch_texts = mem_zalloc(count + 1, sizeof lane->batch_texts[0]);
+    lane->n_texts = 0;
+    LIST_EACH(const struct run, run, &lane->batch, link) {
+        struct batch_text *text = find_text(lane, run->call.sha);
         if (text == NULL) {
-            text = &line->batch_texts[line->n_texts++];
+            text = &lane->batch_texts[lane->n_texts++];
             text->sha = run->call.sha;
         }
         if ((run->call.flags & SCRIPT_CALL_TEXT) != 0) {
@@ -146,11 +147,11 @@ static void put_nested(struct slice *arg, struct buffer *bytes, const struct com
 }
 
 /* Reads the batch's sources and the total size of the project's stored sources. */
-static void read_texts(struct line *line) {
-    struct buffer name = project_of_scripts(line_name(line));
-    struct slice *shas = mem_zalloc(line->n_texts, sizeof shas[0]);
-    for (uint32_t i = 0; i < line->n_texts; i++) {
-        shas[i] = line->batch_texts[i].sha;
+static void read_texts(struct lane *lane) {
+    struct buffer name = project_of_scripts(lane_project(lane));
+    struct slice *shas = mem_zalloc(lane->n_texts, sizeof shas[0]);
+    for (uint32_t i = 0; i < lane->n_texts; i++) {
+        shas[i] = lane->batch_texts[i].sha;
     }
     struct command get = {.kind = COMMAND_GET_MANY, .project = buffer_slice(&name)};
     struct command usage = {.kind = COMMAND_USAGE, .project = get.project};
@@ -158,21 +159,21 @@ static void read_texts(struct line *line) {
     const uint8_t no_watches[sizeof(uint64_t)] = {0};
     struct buffer nested[2] = {{0}};
     struct slice args[3] = {slice_make(no_watches, sizeof no_watches)};
-    put_nested(&args[1], &nested[0], &get, shas, line->n_texts);
+    put_nested(&args[1], &nested[0], &get, shas, lane->n_texts);
     put_nested(&args[2], &nested[1], &usage, NULL, 0);
-    submit_read(line, &line->texts, &both, args, 3);
+    submit_read(lane, &lane->texts, &both, args, 3);
     buffer_free(&nested[0]);
     buffer_free(&nested[1]);
     buffer_free(&name);
     mem_free(shas);
 }
 
-void batch_read(struct line *line) {
-    result_free(&line->rows_read);
-    result_free(&line->texts_read);
-    gather_texts(line);
-    read_rows(line);
-    read_texts(line);
+void batch_read(struct lane *lane) {
+    result_free(&lane->rows_read);
+    result_free(&lane->texts_read);
+    gather_texts(lane);
+    read_rows(lane);
+    read_texts(lane);
 }
 
 /* ---- the batch for a sandbox ---- */
@@ -180,10 +181,10 @@ void batch_read(struct line *line) {
 /* Returns the current time for the batch. Ordinary reads see a key until an entry advances the
  * shard's clock past its expiry, so read-only scripts get a time before the expiry of every row
  * that was read. Other scripts advance the clock with their own entry. */
-static uint64_t time_of(const struct line *line) {
-    uint64_t time_ms = router_time_ms(line->scripts->options.router, line->shard);
-    uint32_t n = line->is_reads && line->rows_read.kind == RESULT_ARRAY ? line->n_keys : 0;
-    struct reader rows = reader_make(buffer_slice(&line->rows_read.data));
+static uint64_t time_of(const struct lane *lane) {
+    uint64_t time_ms = router_time_ms(lane->scripts->options.router, lane->shard);
+    uint32_t n = lane->is_read_only && lane->rows_read.kind == RESULT_ARRAY ? lane->n_keys : 0;
+    struct reader rows = reader_make(buffer_slice(&lane->rows_read.data));
     (void)reader_u32(&rows);
     for (uint32_t i = 0; i < n; i++) {
         struct script_row row = script_row_next(&rows);
@@ -194,51 +195,52 @@ static uint64_t time_of(const struct line *line) {
     return time_ms;
 }
 
-static void put_rows(const struct line *line, struct buffer *frame) {
-    uint32_t n = line->rows_read.kind == RESULT_ARRAY ? line->n_keys : 0;
-    struct reader rows = reader_make(buffer_slice(&line->rows_read.data));
+static void put_rows(const struct lane *lane, struct buffer *frame) {
+    uint32_t n = lane->rows_read.kind == RESULT_ARRAY ? lane->n_keys : 0;
+    struct reader rows = reader_make(buffer_slice(&lane->rows_read.data));
     (void)reader_u32(&rows);
     buffer_put_u32(frame, n);
     for (uint32_t i = 0; i < n; i++) {
         struct script_row row = script_row_next(&rows);
-        buffer_put_bytes(frame, line->keys[i]);
+        buffer_put_bytes(frame, lane->keys[i]);
         script_row_encode(frame, &row);
     }
 }
 
 /* Extracts the stored sources and their total size from the result of read_texts(). */
-static void note_stored(struct line *line) {
-    struct reader results = reader_make(buffer_slice(&line->texts_read.data));
+static void resolve_stored_texts(struct lane *lane) {
+    struct reader results = reader_make(buffer_slice(&lane->texts_read.data));
     (void)reader_u32(&results);
     struct result_view texts = result_next(&results);
     struct result_view usage = result_next(&results);
     struct reader reader = reader_make(texts.data);
     (void)reader_u32(&reader);
-    for (uint32_t i = 0; i < line->n_texts && texts.kind == RESULT_ARRAY; i++) {
-        struct batch_text *text = &line->batch_texts[i];
+    for (uint32_t i = 0; i < lane->n_texts && texts.kind == RESULT_ARRAY; i++) {
+        struct batch_text *text = &lane->batch_texts[i];
         text->is_stored = reader_u8(&reader) == RESULT_TAG_BULK;
         if (text->is_stored) {
             text->text = reader_bytes(&reader);
             text->is_known = true;
         }
     }
-    line->texts_used = bytes_get_u64(usage.data.data + sizeof(uint64_t));
+    lane->texts_used = bytes_get_u64(usage.data.data + sizeof(uint64_t));
 }
 
 /* Looks up the missing sources of read-only scripts in this node's cache. */
-static void note_recent(const struct line *line) {
-    for (uint32_t i = 0; i < line->n_texts && line->is_reads; i++) {
-        struct batch_text *text = &line->batch_texts[i];
-        text->is_known = text->is_known || recent_texts_find(line->scripts->recent, line_name(line),
-                                                             text->sha, &text->text);
+static void resolve_cached_texts(const struct lane *lane) {
+    for (uint32_t i = 0; i < lane->n_texts && lane->is_read_only; i++) {
+        struct batch_text *text = &lane->batch_texts[i];
+        text->is_known =
+            text->is_known ||
+            recent_texts_find(lane->scripts->recent, lane_project(lane), text->sha, &text->text);
     }
 }
 
-static void put_texts(const struct line *line, struct buffer *frame) {
-    buffer_put_u32(frame, line->n_texts);
-    for (uint32_t i = 0; i < line->n_texts; i++) {
-        buffer_append_slice(frame, line->batch_texts[i].sha);
-        buffer_put_bytes(frame, line->batch_texts[i].text);
+static void put_texts(const struct lane *lane, struct buffer *frame) {
+    buffer_put_u32(frame, lane->n_texts);
+    for (uint32_t i = 0; i < lane->n_texts; i++) {
+        buffer_append_slice(frame, lane->batch_texts[i].sha);
+        buffer_put_bytes(frame, lane->batch_texts[i].text);
     }
 }
 
@@ -253,11 +255,11 @@ struct effects {
 
 enum added { ADDED, REFUSED, FULL };
 
-static enum added add_effects(struct line *line, struct run *run, struct slice bytes,
+static enum added add_effects(struct lane *lane, struct run *run, struct slice bytes,
                               struct effects *effects) {
     if (bytes.size > EFFECTS_MAX) {
         run_refuse(
-            line, run, ERROR_TOOBIG,
+            lane, run, ERROR_TOOBIG,
             "this script's writes exceed the size limit of a Raft log entry; nothing was written");
         return REFUSED;
     }
@@ -265,7 +267,7 @@ static enum added add_effects(struct line *line, struct run *run, struct slice b
         return FULL;
     }
     if (effects->count == 0) {
-        command_batch_begin(&effects->batch, 0, line->scripts->options.default_quota);
+        command_batch_begin(&effects->batch, 0, lane->scripts->options.default_quota);
     }
     command_batch_add(&effects->batch, run->script.origin, bytes);
     effects->count++;
@@ -279,10 +281,10 @@ static bool may_answer(const struct run *run) {
     return run->op != NULL || run->command.token == COMMAND_TOKEN_OPEN;
 }
 
-static void answer(struct line *line, struct run *run, struct slice reply) {
+static void answer(struct lane *lane, struct run *run, struct slice reply) {
     struct result result = {.kind = RESULT_REPLY};
     buffer_append_slice(&result.data, reply);
-    run_answer(line, run, &result);
+    run_answer(lane, run, &result);
 }
 
 static void encode_reply(const struct run *run, struct slice reply, struct buffer *out) {
@@ -295,39 +297,39 @@ static void encode_reply(const struct run *run, struct slice reply, struct buffe
 
 /* Replies NOSCRIPT to calls with an unknown source. If any of those replies needs a log entry, the
  * other scripts are requeued. */
-static void answer_unknown(struct line *line) {
+static void answer_unknown(struct lane *lane) {
     struct effects effects = {{0}, 0};
     struct list_node known;
     list_init(&known);
-    LIST_EACH_SAFE(struct run, run, &line->batch, link) {
-        if (find_text(line, run->call.sha)->is_known) {
+    LIST_EACH_SAFE(struct run, run, &lane->batch, link) {
+        if (find_text(lane, run->call.sha)->is_known) {
             list_move(&known, &run->link);
         } else if (may_answer(run)) {
-            answer(line, run, slice_of(no_script));
+            answer(lane, run, slice_of(no_script));
         } else {
             struct buffer bytes = {0};
             encode_reply(run, slice_of(no_script), &bytes);
-            (void)add_effects(line, run, buffer_slice(&bytes), &effects);
+            (void)add_effects(lane, run, buffer_slice(&bytes), &effects);
             buffer_free(&bytes);
         }
     }
     if (effects.count == 0) {
-        list_take(&line->batch, &known);
+        list_take(&lane->batch, &known);
     } else {
-        list_take(&known, &line->waiting);
-        list_take(&line->waiting, &known);
-        line->effects = payload_copy(buffer_slice(&effects.batch));
+        list_take(&known, &lane->waiting);
+        list_take(&lane->waiting, &known);
+        lane->effects = payload_copy(buffer_slice(&effects.batch));
     }
     buffer_free(&effects.batch);
 }
 
-static void put_scripts(const struct line *line, struct buffer *frame) {
+static void put_scripts(const struct lane *lane, struct buffer *frame) {
     size_t count_at = frame->size;
     uint32_t count = 0;
     buffer_put_u32(frame, 0);
-    LIST_EACH(const struct run, run, &line->batch, link) {
+    LIST_EACH(const struct run, run, &lane->batch, link) {
         buffer_put_u64(frame, run->command.token);
-        buffer_put_u32(frame, (uint32_t)(find_text(line, run->call.sha) - line->batch_texts));
+        buffer_put_u32(frame, (uint32_t)(find_text(lane, run->call.sha) - lane->batch_texts));
         size_t size_at = frame->size;
         buffer_put_u32(frame, 0);
         script_call_copy(frame, &run->call);
@@ -337,72 +339,72 @@ static void put_scripts(const struct line *line, struct buffer *frame) {
     bytes_put_u32(frame->data + count_at, count);
 }
 
-void batch_refuse(struct line *line, const struct result *why) {
-    while (!list_empty(&line->batch)) {
+void batch_refuse(struct lane *lane, const struct result *why) {
+    while (!list_empty(&lane->batch)) {
         struct result result = {.kind = RESULT_ERROR, .code = why->code};
         buffer_append_slice(&result.data, buffer_slice(&why->data));
-        run_answer(line, first_of(line), &result);
+        run_answer(lane, first_of(lane), &result);
     }
 }
 
 /* A failed read may only mean that the combined values of several scripts are too large. */
-static bool must_part(const struct line *line) {
-    return line->rows_read.kind == RESULT_ERROR && line->batch.next != line->batch.prev;
+static bool must_split_batch(const struct lane *lane) {
+    return lane->rows_read.kind == RESULT_ERROR && lane->batch.next != lane->batch.prev;
 }
 
-bool batch_write(struct line *line, struct buffer *frame) {
-    if (must_part(line)) {
-        run_alone(line);
+bool batch_encode(struct lane *lane, struct buffer *frame) {
+    if (must_split_batch(lane)) {
+        retry_individually(lane);
         return false;
     }
-    if (line->rows_read.kind == RESULT_ERROR || line->texts_read.kind != RESULT_RESULTS) {
-        batch_refuse(line,
-                     line->rows_read.kind == RESULT_ERROR ? &line->rows_read : &line->texts_read);
+    if (lane->rows_read.kind == RESULT_ERROR || lane->texts_read.kind != RESULT_RESULTS) {
+        batch_refuse(lane,
+                     lane->rows_read.kind == RESULT_ERROR ? &lane->rows_read : &lane->texts_read);
         return false;
     }
-    note_stored(line);
-    note_recent(line);
-    answer_unknown(line);
-    if (list_empty(&line->batch) || line->effects != NULL) {
+    resolve_stored_texts(lane);
+    resolve_cached_texts(lane);
+    answer_unknown(lane);
+    if (list_empty(&lane->batch) || lane->effects != NULL) {
         return false;
     }
     script_frame_begin(frame);
-    buffer_put_u64(frame, time_of(line));
-    buffer_put_u64(frame, line->scripts->options.max_value);
-    buffer_put_bytes(frame, line_name(line));
-    put_rows(line, frame);
-    put_texts(line, frame);
-    put_scripts(line, frame);
+    buffer_put_u64(frame, time_of(lane));
+    buffer_put_u64(frame, lane->scripts->options.max_value);
+    buffer_put_bytes(frame, lane_project(lane));
+    put_rows(lane, frame);
+    put_texts(lane, frame);
+    put_scripts(lane, frame);
     script_frame_end(frame);
     return true;
 }
 
 /* ---- requests from the sandbox ---- */
 
-void batch_ask(struct line *line, struct slice key) {
-    struct run *run = first_of(line);
-    struct command command = {.kind = COMMAND_ROWS, .project = line_name(line)};
+void batch_fetch_row(struct lane *lane, struct slice key) {
+    struct run *run = first_of(lane);
+    struct command command = {.kind = COMMAND_ROWS, .project = lane_project(lane)};
     /* The request does not identify its script. That matters only for read-only scripts, which run
      * alone. */
-    buffer_put_bytes(&run->asked, key);
-    run->n_asked++;
-    run->asks_anew = true;
+    buffer_put_bytes(&run->undeclared_keys, key);
+    run->n_undeclared_keys++;
+    run->has_new_undeclared_key = true;
     command.token = run->op != NULL ? run->command.token : COMMAND_TOKEN_OPEN;
-    submit_read(line, &line->row, &command, &key, 1);
+    submit_read(lane, &lane->row, &command, &key, 1);
 }
 
-bool batch_answer(struct line *line, struct buffer *frame) {
-    if (line->row_read.kind != RESULT_ARRAY) {
-        batch_refuse(line, &line->row_read);
+bool batch_encode_row(struct lane *lane, struct buffer *frame) {
+    if (lane->row_read.kind != RESULT_ARRAY) {
+        batch_refuse(lane, &lane->row_read);
         return false;
     }
-    struct reader reader = reader_make(buffer_slice(&line->row_read.data));
+    struct reader reader = reader_make(buffer_slice(&lane->row_read.data));
     (void)reader_u32(&reader);
     struct script_row row = script_row_next(&reader);
     script_frame_begin(frame);
     script_row_encode(frame, &row);
     script_frame_end(frame);
-    result_free(&line->row_read);
+    result_free(&lane->row_read);
     return true;
 }
 
@@ -410,7 +412,7 @@ bool batch_answer(struct line *line, struct buffer *frame) {
 
 /* Stores a script's result. The sandbox is untrusted, so this returns false unless `bytes` is a
  * SCRIPT command with the run's own project and token. */
-static bool note_effects(struct run *run, struct slice bytes) {
+static bool parse_effects(struct run *run, struct slice bytes) {
     struct command command;
     if (command_decode(bytes, &command, NULL) != ERROR_NONE || command.kind != COMMAND_SCRIPT ||
         command.token != run->command.token ||
@@ -424,28 +426,28 @@ static bool note_effects(struct run *run, struct slice bytes) {
     return run->reply.size > 0;
 }
 
-static void note_text(struct line *line, const struct run *run) {
-    struct batch_text *text = find_text(line, run->call.sha);
+static void mark_text_if_valid(struct lane *lane, const struct run *run) {
+    struct batch_text *text = find_text(lane, run->call.sha);
     struct shebang shebang;
     size_t size = sizeof bad_script - 1;
     if ((run->reply.size < size || memcmp(run->reply.data, bad_script, size) != 0) &&
         shebang_read(text->text, &shebang, NULL) == ERROR_NONE) {
-        text->is_good = true;
+        text->is_valid = true;
     }
 }
 
 /* Caches the source of a read-only script, which is alone in its batch. */
-static void keep_recent(const struct line *line) {
-    const struct script_call *call = &first_of(line)->call;
-    const struct batch_text *text = find_text(line, call->sha);
-    if ((call->flags & SCRIPT_CALL_TEXT) != 0 && text->is_good && !text->is_stored) {
-        recent_texts_keep(line->scripts->recent, line_name(line), call->sha, call->text);
+static void keep_recent(const struct lane *lane) {
+    const struct script_call *call = &first_of(lane)->call;
+    const struct batch_text *text = find_text(lane, call->sha);
+    if ((call->flags & SCRIPT_CALL_TEXT) != 0 && text->is_valid && !text->is_stored) {
+        recent_texts_keep(lane->scripts->recent, lane_project(lane), call->sha, call->text);
     }
 }
 
-static bool has_new_text(const struct line *line) {
-    for (uint32_t i = 0; i < line->n_texts; i++) {
-        if (line->batch_texts[i].is_good && !line->batch_texts[i].is_stored) {
+static bool has_new_text(const struct lane *lane) {
+    for (uint32_t i = 0; i < lane->n_texts; i++) {
+        if (lane->batch_texts[i].is_valid && !lane->batch_texts[i].is_stored) {
             return true;
         }
     }
@@ -462,15 +464,15 @@ static void add_to_entry(struct buffer *batch, const struct command *command,
 
 /* Adds commands that store the new sources. If they exceed the limit, all older sources are cleared
  * first. */
-static void keep_texts(const struct line *line, struct buffer *batch) {
-    struct buffer name = project_of_scripts(line_name(line));
+static void keep_texts(const struct lane *lane, struct buffer *batch) {
+    struct buffer name = project_of_scripts(lane_project(lane));
     struct command clear = {.kind = COMMAND_CLEAR, .project = buffer_slice(&name)};
     struct command set = {.kind = COMMAND_SET, .project = buffer_slice(&name)};
-    uint64_t used = line->texts_used;
-    for (uint32_t i = 0; i < line->n_texts; i++) {
-        const struct batch_text *text = &line->batch_texts[i];
+    uint64_t used = lane->texts_used;
+    for (uint32_t i = 0; i < lane->n_texts; i++) {
+        const struct batch_text *text = &lane->batch_texts[i];
         const struct slice args[] = {text->sha, text->text};
-        if (!text->is_good || text->is_stored) {
+        if (!text->is_valid || text->is_stored) {
             continue;
         }
         used += SCRIPT_SHA_SIZE + text->text.size;
@@ -485,61 +487,61 @@ static void keep_texts(const struct line *line, struct buffer *batch) {
 
 /* Replies to a read-only script. If it fetched undeclared keys, its reads were not atomic, so it
  * stays in the batch and runs again with all keys read at once. */
-static void take_read(struct line *line, struct run *run) {
-    if (!run->asks_anew) {
-        answer(line, run, run->reply);
+static void finish_read_only_run(struct lane *lane, struct run *run) {
+    if (!run->has_new_undeclared_key) {
+        answer(lane, run, run->reply);
     } else if (++run->tries >= SCRIPTS_READ_TRIES) {
-        run_refuse(line, run, ERROR_BUSY,
+        run_refuse(lane, run, ERROR_BUSY,
                    "cannot load the script's keys, because it accesses different keys on every "
                    "run; name them in KEYS");
     }
 }
 
 /* Validates the sandbox's results and marks the sources that compiled. */
-static bool check_all(struct line *line, struct reader done, uint32_t count) {
-    struct list_node *at = line->batch.next;
+static bool validate_results(struct lane *lane, struct reader done, uint32_t count) {
+    struct list_node *at = lane->batch.next;
     for (uint32_t i = 0; i < count; i++, at = at->next) {
         struct run *run = LIST_ENTRY(at, struct run, link);
-        if (at == &line->batch || !note_effects(run, reader_bytes(&done)) ||
-            (!line->may_publish && command_publishes(run->effects))) {
+        if (at == &lane->batch || !parse_effects(run, reader_bytes(&done)) ||
+            (!lane->may_publish && command_publishes(run->effects))) {
             return false;
         }
-        note_text(line, run);
+        mark_text_if_valid(lane, run);
     }
     return count > 0 && reader_done(&done);
 }
 
-bool batch_take(struct line *line, struct slice bytes) {
+bool batch_handle_results(struct lane *lane, struct slice bytes) {
     struct reader done = reader_make(bytes);
     uint32_t count = reader_u32(&done);
-    if (!check_all(line, done, count)) {
+    if (!validate_results(lane, done, count)) {
         return false;
     }
-    if (line->is_reads) {
-        keep_recent(line);
+    if (lane->is_read_only) {
+        keep_recent(lane);
     }
-    bool keeps = !line->is_reads && has_new_text(line);
+    bool keeps = !lane->is_read_only && has_new_text(lane);
     struct effects effects = {{0}, 0};
-    struct list_node *at = line->batch.next;
+    struct list_node *at = lane->batch.next;
     /* Stop at the first script that is not added, since later ones saw its writes. */
     enum added added = ADDED;
     for (uint32_t i = 0; i < count && added == ADDED; i++) {
         struct run *run = LIST_ENTRY(at, struct run, link);
         struct list_node *next = at->next;
         if (run->op != NULL) {
-            take_read(line, run);
+            finish_read_only_run(lane, run);
         } else if (run->is_pure && !keeps && effects.count == 0 && may_answer(run)) {
-            answer(line, run, run->reply);
+            answer(lane, run, run->reply);
         } else {
-            added = add_effects(line, run, run->effects, &effects);
+            added = add_effects(lane, run, run->effects, &effects);
         }
         at = added == FULL ? at : next;
     }
-    run_again(line, at); /* scripts that did not run or did not fit */
+    requeue_runs(lane, at); /* scripts that did not run or did not fit */
     if (keeps && effects.count > 0) {
-        keep_texts(line, &effects.batch);
+        keep_texts(lane, &effects.batch);
     }
-    line->effects = effects.count > 0 ? payload_copy(buffer_slice(&effects.batch)) : NULL;
+    lane->effects = effects.count > 0 ? payload_copy(buffer_slice(&effects.batch)) : NULL;
     buffer_free(&effects.batch);
     return true;
 }

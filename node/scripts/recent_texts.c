@@ -7,7 +7,7 @@
 #include "node/scripts/messages.h"
 
 /* The cache is direct-mapped: a hash collision evicts the older source. */
-enum { PLACES = 1024 };
+enum { CACHE_SLOTS = 1024 };
 
 struct recent_text {
     struct list_node link; /* from the oldest to the newest */
@@ -20,7 +20,7 @@ struct recent_texts {
     size_t most;
     size_t bytes;
     struct list_node all;
-    struct recent_text *places[PLACES];
+    struct recent_text *slots[CACHE_SLOTS];
 };
 
 struct recent_texts *recent_texts_new(size_t bytes) {
@@ -30,17 +30,17 @@ struct recent_texts *recent_texts_new(size_t bytes) {
     return texts;
 }
 
-static unsigned place_of(struct slice project, struct slice sha) {
+static unsigned slot_of(struct slice project, struct slice sha) {
     ASSERT(sha.size == SCRIPT_SHA_SIZE);
-    return crc32c(crc32c(0, project.data, project.size), sha.data, sha.size) % PLACES;
+    return crc32c(crc32c(0, project.data, project.size), sha.data, sha.size) % CACHE_SLOTS;
 }
 
 static size_t size_of(const struct recent_text *text) {
     return sizeof *text + text->project.size + text->text.size;
 }
 
-static void forget(struct recent_texts *texts, struct recent_text *text) {
-    texts->places[place_of(buffer_slice(&text->project), slice_make(text->sha, sizeof text->sha))] =
+static void evict(struct recent_texts *texts, struct recent_text *text) {
+    texts->slots[slot_of(buffer_slice(&text->project), slice_make(text->sha, sizeof text->sha))] =
         NULL;
     texts->bytes -= size_of(text);
     list_remove(&text->link);
@@ -55,7 +55,7 @@ static struct recent_text *oldest(const struct recent_texts *texts) {
 
 void recent_texts_free(struct recent_texts *texts) {
     while (!list_empty(&texts->all)) {
-        forget(texts, oldest(texts));
+        evict(texts, oldest(texts));
     }
     mem_free(texts);
 }
@@ -66,9 +66,9 @@ void recent_texts_keep(struct recent_texts *texts, struct slice project, struct 
     if (recent_texts_find(texts, project, sha, &known)) {
         return;
     }
-    struct recent_text **place = &texts->places[place_of(project, sha)];
-    if (*place != NULL) {
-        forget(texts, *place);
+    struct recent_text **slot = &texts->slots[slot_of(project, sha)];
+    if (*slot != NULL) {
+        evict(texts, *slot);
     }
     struct recent_text *fresh = mem_zalloc(1, sizeof *fresh);
     buffer_append_slice(&fresh->project, project);
@@ -76,15 +76,15 @@ void recent_texts_keep(struct recent_texts *texts, struct slice project, struct 
     buffer_append_slice(&fresh->text, text);
     list_push(&texts->all, &fresh->link);
     texts->bytes += size_of(fresh);
-    *place = fresh;
+    *slot = fresh;
     while (texts->bytes > texts->most) {
-        forget(texts, oldest(texts));
+        evict(texts, oldest(texts));
     }
 }
 
 bool recent_texts_find(const struct recent_texts *texts, struct slice project, struct slice sha,
                        struct slice *text) {
-    const struct recent_text *found = texts->places[place_of(project, sha)];
+    const struct recent_text *found = texts->slots[slot_of(project, sha)];
     if (found == NULL || !slice_equal(slice_make(found->sha, sizeof found->sha), sha) ||
         !slice_equal(buffer_slice(&found->project), project)) {
         return false;

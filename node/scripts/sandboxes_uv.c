@@ -77,8 +77,8 @@ void sandboxes_note_program(int argc, char **argv) {
 
 /* ---- events ---- */
 
-static void tell(struct sandboxes *all, enum sandbox_event_kind kind, void *work,
-                 struct slice frame) {
+static void push_event(struct sandboxes *all, enum sandbox_event_kind kind, void *work,
+                       struct slice frame) {
     struct event *event = mem_zalloc(1, sizeof *event);
     event->event = (struct sandbox_event){.kind = kind, .work = work};
     buffer_append_slice(&event->event.frame, frame);
@@ -134,13 +134,13 @@ static void close_sandbox(struct sandbox *sandbox) {
 }
 
 /* The exit event is queued after the frames already received from the process. */
-static void on_exit_of(uv_process_t *process, int64_t status, int number) {
+static void on_process_exit(uv_process_t *process, int64_t status, int number) {
     (void)status;
     (void)number;
     struct sandbox *sandbox = process->data;
     if (sandbox->work != NULL) {
-        tell(sandbox->all, sandbox->is_ready ? SANDBOX_DIED : SANDBOX_MISSING, sandbox->work,
-             (struct slice){0});
+        push_event(sandbox->all, sandbox->is_ready ? SANDBOX_DIED : SANDBOX_MISSING, sandbox->work,
+                   (struct slice){0});
     }
     close_sandbox(sandbox);
 }
@@ -167,7 +167,7 @@ static void take_frames(struct sandbox *sandbox) {
         if (size == 1 && frame[0] == SCRIPT_READY) {
             sandbox->is_ready = true;
         } else if (sandbox->work != NULL) {
-            tell(sandbox->all, SANDBOX_SAYS, sandbox->work, slice_make(frame, size));
+            push_event(sandbox->all, SANDBOX_SAYS, sandbox->work, slice_make(frame, size));
         }
         at += sizeof(uint32_t) + size;
     }
@@ -192,7 +192,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *space) {
         sandbox->input.size += (size_t)n;
         take_frames(sandbox);
     } else if (n < 0) {
-        (void)uv_read_stop(stream); /* on_exit_of() reports the failure */
+        (void)uv_read_stop(stream); /* on_process_exit() reports the failure */
     }
 }
 
@@ -202,7 +202,7 @@ static bool start(struct sandboxes *all, struct sandbox *sandbox) {
                                       .data.stream = (uv_stream_t *)&sandbox->pipe},
                                      {.flags = UV_IGNORE},
                                      {.flags = UV_INHERIT_FD, .data.fd = 2}};
-    const uv_process_options_t options = {.exit_cb = on_exit_of,
+    const uv_process_options_t options = {.exit_cb = on_process_exit,
                                           .file = program[0],
                                           .args = program,
                                           .env = environment,
@@ -248,7 +248,7 @@ struct message {
 
 static void on_written(uv_write_t *request, int status) {
     struct message *message = request->data;
-    (void)status; /* on_exit_of() reports a failure */
+    (void)status; /* on_process_exit() reports a failure */
     buffer_free(&message->frame);
     mem_free(message);
 }
@@ -284,7 +284,7 @@ void sandboxes_begin(struct sandboxes *all, unsigned affinity, void *work, struc
     struct sandbox *sandbox = choose(all, affinity);
     ASSERT(sandbox != NULL);
     if (sandbox->open_handles == 0 && !start(all, sandbox)) {
-        tell(all, SANDBOX_MISSING, work, (struct slice){0});
+        push_event(all, SANDBOX_MISSING, work, (struct slice){0});
         buffer_free(frame);
         return;
     }

@@ -15,153 +15,155 @@ static uint64_t now(const struct scripts *scripts) {
 
 /* ---- lanes ---- */
 
-static struct list_node *lines_beside(struct scripts *scripts, struct slice project,
-                                      bool is_reads) {
-    uint32_t hash = crc32c(is_reads, project.data, project.size);
-    return &scripts->lines[hash % SCRIPTS_LINES];
+static struct list_node *lane_bucket(struct scripts *scripts, struct slice project,
+                                     bool is_read_only) {
+    uint32_t hash = crc32c(is_read_only, project.data, project.size);
+    return &scripts->lanes[hash % SCRIPTS_LANE_BUCKETS];
 }
 
-static struct line *find_line(struct scripts *scripts, unsigned shard, struct slice project,
-                              bool is_reads) {
-    struct list_node *list = lines_beside(scripts, project, is_reads);
-    LIST_EACH(struct line, line, list, link) {
-        if (line->is_reads == is_reads && line->shard == shard &&
-            slice_equal(line_name(line), project)) {
-            return line;
+static struct lane *find_lane(struct scripts *scripts, unsigned shard, struct slice project,
+                              bool is_read_only) {
+    struct list_node *list = lane_bucket(scripts, project, is_read_only);
+    LIST_EACH(struct lane, lane, list, link) {
+        if (lane->is_read_only == is_read_only && lane->shard == shard &&
+            slice_equal(lane_project(lane), project)) {
+            return lane;
         }
     }
     return NULL;
 }
 
-static struct line *get_line(struct scripts *scripts, unsigned shard, struct slice project,
-                             bool is_reads) {
-    struct line *line = find_line(scripts, shard, project, is_reads);
-    if (line != NULL) {
-        return line;
+static struct lane *get_lane(struct scripts *scripts, unsigned shard, struct slice project,
+                             bool is_read_only) {
+    struct lane *lane = find_lane(scripts, shard, project, is_read_only);
+    if (lane != NULL) {
+        return lane;
     }
-    line = mem_zalloc(1, sizeof *line + project.size);
-    line->scripts = scripts;
-    line->shard = shard;
-    line->is_reads = is_reads;
-    line->name_size = project.size;
-    memcpy(line->name, project.data, project.size);
-    list_init(&line->queued);
-    list_init(&line->waiting);
-    list_init(&line->batch);
-    list_init(&line->over);
-    list_push(lines_beside(scripts, project, is_reads), &line->link);
-    list_push(&scripts->queue, &line->queued);
-    return line;
+    lane = mem_zalloc(1, sizeof *lane + project.size);
+    lane->scripts = scripts;
+    lane->shard = shard;
+    lane->is_read_only = is_read_only;
+    lane->name_size = project.size;
+    memcpy(lane->name, project.data, project.size);
+    list_init(&lane->queued);
+    list_init(&lane->waiting);
+    list_init(&lane->batch);
+    list_init(&lane->finished);
+    list_push(lane_bucket(scripts, project, is_read_only), &lane->link);
+    list_push(&scripts->queue, &lane->queued);
+    return lane;
 }
 
 static void release_run(struct run *run) {
     list_remove(&run->link);
     buffer_free(&run->script.command);
-    buffer_free(&run->asked);
+    buffer_free(&run->undeclared_keys);
     mem_free(run);
 }
 
-static void release_over(struct line *line) {
-    while (!list_empty(&line->over)) {
-        release_run(LIST_ENTRY(line->over.next, struct run, link));
+static void release_finished(struct lane *lane) {
+    while (!list_empty(&lane->finished)) {
+        release_run(LIST_ENTRY(lane->finished.next, struct run, link));
     }
 }
 
-static void free_line(struct line *line) {
-    ASSERT(list_empty(&line->waiting) && list_empty(&line->batch) && line->n_reads == 0);
-    release_over(line);
-    list_remove(&line->link);
-    list_remove(&line->queued);
-    result_free(&line->rows_read);
-    result_free(&line->texts_read);
-    result_free(&line->row_read);
-    payload_unref(line->effects);
-    mem_free(line->batch_texts);
-    mem_free(line->keys);
-    mem_free(line);
+static void free_lane(struct lane *lane) {
+    ASSERT(list_empty(&lane->waiting) && list_empty(&lane->batch) && lane->n_reads == 0);
+    release_finished(lane);
+    list_remove(&lane->link);
+    list_remove(&lane->queued);
+    result_free(&lane->rows_read);
+    result_free(&lane->texts_read);
+    result_free(&lane->row_read);
+    payload_unref(lane->effects);
+    mem_free(lane->batch_texts);
+    mem_free(lane->keys);
+    mem_free(lane);
 }
 
-/* A lane that enters LINE_WAITS moves to the back of the queue, where start_lines() frees it if it
- * is empty. */
-static void set_state(struct line *line, enum line_state state) {
-    struct scripts *scripts = line->scripts;
-    scripts->n_reading -= line->state == LINE_READS || line->state == LINE_HOLDS ? 1 : 0;
-    scripts->n_reading += state == LINE_READS || state == LINE_HOLDS ? 1 : 0;
-    line->state = state;
-    list_move(state == LINE_WAITS ? &scripts->queue : &scripts->busy, &line->queued);
+/* A lane that enters LANE_WAITING moves to the back of the queue, where start_lanes() frees it if
+ * it is empty. */
+static void set_state(struct lane *lane, enum lane_state state) {
+    struct scripts *scripts = lane->scripts;
+    scripts->n_reading -=
+        lane->state == LANE_READING || lane->state == LANE_BLOCKING_WRITES ? 1 : 0;
+    scripts->n_reading += state == LANE_READING || state == LANE_BLOCKING_WRITES ? 1 : 0;
+    lane->state = state;
+    list_move(state == LANE_WAITING ? &scripts->queue : &scripts->busy, &lane->queued);
 }
 
 /* ---- scripts ---- */
 
 /* A run that belongs to a batch stays allocated until the batch ends, because the batch's shared
  * sources and keys point into it. */
-static void free_run(struct line *line, struct run *run) {
+static void free_run(struct lane *lane, struct run *run) {
     uint64_t bytes = SCRIPTS_CALL_BYTES + run->script.command.size;
-    line->bytes -= bytes;
-    line->scripts->waiting_bytes -= bytes;
-    if (run->is_taken && line->state != LINE_WAITS) {
-        list_move(&line->over, &run->link);
+    lane->bytes -= bytes;
+    lane->scripts->waiting_bytes -= bytes;
+    if (run->was_batched && lane->state != LANE_WAITING) {
+        list_move(&lane->finished, &run->link);
     } else {
         release_run(run);
     }
 }
 
-void run_answer(struct line *line, struct run *run, struct result *result) {
+void run_answer(struct lane *lane, struct run *run, struct result *result) {
     if (run->op != NULL) {
-        run->op->seen_index = line->rows.seen_index;
-        run->op->shard = line->rows.seen_index > 0 ? line->rows.shard : run->op->shard;
+        run->op->seen_index = lane->rows.seen_index;
+        run->op->shard = lane->rows.seen_index > 0 ? lane->rows.shard : run->op->shard;
         run->op->done(run->op, result);
     } else {
-        router_answer_script(line->scripts->options.router, &run->script, result);
+        router_answer_script(lane->scripts->options.router, &run->script, result);
     }
     result_free(result);
-    free_run(line, run);
+    free_run(lane, run);
 }
 
-void run_refuse(struct line *line, struct run *run, enum error_code code, const char *text) {
+void run_refuse(struct lane *lane, struct run *run, enum error_code code, const char *text) {
     struct result result = {0};
     result_set_error(&result, code, "%s", text);
-    run_answer(line, run, &result);
+    run_answer(lane, run, &result);
 }
 
-static bool is_wanted(const struct line *line, const struct run *run) {
-    return run->op != NULL || router_wants_script(line->scripts->options.router, &run->script);
+static bool is_wanted(const struct lane *lane, const struct run *run) {
+    return run->op != NULL || router_wants_script(lane->scripts->options.router, &run->script);
 }
 
-static bool kill_running(struct line *line) {
-    if (line == NULL || line->state != LINE_RUNS || !line->has_begun) {
+static bool kill_running(struct lane *lane) {
+    if (lane == NULL || lane->state != LANE_RUNNING || !lane->has_begun) {
         return false;
     }
-    sandboxes_kill(line->scripts->options.sandboxes, line, false);
-    line->is_killed = true;
+    sandboxes_kill(lane->scripts->options.sandboxes, lane, false);
+    lane->is_killed = true;
     return true;
 }
 
 /* Handles SCRIPT KILL. Stops the project's running script on this node, preferring one that may
  * write over a read-only one. */
-static void answer_kill(struct line *line, struct run *run) {
+static void answer_kill(struct lane *lane, struct run *run) {
     struct result result = {.kind = RESULT_REPLY};
-    bool is_told = kill_running(find_line(line->scripts, line->shard, line_name(line), false)) ||
-                   kill_running(find_line(line->scripts, line->shard, line_name(line), true));
+    bool is_signaled =
+        kill_running(find_lane(lane->scripts, lane->shard, lane_project(lane), false)) ||
+        kill_running(find_lane(lane->scripts, lane->shard, lane_project(lane), true));
     buffer_append_slice(
         &result.data,
-        slice_of(is_told ? "+OK\r\n" : "-NOTBUSY No scripts in execution right now.\r\n"));
-    run_answer(line, run, &result);
+        slice_of(is_signaled ? "+OK\r\n" : "-NOTBUSY No scripts in execution right now.\r\n"));
+    run_answer(lane, run, &result);
 }
 
-static void add_run(struct line *line, struct run *run) {
-    struct scripts *scripts = line->scripts;
+static void add_run(struct lane *lane, struct run *run) {
+    struct scripts *scripts = lane->scripts;
     uint64_t bytes = SCRIPTS_CALL_BYTES + run->script.command.size;
-    bool fits = fair_share_allows(SCRIPTS_WAITING_BYTES, scripts->waiting_bytes, line->bytes);
+    bool fits = fair_share_allows(SCRIPTS_WAITING_BYTES, scripts->waiting_bytes, lane->bytes);
     run->since_ms = now(scripts);
-    line->bytes += bytes;
+    lane->bytes += bytes;
     scripts->waiting_bytes += bytes;
-    list_push(&line->waiting, &run->link);
+    list_push(&lane->waiting, &run->link);
     if ((run->call.flags & SCRIPT_CALL_KILL) != 0) {
-        answer_kill(line, run);
+        answer_kill(lane, run);
     } else if (!fits) {
         run_refuse(
-            line, run, ERROR_BUSY,
+            lane, run, ERROR_BUSY,
             "too many scripts of this project are queued at the leader of its shard; try again");
     }
 }
@@ -191,11 +193,11 @@ static void take_calls(struct scripts *scripts) {
             mem_free(run);
             continue;
         }
-        add_run(get_line(scripts, script.shard, run->command.project, false), run);
+        add_run(get_lane(scripts, script.shard, run->command.project, false), run);
     }
     LIST_DRAIN(struct run, run, &scripts->submitted, link) {
         list_remove(&run->link);
-        add_run(get_line(scripts, run->op->shard, run->command.project, true), run);
+        add_run(get_lane(scripts, run->op->shard, run->command.project, true), run);
     }
 }
 
@@ -203,8 +205,8 @@ void scripts_submit(struct scripts *scripts, struct op *op) {
     struct run *run = mem_zalloc(1, sizeof *run);
     list_init(&run->link);
     run->op = op;
-    bool is_sound = decode_run(run, buffer_slice(&op->command));
-    ASSERT(is_sound); /* this node encoded it */
+    bool is_decoded = decode_run(run, buffer_slice(&op->command));
+    ASSERT(is_decoded); /* this node encoded it */
     list_push(&scripts->submitted, &run->link);
 }
 
@@ -212,49 +214,49 @@ void scripts_submit(struct scripts *scripts, struct op *op) {
 
 /* Briefly blocks the shard's other writes. Otherwise a script on frequently written keys could
  * conflict on every attempt. */
-static void hold_others(struct line *line, unsigned times) {
+static void block_other_writes(struct lane *lane, unsigned times) {
     uint64_t ms = SCRIPTS_HOLD_MS * (uint64_t)(times + 1);
     ms = ms < SCRIPTS_HOLD_MAX_MS ? ms : SCRIPTS_HOLD_MAX_MS;
-    line->hold_until_ms = now(line->scripts) + ms;
-    router_hold(line->scripts->options.router, line->shard, line->hold_until_ms);
+    lane->hold_until_ms = now(lane->scripts) + ms;
+    router_hold(lane->scripts->options.router, lane->shard, lane->hold_until_ms);
 }
 
-static void release_others(struct line *line) {
-    if (line->hold_until_ms != 0) {
-        line->hold_until_ms = 0;
-        router_hold(line->scripts->options.router, line->shard, 0);
+static void unblock_other_writes(struct lane *lane) {
+    if (lane->hold_until_ms != 0) {
+        lane->hold_until_ms = 0;
+        router_hold(lane->scripts->options.router, lane->shard, 0);
     }
 }
 
-static void begin_batch(struct line *line) {
-    unsigned most = line->n_alone > 0 || line->is_reads ? 1 : SCRIPTS_BATCH;
+static void begin_batch(struct lane *lane) {
+    unsigned most = lane->n_unbatched > 0 || lane->is_read_only ? 1 : SCRIPTS_BATCH;
     size_t bytes = 0;
-    for (unsigned n = 0; n < most && !list_empty(&line->waiting); n++) {
-        struct run *run = LIST_ENTRY(line->waiting.next, struct run, link);
+    for (unsigned n = 0; n < most && !list_empty(&lane->waiting); n++) {
+        struct run *run = LIST_ENTRY(lane->waiting.next, struct run, link);
         bytes += run->script.command.size;
         if (n > 0 && bytes > SCRIPTS_BATCH_BYTES) {
             break;
         }
-        run->is_lost = false;
-        run->asks_anew = false;
-        run->is_taken = true;
-        list_move(&line->batch, &run->link);
+        run->has_conflict = false;
+        run->has_new_undeclared_key = false;
+        run->was_batched = true;
+        list_move(&lane->batch, &run->link);
     }
-    line->n_alone -= line->n_alone > 0 ? 1 : 0;
-    line->is_killed = false;
-    const struct run *first = LIST_ENTRY(line->batch.next, struct run, link);
-    if (first->op == NULL && first->tries >= SCRIPTS_PATIENCE) {
-        hold_others(line, first->tries - SCRIPTS_PATIENCE);
-        set_state(line, LINE_HOLDS);
+    lane->n_unbatched -= lane->n_unbatched > 0 ? 1 : 0;
+    lane->is_killed = false;
+    const struct run *first = LIST_ENTRY(lane->batch.next, struct run, link);
+    if (first->op == NULL && first->tries >= SCRIPTS_CONFLICTS_BEFORE_HOLD) {
+        block_other_writes(lane, first->tries - SCRIPTS_CONFLICTS_BEFORE_HOLD);
+        set_state(lane, LANE_BLOCKING_WRITES);
     } else {
-        set_state(line, LINE_READS);
-        batch_read(line);
+        set_state(lane, LANE_READING);
+        batch_read(lane);
     }
 }
 
-void run_again(struct line *line, struct list_node *from) {
-    struct list_node *others = line->waiting.next;
-    while (from != &line->batch) {
+void requeue_runs(struct lane *lane, struct list_node *from) {
+    struct list_node *others = lane->waiting.next;
+    while (from != &lane->batch) {
         struct list_node *next = from->next;
         list_remove(from);
         list_insert_before(others, from);
@@ -262,23 +264,23 @@ void run_again(struct line *line, struct list_node *from) {
     }
 }
 
-void run_alone(struct line *line) {
-    line->n_alone += list_count(&line->batch);
+void retry_individually(struct lane *lane) {
+    lane->n_unbatched += list_count(&lane->batch);
 }
 
-static void end_batch(struct line *line) {
-    release_others(line);
-    payload_unref(line->effects);
-    line->effects = NULL;
-    run_again(line, line->batch.next);
-    release_over(line);
-    set_state(line, LINE_WAITS);
+static void end_batch(struct lane *lane) {
+    unblock_other_writes(lane);
+    payload_unref(lane->effects);
+    lane->effects = NULL;
+    requeue_runs(lane, lane->batch.next);
+    release_finished(lane);
+    set_state(lane, LANE_WAITING);
 }
 
 /* Returns true if is_wanted() equals `wanted` for any script in the batch. */
-static bool has_one(const struct line *line, bool wanted) {
-    LIST_EACH(struct run, run, &line->batch, link) {
-        if (is_wanted(line, run) == wanted) {
+static bool has_run_with_status(const struct lane *lane, bool wanted) {
+    LIST_EACH(struct run, run, &lane->batch, link) {
+        if (is_wanted(lane, run) == wanted) {
             return true;
         }
     }
@@ -286,136 +288,136 @@ static bool has_one(const struct line *line, bool wanted) {
 }
 
 /* Drops scripts that were abandoned or that their gateway will resend. */
-static void drop_unwanted(struct line *line, struct list_node *runs) {
+static void drop_unwanted(struct lane *lane, struct list_node *runs) {
     LIST_EACH_SAFE(struct run, run, runs, link) {
-        if (!is_wanted(line, run)) {
-            free_run(line, run);
+        if (!is_wanted(lane, run)) {
+            free_run(lane, run);
         }
     }
 }
 
-static void propose(struct line *line) {
-    struct scripts *scripts = line->scripts;
+static void propose(struct lane *lane) {
+    struct scripts *scripts = lane->scripts;
     struct router *router = scripts->options.router;
-    if (has_one(line, false)) {
-        drop_unwanted(line, &line->batch);
-        end_batch(line); /* the other effects may depend on the dropped scripts */
+    if (has_run_with_status(lane, false)) {
+        drop_unwanted(lane, &lane->batch);
+        end_batch(lane); /* the other effects may depend on the dropped scripts */
         return;
     }
     struct result refusal = {0};
-    if (router_refuses_scripts(router, line->shard, &refusal)) {
-        batch_refuse(line, &refusal);
+    if (router_refuses_scripts(router, lane->shard, &refusal)) {
+        batch_refuse(lane, &refusal);
         result_free(&refusal);
-        end_batch(line);
+        end_batch(lane);
         return;
     }
-    if (router_propose_scripts(router, line->shard, line->effects, &line->index)) {
-        payload_unref(line->effects);
-        line->effects = NULL;
-        release_others(line);
-        set_state(line, LINE_PROPOSED);
+    if (router_propose_scripts(router, lane->shard, lane->effects, &lane->index)) {
+        payload_unref(lane->effects);
+        lane->effects = NULL;
+        unblock_other_writes(lane);
+        set_state(lane, LANE_PROPOSED);
     }
 }
 
 /* Ends a proposed batch and retries the scripts that had a conflict; the router has answered the
  * others. Called when the entry is applied, or when no script is wanted any more, since after a
  * leader change the entry may never be applied. */
-static void settle(struct line *line) {
-    LIST_EACH_SAFE(struct run, run, &line->batch, link) {
-        if (!run->is_lost || !is_wanted(line, run)) {
-            free_run(line, run);
+static void finish_proposal(struct lane *lane) {
+    LIST_EACH_SAFE(struct run, run, &lane->batch, link) {
+        if (!run->has_conflict || !is_wanted(lane, run)) {
+            free_run(lane, run);
         } else {
             run->tries++;
         }
     }
-    end_batch(line);
+    end_batch(lane);
 }
 
-static void finish_batch(struct line *line) {
-    if (line->effects != NULL) {
-        set_state(line, LINE_DONE);
-        propose(line);
+static void finish_batch(struct lane *lane) {
+    if (lane->effects != NULL) {
+        set_state(lane, LANE_READY_TO_PROPOSE);
+        propose(lane);
     } else {
-        end_batch(line);
+        end_batch(lane);
     }
 }
 
-static void start_sandbox(struct line *line) {
+static void start_sandbox(struct lane *lane) {
     struct buffer frame = {0};
-    drop_unwanted(line, &line->batch);
-    if (list_empty(&line->batch) || !batch_write(line, &frame)) {
-        finish_batch(line);
+    drop_unwanted(lane, &lane->batch);
+    if (list_empty(&lane->batch) || !batch_encode(lane, &frame)) {
+        finish_batch(lane);
         return;
     }
-    set_state(line, LINE_RUNS);
-    line->is_told = false;
-    line->has_begun = false;
-    line->until_ms = now(line->scripts) + LIMIT_SCRIPT_START_MS;
-    sandboxes_begin(line->scripts->options.sandboxes, line->shard, line, &frame);
+    set_state(lane, LANE_RUNNING);
+    lane->is_signaled = false;
+    lane->has_begun = false;
+    lane->until_ms = now(lane->scripts) + LIMIT_SCRIPT_START_MS;
+    sandboxes_begin(lane->scripts->options.sandboxes, lane->shard, lane, &frame);
 }
 
-static void answer_question(struct line *line) {
-    struct sandboxes *sandboxes = line->scripts->options.sandboxes;
+static void send_requested_row(struct lane *lane) {
+    struct sandboxes *sandboxes = lane->scripts->options.sandboxes;
     struct buffer frame = {0};
-    line->is_asked = false;
-    if (batch_answer(line, &frame)) {
-        sandboxes_tell(sandboxes, line, &frame);
+    lane->is_fetching_row = false;
+    if (batch_encode_row(lane, &frame)) {
+        sandboxes_tell(sandboxes, lane, &frame);
     } else {
-        sandboxes_kill(sandboxes, line, true);
-        sandboxes_end(sandboxes, line);
-        finish_batch(line);
+        sandboxes_kill(sandboxes, lane, true);
+        sandboxes_end(sandboxes, lane);
+        finish_batch(lane);
     }
 }
 
 /* Sends SIGTERM at the first timeout. Sends SIGKILL at the second, or if the process never became
  * ready. */
-static void end_slow(struct line *line) {
-    sandboxes_kill(line->scripts->options.sandboxes, line, line->is_told || !line->has_begun);
-    line->is_told = true;
-    line->until_ms = now(line->scripts) + LIMIT_SCRIPT_WALL_MS;
+static void kill_timed_out(struct lane *lane) {
+    sandboxes_kill(lane->scripts->options.sandboxes, lane, lane->is_signaled || !lane->has_begun);
+    lane->is_signaled = true;
+    lane->until_ms = now(lane->scripts) + LIMIT_SCRIPT_WALL_MS;
 }
 
 /* The time limit starts when the sandbox is ready, because starting a process can be slow on a busy
  * machine. */
-static void watch_running(struct line *line) {
-    uint64_t now_ms = now(line->scripts);
-    if (!line->has_begun && sandboxes_has_begun(line->scripts->options.sandboxes, line)) {
-        line->has_begun = true;
-        line->until_ms = now_ms + LIMIT_SCRIPT_WALL_MS;
+static void watch_running(struct lane *lane) {
+    uint64_t now_ms = now(lane->scripts);
+    if (!lane->has_begun && sandboxes_has_begun(lane->scripts->options.sandboxes, lane)) {
+        lane->has_begun = true;
+        lane->until_ms = now_ms + LIMIT_SCRIPT_WALL_MS;
     }
-    if (now_ms > line->until_ms) {
-        end_slow(line); /* checked first, since a script can request keys forever */
-    } else if (line->is_asked) {
-        answer_question(line);
+    if (now_ms > lane->until_ms) {
+        kill_timed_out(lane); /* checked first, since a script can request keys forever */
+    } else if (lane->is_fetching_row) {
+        send_requested_row(lane);
     }
 }
 
-static void advance(struct line *line) {
-    struct scripts *scripts = line->scripts;
-    if (line->n_reads > 0) {
+static void advance(struct lane *lane) {
+    struct scripts *scripts = lane->scripts;
+    if (lane->n_reads > 0) {
         return;
     }
-    if (line->state == LINE_HOLDS) {
-        if (router_is_quiet(scripts->options.router, line->shard) ||
-            now(scripts) >= line->hold_until_ms) {
-            set_state(line, LINE_READS);
-            batch_read(line);
+    if (lane->state == LANE_BLOCKING_WRITES) {
+        if (router_is_quiet(scripts->options.router, lane->shard) ||
+            now(scripts) >= lane->hold_until_ms) {
+            set_state(lane, LANE_READING);
+            batch_read(lane);
         }
-    } else if (line->state == LINE_READS) {
+    } else if (lane->state == LANE_READING) {
         /* The reserved sandbox may since have been killed for a protocol error. */
         if (sandboxes_free(scripts->options.sandboxes) > 0) {
-            start_sandbox(line);
+            start_sandbox(lane);
         }
-    } else if (line->state == LINE_RUNS) {
-        watch_running(line);
-    } else if (line->state == LINE_ENDS) {
-        finish_batch(line);
-    } else if (line->state == LINE_DONE) {
-        propose(line);
-    } else if (line->state == LINE_PROPOSED) {
-        bool is_applied = router_applied(scripts->options.router, line->shard) >= line->index;
-        if (is_applied || !has_one(line, true)) {
-            settle(line);
+    } else if (lane->state == LANE_RUNNING) {
+        watch_running(lane);
+    } else if (lane->state == LANE_FINISHING) {
+        finish_batch(lane);
+    } else if (lane->state == LANE_READY_TO_PROPOSE) {
+        propose(lane);
+    } else if (lane->state == LANE_PROPOSED) {
+        bool is_applied = router_applied(scripts->options.router, lane->shard) >= lane->index;
+        if (is_applied || !has_run_with_status(lane, true)) {
+            finish_proposal(lane);
         }
     }
 }
@@ -424,16 +426,16 @@ static void advance(struct line *line) {
 
 /* Fails the killed script at position `number`. The batch had no effect, and its other scripts are
  * retried. */
-static void blame(struct line *line, uint32_t number) {
+static void fail_killed_script(struct lane *lane, uint32_t number) {
     char text[ERROR_MESSAGE_SIZE];
-    struct list_node *at = line->batch.next;
-    for (uint32_t i = 0; i < number && at != &line->batch; i++) {
+    struct list_node *at = lane->batch.next;
+    for (uint32_t i = 0; i < number && at != &lane->batch; i++) {
         at = at->next;
     }
-    if (at == &line->batch) {
+    if (at == &lane->batch) {
         return;
     }
-    if (line->is_killed) {
+    if (lane->is_killed) {
         snprintf(text, sizeof text,
                  "Script killed by user with SCRIPT KILL... Nothing was written");
     } else {
@@ -442,115 +444,115 @@ static void blame(struct line *line, uint32_t number) {
                  "in total; nothing was written",
                  LIMIT_SCRIPT_MS, LIMIT_SCRIPT_WALL_MS);
     }
-    line->not_before_ms = now(line->scripts) + LIMIT_SCRIPT_MS;
-    run_refuse(line, LIST_ENTRY(at, struct run, link), ERROR_GENERIC, text);
+    lane->not_before_ms = now(lane->scripts) + LIMIT_SCRIPT_MS;
+    run_refuse(lane, LIST_ENTRY(at, struct run, link), ERROR_GENERIC, text);
 }
 
 /* Fails the script if it was alone in its batch. Otherwise retries the scripts individually to find
  * the cause. */
-static void on_died(struct line *line, const char *text) {
-    if (line->batch.next->next == &line->batch) {
-        line->not_before_ms = now(line->scripts) + LIMIT_SCRIPT_MS;
-        run_refuse(line, LIST_ENTRY(line->batch.next, struct run, link), ERROR_GENERIC, text);
+static void on_died(struct lane *lane, const char *text) {
+    if (lane->batch.next->next == &lane->batch) {
+        lane->not_before_ms = now(lane->scripts) + LIMIT_SCRIPT_MS;
+        run_refuse(lane, LIST_ENTRY(lane->batch.next, struct run, link), ERROR_GENERIC, text);
     }
-    run_alone(line);
+    retry_individually(lane);
 }
 
-static void refuse_batch(struct line *line, const char *text) {
-    while (!list_empty(&line->batch)) {
-        run_refuse(line, LIST_ENTRY(line->batch.next, struct run, link), ERROR_GENERIC, text);
+static void refuse_batch(struct lane *lane, const char *text) {
+    while (!list_empty(&lane->batch)) {
+        run_refuse(lane, LIST_ENTRY(lane->batch.next, struct run, link), ERROR_GENERIC, text);
     }
 }
 
 /* Returns false if the key is invalid or another request is outstanding. The sandbox is
  * untrusted. */
-static bool take_question(struct line *line, struct slice key) {
-    if (line->is_asked || key.size == 0 || key.size > LIMIT_KEY_SIZE) {
+static bool handle_row_request(struct lane *lane, struct slice key) {
+    if (lane->is_fetching_row || key.size == 0 || key.size > LIMIT_KEY_SIZE) {
         return false;
     }
-    line->is_asked = true;
-    batch_ask(line, key);
+    lane->is_fetching_row = true;
+    batch_fetch_row(lane, key);
     return true;
 }
 
 /* Nothing is published yet: the message becomes one of the script's effects. Returns false if the
  * question is malformed. */
-static bool answer_publish(struct line *line, struct reader *question) {
-    const struct scripts_options *options = &line->scripts->options;
+static bool answer_publish(struct lane *lane, struct reader *question) {
+    const struct scripts_options *options = &lane->scripts->options;
     struct slice channel = reader_bytes(question);
     uint64_t size_bytes = reader_u64(question);
     struct result result = {0};
     struct buffer frame = {0};
-    if (line->is_asked || !reader_done(question)) {
+    if (lane->is_fetching_row || !reader_done(question)) {
         return false;
     }
-    options->admit_message(options->data, line_name(line), channel, size_bytes, &result);
-    line->may_publish = line->may_publish || result.kind != RESULT_ERROR;
+    options->admit_message(options->data, lane_project(lane), channel, size_bytes, &result);
+    lane->may_publish = lane->may_publish || result.kind != RESULT_ERROR;
     script_frame_begin(&frame);
     result_encode(&frame, &result);
     script_frame_end(&frame);
     result_free(&result);
-    sandboxes_tell(options->sandboxes, line, &frame);
+    sandboxes_tell(options->sandboxes, lane, &frame);
     return true;
 }
 
 /* Returns whether the batch has ended. */
-static bool take_frame(struct line *line, struct slice frame) {
+static bool take_frame(struct lane *lane, struct slice frame) {
     struct reader reader = reader_make(frame);
     uint8_t kind = reader_u8(&reader);
-    if (kind == SCRIPT_ASKS && take_question(line, reader_bytes(&reader))) {
+    if (kind == SCRIPT_ASKS && handle_row_request(lane, reader_bytes(&reader))) {
         return false;
     }
-    if (kind == SCRIPT_PUBLISHES && answer_publish(line, &reader)) {
+    if (kind == SCRIPT_PUBLISHES && answer_publish(lane, &reader)) {
         return false;
     }
     if (kind == SCRIPT_KILLED) {
-        sandboxes_kill(line->scripts->options.sandboxes, line, true); /* it is about to end */
-        blame(line, reader_u32(&reader));
-    } else if (kind != SCRIPT_DONE || !batch_take(line, reader.rest)) {
-        sandboxes_kill(line->scripts->options.sandboxes, line, true);
-        on_died(line,
+        sandboxes_kill(lane->scripts->options.sandboxes, lane, true); /* it is about to end */
+        fail_killed_script(lane, reader_u32(&reader));
+    } else if (kind != SCRIPT_DONE || !batch_handle_results(lane, reader.rest)) {
+        sandboxes_kill(lane->scripts->options.sandboxes, lane, true);
+        on_died(lane,
                 "this script touched more keys than a log entry can hold; nothing was written");
     }
     return true;
 }
 
 static void take_event(struct scripts *scripts, struct sandbox_event *event) {
-    struct line *line = event->work;
+    struct lane *lane = event->work;
     bool ended = true;
     if (event->kind == SANDBOX_SAYS) {
-        ended = take_frame(line, buffer_slice(&event->frame));
+        ended = take_frame(lane, buffer_slice(&event->frame));
     } else if (event->kind == SANDBOX_DIED) {
-        on_died(line, "this script was terminated: it took too much memory; nothing was written");
+        on_died(lane, "this script was terminated: it took too much memory; nothing was written");
     } else {
-        refuse_batch(line, "cannot start a script process: this server was built without Lua 5.1, "
+        refuse_batch(lane, "cannot start a script process: this server was built without Lua 5.1, "
                            "or is not allowed to create processes");
     }
     if (!ended) {
         return;
     }
-    line->is_asked = false;
-    sandboxes_end(scripts->options.sandboxes, line);
-    set_state(line, LINE_ENDS);
+    lane->is_fetching_row = false;
+    sandboxes_end(scripts->options.sandboxes, lane);
+    set_state(lane, LANE_FINISHING);
 }
 
 /* ---- scheduling ---- */
 
 /* Scripts need a feature level at which every node understands their commands. */
-static bool knows_scripts(const struct line *line) {
-    return router_has_scripts(line->scripts->options.router, line->shard);
+static bool cluster_supports_scripts(const struct lane *lane) {
+    return router_has_scripts(lane->scripts->options.router, lane->shard);
 }
 
-static void refuse_late(struct line *line, uint64_t now_ms) {
-    LIST_DRAIN(struct run, run, &line->waiting, link) {
+static void reject_timed_out(struct lane *lane, uint64_t now_ms) {
+    LIST_DRAIN(struct run, run, &lane->waiting, link) {
         if (run->since_ms + SCRIPTS_WAIT_MS > now_ms) {
             return;
         }
-        if (!knows_scripts(line)) {
-            run_refuse(line, run, ERROR_GENERIC, ROUTER_NO_SCRIPTS);
+        if (!cluster_supports_scripts(lane)) {
+            run_refuse(lane, run, ERROR_GENERIC, ROUTER_NO_SCRIPTS);
             continue;
         }
-        run_refuse(line, run, ERROR_BUSY,
+        run_refuse(lane, run, ERROR_BUSY,
                    run->tries > 0 ? "concurrent writes changed this script's keys on every "
                                     "attempt; nothing was written; try again"
                                   : "the script timed out behind earlier scripts of this project "
@@ -559,50 +561,51 @@ static void refuse_late(struct line *line, uint64_t now_ms) {
 }
 
 /* Starts a batch for each waiting lane in queue order, while sandboxes are available. */
-static void start_lines(struct scripts *scripts) {
+static void start_lanes(struct scripts *scripts) {
     uint64_t now_ms = now(scripts);
     unsigned free = sandboxes_free(scripts->options.sandboxes);
-    LIST_EACH_SAFE(struct line, line, &scripts->queue, queued) {
-        drop_unwanted(line, &line->waiting);
-        refuse_late(line, now_ms);
-        if (list_empty(&line->waiting)) {
-            free_line(line);
-        } else if (scripts->n_reading < free && line->not_before_ms <= now_ms &&
-                   knows_scripts(line)) {
-            begin_batch(line);
+    LIST_EACH_SAFE(struct lane, lane, &scripts->queue, queued) {
+        drop_unwanted(lane, &lane->waiting);
+        reject_timed_out(lane, now_ms);
+        if (list_empty(&lane->waiting)) {
+            free_lane(lane);
+        } else if (scripts->n_reading < free && lane->not_before_ms <= now_ms &&
+                   cluster_supports_scripts(lane)) {
+            begin_batch(lane);
         }
     }
 }
 
-static void mark_lost(struct line *line, struct command_origin origin) {
-    LIST_EACH(struct run, run, &line->batch, link) {
+static void mark_conflict(struct lane *lane, struct command_origin origin) {
+    LIST_EACH(struct run, run, &lane->batch, link) {
         const struct command_origin *own = &run->script.origin;
-        run->is_lost = run->is_lost || (own->sequence == origin.sequence &&
-                                        own->node == origin.node && own->boot == origin.boot);
+        run->has_conflict =
+            run->has_conflict || (own->sequence == origin.sequence && own->node == origin.node &&
+                                  own->boot == origin.boot);
     }
 }
 
-static void note_lost(struct scripts *scripts) {
+static void collect_conflicts(struct scripts *scripts) {
     struct command_origin origin;
     while (router_take_lost(scripts->options.router, &origin)) {
-        LIST_EACH(struct line, line, &scripts->busy, queued) {
-            mark_lost(line, origin);
+        LIST_EACH(struct lane, lane, &scripts->busy, queued) {
+            mark_conflict(lane, origin);
         }
     }
 }
 
 void scripts_run(struct scripts *scripts) {
     struct sandbox_event event;
-    note_lost(scripts);
+    collect_conflicts(scripts);
     while (sandboxes_take(scripts->options.sandboxes, &event)) {
         take_event(scripts, &event);
         buffer_free(&event.frame);
     }
-    LIST_EACH_SAFE(struct line, line, &scripts->busy, queued) {
-        advance(line);
+    LIST_EACH_SAFE(struct lane, lane, &scripts->busy, queued) {
+        advance(lane);
     }
     take_calls(scripts);
-    start_lines(scripts);
+    start_lanes(scripts);
 }
 
 /* ---- creation and shutdown ---- */
@@ -614,8 +617,8 @@ struct scripts *scripts_new(const struct scripts_options *options) {
     list_init(&scripts->queue);
     list_init(&scripts->busy);
     list_init(&scripts->submitted);
-    for (unsigned i = 0; i < SCRIPTS_LINES; i++) {
-        list_init(&scripts->lines[i]);
+    for (unsigned i = 0; i < SCRIPTS_LANE_BUCKETS; i++) {
+        list_init(&scripts->lanes[i]);
     }
     return scripts;
 }
@@ -623,16 +626,16 @@ struct scripts *scripts_new(const struct scripts_options *options) {
 static const char closing[] = "this node is shutting down";
 
 /* Fails read-only scripts. The router notifies the gateways of the other scripts. */
-static void close_line(struct line *line) {
-    run_again(line, line->batch.next);
-    LIST_DRAIN(struct run, run, &line->waiting, link) {
+static void close_lane(struct lane *lane) {
+    requeue_runs(lane, lane->batch.next);
+    LIST_DRAIN(struct run, run, &lane->waiting, link) {
         if (run->op != NULL) {
-            run_refuse(line, run, ERROR_NOLEADER, closing);
+            run_refuse(lane, run, ERROR_NOLEADER, closing);
         } else {
-            free_run(line, run);
+            free_run(lane, run);
         }
     }
-    free_line(line);
+    free_lane(lane);
 }
 
 /* Fails a read-only script that has not been added to a lane yet. */
@@ -648,9 +651,9 @@ void scripts_free(struct scripts *scripts) {
     while (!list_empty(&scripts->submitted)) {
         close_submitted(LIST_ENTRY(scripts->submitted.next, struct run, link));
     }
-    for (unsigned i = 0; i < SCRIPTS_LINES; i++) {
-        while (!list_empty(&scripts->lines[i])) {
-            close_line(LIST_ENTRY(scripts->lines[i].next, struct line, link));
+    for (unsigned i = 0; i < SCRIPTS_LANE_BUCKETS; i++) {
+        while (!list_empty(&scripts->lanes[i])) {
+            close_lane(LIST_ENTRY(scripts->lanes[i].next, struct lane, link));
         }
     }
     recent_texts_free(scripts->recent);

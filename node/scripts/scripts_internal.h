@@ -9,12 +9,12 @@ enum {
     SCRIPTS_BATCH = 256, /* maximum scripts per batch */
     /* Limit on a batch's calls, and on its effects; a single script may exceed it. */
     SCRIPTS_BATCH_BYTES = 1 << 20,
-    SCRIPTS_WAIT_MS = 3000, /* time for queuing and retries before a script fails */
-    SCRIPTS_PATIENCE = 2,   /* conflicts after which a script blocks other writes */
-    SCRIPTS_HOLD_MS = 20,   /* blocking time, which grows by this much per retry */
+    SCRIPTS_WAIT_MS = 3000,            /* time for queuing and retries before a script fails */
+    SCRIPTS_CONFLICTS_BEFORE_HOLD = 2, /* conflicts after which a script blocks other writes */
+    SCRIPTS_HOLD_MS = 20,              /* blocking time, which grows by this much per retry */
     SCRIPTS_HOLD_MAX_MS = 100,
-    SCRIPTS_READ_TRIES = 8, /* attempts to discover all keys of a read-only script */
-    SCRIPTS_LINES = 1024    /* buckets in the hash table of lanes */
+    SCRIPTS_READ_TRIES = 8,     /* attempts to discover all keys of a read-only script */
+    SCRIPTS_LANE_BUCKETS = 1024 /* buckets in the hash table of lanes */
 };
 /* The memory limit for queued calls. Each project gets a fair share. */
 #define SCRIPTS_WAITING_BYTES ((uint64_t)64 << 20)
@@ -29,7 +29,7 @@ struct batch_text {
     struct slice text;
     bool is_known;
     bool is_stored; /* already stored in the shard */
-    bool is_good;   /* compiled successfully */
+    bool is_valid;  /* compiled successfully */
 };
 
 /* One call of a script. */
@@ -40,48 +40,48 @@ struct run {
     struct command command;      /* points into script.command or the op's */
     struct script_call call;
     uint64_t since_ms;
-    struct buffer asked; /* undeclared keys that it accessed, each with a u32 length */
-    uint32_t n_asked;
+    struct buffer undeclared_keys; /* undeclared keys that it accessed, each with a u32 length */
+    uint32_t n_undeclared_keys;
     unsigned tries;
-    bool asks_anew; /* this attempt accessed a new undeclared key */
-    bool is_lost;   /* a version check failed when its entry was applied */
-    bool is_taken;  /* has been part of a batch */
+    bool has_new_undeclared_key; /* this attempt accessed a new undeclared key */
+    bool has_conflict;           /* a version check failed when its entry was applied */
+    bool was_batched;            /* has been part of a batch */
 
-    /* The sandbox's result, valid only during batch_take(). */
+    /* The sandbox's result, valid only during batch_handle_results(). */
     struct slice effects; /* a SCRIPT command */
     struct slice reply;
     bool is_pure; /* the script accessed no key and published nothing */
 };
 
-enum line_state {
-    LINE_WAITS,    /* waiting for scripts or a sandbox */
-    LINE_HOLDS,    /* blocking new writes until earlier ones finish */
-    LINE_READS,    /* reading the batch's keys and sources */
-    LINE_RUNS,     /* running in a sandbox */
-    LINE_ENDS,     /* the sandbox is done, but a read may be outstanding */
-    LINE_PROPOSED, /* the batch's effects are in the log */
-    LINE_DONE      /* waiting for the router to accept the proposal */
+enum lane_state {
+    LANE_WAITING,         /* waiting for scripts or a sandbox */
+    LANE_BLOCKING_WRITES, /* blocking new writes until earlier ones finish */
+    LANE_READING,         /* reading the batch's keys and sources */
+    LANE_RUNNING,         /* running in a sandbox */
+    LANE_FINISHING,       /* the sandbox is done, but a read may be outstanding */
+    LANE_PROPOSED,        /* the batch's effects are in the log */
+    LANE_READY_TO_PROPOSE /* waiting for the router to accept the proposal */
 };
 
 /* A lane is the ordered queue of one project's scripts, together with its current batch. Read-only
  * scripts have a separate lane and are not batched. */
-struct line {
+struct lane {
     struct list_node link;   /* in its hash bucket */
     struct list_node queued; /* in scripts.queue or scripts.busy */
     struct scripts *scripts;
     unsigned shard;
-    bool is_reads;
-    enum line_state state;
+    bool is_read_only;
+    enum lane_state state;
     struct list_node waiting; /* struct run */
     uint64_t bytes;           /* memory charged to the project's fair share */
     uint64_t not_before_ms;   /* delays the next batch after a script was killed */
-    uint64_t until_ms;        /* deadline for the sandbox in LINE_RUNS */
+    uint64_t until_ms;        /* deadline for the sandbox in LANE_RUNNING */
     uint64_t hold_until_ms;   /* when other writes are unblocked, or 0 */
 
     /* The current batch. */
     struct list_node batch;
-    struct list_node over; /* finished runs, which `keys` and `batch_texts` still point into */
-    struct slice *keys;    /* that `rows` reads, in its order */
+    struct list_node finished; /* finished runs, which `keys` and `batch_texts` still point into */
+    struct slice *keys;        /* that `rows` reads, in its order */
     uint32_t n_keys;
     struct op rows;   /* reads the keys */
     struct op texts;  /* reads the script sources and their total size */
@@ -90,12 +90,12 @@ struct line {
     struct result rows_read;
     struct result texts_read;
     struct result row_read;
-    unsigned n_alone; /* scripts to run individually, to find the one that failed a batch */
-    bool may_publish; /* the node has admitted a message, so the feature level allows them */
-    bool is_asked;    /* the sandbox waits for a key */
-    bool has_begun;   /* the sandbox process is ready */
-    bool is_told;     /* the sandbox was signaled because the batch timed out */
-    bool is_killed;   /* by SCRIPT KILL */
+    unsigned n_unbatched; /* scripts to run individually, to find the one that failed a batch */
+    bool may_publish;     /* the node has admitted a message, so the feature level allows them */
+    bool is_fetching_row; /* the sandbox waits for a key */
+    bool has_begun;       /* the sandbox process is ready */
+    bool is_signaled;     /* the sandbox was signaled because the batch timed out */
+    bool is_killed;       /* by SCRIPT KILL */
     struct batch_text *batch_texts; /* the batch's distinct sources */
     uint32_t n_texts;
     uint64_t texts_used; /* total size of the project's stored sources */
@@ -108,8 +108,8 @@ struct line {
 
 struct scripts {
     struct scripts_options options;
-    struct list_node lines[SCRIPTS_LINES];
-    struct list_node queue;     /* lanes in LINE_WAITS */
+    struct list_node lanes[SCRIPTS_LANE_BUCKETS];
+    struct list_node queue;     /* lanes in LANE_WAITING */
     struct list_node busy;      /* lanes with a batch in progress */
     struct list_node submitted; /* runs from scripts_submit() that have no lane yet */
     struct recent_texts *recent;
@@ -117,36 +117,36 @@ struct scripts {
     unsigned n_reading; /* lanes that are preparing a batch and have reserved a sandbox */
 };
 
-static inline struct slice line_name(const struct line *line) {
-    return slice_make(line->name, line->name_size);
+static inline struct slice lane_project(const struct lane *lane) {
+    return slice_make(lane->name, lane->name_size);
 }
 
 /* batch.c */
 
 /* Fails every script in the batch with the error `why`. */
-void batch_refuse(struct line *line, const struct result *why);
+void batch_refuse(struct lane *lane, const struct result *why);
 /* Starts reading the batch's keys and sources. */
-void batch_read(struct line *line);
+void batch_read(struct lane *lane);
 /* Encodes the BATCH frame once the reads have finished. Returns false if there is nothing to run.
  * In that case, each script has been answered, must be requeued, or has a NOSCRIPT reply in
- * line->effects. */
-bool batch_write(struct line *line, struct buffer *frame);
+ * lane->effects. */
+bool batch_encode(struct lane *lane, struct buffer *frame);
 /* Starts reading a key that the sandbox requested. */
-void batch_ask(struct line *line, struct slice key);
+void batch_fetch_row(struct lane *lane, struct slice key);
 /* Encodes the requested row as a frame. If the read failed, fails the whole batch and returns
  * false. */
-bool batch_answer(struct line *line, struct buffer *frame);
+bool batch_encode_row(struct lane *lane, struct buffer *frame);
 /* Handles the sandbox's results. Replies to scripts that need no log entry, collects the other
- * effects in line->effects, and requeues scripts that did not run. Returns false if the results are
+ * effects in lane->effects, and requeues scripts that did not run. Returns false if the results are
  * invalid. */
-bool batch_take(struct line *line, struct slice done);
+bool batch_handle_results(struct lane *lane, struct slice done);
 
 /* scripts.c */
 
 /* Replies to a script and frees its run. Takes ownership of `result`. */
-void run_answer(struct line *line, struct run *run, struct result *result);
-void run_refuse(struct line *line, struct run *run, enum error_code code, const char *text);
+void run_answer(struct lane *lane, struct run *run, struct result *result);
+void run_refuse(struct lane *lane, struct run *run, enum error_code code, const char *text);
 /* Moves `from` and all later runs of the batch to the front of the queue. */
-void run_again(struct line *line, struct list_node *from);
+void requeue_runs(struct lane *lane, struct list_node *from);
 /* Makes the batch's scripts run one at a time when they are retried. */
-void run_alone(struct line *line);
+void retry_individually(struct lane *lane);

@@ -104,13 +104,13 @@ static void note_projects(struct job *job, struct command_batch *batch) {
 
 /* Records the batches' latest time and their projects before they are applied. */
 static void note_batches(struct job *job) {
-    enum { TOUCHED_MOST = 64 << 10 }; /* a larger entry is usually a single value */
+    enum { PREFETCH_BYTES_MAX = 64 << 10 }; /* a larger entry is usually a single value */
     for (unsigned i = 0; i < job->n_entries; i++) {
         struct slice bytes = payload_slice(job->entries[i].payload);
         struct command_batch batch;
         /* Prefetch the entry. Each command's position depends on the previous one, so cache misses
          * would otherwise occur one after another. */
-        memory_touch(bytes.data, bytes.size < TOUCHED_MOST ? bytes.size : TOUCHED_MOST);
+        memory_touch(bytes.data, bytes.size < PREFETCH_BYTES_MAX ? bytes.size : PREFETCH_BYTES_MAX);
         if (job->entries[i].kind != MACHINE_COMMANDS ||
             command_batch_decode(bytes, &batch, NULL) != ERROR_NONE) {
             continue;
@@ -163,12 +163,12 @@ static void run_apply(struct job *job, struct machine *machine) {
 
 /* Executes as many reads as fit in the stack arrays. Returns the total size of their results. */
 static uint64_t read_some(struct job *job, struct machine *machine) {
-    enum { SOME = 64 };
-    struct command commands[SOME];
-    struct result results[SOME];
+    enum { READS_PER_CALL = 64 };
+    struct command commands[READS_PER_CALL];
+    struct result results[READS_PER_CALL];
     struct job_read *reads = &job->reads[job->n_done];
     /* After a pause the next read is likely to pause too, which would waste the rest of a batch. */
-    unsigned most = machine_read_has_paused(machine) ? 1 : SOME;
+    unsigned most = machine_read_has_paused(machine) ? 1 : READS_PER_CALL;
     unsigned n = job->n_reads - job->n_done < most ? job->n_reads - job->n_done : most;
     n = job->code == ERROR_CORRUPT ? 1 : n; /* An error fails all commands of one call. */
     unsigned n_done = 0;
@@ -236,7 +236,7 @@ static void run_pin(struct job *job, struct machine *machine) {
     }
 }
 
-static uint64_t old_form_bytes(const struct machine_state *state) {
+static uint64_t legacy_snapshot_bytes(const struct machine_state *state) {
     enum { ROW_BYTES = 40 }; /* file overhead per row */
     return state->used_bytes + state->keys * ROW_BYTES;
 }
@@ -245,12 +245,12 @@ static uint64_t old_form_bytes(const struct machine_state *state) {
  * deleted data until they are compacted, and hard links would keep a full disk from reclaiming
  * it. */
 static bool is_mostly_deleted(const struct job *job) {
-    uint64_t live = old_form_bytes(&job->flushed);
+    uint64_t live = legacy_snapshot_bytes(&job->flushed);
     return job->room.file_bytes > 3 * live + MIB && live <= job->room_bytes;
 }
 
-static enum error_code write_old_form(struct job *job, const char *path) {
-    uint64_t wanted = old_form_bytes(&job->flushed);
+static enum error_code write_legacy_snapshot(struct job *job, const char *path) {
+    uint64_t wanted = legacy_snapshot_bytes(&job->flushed);
     if (wanted > job->room_bytes) {
         return error_set(
             &job->error, ERROR_NOSPACE,
@@ -261,8 +261,8 @@ static enum error_code write_old_form(struct job *job, const char *path) {
 }
 
 /* Returns a temporary path. Files with such names are removed at startup. */
-static char *passing_path(const struct job *job, const struct machine_options *options,
-                          const char *end) {
+static char *temporary_path(const struct job *job, const struct machine_options *options,
+                            const char *end) {
     char suffix[64];
     snprintf(suffix, sizeof suffix, SNAPSHOT_SUFFIX "%llu%s",
              (unsigned long long)job->snapshot_number, end);
@@ -272,12 +272,12 @@ static char *passing_path(const struct job *job, const struct machine_options *o
 static void run_export(struct job *job, const struct machine_options *options) {
     struct bundle_parts parts = {0};
     bool is_linked = false;
-    char *path = passing_path(job, options, "");
+    char *path = temporary_path(job, options, "");
     if (!job->wants_old_form && !is_mostly_deleted(job)) {
         job->code = machine_export_link(job->export, path, &parts, &is_linked, &job->error);
     }
     if (job->code == ERROR_NONE && !is_linked) {
-        job->code = write_old_form(job, path);
+        job->code = write_legacy_snapshot(job, path);
     }
     machine_export_end(job->export); /* unpins the files */
     job->export = NULL;
@@ -307,7 +307,7 @@ static void run_install(struct job *job, struct machine **machine,
         quarantine_dir_add(options->path, job->quarantine_ms);
     }
     if (job->kind != JOB_INSTALL) {
-        job->path = passing_path(job, options, ".vacated");
+        job->path = temporary_path(job, options, ".vacated");
         job->code = machine_remove(options, job->path, &job->error);
     } else {
         job->code = machine_replace(options, job->path, &job->error);
@@ -327,17 +327,18 @@ static void run_make_child(struct job *job, struct machine *machine) {
 }
 
 /* Opens the child of a split. Clients are waiting, so its Bloom filters are loaded later. */
-static void run_birth(struct job *job, struct machine **machine,
-                      const struct machine_options *options) {
-    struct machine_options hurried = *options;
-    hurried.defers_filters = true;
-    hurried.spares = job->spares;
+static void run_open_child(struct job *job, struct machine **machine,
+                           const struct machine_options *options) {
+    struct machine_options child_options = *options;
+    child_options.defers_filters = true;
+    child_options.spares = job->spares;
     if (*machine != NULL) {
         machine_abandon(*machine);
         *machine = NULL;
     }
     job->code = machine_take_birth(options->path, &job->error);
-    job->code = job->code == ERROR_NONE ? machine_open(machine, &hurried, &job->error) : job->code;
+    job->code =
+        job->code == ERROR_NONE ? machine_open(machine, &child_options, &job->error) : job->code;
     if (job->code == ERROR_NONE) {
         buffer_append_slice(&job->config, machine_config(*machine));
     }
@@ -362,8 +363,8 @@ static bool halts_machine(const struct job *job, struct machine *machine) {
     return !only_reads || !machine_verifies_reads(machine);
 }
 
-static void run_beside(struct job *job, struct machine *machine,
-                       const struct machine_options *options) {
+static void run_concurrent(struct job *job, struct machine *machine,
+                           const struct machine_options *options) {
     switch (job->kind) {
     case JOB_WRITE_FLUSH:
         job->code = machine_write_flush(machine, &job->error);
@@ -433,7 +434,7 @@ static void run(struct job *job, struct machine **machine, const struct machine_
         buffer_append_slice(&job->config, machine_config(*machine));
         break;
     case JOB_BIRTH:
-        run_birth(job, machine, options);
+        run_open_child(job, machine, options);
         break;
     default:
         run_install(job, machine, options);
@@ -443,7 +444,7 @@ static void run(struct job *job, struct machine **machine, const struct machine_
 
 void job_run(struct job *job, struct machine **machine, const struct machine_options *options) {
     if (job_runs_beside(job->kind)) {
-        run_beside(job, *machine, options);
+        run_concurrent(job, *machine, options);
         job->has_halted = halts_machine(job, *machine);
         return;
     }

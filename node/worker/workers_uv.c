@@ -16,13 +16,13 @@
 
 /* Limits on the completed jobs and results delivered per loop iteration, so that other work is not
  * delayed. The last job may exceed the result limit. */
-enum { DONE_PER_TURN = 8, DONE_RESULTS_PER_TURN = 256 };
+enum { COMPLETIONS_PER_ITERATION = 8, RESULTS_PER_ITERATION = 256 };
 
 /* The event loop runs jobs inline if that is faster than a round trip to a thread. HERE_BYTES
- * limits the entries and reads per shard and iteration. INSTEAD_BYTES applies while the thread
- * waits for the disk, since the round trip is then much longer. Each read counts as at least
+ * limits the entries and reads per shard and iteration. INLINE_DURING_IO_BYTES applies while the
+ * thread waits for the disk, since the round trip is then much longer. Each read counts as at least
  * READ_BYTES. */
-enum { HERE_BYTES = 8192, INSTEAD_BYTES = 256 << 10, READ_BYTES = 128 };
+enum { HERE_BYTES = 8192, INLINE_DURING_IO_BYTES = 256 << 10, READ_BYTES = 128 };
 
 /* A long job lets other shards run after each slice of its work (node/lsm/row/work_meter.h). Their
  * jobs run on top of it, on the same stack. */
@@ -37,14 +37,14 @@ struct worker {
     struct shard_set queued;  /* under mutex: shards whose queue may be non-empty */
     unsigned n_queued;        /* under mutex: total jobs in all queues */
     unsigned next;            /* under mutex: next shard in round-robin order */
-    bool untidy;              /* under mutex: a machine needs machine_tidy() */
+    bool needs_maintenance;   /* under mutex: a machine needs machine_tidy() */
     bool stop;                /* under mutex */
 };
 
 /* The event loop's bookkeeping for a shard's jobs. */
 struct shard_jobs {
     struct list_node waiting; /* submitted since the last workers_flush() */
-    unsigned n_out;           /* sent to the thread and not yet completed */
+    unsigned n_dispatched;    /* sent to the thread and not yet completed */
     bool has_heavy;           /* a queued job cannot run inline, even during disk I/O */
     bool has_install;         /* A JOB_INSTALL is outstanding, so later jobs wait in `held`. */
     struct list_node held;
@@ -86,7 +86,7 @@ struct workers {
     void *closed_data;
 };
 
-static void hand_back(struct workers *workers, struct job *job) {
+static void post_completion(struct workers *workers, struct job *job) {
     pthread_mutex_lock(&workers->done_mutex);
     list_push(&workers->done, &job->link);
     pthread_mutex_unlock(&workers->done_mutex);
@@ -94,7 +94,7 @@ static void hand_back(struct workers *workers, struct job *job) {
 }
 
 /* Runs one step of machine_tidy() to release memory. Returns true if more work remains. */
-static bool tidy_shard(const struct workers *workers, unsigned shard) {
+static bool maintain_shard(const struct workers *workers, unsigned shard) {
     const struct shard_jobs *jobs = &workers->jobs[shard];
     struct machine *machine =
         jobs->is_installing || jobs->is_halted ? NULL : workers->machines[shard];
@@ -107,12 +107,12 @@ static bool tidy_shard(const struct workers *workers, unsigned shard) {
     return more;
 }
 
-static bool tidy(struct worker *worker) {
+static bool run_maintenance(struct worker *worker) {
     const struct workers *workers = worker->workers;
     unsigned me = (unsigned)(worker - workers->threads);
     bool more = false;
     for (unsigned shard = me; shard < workers->n_shards; shard += workers->n_threads) {
-        more = tidy_shard(workers, shard) || more;
+        more = maintain_shard(workers, shard) || more;
     }
     return more;
 }
@@ -139,19 +139,19 @@ static struct job *next_job(struct worker *worker) {
  * exit. */
 static bool take_job(struct worker *worker, struct job **job) {
     pthread_mutex_lock(&worker->mutex);
-    while (worker->n_queued == 0 && !worker->untidy && !worker->stop) {
+    while (worker->n_queued == 0 && !worker->needs_maintenance && !worker->stop) {
         pthread_cond_wait(&worker->wake, &worker->mutex);
     }
     *job = next_job(worker);
-    bool go_on = !worker->stop || *job != NULL;
-    worker->untidy = worker->untidy && *job != NULL;
+    bool should_continue = !worker->stop || *job != NULL;
+    worker->needs_maintenance = worker->needs_maintenance && *job != NULL;
     pthread_mutex_unlock(&worker->mutex);
-    return go_on;
+    return should_continue;
 }
 
-static void note_untidy(struct worker *worker) {
+static void request_maintenance(struct worker *worker) {
     pthread_mutex_lock(&worker->mutex);
-    worker->untidy = true;
+    worker->needs_maintenance = true;
     pthread_cond_signal(&worker->wake);
     pthread_mutex_unlock(&worker->mutex);
 }
@@ -273,10 +273,10 @@ static bool run_job(struct running_job running, struct job *job) {
     bool is_long = job->work.meter.total_us >= LONG_SLICES * job->work.meter.slice_us;
     job->work.meter = (struct work_meter){0};
     /* A flush leaves rows to evict, and a new child has Bloom filters to load. */
-    bool untidy = job->kind == JOB_END_FLUSH || job->kind == JOB_BIRTH;
-    hand_back(worker->workers, job);
-    if (untidy) {
-        note_untidy(worker);
+    bool needs_maintenance = job->kind == JOB_END_FLUSH || job->kind == JOB_BIRTH;
+    post_completion(worker->workers, job);
+    if (needs_maintenance) {
+        request_maintenance(worker);
     }
     return is_long;
 }
@@ -290,10 +290,10 @@ static void *worker_main(void *data) {
             continue;
         }
         uint64_t began_ms = clock_coarse_ms();
-        bool untidy = tidy(worker);
+        bool needs_maintenance = run_maintenance(worker);
         report_if_slow(NULL, began_ms);
-        if (untidy) {
-            note_untidy(worker);
+        if (needs_maintenance) {
+            request_maintenance(worker);
         }
     }
     return NULL;
@@ -381,11 +381,11 @@ static void on_woken(void *data) {
     struct workers *workers = data;
     struct job *job;
     unsigned results = 0;
-    for (unsigned i = 0;
-         i < DONE_PER_TURN && results < DONE_RESULTS_PER_TURN && (job = take_done(workers)) != NULL;
+    for (unsigned i = 0; i < COMPLETIONS_PER_ITERATION && results < RESULTS_PER_ITERATION &&
+                         (job = take_done(workers)) != NULL;
          i++) {
         results += job->n_results + job->n_done;
-        workers->jobs[job->shard].n_out--;
+        workers->jobs[job->shard].n_dispatched--;
         workers->jobs[job->shard].has_heavy = false;
         (job->kind == JOB_INSTALL ? begin_install : end_job)(workers, job);
     }
@@ -413,7 +413,7 @@ static void start_threads(struct workers *workers) {
 
 /* Wakes the event loop when a job starts waiting for the disk, because later jobs may now run
  * inline. */
-static void on_part(void *data) {
+static void on_machine_released(void *data) {
     const struct workers *workers = data;
     if (workers->waker != NULL) {
         waker_wake(workers->waker);
@@ -427,7 +427,7 @@ enum error_code workers_add(struct workers *workers, const struct machine_option
     workers->options[shard] = *options;
     workers->options[shard].ownership = &workers->ownerships[shard];
     workers->options[shard].throttle = &workers->throttle;
-    ownership_init(&workers->ownerships[shard], on_part, workers);
+    ownership_init(&workers->ownerships[shard], on_machine_released, workers);
     list_init(&workers->jobs[shard].waiting);
     list_init(&workers->jobs[shard].held);
     list_init(&workers->threads[shard % workers->n_threads].queues[shard]);
@@ -596,7 +596,7 @@ void workers_hurry(struct workers *workers) {
 
 void workers_tidy(struct workers *workers) {
     for (unsigned i = 0; i < workers->n_threads; i++) {
-        note_untidy(&workers->threads[i]);
+        request_maintenance(&workers->threads[i]);
     }
 }
 
@@ -621,11 +621,11 @@ void workers_submit(struct workers *workers, struct job *job) {
 /* Returns the job's cost against the inline budget. Jobs that cannot run inline exceed every
  * budget. */
 static size_t size_of(const struct job *job) {
-    size_t size = job->kind == JOB_APPLY || job->kind == JOB_READ ? 0 : INSTEAD_BYTES + 1;
-    for (unsigned i = 0; i < job->n_entries && size <= INSTEAD_BYTES; i++) {
+    size_t size = job->kind == JOB_APPLY || job->kind == JOB_READ ? 0 : INLINE_DURING_IO_BYTES + 1;
+    for (unsigned i = 0; i < job->n_entries && size <= INLINE_DURING_IO_BYTES; i++) {
         size += job->entries[i].payload->size;
     }
-    for (unsigned i = 0; i < job->n_reads && size <= INSTEAD_BYTES; i++) {
+    for (unsigned i = 0; i < job->n_reads && size <= INLINE_DURING_IO_BYTES; i++) {
         size_t read = job->reads[i].command.size; /* can be large for a multi-key read */
         size += read > READ_BYTES ? read : READ_BYTES;
     }
@@ -640,8 +640,8 @@ static bool needs_memory_only(const struct job *job, const struct machine *machi
             return false;
         }
     }
-    struct slice reads[INSTEAD_BYTES / READ_BYTES];
-    ASSERT(job->n_reads <= INSTEAD_BYTES / READ_BYTES); /* see size_of() */
+    struct slice reads[INLINE_DURING_IO_BYTES / READ_BYTES];
+    ASSERT(job->n_reads <= INLINE_DURING_IO_BYTES / READ_BYTES); /* see size_of() */
     for (unsigned i = 0; i < job->n_reads; i++) {
         reads[i] = job->reads[i].command;
     }
@@ -666,7 +666,7 @@ static bool all_are_light(const struct workers *workers, unsigned shard, size_t 
 }
 
 /* Moves the jobs that the thread has not started back to the front of the waiting list. */
-static void take_back(struct workers *workers, struct worker *worker, unsigned shard) {
+static void reclaim_queued_jobs(struct workers *workers, struct worker *worker, unsigned shard) {
     struct shard_jobs *jobs = &workers->jobs[shard];
     struct list_node taken;
     unsigned n = 0;
@@ -676,7 +676,7 @@ static void take_back(struct workers *workers, struct worker *worker, unsigned s
     n += list_count(&taken);
     worker->n_queued -= n;
     pthread_mutex_unlock(&worker->mutex);
-    jobs->n_out -= n;
+    jobs->n_dispatched -= n;
     workers->n_waiting += n;
     list_take(&taken, &jobs->waiting);
     list_take(&jobs->waiting, &taken);
@@ -684,31 +684,31 @@ static void take_back(struct workers *workers, struct worker *worker, unsigned s
 
 /* Returns true if the waiting jobs can run inline. The caller must have borrowed the machine. The
  * only other outstanding job may be one that is waiting for the disk. */
-static bool is_for_loop(struct workers *workers, struct worker *worker, unsigned shard) {
+static bool can_run_inline(struct workers *workers, struct worker *worker, unsigned shard) {
     struct shard_jobs *jobs = &workers->jobs[shard];
-    if (jobs->n_out == 0) {
+    if (jobs->n_dispatched == 0) {
         return all_are_light(workers, shard, THRESHOLD(HERE_BYTES));
     }
-    take_back(workers, worker, shard);
-    if (jobs->n_out > 1) {
+    reclaim_queued_jobs(workers, worker, shard);
+    if (jobs->n_dispatched > 1) {
         return false; /* earlier completions have not been delivered yet */
     }
-    jobs->has_heavy = !all_are_light(workers, shard, INSTEAD_BYTES);
+    jobs->has_heavy = !all_are_light(workers, shard, INLINE_DURING_IO_BYTES);
     return !jobs->has_heavy;
 }
 
 /* Runs the shard's waiting jobs inline, or returns false if they must go to its thread. Jobs that
  * their `done` callbacks submit run later. */
-static bool run_here(struct workers *workers, struct worker *worker, unsigned shard) {
+static bool try_run_inline(struct workers *workers, struct worker *worker, unsigned shard) {
     struct list_node done;
     struct list_node *node;
     struct ownership *ownership = &workers->ownerships[shard];
     const struct shard_jobs *jobs = &workers->jobs[shard];
-    if (jobs->has_heavy || !ownership_borrow(ownership, jobs->n_out > 0)) {
+    if (jobs->has_heavy || !ownership_borrow(ownership, jobs->n_dispatched > 0)) {
         return false;
     }
     if (jobs->is_halted || workers->machines[shard] == NULL ||
-        !is_for_loop(workers, worker, shard)) {
+        !can_run_inline(workers, worker, shard)) {
         ownership_return(ownership);
         return false;
     }
@@ -730,7 +730,7 @@ static bool run_here(struct workers *workers, struct worker *worker, unsigned sh
 static void send_to_thread(struct workers *workers, struct worker *worker, unsigned shard) {
     struct shard_jobs *jobs = &workers->jobs[shard];
     unsigned n = list_count(&jobs->waiting);
-    jobs->n_out += n;
+    jobs->n_dispatched += n;
     workers->n_waiting -= n;
     pthread_mutex_lock(&worker->mutex);
     list_take(&worker->queues[shard], &jobs->waiting);
@@ -747,12 +747,12 @@ void workers_flush(struct workers *workers, bool may_run_here) {
     SHARD_SET_EACH (shard, &workers->with_jobs) {
         struct worker *worker = &workers->threads[shard % workers->n_threads];
         const struct shard_jobs *jobs = &workers->jobs[shard];
-        bool has_more = !list_empty(&jobs->waiting) || jobs->n_out > 1;
-        bool is_done = has_more && may_run_here && run_here(workers, worker, shard);
+        bool has_more = !list_empty(&jobs->waiting) || jobs->n_dispatched > 1;
+        bool is_done = has_more && may_run_here && try_run_inline(workers, worker, shard);
         if (!is_done && !list_empty(&jobs->waiting)) {
             send_to_thread(workers, worker, shard);
         }
-        if (list_empty(&jobs->waiting) && jobs->n_out == 0) {
+        if (list_empty(&jobs->waiting) && jobs->n_dispatched == 0) {
             shard_set_remove(&workers->with_jobs, shard);
         }
     }

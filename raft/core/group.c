@@ -142,7 +142,7 @@ void group_set_fast_election(struct group *group, bool fast) {
 }
 
 void group_set_now(struct group *group, uint64_t now_ms) {
-    group_stir(group);
+    group_mark_dirty(group);
     if (now_ms > group->now_ms) {
         group->now_ms = now_ms;
     }
@@ -271,7 +271,7 @@ static uint64_t term_of_commit(const struct group *group) {
     return term;
 }
 
-static void note_present(struct group *group) {
+static void check_join_progress(struct group *group) {
     uint64_t term = raft_current_term(&group->raft);
     if (group->joining && !group->knows_present && !group->installing &&
         group->contact_term == term && term > 0 && term_of_commit(group) == term) {
@@ -283,13 +283,14 @@ void group_step(struct group *group, struct raft_event *event) {
     struct raft_update update;
     ASSERT(!group->stepping);
     group->stepping = true;
-    group_stir(group);
+    group_mark_dirty(group);
     memset(&update, 0, sizeof update);
     event->time = group->now_ms;
     event->capacity = UINT16_MAX;
     bool elects = event->type == RAFT_START || event->type == RAFT_TIMEOUT;
-    int rv = !group_may_stand(group) && elects ? libraft_step_unseen(&group->raft, event, &update)
-                                               : raft_step(&group->raft, event, &update);
+    int rv = !group_may_campaign(group) && elects
+                 ? libraft_step_as_non_member(&group->raft, event, &update)
+                 : raft_step(&group->raft, event, &update);
     if (rv != 0) {
         bool refused =
             (event->type == RAFT_SUBMIT || event->type == RAFT_TRANSFER) && rv != RAFT_NOMEM;
@@ -312,7 +313,7 @@ void group_step(struct group *group, struct raft_event *event) {
         group->due.role = true;
     }
     group->stepping = false;
-    note_present(group);
+    check_join_progress(group);
     group_note_refilled(group);
     feed_configurations(group);
 }
@@ -382,7 +383,7 @@ void group_init(struct group *group, const struct group_options *options) {
     snprintf(address, sizeof address, "node %llu", (unsigned long long)options->self);
     int rv = raft_init(&group->raft, NULL, NULL, options->self, address);
     ASSERT(rv == 0);
-    libraft_describe_nothing(&group->raft);
+    libraft_disable_tracing(&group->raft);
     raft_seed(&group->raft, (unsigned)options->seed);
     raft_set_heartbeat_timeout(&group->raft, options->heartbeat_ms);
     raft_set_election_timeout(&group->raft, options->election_ms);
@@ -449,7 +450,7 @@ static void send_probes(struct group *group, bool again) {
 
 uint64_t group_read(struct group *group) {
     ASSERT(libraft_state(&group->raft) == RAFT_LEADER);
-    group_stir(group);
+    group_mark_dirty(group);
     return read_index_join(&group->reads);
 }
 
@@ -485,9 +486,9 @@ static uint64_t next_timeout(const struct group *group) {
         return due_ms;
     }
     uint64_t every_ms = group->options.heartbeat_ms;
-    uint64_t together_ms = (due_ms + every_ms - 1) / every_ms * every_ms;
-    uint64_t end_ms = libraft_end_of_wait(&group->raft);
-    return together_ms < end_ms ? together_ms : end_ms;
+    uint64_t aligned_ms = (due_ms + every_ms - 1) / every_ms * every_ms;
+    uint64_t end_ms = libraft_quorum_deadline(&group->raft);
+    return aligned_ms < end_ms ? aligned_ms : end_ms;
 }
 
 /* Restores the normal timeout after repeated failures. On busy machines, voting can take longer
@@ -500,24 +501,24 @@ static void note_lost_election(struct group *group) {
 
 void group_stand_first(struct group *group, uint64_t now_ms) {
     group_set_now(group, now_ms);
-    group->first_until_ms = now_ms + 2 * (uint64_t)group->options.election_ms;
+    group->campaign_until_ms = now_ms + 2 * (uint64_t)group->options.election_ms;
 }
 
 /* Implements group_stand_first(). Frequent attempts are harmless, because pre-votes do not raise
  * the term. Returns the time of the next attempt. */
-static uint64_t ask_first(struct group *group) {
+static uint64_t campaign_early(struct group *group) {
     enum { AGAIN_MS = 10 };
-    if (group->now_ms >= group->first_until_ms || group_leader(group) != 0) {
-        group->first_until_ms = 0;
+    if (group->now_ms >= group->campaign_until_ms || group_leader(group) != 0) {
+        group->campaign_until_ms = 0;
         return UINT64_MAX;
     }
-    if (group->now_ms >= group->first_again_ms) {
-        group->first_again_ms = group->now_ms + AGAIN_MS;
-        if (libraft_end_wait(&group->raft, group->now_ms)) {
+    if (group->now_ms >= group->campaign_again_ms) {
+        group->campaign_again_ms = group->now_ms + AGAIN_MS;
+        if (libraft_expire_election_timer(&group->raft, group->now_ms)) {
             group_step(group, &(struct raft_event){.type = RAFT_TIMEOUT});
         }
     }
-    return group->first_again_ms;
+    return group->campaign_again_ms;
 }
 
 uint64_t group_tick(struct group *group, uint64_t now_ms) {
@@ -532,16 +533,16 @@ uint64_t group_tick(struct group *group, uint64_t now_ms) {
         struct raft_event event = {.type = RAFT_TIMEOUT};
         bool lost = libraft_state(&group->raft) == RAFT_CANDIDATE;
         if (lost) {
-            libraft_ask_before_election(&group->raft);
+            libraft_require_pre_vote(&group->raft);
         } else if (libraft_state(&group->raft) == RAFT_LEADER) {
-            libraft_wait_for_answers(&group->raft, group->now_ms, group->heard_until_ms);
+            libraft_defer_quorum_check(&group->raft, group->now_ms, group->heard_until_ms);
         }
         group_step(group, &event);
         if (lost) {
             note_lost_election(group);
         }
     }
-    uint64_t again_ms = ask_first(group);
+    uint64_t again_ms = campaign_early(group);
     uint64_t next = next_timeout(group) < again_ms ? next_timeout(group) : again_ms;
     if (libraft_state(&group->raft) == RAFT_LEADER) {
         group_pump(group);
@@ -556,7 +557,7 @@ uint64_t group_tick(struct group *group, uint64_t now_ms) {
                 next = now_ms + 2; /* waits for room in the peer's queue */
             }
         }
-        next = group_tell_commit(group, next);
+        next = group_announce_commit(group, next);
     }
     if (has_events(group)) {
         return now_ms;
@@ -570,7 +571,7 @@ void group_link_up(struct group *group, uint64_t now_ms, uint64_t node) {
     if (peer != NULL) {
         /* Messages on the old link may have been lost. Heartbeats will detect any gap. */
         group_forget_peer(peer);
-        peer->promised = group_match(group, node);
+        peer->match_at_connect = group_match(group, node);
     }
 }
 
@@ -608,7 +609,7 @@ static bool submit(struct group *group, enum raft_entry_type type, struct payloa
     mem_free(entries);
     mem_free(copies);
     if (proposed) {
-        group_feed_idle(group, *first, n);
+        group_send_to_idle_followers(group, *first, n);
     }
     return proposed;
 }
@@ -723,8 +724,8 @@ void group_cut(struct group *group, uint64_t now_ms, uint64_t index, uint64_t co
     event.snapshot.metadata.configuration_index = config_index;
     event.snapshot.trailing = trailing;
     group_step(group, &event);
-    if (libraft_cut(&group->raft) > 0) {
-        log_cut(group->options.log, group->options.number, libraft_cut(&group->raft));
+    if (libraft_truncated_index(&group->raft) > 0) {
+        log_cut(group->options.log, group->options.number, libraft_truncated_index(&group->raft));
     }
 }
 

@@ -7,7 +7,7 @@
 /* In election timeouts. */
 enum {
     CAMPAIGN_DELAY = 3, /* for each step of the condition */
-    YIELD_PATIENCE = 3,
+    YIELD_TIMEOUT = 3,
     YIELD_RETRY = 10 /* A transfer that fails blocks writes for one timeout. */
 };
 
@@ -40,7 +40,7 @@ bool group_is_last_resort(const struct group *group, uint64_t now_ms) {
     uint64_t voters[LIMIT_NODES];
     return group->condition != GROUP_HEALTHY && group_role(group) == GROUP_LEADER &&
            (group_voters(group, voters) == 1 ||
-            now_ms >= group->yield_since_ms + timeouts_ms(group, YIELD_PATIENCE));
+            now_ms >= group->yield_since_ms + timeouts_ms(group, YIELD_TIMEOUT));
 }
 
 static void transfer_to_healthier(struct group *group) {

@@ -24,7 +24,7 @@ struct payload *group_encode_config(const struct group_server *servers, unsigned
 
 /* Validates the encoding, because libraft's decoder trusts lengths and counts. A valid
  * configuration has at least one voter. */
-static bool config_is_sound(struct slice bytes) {
+static bool config_is_well_formed(struct slice bytes) {
     enum { VERSION = 1, PADDING_MAX = 7 };
     struct reader reader = reader_make(bytes);
     bool known = reader_u8(&reader) == VERSION;
@@ -50,7 +50,7 @@ static bool config_is_sound(struct slice bytes) {
 
 bool group_config_decode(struct slice bytes, struct raft_configuration *config) {
     raft_configuration_init(config);
-    if (!config_is_sound(bytes)) {
+    if (!config_is_well_formed(bytes)) {
         return false;
     }
     struct raft_buffer buffer = {.base = (void *)(uintptr_t)bytes.data, .len = bytes.size};

@@ -20,10 +20,10 @@ enum {
     GROUP_FRAME_BYTES = 1 << 20,    /* payload limit per message; a single entry may exceed it */
     GROUP_QUEUE_BYTES = 8 << 20,    /* stop feeding a peer's queue at this size */
     GROUP_NORMAL_BYTES = 64 * 1024, /* larger appends take the bulk priority */
-    GROUP_NOTICE_MS = 3,            /* idle time before a commit is announced separately */
+    GROUP_COMMIT_NOTICE_MS = 3,     /* idle time before a commit is announced separately */
     GROUP_FAST_ELECTIONS = 2,       /* failed elections before the normal timeout is restored */
     /* Election timeouts for which entries are retained for an unresponsive follower. */
-    GROUP_PATIENCE = 10
+    GROUP_RETENTION_TIMEOUTS = 10
 };
 
 /* The range of entries that a leader still has to send to a follower, while it waits for a disk
@@ -49,20 +49,20 @@ struct group_peer {
     struct group *group;
     uint64_t id;
     struct append_queue queue;
-    bool reading;             /* a disk read for the queued range is in flight */
-    uint64_t read_term;       /* term in which that read began */
-    uint64_t entries_sent_ms; /* when entries were last sent, 0: not in this term */
-    uint64_t last_start;      /* index before the newest range that was sent */
-    uint64_t handed_to;       /* last index queued for sending, or 0 after a reset */
-    uint64_t heard_ms;        /* when its last reply in this term arrived, or 0 */
-    uint64_t heard_sent_ms;   /* when that reply was sent, by the peer's clock */
-    uint64_t followed_ms;     /* local send time of the last APPEND that it acknowledged */
-    uint64_t told_ms;         /* when an append was last sent */
-    uint64_t told_commit;     /* highest commit index conveyed to it */
-    uint64_t promised;        /* its match index when its link came up */
-    bool disk_low;            /* as the peer last reported */
-    bool joining;             /* as the peer last reported */
-    bool needs_snapshot;      /* a GROUP_SNAPSHOT_NEEDED event is pending */
+    bool reading;              /* a disk read for the queued range is in flight */
+    uint64_t read_term;        /* term in which that read began */
+    uint64_t entries_sent_ms;  /* when entries were last sent, 0: not in this term */
+    uint64_t last_start;       /* index before the newest range that was sent */
+    uint64_t queued_index;     /* last index queued for sending, or 0 after a reset */
+    uint64_t heard_ms;         /* when its last reply in this term arrived, or 0 */
+    uint64_t heard_sent_ms;    /* when that reply was sent, by the peer's clock */
+    uint64_t followed_ms;      /* local send time of the last APPEND that it acknowledged */
+    uint64_t append_sent_ms;   /* when an append was last sent */
+    uint64_t sent_commit;      /* highest commit index conveyed to it */
+    uint64_t match_at_connect; /* its match index when its link came up */
+    bool disk_low;             /* as the peer last reported */
+    bool joining;              /* as the peer last reported */
+    bool needs_snapshot;       /* a GROUP_SNAPSHOT_NEEDED event is pending */
     enum group_peer_role role;
     /* Lag is measured in rounds (dissertation 4.2.1). A round ends when the follower has stored
      * everything that was committed when the round began. */
@@ -132,9 +132,9 @@ struct group {
     uint64_t reads_sent_ms; /* when the last probes were sent */
     bool reads_asked_all;   /* they went to all voters instead of only a quorum */
 
-    uint64_t commit_seen;    /* configurations up to this index were reported to libraft */
-    uint64_t first_until_ms; /* see group_stand_first() */
-    uint64_t first_again_ms;
+    uint64_t commit_seen;       /* configurations up to this index were reported to libraft */
+    uint64_t campaign_until_ms; /* see group_stand_first() */
+    uint64_t campaign_again_ms;
     bool fast_election;      /* the election timeout is lowered */
     unsigned lost_elections; /* elections lost with the shortened timeout */
     uint64_t elections;
@@ -167,11 +167,11 @@ struct group {
     struct group_due due;
 };
 
-static inline void group_stir(const struct group *group) {
+static inline void group_mark_dirty(const struct group *group) {
     shard_set_add(group->options.stirred, group->options.number);
 }
 
-static inline bool group_may_stand(const struct group *group) {
+static inline bool group_may_campaign(const struct group *group) {
     return !group->joining && !group->refilling;
 }
 
@@ -231,10 +231,10 @@ void group_forget_sends(struct group *group);
 void group_forget_peer(struct group_peer *peer);
 /* Sends newly proposed entries to followers for which libraft would wait until the next
  * heartbeat. */
-void group_feed_idle(struct group *group, uint64_t first, uint64_t n);
+void group_send_to_idle_followers(struct group *group, uint64_t first, uint64_t n);
 /* Sends the commit index to followers that store newly committed entries, unless they were just
  * sent an APPEND. Returns the time of the next call, at most `next_ms`. */
-uint64_t group_tell_commit(struct group *group, uint64_t next_ms);
+uint64_t group_announce_commit(struct group *group, uint64_t next_ms);
 /* Tells the target of a leadership transfer to campaign, once it has the whole log. */
 void group_send_timeout_now(struct group *group, uint64_t to);
 /* Records a leadership transfer for group_successor(). */

@@ -16,7 +16,7 @@ static void deliver(struct group *group, struct raft_message *message) {
 }
 
 /* A configuration must be valid and must be the first entry of its message; see group_send.c. */
-static bool entries_are_sound(const struct raft_wire *wire, struct payload *const *payloads) {
+static bool entries_are_valid(const struct raft_wire *wire, struct payload *const *payloads) {
     for (unsigned i = 0; i < wire->append.n; i++) {
         if (wire->append.entries[i].kind == LOG_ENTRY_CHANGE &&
             (i > 0 || !group_config_is_valid(payload_slice(payloads[i])))) {
@@ -52,8 +52,8 @@ static void anchor_at_committed(const struct group *group, uint64_t *index, uint
 }
 
 /* libraft knows the term of the last truncated entry only if the snapshot ends there. */
-static bool is_cut_off(const struct group *group, uint64_t index) {
-    uint64_t cut = libraft_cut(&group->raft);
+static bool is_truncated(const struct group *group, uint64_t index) {
+    uint64_t cut = libraft_truncated_index(&group->raft);
     return cut > 0 && index <= cut && index != libraft_snapshot_index(&group->raft);
 }
 
@@ -70,7 +70,7 @@ static uint64_t usable_commit(const struct group *group, uint64_t leader_commit,
 /* Returns a local time before which the APPEND cannot have been sent, or 0 if `heard_ms` is not
  * from this boot. The leader echoes the send time of this node's last reply. The arrival time would
  * be no such bound, because congestion or a process pause can delay a message. */
-static uint64_t younger_than_ms(const struct group *group, uint64_t heard_ms) {
+static uint64_t earliest_send_ms(const struct group *group, uint64_t heard_ms) {
     bool is_own = heard_ms >= group->started_ms && heard_ms <= group->now_ms;
     return is_own ? heard_ms : 0;
 }
@@ -130,7 +130,7 @@ static void note_leader_contact(struct group *group, uint64_t from, const struct
         return;
     }
     group->contact_ms = group->now_ms;
-    uint64_t since_ms = younger_than_ms(group, wire->append.heard_ms);
+    uint64_t since_ms = earliest_send_ms(group, wire->append.heard_ms);
     note_freshness(group, wire->append.commit, since_ms);
     if (time_ms > 0) {
         struct group_clock clock = {.time_ms = time_ms,
@@ -152,12 +152,12 @@ static unsigned admit_entries(struct group *group, const struct raft_wire *wire,
     /* A leader with a lower commit index may need this follower before it can offer a snapshot. */
     if (n > 0 && group->declines_entries && wire->append.commit >= group_commit(group)) {
         /* An anchor within the log is kept, because a rebuild needs the commit index to advance. */
-        if (*prev_index > group_last(group) || is_cut_off(group, *prev_index)) {
+        if (*prev_index > group_last(group) || is_truncated(group, *prev_index)) {
             anchor_at_committed(group, prev_index, prev_term);
         }
         return 0;
     }
-    if ((n > 0 && !claim_room(group, wire, message)) || is_cut_off(group, *prev_index)) {
+    if ((n > 0 && !claim_room(group, wire, message)) || is_truncated(group, *prev_index)) {
         anchor_at_committed(group, prev_index, prev_term);
         return 0;
     }
@@ -171,7 +171,7 @@ static bool receive_append(struct group *group, struct raft_message *message,
     unsigned n = wire->append.n;
     uint64_t prev_index = wire->append.prev_index;
     uint64_t prev_term = wire->append.prev_term;
-    if (from->n_attachments != n || !entries_are_sound(wire, from->attachments)) {
+    if (from->n_attachments != n || !entries_are_valid(wire, from->attachments)) {
         peer_message_release(from);
         return false;
     }
@@ -229,8 +229,8 @@ static bool is_voter(const struct group *group, uint64_t id) {
 }
 
 /* Counts the voters other than `node` that have the log up to `index`, including the leader. */
-static unsigned holders_besides(const struct group *group, uint64_t node, uint64_t index,
-                                unsigned *n_voters) {
+static unsigned count_other_holders(const struct group *group, uint64_t node, uint64_t index,
+                                    unsigned *n_voters) {
     uint64_t voters[LIMIT_NODES];
     unsigned n = 0;
     *n_voters = group_voters(group, voters);
@@ -251,11 +251,11 @@ static bool has_lost_entries(const struct group *group, const struct group_peer 
                              const struct raft_wire *wire) {
     if (peer == NULL || libraft_state(&group->raft) != RAFT_LEADER ||
         wire->term != raft_current_term(&group->raft) || wire->append_result.rejected == 0 ||
-        wire->append_result.last_index >= peer->promised) {
+        wire->append_result.last_index >= peer->match_at_connect) {
         return false;
     }
     unsigned n_voters;
-    unsigned n = holders_besides(group, peer->id, peer->promised, &n_voters);
+    unsigned n = count_other_holders(group, peer->id, peer->match_at_connect, &n_voters);
     return quorum_is_reached(n, n_voters);
 }
 
@@ -277,8 +277,8 @@ static void step_down(struct group *group, struct raft_message *message) {
 
 /* Repairs a follower that lost entries. A non-voter does not justify an election, and gets a
  * snapshot instead. */
-static void make_good(struct group *group, const struct group_peer *peer,
-                      struct raft_message *message) {
+static void repair_follower(struct group *group, const struct group_peer *peer,
+                            struct raft_message *message) {
     if (is_voter(group, peer->id)) {
         step_down(group, message);
     } else {
@@ -316,7 +316,7 @@ static void receive_append_result(struct group *group, struct raft_message *mess
         return;
     }
     if (has_lost_entries(group, peer, wire)) {
-        make_good(group, peer, message);
+        repair_follower(group, peer, message);
         return;
     }
     uint64_t match_before = group_match(group, message->server_id);
@@ -338,7 +338,7 @@ static void receive_append_result(struct group *group, struct raft_message *mess
     message->append_entries_result.features = 0;
     message->append_entries_result.capacity = 0;
     if (peer != NULL && rejected > 0) {
-        peer->handed_to = 0; /* libraft may queue entries again in this step */
+        peer->queued_index = 0; /* libraft may queue entries again in this step */
     }
     deliver(group, message);
     if (peer == NULL || libraft_state(&group->raft) != RAFT_LEADER ||
@@ -504,7 +504,7 @@ static bool dispatch(struct group *group, uint64_t from, const struct raft_wire 
         receive_vote_result(group, &raft_message, wire);
         return true;
     case PEER_MESSAGE_TIMEOUT_NOW:
-        if (!group_may_stand(group)) {
+        if (!group_may_campaign(group)) {
             return true;
         }
         group_expect_successor(group, group->options.self, wire->term + 1);
@@ -546,6 +546,6 @@ bool group_receive(struct group *group, uint64_t now_ms, uint64_t from,
         return !counts;
     }
     group_set_now(group, now_ms);
-    bool sound = dispatch(group, from, &wire, message);
-    return sound;
+    bool is_valid = dispatch(group, from, &wire, message);
+    return is_valid;
 }

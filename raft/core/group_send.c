@@ -10,7 +10,7 @@ enum { USUAL_HEADER_SIZE = 128 };
 static uint8_t sender_flags(const struct group *group) {
     const struct group_port *port = &group->options.port;
     unsigned flags = port->disk_low(port->data, group->options.number) ? RAFT_SENDER_DISK_LOW : 0;
-    flags |= group_may_stand(group) ? 0 : RAFT_SENDER_JOINING;
+    flags |= group_may_campaign(group) ? 0 : RAFT_SENDER_JOINING;
     flags |= group->refilling ? RAFT_SENDER_REFILLS : 0;
     flags |= group->options.reads_only ? RAFT_SENDER_READER : 0;
     flags |= group->condition != GROUP_HEALTHY ? RAFT_SENDER_CORRUPT | RAFT_SENDER_JOINING : 0;
@@ -53,7 +53,7 @@ static void send_plain(struct group *group, uint64_t to, uint64_t term, struct r
 }
 
 /* Returns the cluster time for an APPEND, or 0 until this leader's clock is anchored. */
-static uint64_t time_to_tell(const struct group *group) {
+static uint64_t announced_time_ms(const struct group *group) {
     const struct group_port *port = &group->options.port;
     struct group_clock clock;
     port->clock(port->data, group->options.number, &clock);
@@ -61,14 +61,14 @@ static uint64_t time_to_tell(const struct group *group) {
 }
 
 bool group_has_open_clock(const struct group *group) {
-    return time_to_tell(group) > 0;
+    return announced_time_ms(group) > 0;
 }
 
 /* Returns a time on the follower's clock at which this leader was still current, or 0. It is the
  * send time of the follower's last reply, minus how long the leader had then been without a quorum.
  * A deposed leader does not see its successor's commits, so its followers must not consider their
  * data fresh. */
-static uint64_t time_to_vouch_for(const struct group_peer *peer) {
+static uint64_t freshness_bound_ms(const struct group_peer *peer) {
     uint64_t followed_ms = group_majority_followed_ms(peer->group);
     uint64_t silent_ms = peer->heard_ms > followed_ms ? peer->heard_ms - followed_ms : 0;
     bool is_known = followed_ms > 0 && peer->heard_sent_ms > silent_ms;
@@ -135,7 +135,7 @@ static void frame_release(struct frame *frame) {
     }
 }
 
-static enum peer_priority lane_for(struct group *group, uint64_t to, uint64_t bytes) {
+static enum peer_priority priority_for(struct group *group, uint64_t to, uint64_t bytes) {
     struct group_port *port = &group->options.port;
     /* Use the bulk queue while it holds messages of this group, because a reordered APPEND would be
      * rejected. */
@@ -147,11 +147,11 @@ static enum peer_priority lane_for(struct group *group, uint64_t to, uint64_t by
 }
 
 /* Records the commit index that a follower learns from an APPEND that ends at index `covered`. */
-static void note_told(struct group_peer *peer, uint64_t covered) {
+static void record_sent_commit(struct group_peer *peer, uint64_t covered) {
     uint64_t commit = raft_commit_index(&peer->group->raft);
     uint64_t told = covered < commit ? covered : commit;
-    peer->told_ms = peer->group->now_ms;
-    peer->told_commit = told > peer->told_commit ? told : peer->told_commit;
+    peer->append_sent_ms = peer->group->now_ms;
+    peer->sent_commit = told > peer->sent_commit ? told : peer->sent_commit;
 }
 
 /* Sends the frame, whose entries are at the front of the append queue. */
@@ -168,15 +168,15 @@ static bool send_frame(struct group_peer *peer, struct frame *frame) {
     frame->wire.append.prev_index = prev;
     frame->wire.append.prev_term = term;
     frame->wire.append.commit = raft_commit_index(&group->raft);
-    frame->wire.append.time_ms = time_to_tell(group);
+    frame->wire.append.time_ms = announced_time_ms(group);
     frame->wire.append.sent_ms = group->now_ms;
-    frame->wire.append.heard_ms = time_to_vouch_for(peer);
-    enum peer_priority priority = lane_for(group, peer->id, frame->bytes);
+    frame->wire.append.heard_ms = freshness_bound_ms(peer);
+    enum peer_priority priority = priority_for(group, peer->id, frame->bytes);
     if (!send_with_payloads(group, peer->id, priority, &frame->wire, frame->payloads,
                             frame->wire.append.n)) {
         return false;
     }
-    note_told(peer, prev + frame->wire.append.n);
+    record_sent_commit(peer, prev + frame->wire.append.n);
     peer->entries_sent_ms = group->now_ms;
     peer->last_start = peer->queue.start;
     append_queue_advance(&peer->queue, frame->wire.append.n);
@@ -187,8 +187,8 @@ static bool send_frame(struct group_peer *peer, struct frame *frame) {
 static void give_up_sending(struct group_peer *peer) {
     append_queue_clear(&peer->queue);
     peer->entries_sent_ms = 0;
-    peer->handed_to = 0;
-    peer->told_commit = 0;
+    peer->queued_index = 0;
+    peer->sent_commit = 0;
 }
 
 static void pump_peer(struct group_peer *peer);
@@ -198,7 +198,7 @@ static void entries_read(void *data, enum error_code code, uint64_t first,
     struct group_peer *peer = data;
     struct group *group = peer->group;
     peer->reading = false;
-    group_stir(group);
+    group_mark_dirty(group);
     if (code == ERROR_CORRUPT) {
         assert_fatal("shard %u: entry %llu cannot be read from the log: it is corrupt; rebuild "
                      "this node from its peers (replace the node)",
@@ -306,7 +306,7 @@ void group_forget_sends(struct group *group) {
         group->peers[i].heard_ms = 0;
         group->peers[i].heard_sent_ms = 0;
         group->peers[i].followed_ms = 0;
-        group->peers[i].promised = 0;
+        group->peers[i].match_at_connect = 0;
     }
 }
 
@@ -316,16 +316,16 @@ void group_forget_peer(struct group_peer *peer) {
 }
 
 /* Queues entries prev+1 .. prev+n and starts sending them. */
-static void hand_over(struct group_peer *peer, uint64_t prev, uint64_t n) {
+static void queue_entries(struct group_peer *peer, uint64_t prev, uint64_t n) {
     append_queue_push(&peer->queue, prev, n);
-    peer->handed_to = prev + n;
+    peer->queued_index = prev + n;
     pump_peer(peer);
 }
 
 /* libraft stops pipelining to a follower that did not reply between two timeouts, which is common
  * on an idle leader. New entries would then wait for the next heartbeat. Send them immediately if
  * the follower has, or was sent, all earlier entries. */
-void group_feed_idle(struct group *group, uint64_t first, uint64_t n) {
+void group_send_to_idle_followers(struct group *group, uint64_t first, uint64_t n) {
     if (libraft_state(&group->raft) != RAFT_LEADER || group->votes_pending > 0) {
         return;
     }
@@ -335,9 +335,9 @@ void group_feed_idle(struct group *group, uint64_t first, uint64_t n) {
         bool heard =
             peer->heard_ms > 0 && group->now_ms < peer->heard_ms + group->options.election_ms;
         bool fits = first - 1 + n - match <= THRESHOLD(GROUP_INFLIGHT_ENTRIES);
-        if (match > 0 && heard && fits && peer->handed_to < first &&
-            (match == first - 1 || peer->handed_to == first - 1)) {
-            hand_over(peer, first - 1, n);
+        if (match > 0 && heard && fits && peer->queued_index < first &&
+            (match == first - 1 || peer->queued_index == first - 1)) {
+            queue_entries(peer, first - 1, n);
         }
     }
 }
@@ -349,7 +349,7 @@ void group_feed_idle(struct group *group, uint64_t first, uint64_t n) {
  * While entries are in flight, heartbeats therefore use the match index, which is always valid.
  * After an election timeout without progress, they use the original index again to detect a real
  * gap. */
-static bool entries_are_under_way(struct group *group, struct group_peer *peer) {
+static bool entries_are_in_flight(struct group *group, struct group_peer *peer) {
     struct group_port *port = &group->options.port;
     return !append_queue_is_empty(&peer->queue) ||
            (peer->entries_sent_ms > 0 &&
@@ -362,7 +362,7 @@ static void send_heartbeat(struct group *group, struct group_peer *peer, uint64_
     uint64_t match = group_match(group, peer->id);
     uint64_t term = 0;
     enum log_entry_kind kind;
-    if (match > 0 && match < prev && entries_are_under_way(group, peer) &&
+    if (match > 0 && match < prev && entries_are_in_flight(group, peer) &&
         log_lookup(group->options.log, group->options.number, match, &term, &kind) && term > 0) {
         prev = match;
         prev_term = term;
@@ -372,39 +372,39 @@ static void send_heartbeat(struct group *group, struct group_peer *peer, uint64_
     wire.append.prev_index = prev;
     wire.append.prev_term = prev_term;
     wire.append.commit = raft_commit_index(&group->raft);
-    wire.append.time_ms = time_to_tell(group);
+    wire.append.time_ms = announced_time_ms(group);
     wire.append.sent_ms = group->now_ms;
-    wire.append.heard_ms = time_to_vouch_for(peer);
+    wire.append.heard_ms = freshness_bound_ms(peer);
     wire.append.n = 0;
     if (send_with_payloads(group, peer->id, PEER_PRIORITY_URGENT, &wire, NULL, 0)) {
-        note_told(peer, prev);
+        record_sent_commit(peer, prev);
     }
 }
 
 /* A session read on a follower may be waiting for a commit index that would otherwise arrive only
  * with the next APPEND. Under load, that happens soon enough. On an idle shard, this sends an extra
  * heartbeat at the follower's match index. */
-uint64_t group_tell_commit(struct group *group, uint64_t next_ms) {
+uint64_t group_announce_commit(struct group *group, uint64_t next_ms) {
     uint64_t commit = raft_commit_index(&group->raft);
     for (unsigned i = 0; i < group->n_peers; i++) {
         struct group_peer *peer = &group->peers[i];
         uint64_t match = group_match(group, peer->id);
-        uint64_t tellable = match < commit ? match : commit;
+        uint64_t follower_commit = match < commit ? match : commit;
         uint64_t term = 0;
         enum log_entry_kind kind;
         bool heard =
             peer->heard_ms > 0 && group->now_ms < peer->heard_ms + group->options.election_ms;
-        if (!heard || peer->told_commit >= tellable ||
+        if (!heard || peer->sent_commit >= follower_commit ||
             !log_lookup(group->options.log, group->options.number, match, &term, &kind) ||
             term == 0) {
             continue;
         }
-        uint64_t due_ms = peer->told_ms + GROUP_NOTICE_MS;
+        uint64_t due_ms = peer->append_sent_ms + GROUP_COMMIT_NOTICE_MS;
         if (due_ms > group->now_ms) {
             next_ms = due_ms < next_ms ? due_ms : next_ms;
         } else if (group->votes_pending == 0) {
             send_heartbeat(group, peer, match, term);
-            peer->told_ms = group->now_ms; /* even on failure, to delay the retry */
+            peer->append_sent_ms = group->now_ms; /* even on failure, to delay the retry */
         }
     }
     return next_ms;
@@ -425,7 +425,7 @@ static void send_append(struct group *group, const struct raft_message *message)
         send_heartbeat(group, peer, args->prev_log_index, args->prev_log_term);
         return;
     }
-    hand_over(peer, args->prev_log_index, args->n_entries);
+    queue_entries(peer, args->prev_log_index, args->n_entries);
 }
 
 /* --- all messages ----------------------------------------------------------------------------- */

@@ -109,7 +109,7 @@ static void open_term_of_lone_voter(struct group *group, struct log_group_state 
             config = slice_make(entry->buf.base, entry->buf.len);
         }
     }
-    if (group_may_stand(group) && group_self_votes(group, config, true)) {
+    if (group_may_campaign(group) && group_self_votes(group, config, true)) {
         state->term++;
         state->voted_for = group->options.self;
         group_write_vote(group, state->term, state->voted_for);

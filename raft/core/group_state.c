@@ -98,7 +98,7 @@ bool group_quorum_is_caught_up(const struct group *group, uint64_t now_ms) {
 
 uint64_t group_held_by_followers(const struct group *group) {
     uint64_t held = UINT64_MAX;
-    uint64_t patience_ms = (uint64_t)GROUP_PATIENCE * group->options.election_ms;
+    uint64_t patience_ms = (uint64_t)GROUP_RETENTION_TIMEOUTS * group->options.election_ms;
     for (unsigned i = 0; i < group->n_peers && group_role(group) == GROUP_LEADER; i++) {
         const struct group_peer *peer = &group->peers[i];
         uint64_t match = group_match(group, peer->id);

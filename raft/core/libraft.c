@@ -36,7 +36,7 @@ uint64_t libraft_snapshot_term(const struct raft *raft) {
     return raft->trail.snapshot.term;
 }
 
-uint64_t libraft_cut(const struct raft *raft) {
+uint64_t libraft_truncated_index(const struct raft *raft) {
     return raft->trail.offset;
 }
 
@@ -61,7 +61,8 @@ bool libraft_transfers_to(const struct raft *raft, uint64_t server) {
     return raft->leader_state.transferring && raft->leader_state.transferee == server;
 }
 
-int libraft_step_unseen(struct raft *raft, struct raft_event *event, struct raft_update *update) {
+int libraft_step_as_non_member(struct raft *raft, struct raft_event *event,
+                               struct raft_update *update) {
     raft_id self = raft->id;
     raft->id = 0;
     int rv = raft_step(raft, event, update);
@@ -69,17 +70,17 @@ int libraft_step_unseen(struct raft *raft, struct raft_event *event, struct raft
     return rv;
 }
 
-void libraft_ask_before_election(struct raft *raft) {
+void libraft_require_pre_vote(struct raft *raft) {
     raft->candidate_state.in_pre_vote = true;
     raft->candidate_state.disrupt_leader = false;
 }
 
-uint64_t libraft_end_of_wait(const struct raft *raft) {
+uint64_t libraft_quorum_deadline(const struct raft *raft) {
     return raft->election_timer_start + raft->election_timeout;
 }
 
-void libraft_wait_for_answers(struct raft *raft, uint64_t now_ms, uint64_t heard_until_ms) {
-    uint64_t end_ms = libraft_end_of_wait(raft);
+void libraft_defer_quorum_check(struct raft *raft, uint64_t now_ms, uint64_t heard_until_ms) {
+    uint64_t end_ms = libraft_quorum_deadline(raft);
     if (now_ms >= end_ms && heard_until_ms < end_ms) {
         raft->election_timer_start = now_ms - raft->election_timeout + 1;
     }
@@ -92,7 +93,7 @@ struct raft_configuration libraft_swap_configuration(struct raft *raft,
     return own;
 }
 
-bool libraft_end_wait(struct raft *raft, uint64_t now_ms) {
+bool libraft_expire_election_timer(struct raft *raft, uint64_t now_ms) {
     if (raft->state == RAFT_CANDIDATE && !raft->candidate_state.in_pre_vote) {
         return false;
     }

@@ -12,7 +12,7 @@ static inline int libraft_state(const struct raft *raft) {
 }
 
 /* Disables tracing. Otherwise libraft formats and discards a line for every message. */
-static inline void libraft_describe_nothing(struct raft *raft) {
+static inline void libraft_disable_tracing(struct raft *raft) {
     raft->tracer = NULL;
 }
 
@@ -34,7 +34,7 @@ uint64_t libraft_stored(const struct raft *raft);
  * none. */
 uint64_t libraft_snapshot_index(const struct raft *raft);
 uint64_t libraft_snapshot_term(const struct raft *raft);
-uint64_t libraft_cut(const struct raft *raft);
+uint64_t libraft_truncated_index(const struct raft *raft);
 /* Returns true for the barrier entry that libraft submits after winning an election. */
 bool libraft_is_barrier(const struct raft *raft, const struct raft_entry *batch);
 
@@ -48,18 +48,19 @@ bool libraft_transfers_to(const struct raft *raft, uint64_t server);
 
 /* Like raft_step(), but hides this node from its own configuration, so that it does not campaign at
  * startup or after a timeout. */
-int libraft_step_unseen(struct raft *raft, struct raft_event *event, struct raft_update *update);
+int libraft_step_as_non_member(struct raft *raft, struct raft_event *event,
+                               struct raft_update *update);
 /* Forces a new pre-vote. libraft repeats a failed election without one, so an isolated candidate
  * would keep raising its term and depose the leader when it reconnects. */
-void libraft_ask_before_election(struct raft *raft);
+void libraft_require_pre_vote(struct raft *raft);
 /* Returns the time at which a leader without contact to a quorum steps down. */
-uint64_t libraft_end_of_wait(const struct raft *raft);
+uint64_t libraft_quorum_deadline(const struct raft *raft);
 /* A leader's timeout both sends heartbeats and checks for a quorum. This postpones only the check
  * while replies that arrived after `heard_until_ms` may still be unread. */
-void libraft_wait_for_answers(struct raft *raft, uint64_t now_ms, uint64_t heard_until_ms);
+void libraft_defer_quorum_check(struct raft *raft, uint64_t now_ms, uint64_t heard_until_ms);
 /* Replaces the current configuration and returns the old one. */
 struct raft_configuration libraft_swap_configuration(struct raft *raft,
                                                      struct raft_configuration config);
 /* Expires the election timer of a non-leader. Returns false and does nothing during a real
  * election, as opposed to a pre-vote. */
-bool libraft_end_wait(struct raft *raft, uint64_t now_ms);
+bool libraft_expire_election_timer(struct raft *raft, uint64_t now_ms);

@@ -7,7 +7,7 @@ void read_index_reset(struct read_index *reads) {
     /* The number of a round that was waited for but not confirmed is never used again. */
     reads->started = reads->wanted > reads->started ? reads->wanted : reads->started;
     reads->wanted = reads->started;
-    reads->under_way = false;
+    reads->in_flight = false;
     reads->n_acks = 0;
 }
 
@@ -19,17 +19,17 @@ uint64_t read_index_join(struct read_index *reads) {
 }
 
 bool read_index_start(struct read_index *reads) {
-    if (reads->wanted <= reads->started || reads->under_way) {
+    if (reads->wanted <= reads->started || reads->in_flight) {
         return false;
     }
     reads->started++;
-    reads->under_way = true;
+    reads->in_flight = true;
     ASSERT(reads->wanted == reads->started);
     return true;
 }
 
 bool read_index_is_waiting(const struct read_index *reads) {
-    return reads->under_way;
+    return reads->in_flight;
 }
 
 static uint64_t acked_round(const struct read_index *reads, uint64_t node) {
@@ -84,7 +84,7 @@ bool read_index_check(struct read_index *reads, const uint64_t *voters, unsigned
         return false;
     }
     reads->confirmed = reads->started;
-    reads->under_way = false;
+    reads->in_flight = false;
     return true;
 }
 

@@ -19,7 +19,7 @@ struct read_index {
     uint64_t started;   /* last round that was sent or abandoned */
     uint64_t confirmed; /* newest round that a majority answered */
     uint64_t wanted;    /* last round that a read is waiting for */
-    bool under_way;     /* `started` was sent and is not confirmed */
+    bool in_flight;     /* `started` was sent and is not confirmed */
     struct {
         uint64_t node;
         uint64_t round; /* newest round that this voter answered */

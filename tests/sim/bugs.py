@@ -419,7 +419,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "loop-overtakes-job": (
         "the loop runs a job although one before it has ended and is not handed out yet",
         "scenario/a_loop_goes_on", "node/worker/workers_uv.c",
-        "    if (jobs->n_out > 1) {\n", "    if (workers == NULL) {\n"),
+        "    if (jobs->n_dispatched > 1) {\n", "    if (workers == NULL) {\n"),
     "taken-back-behind": (
         "jobs that the loop takes back from a thread come behind later ones",
         "scenario/a_loop_goes_on", "node/worker/workers_uv.c",
