@@ -105,14 +105,29 @@ void node_tell_causes(const ikv_client *client, char text[NODE_CAUSES_SIZE]) {
     }
 }
 
-/* Ranks members above other nodes, and then connected nodes above unconnected ones. */
-static int rank(const struct node *node) {
-    return (node->is_member ? 2 : 0) + (node->ready != 0 ? 1 : 0);
+bool node_only_seeds_work(const ikv_client *client) {
+    bool member_failed = false;
+    bool seed_worked = false;
+    for (unsigned i = 0; i < client->n_nodes; i++) {
+        const struct node *node = client->nodes[i];
+        if (node->is_member && node->has_greeted) {
+            return false;
+        }
+        member_failed = member_failed || (node->is_member && node->failures > 0);
+        seed_worked = seed_worked || (node->is_seed && node->has_greeted);
+    }
+    return member_failed && seed_worked;
+}
+
+/* Ranks the preferred kind of node first, and connected nodes first within each kind. */
+static int rank(const struct node *node, bool prefers_members) {
+    return (node->is_member == prefers_members ? 2 : 0) + (node->ready != 0 ? 1 : 0);
 }
 
 struct node *node_pick(ikv_client *client, const struct node *not_this) {
     struct node *best = NULL;
     struct node *last_resort = NULL;
+    bool prefers_members = !node_only_seeds_work(client);
     for (unsigned i = 0; i < client->n_nodes; i++) {
         struct node *node = client->nodes[(client->next_node + i) % client->n_nodes];
         if (!node_is_usable(node)) {
@@ -120,7 +135,7 @@ struct node *node_pick(ikv_client *client, const struct node *not_this) {
         }
         if (node == not_this) {
             last_resort = node;
-        } else if (best == NULL || rank(node) > rank(best)) {
+        } else if (best == NULL || rank(node, prefers_members) > rank(best, prefers_members)) {
             best = node;
         }
     }
@@ -134,6 +149,7 @@ void node_greeted(struct node *node, enum purpose purpose) {
         client_notify(node->client, IKV_NOTICE_CONNECT, node->name, 0, "");
     }
     node->ready |= purpose < PURPOSE_COUNT ? 1U << purpose : 0; /* watches are not counted */
+    node->has_greeted = true;
     node->usable_at_ms = 0;
     node->refuses = false;
     node->refused_since_ms = 0;
@@ -175,6 +191,10 @@ void node_lost_connection(struct node *node, enum purpose purpose, const char *t
     bool was_ready = node->ready != 0;
     node->connections[purpose] = NULL;
     node->ready &= ~(1U << purpose);
+    if (purpose == PURPOSE_CONTROL) { /* a load balancer may choose another member next time */
+        node->tunnel.member_id = 0;
+        node->tunnel.is_in_use = false;
+    }
     if (was_ready && node->ready == 0) {
         client_notify(client, IKV_NOTICE_DISCONNECT, node->name, 0, text);
     }

@@ -26,7 +26,16 @@ struct node {
     uint64_t too_old_until_ms;
     bool probing;
     struct connection *connections[PURPOSE_COUNT];
-    unsigned ready; /* bit mask of the purposes that have an established connection */
+    unsigned ready;   /* bit mask of the purposes that have an established connection */
+    bool has_greeted; /* this address has worked at least once */
+
+    /* For a seed whose address is not in the topology; see tunnel.c. */
+    struct {
+        uint32_t member_id; /* the member at the other end of the control connection, or 0 */
+        bool is_in_use;     /* the control connection carries that member's commands */
+        bool is_asking;
+        uint64_t ask_at_ms;
+    } tunnel;
 
     /* The host's addresses, which resolve.c maintains. */
     struct resolution *resolution; /* the DNS lookup in progress, or NULL */
@@ -43,8 +52,10 @@ struct node *node_find_id(ikv_client *client, uint32_t id);
  * or memory is exhausted. */
 struct node *node_add(ikv_client *client, const struct url_seed *address);
 bool node_is_usable(const struct node *node);
-/* Returns a usable node, preferring members to seeds, or NULL. `not_this` is chosen only as a last
- * resort. It is never dereferenced, so it may point to a freed node. */
+/* Returns true if a seed has worked, while no member's address has and at least one has failed. */
+bool node_only_seeds_work(const ikv_client *client);
+/* Returns a usable node, or NULL. It prefers members unless only seeds work. `not_this` is chosen
+ * only as a last resort. It is never dereferenced, so it may point to a freed node. */
 struct node *node_pick(ikv_client *client, const struct node *not_this);
 /* Records a connection or protocol failure and starts a backoff. `refused` means ECONNREFUSED. */
 void node_penalise(struct node *node, int error, bool refused, const char *text);

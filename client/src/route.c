@@ -8,6 +8,7 @@
 #include "client/src/pipeline.h"
 #include "client/src/project.h"
 #include "client/src/topology.h"
+#include "client/src/tunnel.h"
 
 enum {
     NO_NODE_WAIT_MS = 20, /* minimum retry delay when no node is usable */
@@ -15,6 +16,7 @@ enum {
     BULK_SIZE = 256 * 1024, /* writes of at least this size use a separate connection */
     REDIRECTS_MAX = 3, /* after this many, the nodes disagree on the leader, so let them forward */
     REDIRECTED_WAIT_MS = 10,
+    TUNNEL_WAIT_MS = 5, /* between checks whether a seed has identified its member */
     TOO_OLD_MS = 1000,
     /* A shard that has no leader for this long has probably lost quorum, since elections are
      * faster. */
@@ -64,7 +66,7 @@ static void send_to(struct request *request, struct node *node, enum purpose pur
 /* Connects to all eligible nodes at once. The first to complete its handshake counts as the
  * nearest. */
 static void begin_race(ikv_client *client, enum purpose purpose) {
-    bool members = client->topology.known;
+    bool members = client->topology.known && !node_only_seeds_work(client);
     for (unsigned i = 0; i < client->n_nodes; i++) {
         struct node *node = client->nodes[i];
         bool runs = node->is_member || !members;
@@ -98,6 +100,13 @@ static void route_to_node(struct request *request) {
         return;
     }
     node = node_find(client, request->node_name);
+    if (node != NULL && !request->no_retry) {
+        node = tunnel_choose(node);
+        if (node == NULL) {
+            request_park(request, TUNNEL_WAIT_MS);
+            return;
+        }
+    }
     if (node == NULL && !client->topology.known && !client->topology.unsupported) {
         topology_wait(request);
     } else if (node == NULL) {
@@ -116,7 +125,8 @@ static void route_to_leader(struct request *request, enum purpose purpose) {
     if (project_shard(request->project, &shard)) {
         leader = node_find_id(client, client->topology.leaders[shard]);
     }
-    bool usable = leader != NULL && node_is_usable(leader);
+    bool usable = leader != NULL && node_is_usable(leader) &&
+                  (leader->has_greeted || !node_only_seeds_work(client));
     if (client->topology.known && !usable) {
         client->topology_wanted = true; /* another node will soon become the leader */
     }

@@ -8,6 +8,7 @@
 #include "client/src/connection.h"
 #include "client/src/project.h"
 #include "client/src/resolve.h"
+#include "client/src/tunnel.h"
 #include "protocol/reason.h"
 
 enum {
@@ -401,6 +402,7 @@ static void ask(ikv_client *client, const struct node *node) {
 static void ask_somebody(ikv_client *client) {
     client->next_node++;
     if (client->topology.known) {
+        tunnel_retry_members(client);
         struct node *node = node_pick(client, NULL);
         if (node != NULL) {
             ask(client, node);
