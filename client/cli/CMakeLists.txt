@@ -8,6 +8,14 @@ target_link_libraries(ikv_cli PUBLIC ikv_flags)
 
 add_executable(invoke-kv main/main.c $<TARGET_OBJECTS:ikv_version>)
 target_link_libraries(invoke-kv PRIVATE ikv_cli formats backup base invokekv_static)
+# Debian 13 lacks the soname of Debian 12's hiredis. With a static copy, one package fits both releases.
+if(HIREDIS_VERSION VERSION_LESS 1)
+  find_library(HIREDIS_ARCHIVE libhiredis.a HINTS ${HIREDIS_LIBRARY_DIRS})
+endif()
+if(HIREDIS_ARCHIVE)
+  target_link_libraries(invoke-kv PRIVATE ${HIREDIS_ARCHIVE})
+  target_link_options(invoke-kv PRIVATE -Wl,--as-needed)
+endif()
 
 # The manual page and the completions come from the program's own table.
 set(CLI_PAGES "")
