@@ -21,6 +21,19 @@ set(CLIENT_BASE_SOURCES base/assert base/bytes base/mem base/number base/prng ba
 list(TRANSFORM CLIENT_BASE_SOURCES PREPEND ${CLIENT_ROOT}/)
 list(TRANSFORM CLIENT_BASE_SOURCES APPEND .c)
 
+# The library reports the version of the release. PROJECT_VERSION is that of its interface.
+if(CLIENT_ALONE)
+  execute_process(COMMAND ${CLIENT_ROOT}/scripts/lib/version
+                  OUTPUT_VARIABLE IKV_RELEASE OUTPUT_STRIP_TRAILING_WHITESPACE ERROR_QUIET)
+  if(NOT IKV_RELEASE) # The script needs bash, which the library itself does not.
+    set(IKV_RELEASE ${PROJECT_VERSION})
+  endif()
+endif()
+list(FILTER CLIENT_SOURCES EXCLUDE REGEX "/version\\.c$")
+list(APPEND CLIENT_BASE_SOURCES src/version.c)
+set_source_files_properties(src/version.c PROPERTIES
+  COMPILE_OPTIONS "-UIKV_VERSION;-DIKV_VERSION=\"${IKV_RELEASE}\"")
+
 # The unit tests link these, with all symbols.
 add_library(ikv_client OBJECT ${CLIENT_SOURCES})
 target_link_libraries(ikv_client PUBLIC ikv_flags PkgConfig::HIREDIS PkgConfig::OPENSSL

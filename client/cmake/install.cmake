@@ -28,7 +28,7 @@ install(CODE "
   get_filename_component(PREFIX \"\${PREFIX}\" ABSOLUTE)
   get_filename_component(LIBDIR \"${CMAKE_INSTALL_LIBDIR}\" ABSOLUTE BASE_DIR \"\${PREFIX}\")
   get_filename_component(INCLUDEDIR \"${CMAKE_INSTALL_INCLUDEDIR}\" ABSOLUTE BASE_DIR \"\${PREFIX}\")
-  set(PROJECT_VERSION \"${PROJECT_VERSION}\")
+  set(IKV_RELEASE \"${IKV_RELEASE}\")
   configure_file(\"${PC_IN}\" \"${PC_OUT}\" @ONLY)" COMPONENT client)
 install(FILES ${PC_OUT} DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig COMPONENT client)
 

@@ -18,10 +18,6 @@
 #include "client/src/topology.h"
 #include "protocol/credential.h"
 
-const char *ikv_version(void) {
-    return IKV_VERSION;
-}
-
 /* --- opening ---------------------------------------------------------------------------------- */
 
 static int complain(char *message, size_t size, int error, const char *text) {

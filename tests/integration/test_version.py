@@ -1,5 +1,6 @@
 """The version of the sources: each commit has one of its own, which packages sort by."""
 
+import ctypes
 import os
 import shutil
 import subprocess
@@ -7,6 +8,7 @@ import tempfile
 import unittest
 
 from harness.case import quick
+from harness.cli import program
 from harness.cluster import ROOT, Options
 
 NOON = 1_800_000_000  # 2027-01-15 08:00:00 UTC
@@ -65,6 +67,21 @@ class VersionTest(unittest.TestCase):
         self.assertEqual(versions[-1], "0.1.20270115080100")
         for one, other in zip(versions, versions[1:]):
             self.assertTrue(sorts_before(one, other), versions)
+
+    @quick
+    def test_the_programs_and_the_library_have_one_version(self):
+        library = ctypes.CDLL(program("client/libinvokekv.so"))
+        library.ikv_version.restype = ctypes.c_char_p
+        version = library.ikv_version().decode()
+        self.assertRegex(version, r"^\d+\.\d+\.\d{14}$")
+        self.assertEqual(self._run(Options.binary, "--version"), f"invoke-kvd {version}")
+        self.assertEqual(self._run(program(), "--version"), f"invoke-kv {version}")
+
+    def test_a_copy_without_history_can_be_given_its_version(self):
+        given = "0.1.20270115080000"
+        self.assertEqual(self._run("scripts/lib/version", IKV_SOURCE_VERSION=given), given)
+        with self.assertRaisesRegex(AssertionError, "is not a version"):
+            self._run("scripts/lib/version", IKV_SOURCE_VERSION="latest")
 
     def test_clones_and_archives_have_the_version_of_the_commit(self):
         self._commit(NOON)
