@@ -1,0 +1,28 @@
+# One node for an application's own Compose file: copy the service and the volume. See docs/containers.md.
+# Other services connect to kv:7101 or http://kv:7301.
+services:
+  kv:
+    image: invoke-kv
+    read_only: true
+    restart: unless-stopped
+    stop_grace_period: 60s
+    environment:
+      KV_ADMIN_SECRET: ${KV_ADMIN_SECRET:?generate one with openssl rand -hex 32}
+      INVOKE_KVD_NODE_ID: 1
+      INVOKE_KVD_NODE: 1 kv:7101 127.0.0.1:7201
+      INVOKE_KVD_PEER_LISTEN: 127.0.0.1:7201
+      INVOKE_KVD_AUTH: required
+      INVOKE_KVD_ADMIN_TOKEN_FILE: /etc/invoke-kv/secrets/admin
+      # Together, these two settings allow HTTP without TLS.
+      INVOKE_KVD_INSECURE_LISTEN: "yes"
+      INVOKE_KVD_HTTP_PUBLIC_URL: http://127.0.0.1:7301
+      # Settings for `docker compose exec kv invoke-kv`.
+      INVOKE_KV_SERVER: kv:7101
+      INVOKE_KV_USER: admin
+      INVOKE_KV_SECRET_FILE: /etc/invoke-kv/secrets/admin
+    ports: ["127.0.0.1:7101:7101", "127.0.0.1:7301:7301"]
+    volumes: ["kv:/var/lib/invoke-kv"]
+    tmpfs: [/etc/invoke-kv/secrets]
+    healthcheck: {test: [CMD, invoke-kv-ready], interval: 5s, timeout: 5s, start_period: 15m}
+
+volumes: {kv: {}}

@@ -1,0 +1,133 @@
+{{- $name := .Release.Name }}
+{{- $tls := .Values.tls.secretName }}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty $tls) }}
+{{- $backups := include "invoke-kv.backupTarget" . -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {app: {{ $name }}}
+  annotations: {invoke-kv/nodes: "{{ .Values.nodes }}"}
+spec:
+  serviceName: {{ $name }}-nodes
+  replicas: {{ include "invoke-kv.pods" . }}
+  # Bootstrap requires all pods to run.
+  podManagementPolicy: Parallel
+  # A rolling upgrade proceeds to the next pod when this one has caught up.
+  minReadySeconds: 10
+  selector:
+    matchLabels: {app: {{ $name }}}
+  template:
+    metadata:
+      labels: {app: {{ $name }}}
+      {{- if not $tls }}
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "7301"
+      {{- end }}
+    spec:
+      {{- include "invoke-kv.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: 60
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app: {{ $name }}}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: {{ .Values.zones.topologyKey }}
+          whenUnsatisfiable: {{ .Values.zones.whenUnsatisfiable }}
+          labelSelector:
+            matchLabels: {app: {{ $name }}}
+      containers:
+        - name: node
+          {{- include "invoke-kv.container" . | nindent 10 }}
+          env:
+            - name: INVOKE_KVD_NODE
+              value: >-
+                {{- range until (int .Values.nodes) }}{{ if . }},{{ end }}
+                {{- $host := printf "%s-%d.%s-nodes" $name . $name }}
+                {{ add1 . }} {{ $host }}:7101 {{ $host }}:7201
+                {{- end }}
+            - {name: INVOKE_KVD_AUTH, value: required}
+            - {name: INVOKE_KVD_ADMIN_TOKEN_FILE, value: /etc/invoke-kv/secrets/admin}
+            - {name: INVOKE_KVD_HTTP_PUBLIC_URL, value: {{ .Values.publicUrl | default (printf "%s://%s:7301" (lower $scheme) $name) | quote }}}
+            {{- if $tls }}
+            {{- range list "TLS" "PEER_TLS" }}
+            - {name: INVOKE_KVD_{{ . }}, value: required}
+            - {name: INVOKE_KVD_{{ . }}_CERT, value: /etc/invoke-kv/tls/tls.crt}
+            - {name: INVOKE_KVD_{{ . }}_KEY, value: /etc/invoke-kv/tls/tls.key}
+            {{- end }}
+            - {name: INVOKE_KVD_PEER_TLS_CA, value: /etc/invoke-kv/tls/ca.crt}
+            {{- else }}
+            - {name: INVOKE_KVD_INSECURE_LISTEN, value: "yes"}
+            {{- end }}
+            {{- range $key, $value := merge (deepCopy .Values.config) (dict "cluster" $name) }}
+            - {name: INVOKE_KVD_{{ upper $key }}, value: {{ include "invoke-kv.setting" $value | quote }}}
+            {{- end }}
+            {{- if .Values.zones.fromPodLabel }}
+            - name: INVOKE_KVD_ZONE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['{{ .Values.zones.topologyKey }}']"}
+            {{- end }}
+            {{- if .Values.restore.enabled }}
+            - {name: KV_RESTORE_FROM, value: /etc/invoke-kv/backup/backup.conf}
+            - {name: KV_RESTORE_UNTIL, value: {{ quote .Values.restore.until }}}
+            {{- end }}
+            # Settings for the invoke-kv command inside the pod.
+            {{- include "invoke-kv.clientEnv" . | nindent 12 }}
+            - {name: INVOKE_KV_USER, value: admin}
+            - {name: INVOKE_KV_SECRET_FILE, value: /etc/invoke-kv/secrets/admin}
+          ports:
+            - {name: clients, containerPort: 7101}
+            - {name: peers, containerPort: 7201}
+            - {name: http, containerPort: 7301}
+          readinessProbe:
+            httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+          # Keep serving until the pod has been removed from the service's endpoints.
+          lifecycle:
+            preStop:
+              exec: {command: [sleep, "10"]}
+          # Recovering a large Raft log can take minutes, and a restore can take hours.
+          startupProbe:
+            httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 5
+            failureThreshold: {{ ternary 17280 180 .Values.restore.enabled }}
+          livenessProbe:
+            httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            failureThreshold: 6
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/invoke-kv}
+            - {name: secrets, mountPath: /etc/invoke-kv/secrets, readOnly: true}
+            {{- if $tls }}
+            - {name: tls, mountPath: /etc/invoke-kv/tls, readOnly: true}
+            {{- end }}
+            {{- if $backups }}
+            {{- include "invoke-kv.backupMounts" . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: secrets
+          secret: {secretName: {{ include "invoke-kv.authSecret" . }}, defaultMode: 288} # 0440
+        {{- if $tls }}
+        - name: tls
+          secret: {secretName: {{ quote $tls }}, defaultMode: 288}
+        {{- end }}
+        {{- if $backups }}
+        {{- include "invoke-kv.backupVolumes" . | nindent 8 }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}

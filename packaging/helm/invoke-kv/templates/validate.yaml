@@ -1,0 +1,35 @@
+{{- /* Rejects combinations of values that values.schema.json cannot explain well. */}}
+{{- $backup := .Values.backup }}
+{{- if gt (len .Release.Name) 45 }}
+{{- fail "the release name must have at most 45 characters, because the name of the CronJob is derived from it" }}
+{{- end }}
+{{- if gt (include "invoke-kv.pods" . | int) (int .Values.nodes) }}
+{{- fail "pods must not exceed nodes: raise nodes first" }}
+{{- end }}
+{{- if and $backup.target $backup.claimName }}
+{{- fail "set either backup.target or backup.claimName, not both" }}
+{{- end }}
+{{- if and (or $backup.target $backup.encrypt $backup.user) (not $backup.secretName) }}
+{{- fail "backup.target, backup.encrypt and backup.user require backup.secretName" }}
+{{- end }}
+{{- if and .Values.restore.enabled (not (include "invoke-kv.backupTarget" .)) }}
+{{- fail "restore.enabled requires backup.target or backup.claimName" }}
+{{- end }}
+{{- if and (hasPrefix "https:" .Values.publicUrl) (not .Values.tls.secretName) }}
+{{- fail "an https:// publicUrl requires tls.secretName, because the nodes then refuse plaintext HTTP" }}
+{{- end }}
+{{- if and .Values.serviceMonitor.enabled .Values.tls.secretName (not .Values.serviceMonitor.secretName) }}
+{{- fail "with TLS, metrics require a credential: set serviceMonitor.secretName" }}
+{{- end }}
+{{- range splitList " " "node node_id data_dir listen peer_listen http_listen http_public_url auth admin_token_file insecure_listen tls tls_cert tls_key peer_tls peer_tls_cert peer_tls_key peer_tls_ca" }}
+{{- if hasKey $.Values.config . }}
+{{- fail (printf "config.%s is managed by the chart and cannot be set" .) }}
+{{- end }}
+{{- end }}
+{{- /* `lookup` finds nothing in `helm template`. */}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- $known := dig "metadata" "annotations" "invoke-kv/nodes" .spec.replicas . | int }}
+{{- if and .spec.replicas (gt (include "invoke-kv.pods" $ | int) $known) }}
+{{- fail (printf "the running pods know only %d nodes: first upgrade with --set pods=%d, and wait for the rollout" $known $known) }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,81 @@
+# See docs/kubernetes.md for the procedures that use these values.
+
+image:
+  repository: invoke-kv
+  # The default is the version of a packaged chart.
+  tag: ""
+  pullSecrets: []
+
+# The number of nodes in the cluster's configuration. Follow the scaling procedure to change it.
+nodes: 3
+# The number of pods that run. The default is `nodes`. Only scaling and restores need another value.
+pods: null
+
+auth:
+  # An existing Secret whose key `admin` has the administrator's secret. The default is RELEASE-secrets.
+  secretName: ""
+
+tls:
+  # An existing Secret with tls.crt, tls.key and ca.crt. If it is set, clients and peers must use TLS.
+  secretName: ""
+
+# The URL at which applications reach the HTTP port. The default is http://RELEASE:7301, or https:// with TLS.
+publicUrl: ""
+
+# Server settings; see `invoke-kvd --help-config`. For example, `replicas: 3` stores each shard on three nodes.
+config:
+  # Keep this well below resources.limits.memory.
+  max_memory: 4GiB
+
+resources:
+  requests: {cpu: "1", memory: 1Gi}
+  limits: {memory: 5Gi}
+
+storage:
+  size: 20Gi
+  className: ""
+
+zones:
+  topologyKey: topology.kubernetes.io/zone
+  # DoNotSchedule enforces an even spread, but requires the label on all hosts.
+  whenUnsatisfiable: ScheduleAnyway
+  # Passes the pod's label `topologyKey` to the node as its `zone`, for replica placement. Kubernetes or an admission
+  # webhook must copy that label from the host to the pod.
+  fromPodLabel: false
+
+nodeSelector: {}
+tolerations: []
+
+backup:
+  # An s3:// URL. Either this or claimName enables scheduled backups and the archiver.
+  target: ""
+  # An existing PersistentVolumeClaim that all pods can mount at once (ReadWriteMany).
+  claimName: ""
+  # An existing Secret with `credentials` for S3, `key` if `encrypt` is set, and `secret` if `user` is set.
+  secretName: ""
+  encrypt: false
+  # A named credential with the backup role. Without one, the jobs log in as the administrator.
+  user: ""
+  # How often a job checks whether the daily backup is due.
+  schedule: "7 * * * *"
+  # Further lines of backup.conf, such as `at` and `keep_daily`.
+  settings: {}
+  # The working space of a job or a restore. It needs twice the size of the data.
+  scratchSize: 20Gi
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 2Gi}
+
+restore:
+  # Pods with an empty volume restore from the backup target, unless the cluster is running.
+  enabled: false
+  # A time, `latest` for the whole archive, or "" for the newest backup alone.
+  until: latest
+
+serviceMonitor:
+  # Requires the Prometheus Operator.
+  enabled: false
+  interval: 15s
+  labels: {}
+  # With TLS: an existing Secret with the `username` and `password` of a credential with the monitor role.
+  secretName: ""

@@ -1,0 +1,187 @@
+"""Runs kubernetes.yaml and the chart through the procedures of docs/kubernetes.md."""
+
+import json
+import re
+import ssl
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from chart import MANIFEST, find, parse, render
+from checks import ADMIN, basic, check_http, create_project, read, request, start_staggered, write
+from kubelet import Release
+from runtime import HOST, ROOT, output_of, run, say
+
+SETTINGS = "/etc/invoke-kv/backup/backup.conf"
+FEATURES = (
+    "tls.secretName=kv-tls",
+    f"backup.target=s3://backups/kv?endpoint=http://{HOST}:9000&region=test-1",
+    "backup.secretName=kv-backup,backup.encrypt=true,backup.user=jobs",
+    "serviceMonitor.enabled=true,serviceMonitor.secretName=kv-monitor",
+    "config.shards=2",
+)
+
+
+def check_service(release, tls=None):
+    token = create_project(release.pods[0])
+    host, port = release.service_port("http")
+    for pod in release.pods:
+        check_http((pod.address, port), host, token, tls)
+    say("    the pods form a cluster, and serve HTTP under the service's name")
+
+
+def check_quorum_recovery(release, *options):
+    survivor, *lost = release.pods
+    expected = read(survivor)
+    release.lose_volumes(*lost)
+    release.engine.wait_for(
+        lambda: all("waiting for its nodes" in pod.log() for pod in lost), "the empty pods to wait"
+    )
+    assert survivor.execute("invoke-kv", "cluster", "status").returncode == 4
+    recover = ("invoke-kv-start", "invoke-kv", "cluster", "recover", *options)
+    shown = survivor.execute(*recover)
+    plan = re.search(r"recovery plan (\w+)", shown.stdout)
+    assert plan and "cannot restore" not in shown.stderr, shown
+    output_of(survivor.execute(*recover, "--confirm", plan[1]))
+    release.wait()
+    assert read(survivor) == expected
+    say("    two pods without volumes wait for a recovery, and then rejoin")
+
+
+def manifest(engine):
+    """kubernetes.yaml: a simultaneous bootstrap, HTTP, a lost volume and a lost quorum"""
+    release = Release(engine, parse(MANIFEST.read_text()), {"kv-secrets": {"admin": ADMIN}})
+    for pod in release.create_missing_pods():
+        pod.start()
+    engine.wait_for(lambda: all(map(release.is_ready, release.pods)), "the bootstrap", 40)
+    release.wait()
+    check_service(release)
+    release.lose_volumes(release.pods[0])
+    release.wait()
+    assert read(release.pods[0]) == "hello"
+    say("    a pod that lost its volume replaces itself")
+    check_quorum_recovery(release)
+
+
+def create_certificate(directory):
+    """Runs the commands of the manual, and returns the contents of the Secret."""
+    manual = (ROOT / "docs/kubernetes.md").read_text()
+    (commands,) = re.findall(r"(?ms)^    names=.*?(?=^    kubectl)", manual)
+    run("bash", "-ec", commands, cwd=directory)
+    return {name: (directory / name).read_text() for name in ("tls.crt", "tls.key", "ca.crt")}
+
+
+def start_object_store(engine):
+    server = ROOT / "tests/integration/harness/s3_server.py"
+    command = ["/usr/bin/python3", "-P", server, engine.new_directory(), "9000", HOST]
+    process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+    engine.callback(engine.enter_context(process).kill)
+    assert process.stdout.readline() == b"ready\n", "the S3 store did not start"
+
+
+def scraper(release, tls):
+    """Returns a function that reads a metric of the first pod, as the ServiceMonitor would."""
+    (endpoint,) = find(release.objects, "ServiceMonitor")["spec"]["endpoints"]
+    address = (release.pods[0].address, release.service_port(endpoint["port"])[1])
+    target = (address, endpoint["tlsConfig"]["serverName"], endpoint["path"])
+    assert endpoint["scheme"] == "https" and request(*target, tls=tls)[0] == 401
+    login = basic("metrics", release.pods[0].cli("credential", "create", "metrics", "monitor"))
+
+    def metric(name):
+        page = request(*target, login, tls=tls)[1].decode()
+        return max(float(value) for value in re.findall(rf"(?m)^{name}\b.* (\S+)$", page))
+
+    return metric
+
+
+def check_rolling_update(release, objects):
+    """An application in another pod sees no error, and loses no write."""
+    client = release.configure(release.engine.create("application"), release.stateful_set)
+    client.spec.command = ["sleep", "infinity"]
+    client.start()
+    finished = threading.Event()
+
+    def count():
+        total = 0
+        while not finished.wait(0.2):
+            total += 1
+            assert client.cli("--project", "shop", "incr", "counter") == str(total)
+        return total
+
+    release.objects = objects
+    with ThreadPoolExecutor() as pool:
+        counting = pool.submit(count)
+        try:
+            release.roll()
+        finally:
+            finished.set()
+    assert counting.result() > 0
+    say(f"    a rolling update fails none of {counting.result()} writes")
+
+
+def check_scaling(release):
+    def voters():
+        status = release.pods[0].execute("invoke-kv", "cluster", "status", "--json")
+        return {shard.get("voters") for shard in json.loads(status.stdout)["shards"]}
+
+    check_rolling_update(release, render(*FEATURES, "nodes=4,pods=3"))
+    release.objects = render(*FEATURES, "nodes=4,pods=4")
+    (added,) = release.create_missing_pods()
+    added.start()
+    release.wait()
+    assert voters() == {4}, voters()
+    release.pods[0].cli("cluster", "remove", "4")
+    release.pods.pop().stop()
+    release.objects = render(*FEATURES, "nodes=3,pods=3")
+    release.roll()
+    release.wait()
+    assert voters() == {3}, voters()
+    say("    the cluster grows to four nodes, and shrinks again")
+
+
+def check_backups(release, metric):
+    first = release.pods[0]
+    release.secrets["kv-backup"]["secret"] = first.cli("credential", "create", "jobs", "backup")
+    output_of(release.create("CronJob").run())
+    assert " verified " in first.cli("backup", "--list", SETTINGS)
+    archiver = release.create("Deployment")
+    archiver.start()
+    write(first, "only in the archive")
+    written = time.monotonic()
+
+    def is_archived():
+        margin_s = 3  # for the age of the metrics themselves
+        return time.monotonic() - written - margin_s > metric("invokekv_archive_age_seconds") > 0
+
+    release.engine.wait_for(is_archived, "the archiver")
+    archiver.stop()
+
+    release.objects = render(*FEATURES, "restore.enabled=true")
+    assert find(release.objects, "CronJob")["spec"]["suspend"]
+    assert find(release.objects, "Deployment")["spec"]["replicas"] == 0
+    release.lose_volumes(*release.pods)
+    release.wait()
+    assert read(first) == "only in the archive"
+    release.objects = render(*FEATURES)
+    say("    the cluster is restored from an encrypted backup and archive in S3")
+
+
+def helm(engine):
+    """the chart with TLS: a staggered bootstrap, updates, scaling, a restore and a recovery"""
+    credentials = "aws_access_key_id = test:key\naws_secret_access_key = secret\n"
+    secrets = {
+        "kv-secrets": {"admin": ADMIN},
+        "kv-tls": create_certificate(engine.directory),
+        "kv-backup": {"credentials": credentials, "key": "0123456789abcdef" * 4},
+    }
+    release = Release(engine, render(*FEATURES), secrets)
+    tls = ssl.create_default_context(cadata=secrets["kv-tls"]["ca.crt"])
+    start_staggered(release.create_missing_pods(), release.is_ready)
+    check_service(release, tls)
+    metric = scraper(release, tls)
+    check_scaling(release)
+    start_object_store(engine)
+    check_backups(release, metric)
+    output_of(release.create("CronJob").run())
+    check_quorum_recovery(release, "--from", SETTINGS)
