@@ -203,6 +203,11 @@ int fs_ensure_directory(const char *path) {
     return S_ISDIR(info.st_mode) ? fs_sync_parent(path) : fail(ENOTDIR);
 }
 
+/* This is a separate function so that scripts/lib/tsan-suppressions can name this one call. */
+static void close_listed_directory(DIR *directory) {
+    (void)closedir(directory);
+}
+
 int fs_list(const char *path, void (*each)(void *data, const char *name), void *data) {
     DIR *directory = opendir(path);
     if (directory == NULL) {
@@ -215,7 +220,7 @@ int fs_list(const char *path, void (*each)(void *data, const char *name), void *
         }
     }
     int reason = errno;
-    (void)closedir(directory);
+    close_listed_directory(directory);
     return reason == 0 ? 0 : fail(reason);
 }
 

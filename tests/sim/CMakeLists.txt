@@ -61,7 +61,8 @@ add_test(NAME sim/bugs COMMAND ${Python3_EXECUTABLE} ${BUGS_PY} check ${PROJECT_
 add_test(NAME sim/replay COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check-replay $<TARGET_FILE:sim>)
 add_test(NAME sim/regressions
          COMMAND sim --list ${CMAKE_CURRENT_SOURCE_DIR}/regressions.txt)
+add_test(NAME sim/seeds COMMAND sim --list ${CMAKE_CURRENT_SOURCE_DIR}/seeds.txt)
 add_test(NAME sim/scenarios COMMAND sim --scenarios)
-set_tests_properties(sim/replay sim/regressions sim/scenarios PROPERTIES TIMEOUT 900 ENVIRONMENT
-                     "ASAN_OPTIONS=detect_leaks=0:detect_stack_use_after_return=0")
-set_tests_properties(sim/replay sim/regressions PROPERTIES LABELS long)
+set_tests_properties(sim/replay sim/regressions sim/seeds sim/scenarios PROPERTIES TIMEOUT 900
+                     ENVIRONMENT "ASAN_OPTIONS=detect_leaks=0:detect_stack_use_after_return=0")
+set_tests_properties(sim/replay sim/regressions sim/seeds PROPERTIES LABELS long)

@@ -510,6 +510,18 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a new subscription on a lagging replica receives messages that were published before it",
         "scenario/pubsub_a_lagging", "node/sessions/subscriptions.c",
         "event->index <= name->barrier", "event->index == 0"),
+    "commit-of-any-term": (
+        "a replica without a leader applies its own entry at an index that another term committed",
+        "scenario/a_commit_of_another_term", "node/replica/shard_quarantine.c",
+        "term == entry.term", "term != 0"),
+    "older-credentials": (
+        "a late read replaces the credentials with an older table",
+        "scenario/an_older_table_of_credentials", "node/sessions/keyring.c",
+        "table.index <= keyring->table.index", "table.index == keyring->table.index"),
+    "hand-over-before-parent": (
+        "subscribers move to the child of a split before the parent has delivered its events",
+        "scenario/a_lagging_parent_delivers", "node/cluster/relay/relay.c",
+        "feed_index(relay->feed, split->parent) >= split->index", "split->index > 0"),
     "reserve-stays-lent": (
         "blocks that were lent to a snapshot are not held again when that is lost",
         "unit/disk", "node/disk/disk.c",
