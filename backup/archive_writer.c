@@ -125,6 +125,20 @@ static struct archive_piece_file *put(struct archive_writer *writer, struct buff
     return piece;
 }
 
+static enum error_code read_back(struct store *store, const struct archive_piece_file *piece,
+                                 struct error *error) {
+    struct buffer stored = {0};
+    struct slice written = buffer_slice(&piece->archived.bytes);
+    enum error_code code = store_get(store, piece->name, written.size, &stored, error);
+    if (code == ERROR_NONE && !slice_equal(buffer_slice(&stored), written)) {
+        code = error_set(error, ERROR_CORRUPT,
+                         "%s differs from what was written; check the storage of the backup target",
+                         piece->name);
+    }
+    buffer_free(&stored);
+    return code;
+}
+
 /* Joins `n` files, starting at position `at`. */
 static enum error_code join(struct archive_writer *writer, unsigned at, unsigned n,
                             struct error *error) {
@@ -142,6 +156,13 @@ static enum error_code join(struct archive_writer *writer, unsigned at, unsigned
         put(writer, &bytes, pieces[0]->archived.file.number,
             writer->id + 2 * (level < LEVEL_MAX ? level + 1 : LEVEL_MAX), error);
     if (joined == NULL) {
+        return error->code;
+    }
+    if (read_back(writer->store, joined, error) != ERROR_NONE) {
+        /* The inputs stay. The next attempt removes this file if that fails now. */
+        store_list_add(&writer->joined, joined->name, strlen(joined->name), 0);
+        (void)store_remove(writer->store, joined->name, NULL);
+        free_piece(joined);
         return error->code;
     }
     for (unsigned i = 0; i < n; i++) {

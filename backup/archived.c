@@ -113,28 +113,16 @@ enum error_code archived_find(struct store *store, const struct store_list *list
     return code;
 }
 
-static enum error_code forget(struct store *store, const char *dir,
-                              const struct backup_manifest *oldest, struct error *error) {
-    struct store_list list = {0};
-    size_t first = 0;
-    enum error_code code = archived_list(store, dir, &list, error);
-    code = code == ERROR_NONE ? archived_find(store, &list, oldest, &first, error) : code;
-    /* Keep the newest file, from which archivers resume. */
-    const struct store_list old = {.entries = list.entries,
-                                   .n = first < list.n ? first : list.n - (list.n > 0)};
-    code = code == ERROR_NONE ? store_remove_all(store, &old, error) : code;
-    store_list_free(&list);
-    return code;
-}
-
-enum error_code archived_forget(struct store *store, const struct backup_manifest *oldest,
-                                struct error *error) {
-    enum { LOOKS = 5 }; /* a concurrent join can remove listed files */
+enum error_code archived_list_obsolete(struct store *store, const struct backup_manifest *oldest,
+                                       struct store_list *list, struct error *error) {
     char dir[ARCHIVED_DIR_SIZE];
+    size_t first = 0;
     archived_dir(dir, oldest->cluster, strtoull(oldest->cluster_id, NULL, 16));
-    enum error_code code = forget(store, dir, oldest, error);
-    for (unsigned i = 1; i < LOOKS && code == ERROR_MISSING; i++) {
-        code = forget(store, dir, oldest, error);
+    enum error_code code = archived_list(store, dir, list, error);
+    /* The overlap also keeps the newest file, which tells an archiver where to continue. */
+    code = code == ERROR_NONE ? archived_find(store, list, oldest, &first, error) : code;
+    while (list->n > first) {
+        mem_free(list->entries[--list->n].name);
     }
     return code;
 }

@@ -39,6 +39,7 @@ enum error_code archived_get_head(struct store *store, const char *name, struct 
 enum error_code archived_find(struct store *store, const struct store_list *list,
                               const struct backup_manifest *backup, size_t *first,
                               struct error *error);
-/* Removes the archive files that neither `oldest` nor any newer backup needs. */
-enum error_code archived_forget(struct store *store, const struct backup_manifest *oldest,
-                                struct error *error);
+/* Lists the files that neither this backup nor a newer one needs. The caller frees the list.
+ * ERROR_MISSING means that an archiver has merged files meanwhile. */
+enum error_code archived_list_obsolete(struct store *store, const struct backup_manifest *oldest,
+                                       struct store_list *list, struct error *error);

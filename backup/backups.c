@@ -18,6 +18,7 @@
 
 static const char folder[] = "backups/";
 static const char suspect_marker[] = "suspect";
+static const char base_marker[] = "base";
 static const char corrupt_marker[] = "corrupt-";
 
 enum { TIME_SIZE = 16 /* 20261220T030000Z */, MANIFEST_MAX = 1024 * LIMIT_SHARDS };
@@ -112,6 +113,7 @@ static void take_marker(struct backups_entry *entry, const char *name) {
     size_t length = sizeof corrupt_marker - 1;
     int64_t time_s;
     entry->suspect = entry->suspect || strcmp(name, suspect_marker) == 0;
+    entry->is_base = entry->is_base || strcmp(name, base_marker) == 0;
     if (strncmp(name, corrupt_marker, length) == 0 &&
         number_parse_integer(slice_of(name + length), &time_s)) {
         entry->corrupt_s = time_s;
@@ -182,6 +184,20 @@ static char *join(const char *folder_of, const char *name) {
     return (char *)path.data;
 }
 
+/* With a corrupt name or ID, a restore would find no archive and take that for its end. */
+static enum error_code check_cluster(const char *path, const struct backup_manifest *manifest,
+                                     struct error *error) {
+    char named[BACKUPS_CLUSTER_SIZE];
+    struct slice cluster;
+    int64_t begun_s;
+    backups_cluster(manifest, named);
+    if (backups_parse_path(path, &cluster, &begun_s) && !slice_equal(cluster, slice_of(named))) {
+        return error_set(error, ERROR_CORRUPT,
+                         "the manifest is corrupt or misplaced: it names cluster %s", named);
+    }
+    return ERROR_NONE;
+}
+
 static enum error_code read_manifest(struct store *store, const char *path, const char *file,
                                      struct backup_manifest *manifest, struct error *error) {
     struct buffer text = {0};
@@ -189,6 +205,7 @@ static enum error_code read_manifest(struct store *store, const char *path, cons
     enum error_code code = store_get(store, name, MANIFEST_MAX, &text, error);
     if (code == ERROR_NONE) {
         code = backup_parse_manifest(buffer_slice(&text), manifest, error);
+        code = code == ERROR_NONE ? check_cluster(path, manifest, error) : code;
         if (code != ERROR_NONE) {
             error_wrap(error, "%s", name);
         }
@@ -420,6 +437,14 @@ enum error_code backups_set_suspect(struct store *store, const char *path, bool 
         is_suspect
             ? store_put(store, name, slice_of("This backup must be verified again.\n"), error)
             : store_remove(store, name, error);
+    mem_free(name);
+    return code;
+}
+
+enum error_code backups_mark_base(struct store *store, const char *path, struct error *error) {
+    char *name = join(path, base_marker);
+    enum error_code code =
+        store_put(store, name, slice_of("The archive before this backup is corrupt.\n"), error);
     mem_free(name);
     return code;
 }

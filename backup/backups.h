@@ -9,7 +9,9 @@
  * verified by a test restore once proved.json exists.
  *
  * Two marker files record later findings. `suspect` asks the next scheduled run to verify the
- * backup again. `corrupt-TIME` replaces proved.json if that fails; TIME is in Unix seconds. */
+ * backup again. `corrupt-TIME` replaces proved.json if that fails; TIME is in Unix seconds.
+ * A third, `base`, says that the archive before this backup is corrupt, so that no older backup can
+ * replace it. */
 #pragma once
 
 #include "backup/format/backup.h"
@@ -30,6 +32,7 @@ struct backups_entry {
     bool partial; /* finished without some shards; never `whole` or `proved` */
     bool proved;
     bool suspect;
+    bool is_base;
     int64_t corrupt_s; /* when corruption was detected; 0 if it was not */
 };
 
@@ -94,6 +97,7 @@ bool backups_may_share_files(int64_t begun_s, int64_t other_begun_s);
 
 enum error_code backups_set_suspect(struct store *store, const char *path, bool is_suspect,
                                     struct error *error);
+enum error_code backups_mark_base(struct store *store, const char *path, struct error *error);
 /* Marks the backup at `path`, if it exists, and all that may share files with it as suspect. */
 enum error_code backups_suspect_related(struct store *store, const char *path, struct error *error);
 enum error_code backups_mark_corrupt(struct store *store, const char *path, int64_t now_s,

@@ -11,7 +11,8 @@ struct retention_backup {
     int64_t ready_s; /* earliest time to which all of its shards can be restored */
     unsigned level;  /* highest feature level among its shards; 0 if unknown */
     /* Number of points, up to this backup, at which the archive of some shard starts or resumes
-     * after a gap. If two backups have the same number, the older one can replace the newer. */
+     * after a gap or a corrupt file. If two backups have the same number, the older one can replace
+     * the newer. */
     size_t stretch;
 };
 

@@ -177,13 +177,16 @@ enum error_code retention_read(struct store *store, const char *cluster,
     *input = (struct retention_input){.backups = backups,
                                       .details = mem_zalloc(backups->n + 1, sizeof *input->details),
                                       .has_archive = search->files.n > 0};
+    size_t n_bases = 0;
     for (size_t i = 0; i < backups->n && code == ERROR_NONE; i++) {
         const struct backups_entry *backup = &backups->entries[i];
+        n_bases += backup->is_base;
         if (backups_is_usable(backup)) {
             code = backups_read_manifest(store, backup->path, manifest, error);
             code = code == ERROR_NONE
                        ? describe(search, backup, manifest, &input->details[i], error)
                        : code;
+            input->details[i].stretch += n_bases;
             input->unreadable = code != ERROR_NONE ? backup : NULL;
         }
     }

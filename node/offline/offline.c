@@ -19,6 +19,7 @@
 #include "node/offline/log_tool.h"
 #include "node/offline/replay.h"
 #include "node/offline/reshard.h"
+#include "node/offline/shard_check.h"
 #include "node/offline/survivor.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
@@ -43,29 +44,16 @@ static void path_of(char path[PATH_SIZE], const char *dir, const char *name) {
 static enum error_code check_shard(const char *backup_dir, const struct backup_manifest *manifest,
                                    unsigned shard, struct restore_floor *floor,
                                    struct error *error) {
-    const struct backup_shard *described = &manifest->shards[shard];
-    char path[PATH_SIZE];
-    char digest[17];
     struct machine_state state;
-    path_of(path, backup_dir, described->file);
-    struct machine_options options = {.path = path,
-                                      .cluster = manifest->cluster,
-                                      .shard = shard,
-                                      .filter_bytes = CACHE,
-                                      .level_max = release_level()};
-    enum error_code code = backup_check_file(backup_dir, described, error);
-    code = code == ERROR_NONE ? machine_verify(&options, true, &state, error) : code;
-    if (code != ERROR_NONE) {
-        return code;
+    enum error_code code = backup_check_file(backup_dir, &manifest->shards[shard], error);
+    if (code == ERROR_NONE) {
+        code = shard_check(backup_dir, manifest->cluster, manifest, shard, SHARD_CHECK_RECOUNT,
+                           &state, error);
     }
-    restore_floor_add(floor, &state);
-    snprintf(digest, sizeof digest, "%016" PRIx64, state.digest);
-    bool fits = state.applied_index == described->index && state.applied_term == described->term &&
-                strcmp(digest, described->digest) == 0;
-    return fits ? ERROR_NONE
-                : error_set(error, ERROR_CORRUPT,
-                            "%s does not match the manifest of the backup; use another backup",
-                            path);
+    if (code == ERROR_NONE) {
+        restore_floor_add(floor, &state);
+    }
+    return code;
 }
 
 int offline_verify_partial(const char *dir) {
@@ -172,6 +160,19 @@ static enum error_code place_shard(const char *backup_dir, bool moves, const str
     return code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
 }
 
+/* The backup has passed its check, so a failure here must not mark it as corrupt. */
+static enum error_code check_placed(const struct config *config,
+                                    const struct backup_manifest *manifest, unsigned shard,
+                                    struct error *error) {
+    struct error found = {0};
+    if (shard_check(config->data_dir, config->cluster, manifest, shard, SHARD_CHECK_RECOUNT, NULL,
+                    &found) == ERROR_NONE) {
+        return ERROR_NONE;
+    }
+    return error_set(error, ERROR_IO, "the restored copy of shard %u failed verification: %s",
+                     shard, found.message);
+}
+
 /* Nodes that differ in backup, members or --versions-above get different ids and refuse each other.
  */
 static uint64_t provisional_id(const struct backup_manifest *manifest, const struct config *config,
@@ -259,6 +260,7 @@ static enum error_code restore(const char *backup_dir, bool moves, const struct 
         code = code == ERROR_NONE
                    ? place_shard(backup_dir, moves, config, &manifest->shards[i], i, error)
                    : code;
+        code = code == ERROR_NONE ? check_placed(config, manifest, i, error) : code;
         if (code == ERROR_NONE) {
             printf("shard %u: %" PRIu64 " keys as of entry %" PRIu64 "\n", i,
                    manifest->shards[i].keys, manifest->shards[i].index);

@@ -12,6 +12,7 @@
 #include "node/machine/machine.h"
 #include "node/offline/offline.h"
 #include "node/offline/replay.h"
+#include "node/offline/shard_check.h"
 #include "node/offline/source.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
@@ -181,6 +182,10 @@ int offline_restore_project(const struct source_wish *wish, const char *project,
         code = source_fetch(source, &only, dir, &error);
         if (code == ERROR_NONE && until != NULL) {
             code = replay(source->store, dir, &source->manifest, until_ms, &only, stderr, &error);
+            code = code == ERROR_NONE
+                       ? shard_check(dir, source->manifest.cluster, &source->manifest, only.shard,
+                                     SHARD_CHECK_RECOUNT, NULL, &error)
+                       : code;
         }
         code = code == ERROR_NONE ? export_keys(dir, source, only.shard, project, until_ms, &error)
                                   : code;

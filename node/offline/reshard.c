@@ -1,6 +1,7 @@
 #include "node/offline/reshard.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -76,6 +77,8 @@ static enum error_code make_shard(const struct resharding *all, unsigned shard,
     described->index = state.applied_index;
     described->term = state.applied_term;
     described->keys = state.keys;
+    described->clock_ms = state.clock_ms;
+    snprintf(described->digest, sizeof described->digest, "%016" PRIx64, state.digest);
     machine_abandon(machine);
     return code == ERROR_NONE ? code : error_wrap(error, "shard %u of %u", shard, all->n_shards);
 }

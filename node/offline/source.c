@@ -9,6 +9,7 @@
 
 #include "base/mem.h"
 #include "node/offline/layout.h"
+#include "node/offline/shard_check.h"
 #include "node/offline/until.h"
 #include "os/fs.h"
 
@@ -204,6 +205,11 @@ static enum error_code fetch_all(const struct source *source, const char *dir,
     enum error_code code = ERROR_NONE;
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
         code = fetch_shard(source, &manifest->shards[i], dir, error);
+        if (code == ERROR_NONE) {
+            /* The restore recounts the shards that it needs, after any replay. */
+            code =
+                shard_check(dir, manifest->cluster, manifest, i, SHARD_CHECK_METADATA, NULL, error);
+        }
     }
     return code == ERROR_NONE ? layout_read(dir, manifest, &layout, error) : code;
 }
@@ -253,7 +259,13 @@ static enum error_code fetch(const struct source *source, struct replay_only *on
     if (mkdir(dir, 0700) != 0) {
         return error_set_errno(error, errno, "cannot create %s", dir);
     }
-    return only != NULL ? fetch_only(source, only, dir, error) : fetch_all(source, dir, error);
+    if (only == NULL) {
+        return fetch_all(source, dir, error);
+    }
+    enum error_code code = fetch_only(source, only, dir, error);
+    return code == ERROR_NONE ? shard_check(dir, source->manifest.cluster, &source->manifest,
+                                            only->shard, SHARD_CHECK_RECOUNT, NULL, error)
+                              : code;
 }
 
 enum error_code source_fetch(struct source *source, struct replay_only *only, const char *dir,

@@ -1,11 +1,13 @@
 /* The tests preload this library into a process to inject disk faults.
  *
  * FAILING_SYNC_TRIGGER=FILE  Syncs fail with EIO while FILE exists.
- * UNREADABLE_FILE=FILE       While FILE exists, pread() and link() fail with EIO for the file that
- * it is a hard link to. DISK_FAULT="KIND N TEXT"   A fault hits the Nth call that changes or syncs
- * a file whose path contains TEXT. "kill" kills the process before the call, "error" fails the call
- * with EIO, and "full" fails all writes from then on with ENOSPC. "count" injects nothing, and
- * prints a line for each call. */
+ * UNREADABLE_FILE=FILE       While FILE exists, pread() and link() fail with EIO for the file
+ *                            that it is a hard link to.
+ * DISK_FAULT="KIND N TEXT"   A fault hits the Nth call that changes or syncs a file whose path
+ *                            contains TEXT. "kill" kills the process before the call, "error" fails
+ *                            the call with EIO, and "full" fails all writes from then on with
+ *                            ENOSPC. "lose" skips a write() or pwrite() but reports success.
+ *                            "count" injects nothing, and prints a line for each call. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -46,6 +48,10 @@ static bool fails_at(const char *name, enum call call, const char *path) {
     }
     if (strncmp(fault, "kill", 4) == 0) {
         (void)raise(SIGKILL);
+    }
+    if (strncmp(fault, "lose", 4) == 0) {
+        errno = 0;
+        return call == CALL_WRITE;
     }
     errno = is_full ? ENOSPC : EIO;
     return true;
@@ -95,16 +101,23 @@ int fdatasync(int fd) {
     return fails_on(__func__, CALL_SYNC, fd) ? -1 : REAL(fdatasync)(fd);
 }
 
+/* fails_at() clears errno for a write that is lost. */
+static ssize_t failed_write(size_t size) {
+    return errno == 0 ? (ssize_t)size : -1;
+}
+
 ssize_t write(int fd, const void *data, size_t size) {
-    return fails_on(__func__, CALL_WRITE, fd) ? -1 : REAL(write)(fd, data, size);
+    return fails_on(__func__, CALL_WRITE, fd) ? failed_write(size) : REAL(write)(fd, data, size);
 }
 
 ssize_t pwrite(int fd, const void *data, size_t size, off_t at) {
-    return fails_on(__func__, CALL_WRITE, fd) ? -1 : REAL(pwrite)(fd, data, size, at);
+    return fails_on(__func__, CALL_WRITE, fd) ? failed_write(size)
+                                              : REAL(pwrite)(fd, data, size, at);
 }
 
 ssize_t pwrite64(int fd, const void *data, size_t size, off64_t at) {
-    return fails_on(__func__, CALL_WRITE, fd) ? -1 : REAL(pwrite64)(fd, data, size, at);
+    return fails_on(__func__, CALL_WRITE, fd) ? failed_write(size)
+                                              : REAL(pwrite64)(fd, data, size, at);
 }
 
 ssize_t pwritev(int fd, const struct iovec *parts, int n, off_t at) {

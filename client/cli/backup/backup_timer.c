@@ -27,7 +27,8 @@ struct job {
     struct backup_settings settings;
     struct store *store;
     char cluster[BACKUPS_CLUSTER_SIZE];
-    unsigned n_corrupt; /* existing backups that this run found to be corrupt */
+    char verified[BACKUPS_PATH_SIZE]; /* the backup that this run verified, or "" */
+    unsigned n_corrupt;               /* existing backups that this run found to be corrupt */
 };
 
 static int fail(const struct job *job, const struct error *error) {
@@ -72,7 +73,7 @@ static int verify_or_remove(const struct job *job, const struct scratch *scratch
     return code;
 }
 
-static int prove(const struct job *job, const struct scratch *scratch, const char *path) {
+static int prove(struct job *job, const struct scratch *scratch, const char *path) {
     struct slice cluster;
     int64_t begun_s = 0;
     uint64_t size;
@@ -80,6 +81,7 @@ static int prove(const struct job *job, const struct scratch *scratch, const cha
     int code = verify_or_remove(job, scratch, path, &size);
     code = code == EXIT_OK ? put_proof(job, path, begun_s, size) : code;
     if (code == EXIT_OK) {
+        snprintf(job->verified, sizeof job->verified, "%s", path);
         cli_print(job->cli, "verified: %s, %" PRIu64 " bytes\n", path, size);
     }
     return code;
@@ -97,8 +99,7 @@ static int finish_partial(const struct job *job, const struct scratch *scratch, 
     return partial_fail(job->cli, EXIT_UNREACHABLE, manifest);
 }
 
-static int make_one(const struct job *job, const struct scratch *scratch,
-                    struct placed_backup *placed) {
+static int make_one(struct job *job, const struct scratch *scratch, struct placed_backup *placed) {
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
     const struct fetch_options options = {
         .progress = "never", .rate = job->settings.rate, .reserve = SCRATCH_RESERVE};
@@ -152,7 +153,7 @@ static void wait_for_level(struct cli *cli) {
 }
 
 /* What it took over may have been damaged in the place, and would be taken over again. */
-static int make(const struct job *job, const struct scratch *scratch) {
+static int make(struct job *job, const struct scratch *scratch) {
     struct placed_backup placed = {.is_full = false};
     wait_for_level(job->cli);
     int code = make_one(job, scratch, &placed);
@@ -175,7 +176,7 @@ static int fail_if_still_partial(const struct job *job, const struct backups *ba
     return code;
 }
 
-static int work(const struct job *job, bool is_forced) {
+static int work(struct job *job, bool is_forced) {
     struct backups backups;
     struct scratch scratch = {0};
     struct error error;
@@ -225,7 +226,8 @@ static int verify_suspects(struct job *job) {
 
 static int prune(const struct job *job) {
     struct error error;
-    return backup_prune(job->cli, job->store, job->cluster, &job->settings, &error) == ERROR_NONE
+    return backup_prune(job->cli, job->store, job->cluster, &job->settings, job->options->program,
+                        job->verified, &error) == ERROR_NONE
                ? EXIT_OK
                : fail(job, &error);
 }

@@ -8,6 +8,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "backup/archive_check.h"
 #include "backup/archive_writer.h"
 #include "base/mem.h"
 #include "tests/unit/test.h"
@@ -107,6 +108,22 @@ static unsigned renames;
 static unsigned check_one_in; /* changes of the disk; 0: none */
 static unsigned steps_left;   /* until the archiver dies */
 
+static off_t damage_at = -1; /* the offset that is damaged in each file that gets stored */
+
+/* Returns false if the file ends before the offset. A second call undoes the first. */
+static bool flip(const char *path, off_t offset) {
+    uint8_t byte;
+    int file = open(path, O_RDWR);
+    assert_true(file >= 0);
+    bool is_inside = pread(file, &byte, 1, offset) == 1;
+    if (is_inside) {
+        byte ^= 1;
+        assert_int_equal(pwrite(file, &byte, 1, offset), 1);
+    }
+    close(file);
+    return is_inside;
+}
+
 /* Both stand in for the system's. */
 static bool dies(void) {
     if (steps_left == 0) {
@@ -126,6 +143,9 @@ int rename(const char *from, const char *to) {
     }
     assert_int_not_equal(access(to, F_OK), 0); /* nothing is written over */
     renames++;
+    if (damage_at >= 0) {
+        (void)flip(from, damage_at);
+    }
     return (int)syscall(SYS_renameat, AT_FDCWD, from, AT_FDCWD, to);
 }
 
@@ -273,6 +293,117 @@ ARCHIVE_TEST(files_from_before_and_after_a_split_are_joined) {
     end(&archiver);
 }
 
+/* --- corruption ------------------------------------------------------------------------------- */
+
+/* Writes just enough files for a merge, each with one entry per shard. */
+static void write_unmerged(struct archiver *archiver) {
+    steps_left = UINT32_MAX;
+    check_one_in = 0;
+    start(archiver);
+    for (unsigned n = 0; n <= ARCHIVE_JOINED; n++) {
+        struct buffer entries[SHARDS] = {{0}};
+        archiver->file.number++;
+        for (unsigned i = 0; i < SHARDS; i++) {
+            collect(&archiver->file.parts[i], 1, 4, &entries[i]);
+        }
+        assert_int_equal(archive_writer_put(&archiver->writer, &archiver->file, &error),
+                         ERROR_NONE);
+        for (unsigned i = 0; i < SHARDS; i++) {
+            archived_to[i]++;
+            buffer_free(&entries[i]);
+        }
+    }
+}
+
+/* Calls `visit` with each byte of the files from `first` to before `last` damaged in turn. */
+static void sweep_files(size_t first, size_t last, void (*visit)(void)) {
+    struct store_list list;
+    assert_int_equal(archived_list(reader, dir, &list, &error), ERROR_NONE);
+    for (size_t i = first; i < last; i++) {
+        char path[512];
+        snprintf(path, sizeof path, "%s/%s", root, list.entries[i].name);
+        for (off_t offset = 0; flip(path, offset); offset++) {
+            visit();
+            (void)flip(path, offset);
+        }
+    }
+    store_list_free(&list);
+}
+
+ARCHIVE_TEST(a_merge_keeps_its_inputs_if_any_byte_of_its_output_is_damaged) {
+    static struct archiver archiver;
+    write_unmerged(&archiver);
+    for (damage_at = 0; archive_writer_join(&archiver.writer, &error) != ERROR_NONE; damage_at++) {
+        assert_int_equal(error.code, ERROR_CORRUPT);
+        assert_int_equal(count_files(), ARCHIVE_JOINED + 1);
+    }
+    assert_true(damage_at > ARCHIVE_JOINED * SHARDS * ARCHIVE_ENTRY_HEAD);
+    damage_at = -1;
+    assert_int_equal(count_files(), 2);
+    check();
+    end(&archiver);
+}
+
+static void merge_nothing(void) {
+    static struct archive_writer writer;
+    static struct archive_file last;
+    struct store_list list;
+    assert_int_equal(archived_list(reader, dir, &list, &error), ERROR_NONE);
+    if (archive_writer_open(&writer, reader, dir, &list, CLUSTER, &last, &error) == ERROR_NONE) {
+        assert_int_equal(archive_writer_join(&writer, &error), ERROR_NONE);
+    }
+    assert_int_equal(count_files(), list.n);
+    archive_writer_close(&writer);
+    store_list_free(&list);
+}
+
+ARCHIVE_TEST(a_file_with_any_damaged_byte_is_not_merged) {
+    static struct archiver archiver;
+    write_unmerged(&archiver);
+    end(&archiver);
+    sweep_files(0, ARCHIVE_JOINED, merge_nothing);
+    start(&archiver);
+    assert_int_equal(archive_writer_join(&archiver.writer, &error), ERROR_NONE);
+    assert_int_equal(count_files(), 2);
+    check();
+    end(&archiver);
+}
+
+/* The file at index n of the list contains entry n + 1. */
+static enum error_code check_entries_3_to_5(void) {
+    struct backup_manifest *older = manifest_at((const uint64_t[]){2, 2});
+    struct backup_manifest *newer = manifest_at((const uint64_t[]){5, 5});
+    enum error_code code = archive_check_between(reader, older, newer, &error);
+    mem_free(older);
+    mem_free(newer);
+    return code;
+}
+
+static void expect_failed_check(void) {
+    assert_int_not_equal(check_entries_3_to_5(), ERROR_NONE);
+}
+
+static void expect_no_corruption(void) {
+    assert_int_not_equal(check_entries_3_to_5(), ERROR_CORRUPT);
+}
+
+ARCHIVE_TEST(any_damage_between_two_backups_is_found) {
+    static struct archiver archiver;
+    struct store_list list;
+    write_unmerged(&archiver);
+    end(&archiver);
+    assert_int_equal(check_entries_3_to_5(), ERROR_NONE);
+    sweep_files(1, 2, expect_no_corruption);
+    sweep_files(2, 5, expect_failed_check);
+    sweep_files(5, 6, expect_no_corruption);
+    assert_int_equal(archived_list(reader, dir, &list, &error), ERROR_NONE);
+    assert_int_equal(store_remove(reader, list.entries[4].name, &error), ERROR_NONE);
+    assert_int_equal(check_entries_3_to_5(), ERROR_CORRUPT);
+    store_list_free(&list);
+}
+
+/* --- crashes ---------------------------------------------------------------------------------- */
+
 /* One that is believed dead writes on twice, in which time its files may be joined by two. */
 static void run_life(struct archiver *archiver, struct archiver *other) {
     bool is_believed_dead = rand() % 2 == 0; /* NOLINT */
@@ -302,7 +433,10 @@ static void forget_some(void) {
         backup_at[i] = archived_to[i] - (archived_to[i] - backup_at[i]) / 3;
     }
     struct backup_manifest *oldest = manifest_at(backup_at);
-    assert_int_equal(archived_forget(reader, oldest, &error), ERROR_NONE);
+    struct store_list obsolete = {0};
+    assert_int_equal(archived_list_obsolete(reader, oldest, &obsolete, &error), ERROR_NONE);
+    assert_int_equal(store_remove_all(reader, &obsolete, &error), ERROR_NONE);
+    store_list_free(&obsolete);
     mem_free(oldest);
 }
 
