@@ -1,8 +1,9 @@
 /* Writes audit records to the node's log, at every log level. docs/audit.md describes the fields.
  *
- * Records of actions that took effect, or may have, are always written. Refusals and failures are
- * rate-limited, separately for anonymous clients, tokens and credentials, so that one kind of
- * client cannot hide the attempts of another. Thread-safe. */
+ * Administrative actions that took effect, or may have, are always written. What a tenant can cause
+ * is limited per source and minute. Refusals and failures are also limited per second, separately
+ * for anonymous clients, tokens and credentials, so that one kind of client cannot hide the
+ * attempts of another. Thread-safe. */
 #pragma once
 
 #include <stdint.h>
@@ -11,7 +12,11 @@
 #include "base/limits.h"
 #include "protocol/credential.h"
 
-enum { AUDIT_REFUSALS_PER_SECOND = 100, AUDIT_DETAIL_SIZE = 200 };
+enum {
+    AUDIT_REFUSALS_PER_SECOND = 100,
+    AUDIT_SOURCE_RECORDS_PER_MINUTE = 60,
+    AUDIT_DETAIL_SIZE = 200
+};
 
 enum audit_outcome { AUDIT_OK, AUDIT_UNCHANGED, AUDIT_UNKNOWN, AUDIT_FAILED, AUDIT_DENIED };
 
@@ -35,7 +40,7 @@ struct audit_log *audit_log_new(void);
 void audit_log_free(struct audit_log *log);
 /* `log` can be NULL, in which case no rate limit applies. */
 void audit_log_write(struct audit_log *log, const struct audit_record *record);
-/* Renews the rate limit once per second, and reports how many records it suppressed. */
+/* Renews the rate limits, and reports how many records they suppressed. */
 void audit_log_tick(struct audit_log *log, uint64_t now_ms);
 
 /* Returns the outcome that an error code such as "NOPERM" stands for. */

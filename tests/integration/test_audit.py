@@ -161,7 +161,27 @@ class AuditTest(ClusterTest):
         self.expect(*["login service denied"] * 2)
 
     @quick
-    def test_only_refusals_are_rate_limited(self):
+    @asan
+    def test_one_project_cannot_flood_the_log(self):
+        cluster = self.start()
+        for name, count in (("loud", 1000), ("quiet", 1)):
+            token = self.client.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE").decode()
+            with self.node.client(credentials=(name, token)) as client:
+                client.pipeline([("PROJECT", "DELETE", f"{name}-{i}") for i in range(count)])
+                client.pipeline([("PROJECT", "BEGIN-EXPORT")] * count + [("FLUSHDB",)] * count)
+            with self.node.client(credentials=("service", cluster.service_secret)) as client:
+                client.pipeline([("PROJECT", "USE", name)] + [("FLUSHDB",)] * count)
+        self.node.stop()
+        log = self.node.log()
+        targets = [record["target"] for record in audit_records(log) if record["role"] != "platform"]
+        self.assertEqual([name for name in targets if "quiet" in name], ["quiet-0"] + ["quiet"] * 3)
+        written = sum("loud" in name for name in targets)
+        self.assertIn(written, range(4 * 60, 5 * 60 + 1))  # A new minute may begin once.
+        self.assertEqual(written + sum(map(int, re.findall(r'suppressed" count=(\d+)', log))), 4000)
+        self.assertRegex(log, r'suppressed" count=\d+ credential=service .* action=project.clear target=loud')
+
+    @quick
+    def test_administrative_actions_are_not_rate_limited(self):
         self.start(log_level="error")
         self.client.pipeline([("CLUSTER", "REMOVE", 1)] * 2000 + [("FLUSHDB",)] * 500)
         self.node.stop()
