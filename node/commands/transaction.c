@@ -245,7 +245,7 @@ void verb_exec(struct call *call) {
         return;
     }
     ASSERT(transaction->watching == 0);
-    if (transaction->is_broken || transaction->watch_failed) {
+    if (transaction->is_broken || transaction->watch_failed || transaction->refused_watch != 0) {
         discard_because(call, " previous errors.");
         return;
     }

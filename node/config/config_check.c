@@ -154,6 +154,12 @@ static bool fits_memory(const struct config *config) {
  * max_memory. */
 static void fit_defaults(struct config *config) {
     enum { FEW_SHARDS = 8 };
+    /* A project must reach its share before the node reaches max_memory, which stops all projects.
+     */
+    if (!config->is_set[CONFIG_KEY_max_memory_inflight] && config->max_memory > 0 &&
+        config->max_memory_inflight > config->max_memory / 4) {
+        config->max_memory_inflight = config->max_memory / 4;
+    }
     for (unsigned n = config->shards; n > FEW_SHARDS && !fits_memory(config); n /= 2) {
         config->shard_cache /= config->is_set[CONFIG_KEY_shard_cache] ? 1 : 2;
         config->feed_history /= config->is_set[CONFIG_KEY_feed_history] ? 1 : 2;

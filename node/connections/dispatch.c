@@ -145,7 +145,7 @@ static bool session_may_dispatch(const struct session *session) {
     unsigned flags = session->pending_leaf != NULL
                          ? transaction_flags(&session->transaction, session->pending_leaf)
                          : 0;
-    if (session->blocked) {
+    if (session->blocked || session->deferred > 0 || !reply_memory_has_room(session, 0)) {
         return false;
     }
     if (session->reads + session->writes >= limits->max_pipeline ||
@@ -169,7 +169,9 @@ static bool session_may_dispatch(const struct session *session) {
     }
     /* The index that the read has to see is known when the writes before it are done. */
     bool sees_writes = session->consistency != READ_SESSION || session->writes == 0;
-    return sees_writes && session->reads < session->read_window;
+    /* While results are being discarded, reading ahead would waste the shard's time. */
+    return sees_writes && session->reads < session->read_window &&
+           (session->reads == 0 || reply_memory_has_room(session, SESSION_LARGE_REPLY));
 }
 
 static void session_count_input(struct session *session) {
@@ -231,6 +233,7 @@ void session_host_begin_turn(struct session_host *host) {
     host->turn_commands = 0;
     host->turn_feed_work = 0;
     host->turn++;
+    reply_memory_grant(host);
 }
 
 const char *session_peer(const struct session *session) {
@@ -258,7 +261,7 @@ bool session_wants_read(const struct session *session) {
 }
 
 bool session_needs_resume(const struct session *session) {
-    return session->again != NULL ||
+    return session_has_to_send_again(session) ||
            (session->has_pending && !session->closing && session_may_dispatch(session)) ||
            subscriptions_are_due(session);
 }

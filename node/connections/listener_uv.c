@@ -43,7 +43,7 @@ static void listener_on_check(uv_check_t *handle) {
 
 static void connection_say_dropped(const struct connection *connection) {
     const char *reason = session_dropped(connection->session);
-    if (reason != NULL) {
+    if (reason != NULL && !connection->session->reply_memory.is_evicted) {
         say_warn("subscriber's connection closed", "peer=%s reason=%s",
                  session_peer(connection->session), reason);
     }

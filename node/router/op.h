@@ -51,10 +51,9 @@ struct op {
     enum read_level level;
     uint64_t min_index;    /* READ_SESSION: the least log index that must be applied */
     uint64_t max_stale_ms; /* READ_EVENTUAL: 0: any age will do */
-    /* Reads only: its client has few replies waiting, so this one is run also while clients that
-     * take none fill the memory for replies, one of each client at a time. May be NULL: nobody
-     * knows. */
-    bool (*is_modest)(const struct op *op);
+    /* Reads only. The owner sets this at any time once it has no use for the result. The router
+     * may then fail the read instead of executing it. */
+    bool is_withdrawn;
     bool needs_feed; /* waits until this node has the shard's change feed */
     uint64_t client; /* tells the ops of a client from others' */
     op_done done;

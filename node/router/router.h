@@ -37,9 +37,6 @@ struct router_port {
     uint64_t (*link_epoch)(void *data, uint64_t node);
     /* Disk nearly full: deletes still pass. */
     bool (*disk_is_low)(void *data, unsigned shard);
-    /* So many replies wait to be sent that no more values should be read for now, but for clients
-     * that take theirs (op.is_modest) and other nodes. */
-    bool (*replies_are_full)(void *data);
     /* How near memory is to its ceiling: what other nodes forward is refused then. */
     enum memory_level (*memory)(void *data);
     /* Bytes that wait to be sent to a peer. */

@@ -279,15 +279,12 @@ void far_take_back(struct route *route);
 /* Looks for another replica when this one is silent. */
 void far_tick(struct route *route, uint64_t now_ms);
 
-/* Replies fill the memory for them: may this read be run nevertheless? Not behind another one of
- * its client, *client, whose answer is not known yet. */
-static inline bool router_is_modest(const struct op *op, uint64_t *client) {
-    if (op->is_remote) {
-        return true;
+/* Returns true if the read was withdrawn, and has now been finished without being executed. */
+static inline bool router_skip_withdrawn(struct router *router, struct op *op) {
+    if (op->is_withdrawn) {
+        router_fail(router, op, ERROR_BUSY, "the read was withdrawn");
     }
-    bool is_modest = op->is_modest != NULL && op->client != *client && op->is_modest(op);
-    *client = is_modest ? op->client : *client;
-    return is_modest;
+    return op->is_withdrawn;
 }
 
 /* router_late.c */

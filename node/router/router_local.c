@@ -253,15 +253,12 @@ static bool is_runnable(const struct route *route, const struct op *op) {
 }
 
 static void submit_runnable(struct route *route) {
-    const struct router_port *port = &route->router->options.port;
-    bool full = port->replies_are_full(port->data);
-    uint64_t client = 0;
     struct job *job = NULL;
     struct list_node *at = route->local.next;
     while (at != &route->local && (job == NULL || job->n_reads < THRESHOLD(ROUTER_READ_JOB))) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
-        if (!is_runnable(route, op) || (full && !router_is_modest(op, &client))) {
+        if (!is_runnable(route, op) || router_skip_withdrawn(route->router, op)) {
             continue;
         }
         if (job == NULL) {

@@ -29,15 +29,6 @@ static void on_read(struct op *op, struct result *result) {
     lane->n_reads--;
 }
 
-/* Exempts these reads from backpressure, so that clients with unread replies cannot stall other
- * clients' scripts. Few such reads run at a time. A read-only script inherits its own client's
- * backpressure. */
-static bool is_modest(const struct op *op) {
-    const struct lane *lane = op->data;
-    const struct op *client = list_empty(&lane->batch) ? NULL : first_of(lane)->op;
-    return client == NULL || client->is_modest == NULL || client->is_modest(client);
-}
-
 /* On the leader, the read must see all committed entries, so that it finds every source whose
  * storage was acknowledged. A read-only script uses its client's read consistency. */
 static void submit_read(struct lane *lane, struct op *op, const struct command *command,
@@ -47,7 +38,6 @@ static void submit_read(struct lane *lane, struct op *op, const struct command *
                       .stays = run->op == NULL, /* after a split, the gateway reroutes the script */
                       .level = READ_SESSION,
                       .min_index = router_committed(lane->scripts->options.router, lane->shard),
-                      .is_modest = is_modest,
                       .client = (uintptr_t)op,
                       .done = on_read,
                       .data = lane};

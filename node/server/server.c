@@ -204,6 +204,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
                                     .max_pipeline = config->max_pipeline,
                                     .max_output = (size_t)config->max_output,
                                     .max_input = config->max_memory_inflight,
+                                    .max_replies = config->max_memory_inflight,
                                     .redirect = config->redirect,
                                     .slow_us = 1000 * config->slow_ms,
                                     .slowlog_us = 1000 * config->slowlog_ms,

@@ -184,11 +184,6 @@ static bool router_disk_low(void *data, unsigned shard) {
     return disk_usage(server->disk)->is_low;
 }
 
-static bool router_replies_full(void *data) {
-    struct server *server = data;
-    return server->sessions.reply_bytes > server->local.config->max_memory_inflight;
-}
-
 static enum memory_level router_memory(void *data) {
     uint64_t used, max;
     return memory_monitor_level(((struct server *)data)->memory_monitor, &used, &max);
@@ -204,7 +199,6 @@ struct router_port server_router_port(struct server *server) {
                                 .now_ms = server_now,
                                 .send = port_send,
                                 .link_epoch = router_link_epoch,
-                                .replies_are_full = router_replies_full,
                                 .queued_bytes = port_queued_bytes,
                                 .on_split = router_on_split,
                                 .disk_is_low = router_disk_low};

@@ -14,6 +14,7 @@ static const char *const names[BOUNDS] = {
     [BOUND_RECEIVE] = "receive",
     [BOUND_SEND] = "send",
     [BOUND_DESCRIPTORS] = "descriptors",
+    [BOUND_OUTPUT] = "output",
 };
 
 const char *bound_name(enum bound bound) {

@@ -21,6 +21,7 @@ enum bound {
     BOUND_RECEIVE,             /* receive_timeout_ms: closed */
     BOUND_SEND,                /* send_timeout_ms: closed */
     BOUND_DESCRIPTORS,         /* the process has no more of them: the connection was closed */
+    BOUND_OUTPUT, /* a project's unsent replies: a read waited, or a connection was closed */
     BOUNDS
 };
 

@@ -22,8 +22,10 @@ struct reply_place {
     struct session *session; /* NULL when the connection has gone */
     struct session_host *host;
     bool is_op;
-    bool done; /* the reply is known */
+    bool done;        /* the reply is known */
+    bool is_deferred; /* a read that has to run again */
     int version;
+    size_t deferred_size; /* of its discarded result */
     size_t op_bytes;
     uint64_t project_key; /* for which the operation counts in host->projects, 0: none */
     size_t counted;       /* bytes of this place in session->queued */
@@ -231,13 +233,6 @@ static void place_count(struct reply_place *place) {
     place->counted = size;
 }
 
-/* Brings the host's sum up to date with what this session has to send. */
-void session_count_replies(struct session *session) {
-    size_t bytes = session->unsent + session->queued;
-    session->host->reply_bytes += bytes - session->reply_bytes;
-    session->reply_bytes = bytes;
-}
-
 /* Moves the finished replies at the head of the queue to the output. */
 static void session_flush_places(struct session *session) {
     LIST_DRAIN(struct reply_place, place, &session->places, link) {
@@ -422,11 +417,6 @@ static uint64_t place_took_us(const struct reply_place *place, const struct resu
     return took_us;
 }
 
-static bool session_op_is_modest(const struct op *op) {
-    const struct reply_place *place = op->data;
-    return place->session == NULL || place->session->reply_bytes < SESSION_MODEST_REPLIES;
-}
-
 static unsigned is_script(const struct op *op) {
     return command_is(buffer_slice(&op->command), COMMAND_EVAL);
 }
@@ -454,8 +444,8 @@ static void audit_result(struct reply_place *place, const struct result *result)
     }
 }
 
-static void session_op_done(struct op *op, struct result *result) {
-    struct reply_place *place = op->data;
+static void place_finish(struct reply_place *place, struct result *result) {
+    const struct op *op = &place->op;
     struct session *session = place->session;
     ASSERT(place->is_op && !place->done);
     place->host->n_operations--;
@@ -469,6 +459,7 @@ static void session_op_done(struct op *op, struct result *result) {
         place_free(place); /* the router frees what it still holds of the result */
         return;
     }
+    session->deferred -= place->is_deferred;
     session->scripts -= is_script(op);
     place_free_command(place);
     if (place->is_exec) {
@@ -511,6 +502,97 @@ static void session_op_done(struct op *op, struct result *result) {
     }
 }
 
+/* ---- deferred reads ---- */
+
+/* A deferred read still counts as in flight, so later writes wait for it. The session's other reads
+ * run again after it, or they could see an older state than it does. */
+static void place_defer(struct reply_place *place, size_t size) {
+    struct session *session = place->session;
+    if (session->deferred == 0) {
+        session->reply_memory.until_ms = 0;
+        session_limits_reached(session->host, BOUND_OUTPUT, session->peer, session_project(session),
+                               NULL);
+        LIST_EACH(struct reply_place, other, &session->places, link) {
+            other->op.is_withdrawn = !other->op.is_write;
+        }
+    }
+    session->deferred += !place->is_deferred;
+    place->is_deferred = true;
+    place->deferred_size = size;
+    session_notify(session);
+}
+
+static void place_refuse_deferred(struct reply_place *place) {
+    struct result result = {0};
+    result_set_error(&result, ERROR_BUSY,
+                     "this project's unsent replies use its fair share of this node's memory "
+                     "(max_memory_inflight); try again when its clients have read them");
+    place_finish(place, &result);
+    result_free(&result);
+}
+
+static bool may_keep_result(const struct reply_place *place, size_t size) {
+    struct session *session = place->session;
+    if (place == session->rerun) {
+        session->rerun = NULL;
+        if (size <= reply_memory_release(session) + REPLY_SLACK) {
+            return true;
+        }
+    }
+    return !place->op.is_withdrawn && reply_memory_has_room(session, size);
+}
+
+static void session_op_done(struct op *op, struct result *result) {
+    struct reply_place *place = op->data;
+    if (op->is_write || place->session == NULL || may_keep_result(place, result->data.size)) {
+        place_finish(place, result);
+    } else if (op->command.size > 0) {
+        place_defer(place, result->data.size);
+    } else {
+        place_refuse_deferred(place); /* The state machine has kept the command of a late read. */
+    }
+}
+
+/* Makes the operation see everything that its session has seen, and hands it to the node. */
+static void place_route(struct reply_place *place) {
+    place->op.min_index = session_seen(place->session, place->op.shard);
+    if (place->op.min_index == SESSION_SEEN_UNKNOWN && place->op.level == READ_SESSION) {
+        place->op.level = READ_LINEARIZABLE;
+    }
+    place->host->port.submit(place->host->port.data, &place->op);
+}
+
+/* A client that is not reading does not compete for memory. */
+static bool session_may_rerun(const struct session *session) {
+    return session->deferred > 0 && session->deferred == session->reads + session->writes &&
+           session->rerun == NULL && session->unsent <= REPLY_SLACK &&
+           list_empty(&session->reply_memory.waiting);
+}
+
+static void session_rerun(struct session *session) {
+    struct reply_place *place = LIST_ENTRY(session->places.next, struct reply_place, link);
+    ASSERT(place->is_deferred);
+    enum reservation reservation = reply_memory_reserve(session, place->deferred_size);
+    if (reservation == RESERVATION_EXPIRED) {
+        place_refuse_deferred(place);
+    } else if (reservation == RESERVATION_GRANTED) {
+        const struct op before = place->op;
+        place->op = (struct op){.command = before.command,
+                                .holder = before.holder,
+                                .shard = before.shard,
+                                .level = before.level,
+                                .max_stale_ms = before.max_stale_ms,
+                                .needs_feed = before.needs_feed,
+                                .client = before.client,
+                                .done = before.done,
+                                .data = place};
+        session->rerun = place;
+        place_route(place);
+    }
+}
+
+/* ---- submitting ---- */
+
 /* Adds what the session knows. */
 struct command call_complete(const struct session *session, const struct command *command) {
     struct command complete = *command;
@@ -523,10 +605,6 @@ struct command call_complete(const struct session *session, const struct command
 static void place_submit(struct reply_place *place) {
     struct session *session = place->session;
     struct session_host *host = session->host;
-    place->op.min_index = session_seen(session, place->op.shard);
-    if (place->op.min_index == SESSION_SEEN_UNKNOWN && place->op.level == READ_SESSION) {
-        place->op.level = READ_LINEARIZABLE;
-    }
     place->op_bytes = place->op.command.size;
     place->project_key = session->project_key;
     if (place->project_key != 0) {
@@ -536,7 +614,7 @@ static void place_submit(struct reply_place *place) {
     session->scripts += is_script(&place->op);
     session->op_bytes += place->op_bytes;
     host->n_operations++;
-    host->port.submit(host->port.data, &place->op);
+    place_route(place);
 }
 
 void call_submit_as(struct call *call, struct submission *submission) {
@@ -561,7 +639,6 @@ void call_submit_as(struct call *call, struct submission *submission) {
     place->op.after_writes = !place->op.is_write && session->writes > 0;
     place->op.level = submission->level;
     place->op.max_stale_ms = session->max_stale_ms;
-    place->op.is_modest = session_op_is_modest;
     place->op.client = session->id;
     place->op.done = session_op_done;
     place->op.data = place;
@@ -592,7 +669,6 @@ static void place_send_step(struct reply_place *place) {
                                      : step->is_local  ? READ_SESSION
                                                        : READ_LINEARIZABLE,
                             .needs_feed = step->needs_feed,
-                            .is_modest = session_op_is_modest,
                             .client = session->id,
                             .done = session_op_done,
                             .data = place};
@@ -693,22 +769,10 @@ struct buffer *session_begin_push(struct session *session) {
     return session->push;
 }
 
-void session_notify(struct session *session) {
-    if (!session->running) {
-        session->wake(session->wake_data);
-    }
-}
-
 void session_end_push(struct session *session) {
     session->unsent += session->push->size - session->push_start;
     session->push = NULL;
     session_count_replies(session);
-    session_notify(session);
-}
-
-void session_drop(struct session *session, const char *reason) {
-    session->closing = true;
-    session->dropped = reason;
     session_notify(session);
 }
 
@@ -745,11 +809,17 @@ void call_end(struct session *session) {
     session_count_reply(session);
 }
 
+bool session_has_to_send_again(const struct session *session) {
+    return session->again != NULL || session_may_rerun(session);
+}
+
 void session_send_again(struct session *session) {
     if (session->again != NULL) {
         struct reply_place *place = session->again;
         session->again = NULL;
         place_send_step(place);
+    } else if (session_may_rerun(session)) {
+        session_rerun(session);
     }
 }
 
@@ -760,6 +830,9 @@ void session_abandon_operations(struct session *session) {
             place_free(place);
         } else {
             place->session = NULL;
+            if (place->is_deferred && place != session->rerun) {
+                place_refuse_deferred(place);
+            }
         }
     }
 }

@@ -106,8 +106,6 @@ struct command call_complete(const struct session *session, const struct command
  * carried out. */
 struct buffer *session_begin_push(struct session *session);
 void session_end_push(struct session *session);
-/* Finishes the session at once; `reason` must stay valid. */
-void session_drop(struct session *session, const char *reason);
 
 /* For connections/dispatch.c. */
 
@@ -115,12 +113,10 @@ void session_drop(struct session *session, const char *reason);
 void call_end(struct session *session);
 /* As a command that was answered beside the others: nothing is counted but its reply. */
 void session_count_reply(struct session *session);
-/* Brings the host's sum up to date with what this session has to send. */
-void session_count_replies(struct session *session);
-/* A step that goes on with another operation, see call_step.again: submits that. */
+/* Submits the next operation of a step (see call_step.again), or the next deferred read. */
 void session_send_again(struct session *session);
-/* Something is new for the connection. */
-void session_notify(struct session *session);
+/* Returns whether session_send_again() has work. */
+bool session_has_to_send_again(const struct session *session);
 /* No session is left: frees what was kept for the next operations. */
 void session_host_free_spares(struct session_host *host);
 /* The connection goes: operations under way complete into nothing. */

@@ -35,9 +35,8 @@ enum {
     SESSION_TURN_ALL = 128,   /* ... this many in the same turn of the loop */
     SESSION_READ_WINDOW = 16, /* reads under way at first; see call.c */
     SESSION_READ_WINDOW_MAX = 128,
-    SESSION_LARGE_REPLY = 64 * 1024,    /* a reply that narrows the window */
-    SESSION_MODEST_REPLIES = 64 * 1024, /* a client with less to take is no burden */
-    SESSION_INPUT_SLACK = 64 * 1024,    /* input that a session may always hold, bytes */
+    SESSION_LARGE_REPLY = 64 * 1024, /* a reply that narrows the window */
+    SESSION_INPUT_SLACK = 64 * 1024, /* input that a session may always hold, bytes */
     /* All arguments of a command together may have max_value and this many bytes. */
     SESSION_REQUEST_SLACK = 512 * 1024,
     SESSION_CLIENT_NAME = 128, /* bytes of a name given by CLIENT SETNAME */
@@ -137,6 +136,7 @@ struct session_limits {
     unsigned max_pipeline;        /* operations of a session under way */
     size_t max_output;            /* bytes of unsent replies, plus one reply */
     uint64_t max_input;           /* bytes of half-received commands, all sessions together */
+    uint64_t max_replies;         /* bytes of unsent replies that projects share; 0: no limit */
     bool redirect;                /* connections begin with CLUSTER REDIRECT ON */
     uint64_t slow_us;    /* operations that take as long are told to on_slow; 0: none are */
     uint64_t slowlog_us; /* ... and these stand in SLOWLOG */
@@ -273,6 +273,11 @@ struct session_host {
     uint64_t last_id;
     uint64_t input_bytes; /* held by the parsers */
     uint64_t reply_bytes; /* replies not sent yet, of all sessions */
+    /* See reply_memory.h. Both lists hold sessions, oldest first. */
+    uint64_t charged_reply_bytes;
+    struct list_node backlogged;
+    struct list_node reply_waiters;
+    uint64_t grant_at_ms;
     struct bounds bounds;
     struct project_limits *projects; /* NULL: projects are not limited; set it before the first */
     struct session_stats stats;

@@ -137,20 +137,13 @@ static void on_read(struct op *op, struct result *result) {
     }
 }
 
-/* Clients that leave their replies unread must not be able to delay a revocation. */
-static bool is_modest(const struct op *op) {
-    (void)op;
-    return true;
-}
-
 static void start_read(struct keyring *keyring, enum read_level level) {
     const struct session_host *host = keyring->host;
     if (keyring->is_reading || session_host_now_ms(host) < keyring->retry_ms) {
         return;
     }
     keyring->is_reading = true;
-    keyring->read =
-        (struct op){.level = level, .is_modest = is_modest, .done = on_read, .data = keyring};
+    keyring->read = (struct op){.level = level, .done = on_read, .data = keyring};
     encode_read(keyring, &keyring->read.command);
     host->port.submit(host->port.data, &keyring->read);
 }

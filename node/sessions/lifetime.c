@@ -13,6 +13,8 @@ void session_host_init(struct session_host *host, const struct session_limits *l
     *host = (struct session_host){.limits = *limits, .port = *port};
     host->unsplit.n_founded = limits->n_shards;
     list_init(&host->sessions);
+    list_init(&host->backlogged);
+    list_init(&host->reply_waiters);
     list_init(&host->watches);
 }
 
@@ -38,6 +40,7 @@ struct session *session_new(struct session_host *host, const char *peer, const c
     session->parser = resp_parser_new(&limits);
     session->read_window = SESSION_READ_WINDOW;
     list_init(&session->places);
+    reply_memory_init(session);
     list_push(&host->sessions, &session->link);
     host->n_sessions++;
     host->stats.connections++;
@@ -54,8 +57,7 @@ void session_free(struct session *session) {
     ASSERT(host->n_sessions > 0 && host->input_bytes >= session->input_memory);
     host->n_sessions--;
     session_limits_count_input(session, 0);
-    ASSERT(host->reply_bytes >= session->reply_bytes);
-    host->reply_bytes -= session->reply_bytes;
+    reply_memory_free(session);
     resp_parser_free(session->parser);
     transaction_end(&session->transaction);
     output_free(&session->output);

@@ -1,16 +1,11 @@
 #include "node/sessions/limits.h"
 
+#include "node/lsm/row/digest.h"
 #include "node/sessions/call.h"
 #include "node/sessions/project_limits.h"
 
-void session_limits_reached(struct session_host *host, enum bound bound, const char *peer,
-                            struct slice project, const char *text) {
-    const struct session_port *port = &host->port;
-    bool is_due = bounds_note(&host->bounds, bound, 1, port->now_ms(port->data));
-    if (is_due && port->on_bound != NULL) {
-        port->on_bound(port->data, bound, peer, project, text != NULL ? text : "");
-    }
-}
+/* Between WATCH and MULTI, this many commands are admitted even under a lower rate limit. */
+enum { WATCHING_COMMANDS_MIN = 64 };
 
 /* What works in the connection's project. */
 static bool is_of_project(const struct verb *verb) {
@@ -48,17 +43,18 @@ struct session *session_limits_heaviest(struct session *session, uint64_t held) 
     struct session_host *host = session->host;
     struct session *heaviest = session;
     uint64_t leaving = 0;
-    for (struct list_node *at = host->sessions.next;
-         at != &host->sessions && host->projects != NULL; at = at->next) {
-        struct session *other = LIST_ENTRY(at, struct session, link);
+    bool is_alone = true;
+    LIST_EACH(struct session, other, &host->sessions, link) {
+        bool is_large = !other->closing && other->input_memory > SESSION_INPUT_SLACK;
         leaving += other->closing ? other->input_memory : 0;
-        if (!other->closing && other->input_memory > SESSION_INPUT_SLACK &&
+        is_alone = is_alone && (other == session || !is_large);
+        if (is_large && host->projects != NULL &&
             project_limits_held(host->projects, input_key(other)) >
                 project_limits_held(host->projects, input_key(heaviest))) {
             heaviest = other;
         }
     }
-    return held > host->limits.max_input + leaving ? heaviest : NULL;
+    return !is_alone && held > host->limits.max_input + leaving ? heaviest : NULL;
 }
 
 /* What it holds goes along. */
@@ -123,7 +119,42 @@ static uint64_t bytes_of(const struct call *call) {
     return bytes;
 }
 
-static bool admit_project(struct call *call) {
+/* WATCH or WATCHVER. */
+static bool is_watch(const struct verb *verb) {
+    return (verb->flags & (VERB_CONTROL | VERB_READONLY)) == (VERB_CONTROL | VERB_READONLY);
+}
+
+/* A transaction or an API request starts over when it is retried, so the rate limit refuses only
+ * its first command. The others are charged on credit, up to one second's worth, which keeps the
+ * delay of the next request within the timeouts of clients. */
+static bool admit_rate(const struct call *call, const struct verb *verb, uint64_t *wait_us) {
+    struct session *session = call->session;
+    struct transaction *transaction = &session->transaction;
+    struct project_limits *projects = session->host->projects;
+    unsigned rate = session->host->limits.requests_per_second;
+    if (rate == 0 || call->once != NULL) { /* ONCE has paid for the command that it wraps. */
+        return true;
+    }
+    unsigned *charged =
+        session->is_one_request ? &session->rate_charged : &transaction->rate_charged;
+    bool is_grouped = session->is_one_request || transaction->is_open;
+    if (is_grouped && *charged >= rate) {
+        return true;
+    }
+    /* A connection can stay in WATCH forever, so its credit has to end. */
+    if (*charged > 0 && (*charged < rate || *charged < WATCHING_COMMANDS_MIN)) {
+        project_limits_borrow(projects, session->project_key, now_us(session));
+        ++*charged;
+        return true;
+    }
+    if (!project_limits_take(projects, session->project_key, now_us(session), wait_us)) {
+        return false;
+    }
+    *charged = is_grouped || is_watch(verb) || transaction->n_watched > 0;
+    return true;
+}
+
+static bool admit_project(struct call *call, const struct verb *verb) {
     struct session *session = call->session;
     struct session_host *host = session->host;
     struct slice project = session_project(session);
@@ -145,7 +176,7 @@ static bool admit_project(struct call *call) {
         session_limits_reached(host, BOUND_INFLIGHT, session->peer, project, NULL);
         return false;
     }
-    if (project_limits_take(host->projects, session->project_key, now_us(session), &wait_us)) {
+    if (admit_rate(call, verb, &wait_us)) {
         return true;
     }
     call_error(call, "BUSY",
@@ -212,9 +243,28 @@ static bool admit_memory(struct call *call, const struct verb *verb) {
     return false;
 }
 
+/* A client that has pipelined its transaction sees the refusal of WATCH too late. EXEC therefore
+ * fails, unless the client has repeated that WATCH. */
+static void note_watch(const struct call *call, bool is_admitted) {
+    struct transaction *transaction = &call->session->transaction;
+    uint64_t digest = 1;
+    for (unsigned i = 1; i < call->argc; i++) {
+        digest = digest_bytes(digest, call->argv[i]) | 1;
+    }
+    if (transaction->refused_watch == 0 || transaction->refused_watch == digest) {
+        transaction->refused_watch = is_admitted ? 0 : digest;
+    } else if (!is_admitted) {
+        transaction->watch_failed = true;
+    }
+}
+
 bool session_limits_admit(struct call *call, const struct verb *verb) {
     if (!is_of_project(verb)) {
         return true;
     }
-    return admit_memory(call, verb) && admit_project(call);
+    bool is_admitted = admit_memory(call, verb) && admit_project(call, verb);
+    if (is_watch(verb)) {
+        note_watch(call, is_admitted);
+    }
+    return is_admitted;
 }

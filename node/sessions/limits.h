@@ -11,11 +11,9 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "node/sessions/bounds.h"
+#include "node/sessions/session.h"
 
 struct call;
-struct session;
-struct session_host;
 struct verb;
 
 /* Before the handler of a command that is permitted. Answers with an error and returns false when a
@@ -37,13 +35,9 @@ bool session_limits_may_subscribe(struct call *call);
 /* Subscriptions of the connection keep so many bytes more for a project, or less; 0 is none. */
 void session_limits_subscribe(struct session *session, uint64_t key, int64_t bytes);
 
-/* Counts, and tells the node when a line is due. `text` may be NULL. */
-void session_limits_reached(struct session_host *host, enum bound bound, const char *peer,
-                            struct slice project, const char *text);
-
 /* What the session holds of half-received commands, now. */
 void session_limits_count_input(struct session *session, size_t memory);
 /* Whose half-received command is to give way when all together come to hold `held` bytes: one of
  * the project that holds most, which may be the session's own. NULL: there is room, or will be in a
- * moment. */
+ * moment, or this is the only large command, which a retry would not help. */
 struct session *session_limits_heaviest(struct session *session, uint64_t held);

@@ -16,8 +16,9 @@ struct entry {
     uint64_t key; /* 0: free */
     uint64_t full_at_ns;
     uint64_t op_bytes;
-    uint64_t held;  /* bytes of half-received commands */
-    uint64_t names; /* bytes of what subscriptions keep */
+    uint64_t held;    /* bytes of half-received commands */
+    uint64_t names;   /* bytes of what subscriptions keep */
+    uint64_t replies; /* bytes of unsent replies */
     uint32_t ops;
     uint32_t connections;
 };
@@ -59,7 +60,7 @@ void project_limits_free(struct project_limits *limits) {
 
 uint64_t project_limits_key(const struct project_limits *limits, struct slice project) {
     uint64_t key = digest_mix(digest_bytes(limits->seed, project) ^ limits->seed);
-    return key > PROJECT_LIMITS_NOBODY ? key : PROJECT_LIMITS_NOBODY + 1;
+    return key > PROJECT_LIMITS_ADMINS ? key : PROJECT_LIMITS_ADMINS + 1;
 }
 
 /* Where the key stands, or where it would. */
@@ -75,7 +76,7 @@ static struct entry *find(const struct project_limits *limits, uint64_t key) {
 /* An entry that says no more than a missing one. */
 static bool is_idle(const struct entry *entry, uint64_t now_ns) {
     return entry->connections == 0 && entry->ops == 0 && entry->held == 0 && entry->names == 0 &&
-           entry->full_at_ns <= now_ns;
+           entry->replies == 0 && entry->full_at_ns <= now_ns;
 }
 
 /* A table without idle entries, at most half full. */
@@ -165,6 +166,13 @@ bool project_limits_take(struct project_limits *limits, uint64_t key, uint64_t n
     return true;
 }
 
+void project_limits_borrow(struct project_limits *limits, uint64_t key, uint64_t now_us) {
+    uint64_t now_ns = now_us * NS_PER_US;
+    struct entry *entry = find_or_add(limits, key, now_ns);
+    entry->full_at_ns =
+        (entry->full_at_ns > now_ns ? entry->full_at_ns : now_ns) + limits->interval_ns;
+}
+
 bool project_limits_may_begin(const struct project_limits *limits, uint64_t key, uint64_t bytes) {
     const struct entry *entry = find(limits, key);
     bool fits = limits->all.op_bytes == 0 || limits->taken.ops == 0 ||
@@ -224,6 +232,17 @@ void project_limits_subscribe(struct project_limits *limits, uint64_t key, int64
 
 uint64_t project_limits_names(const struct project_limits *limits, uint64_t key) {
     return find(limits, key)->names;
+}
+
+void project_limits_charge_replies(struct project_limits *limits, uint64_t key, int64_t bytes,
+                                   uint64_t now_us) {
+    struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);
+    entry->replies += (uint64_t)bytes;
+    ASSERT(entry->replies <= INT64_MAX);
+}
+
+uint64_t project_limits_replies(const struct project_limits *limits, uint64_t key) {
+    return find(limits, key)->replies;
 }
 
 size_t project_limits_memory(const struct project_limits *limits) {

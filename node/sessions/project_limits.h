@@ -5,7 +5,7 @@
  * Memory. A project has an entry of PROJECT_LIMITS_ENTRY bytes while it has connections or
  * operations here, or while its bucket is not full. A request keeps an entry for 1/rate of a
  * second, so entries follow what goes on now, not how many projects there are; 100,000 projects at
- * once take 6 MiB. Names are not kept: a project is known by 64 bits of its name, mixed with a
+ * once take 7 MiB. Names are not kept: a project is known by 64 bits of its name, mixed with a
  * secret seed, so that nobody can choose a name that shares another project's limits.
  *
  * Pure. Threads: the loop thread. */
@@ -28,7 +28,7 @@ struct project_shares {
     uint64_t names;    /* bytes of what subscriptions keep */
 };
 
-enum { PROJECT_LIMITS_ENTRY = 48 };
+enum { PROJECT_LIMITS_ENTRY = 56 };
 
 /* 0 for what is not limited; a rate of at most LIMIT_PROJECT_RATE requests per second. `seed`
  * should be random. */
@@ -39,7 +39,9 @@ void project_limits_free(struct project_limits *limits);
 
 /* Stands for those who have shown no project yet. */
 #define PROJECT_LIMITS_NOBODY UINT64_C(1)
-/* What stands for a project below. Neither 0 nor PROJECT_LIMITS_NOBODY. */
+/* Administrators have one share of the memory for replies together. */
+#define PROJECT_LIMITS_ADMINS UINT64_C(2)
+/* What stands for a project below. Neither 0 nor one of the two keys above. */
 uint64_t project_limits_key(const struct project_limits *limits, struct slice project);
 
 /* One more connection works in the project. On success it leaves `from`, 0: it is new. False at the
@@ -53,6 +55,8 @@ unsigned project_limits_connections(const struct project_limits *limits, uint64_
 /* Takes a request from the bucket. False when it is empty: *wait_us later there will be one. */
 bool project_limits_take(struct project_limits *limits, uint64_t key, uint64_t now_us,
                          uint64_t *wait_us);
+/* Takes a request even if the bucket is empty, which makes later requests wait longer. */
+void project_limits_borrow(struct project_limits *limits, uint64_t key, uint64_t now_us);
 
 /* Whether the project may begin an operation of so many bytes: there is room for it, and the
  * project's share is not used up. */
@@ -75,6 +79,11 @@ bool project_limits_may_subscribe(const struct project_limits *limits, uint64_t 
 void project_limits_subscribe(struct project_limits *limits, uint64_t key, int64_t bytes,
                               uint64_t now_us);
 uint64_t project_limits_names(const struct project_limits *limits, uint64_t key);
+
+/* Adds to the bytes of the project's unsent replies, or subtracts from them. */
+void project_limits_charge_replies(struct project_limits *limits, uint64_t key, int64_t bytes,
+                                   uint64_t now_us);
+uint64_t project_limits_replies(const struct project_limits *limits, uint64_t key);
 
 /* Of the table, whether used or not. */
 size_t project_limits_memory(const struct project_limits *limits);

@@ -17,6 +17,27 @@ uint64_t session_host_now_us(const struct session_host *host) {
                                   : 1000 * session_host_now_ms(host);
 }
 
+void session_notify(struct session *session) {
+    if (!session->running) {
+        session->wake(session->wake_data);
+    }
+}
+
+void session_drop(struct session *session, const char *reason) {
+    session->closing = true;
+    session->dropped = reason;
+    session_notify(session);
+}
+
+void session_limits_reached(struct session_host *host, enum bound bound, const char *peer,
+                            struct slice project, const char *text) {
+    const struct session_port *port = &host->port;
+    bool is_due = bounds_note(&host->bounds, bound, 1, port->now_ms(port->data));
+    if (is_due && port->on_bound != NULL) {
+        port->on_bound(port->data, bound, peer, project, text != NULL ? text : "");
+    }
+}
+
 const struct status *session_status(const struct session *session) {
     return session->host->port.status(session->host->port.data);
 }

@@ -5,6 +5,7 @@
 #include "node/sessions/access.h"
 #include "node/sessions/host.h"
 #include "node/sessions/output.h"
+#include "node/sessions/reply_memory.h"
 #include "node/sessions/transaction.h"
 #include "protocol/resp.h"
 
@@ -22,6 +23,8 @@ struct session {
     char peer[SESSION_ADDRESS_SIZE];
     char local[SESSION_ADDRESS_SIZE];
     bool is_http;          /* serves a request of the HTTP API */
+    bool is_one_request;   /* requests_per_second admits all of its commands or none */
+    unsigned rate_charged; /* commands of that request that were charged */
     bool has_read_archive; /* the audit log has recorded that */
     int version;           /* RESP 2 or 3 */
     struct session_access access;
@@ -68,6 +71,8 @@ struct session {
     size_t op_bytes;      /* of the operations under way */
     bool blocked;         /* by a step that must be done before the next command; see call_step */
     struct reply_place *again; /* whose step goes on with another operation */
+    unsigned deferred;         /* reads that have to run again; see reply_memory.h */
+    struct reply_place *rerun; /* the one of them that is running */
 
     /* Replies. */
     struct output output;
@@ -79,10 +84,18 @@ struct session {
     bool answered;       /* the current command has replied or submitted */
     struct buffer *push; /* where a push is being written, else NULL */
     size_t push_start;
+    struct reply_memory reply_memory;
 };
 
 /* What a client can change is as it was when the connection began; subscriptions apart. */
 void session_set_defaults(struct session *session);
+/* Something is new for the connection. */
+void session_notify(struct session *session);
+/* Finishes the session at once; `reason` must stay valid. */
+void session_drop(struct session *session, const char *reason);
+/* Counts, and tells the node when a line is due. `text` may be NULL. */
+void session_limits_reached(struct session_host *host, enum bound bound, const char *peer,
+                            struct slice project, const char *text);
 /* By the port's clock. */
 uint64_t session_host_now_ms(const struct session_host *host);
 uint64_t session_host_now_us(const struct session_host *host);

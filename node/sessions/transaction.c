@@ -27,6 +27,8 @@ void transaction_unwatch(struct transaction *transaction) {
     buffer_free(&transaction->project);
     transaction->n_watched = 0;
     transaction->watch_failed = false;
+    transaction->refused_watch = 0;
+    transaction->rate_charged = 0;
 }
 
 void transaction_end(struct transaction *transaction) {

@@ -42,9 +42,11 @@ struct transaction {
     struct buffer watched;  /* keys: u32+ each */
     struct buffer versions; /* u64 each */
     uint32_t n_watched;
-    unsigned watching;     /* WATCHes whose versions are not known yet */
-    bool watch_failed;     /* the versions of some could not be learned: EXEC refuses */
-    struct buffer project; /* whose keys they are */
+    unsigned watching;      /* WATCHes whose versions are not known yet */
+    bool watch_failed;      /* the versions of some could not be learned: EXEC refuses */
+    struct buffer project;  /* whose keys they are */
+    uint64_t refused_watch; /* a digest of the WATCH that a limit refused, until it is repeated */
+    unsigned rate_charged;  /* commands since WATCH or MULTI that requests_per_second has counted */
 };
 
 /* After MULTI. */

@@ -318,12 +318,17 @@ static bool read_entries(struct import *import) {
 
 /* What the project may hold; asked first, since within the transaction the keys of before would go
  * before a part of the others is refused. */
-static void learn_quota(struct import *import) {
+static bool learn_quota(struct import *import) {
     struct slice reply;
     import->quota = UINT64_MAX;
     link_say(&import->exchange->link, "PROJECT", "INFO");
-    if (!link_receive(&import->exchange->link, LINK_WAIT_MS, &reply) || reply.data[0] == '-') {
-        return; /* without authentication the first write makes the project */
+    if (!link_receive(&import->exchange->link, LINK_WAIT_MS, &reply)) {
+        return api_fail_link(import->exchange);
+    }
+    if (reply.data[0] == '-') {
+        /* Without authentication, the first write creates the project. */
+        return slice_has_prefix(reply, "-NOPROJECT ") ||
+               api_fail_reply(import->exchange, reply_next(&reply).text);
     }
     for (int64_t n = reply_next(&reply).integer / 2; n > 0; n--) {
         struct slice name = reply_next(&reply).text;
@@ -334,16 +339,15 @@ static void learn_quota(struct import *import) {
             import->used_bytes = (uint64_t)value.integer;
         }
     }
+    return true;
 }
 
 static void begin_replacement(struct import *import) {
     const struct slice flush[] = {slice_of("FLUSHDB")};
-    learn_quota(import);
     queue(import, 1, flush);
 }
 
 static void begin_dry_run(struct import *import) {
-    learn_quota(import);
     /* A replacement is compared with the quota as a whole, at its end. */
     import_check_init(&import->check, import->exchange,
                       import->replaces ? UINT64_MAX : import->quota, import->used_bytes);
@@ -376,6 +380,9 @@ static void put_left_out(const struct key_set *names, struct buffer *out) {
 }
 
 static bool run_import(struct import *import) {
+    if ((import->is_dry || import->replaces) && !learn_quota(import)) {
+        return false;
+    }
     if (import->is_dry) {
         begin_dry_run(import);
     } else if (import->replaces) {

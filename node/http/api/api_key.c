@@ -103,21 +103,12 @@ static void answer_key(struct exchange *exchange, struct slice key, const struct
     json_end_line(out);
 }
 
-static bool hold_value(struct exchange *exchange, struct slice value) {
-    return value.size <= HTTP_SMALL || http_hold(exchange->connection, 2 * (uint64_t)value.size) ||
-           api_fail(exchange, 429, "BUSY",
-                    "memory limit for large values reached; try again later");
-}
-
 static bool tell_key(struct exchange *exchange, struct slice key, struct key_facts *facts) {
     struct slice value = {0};
     if (!read_key(exchange, key, &value, facts)) {
         return false;
     }
     bool is_shown = facts->size <= KEYS_SHOWN_MAX;
-    if (is_shown && !hold_value(exchange, value)) {
-        return false;
-    }
     answer_key(exchange, key, is_shown ? &value : NULL, facts);
     return true;
 }
@@ -133,9 +124,6 @@ static bool tell_value(struct exchange *exchange, struct slice key, struct key_f
     }
     struct slice value = reply_next(&reply).text;
     facts->version = reply_next(&reply).integer;
-    if (!hold_value(exchange, value)) {
-        return false;
-    }
     struct buffer *headers = &exchange->reply.headers;
     buffer_append_slice(api_json(exchange), value);
     exchange->reply.type = "application/octet-stream";

@@ -5,10 +5,8 @@
 
 enum {
     PAGE_MAX = 1000,                /* keys of a request */
-    PAGE_BYTES = 4 * 1024 * 1024,   /* what BROWSE answers with values, but for a large first one */
     ANSWER_BYTES = 4 * 1024 * 1024, /* of JSON with values, and the one that is put last */
     NAMES_BYTES = 512 * 1024,       /* of a body with names alone */
-    HOLD_FROM = 64 * 1024,          /* bytes of an answer that count as memory of the node */
     BATCH_KEYS = 200,               /* written as one step ... */
     BATCH_BYTES = 256 * 1024        /* ... with a single larger value */
 };
@@ -70,18 +68,12 @@ static bool browse(struct exchange *exchange, struct slice delimiter, bool has_k
     return api_enter(exchange) && api_ask(exchange, has_values ? 11 : 10, argv, reply);
 }
 
-static bool hold(struct exchange *exchange, uint64_t size) {
-    return size <= HOLD_FROM || http_hold(exchange->connection, size) ||
-           api_fail(exchange, 429, "BUSY", "memory limit for values reached; try again later");
-}
-
 static bool list_keys(struct exchange *exchange) {
     struct slice reply;
     struct slice delimiter = api_asked(exchange, "delimiter")->text;
     bool has_keys = api_asked(exchange, "folders_only")->number == 0;
     bool has_values = api_asked(exchange, "values")->number == 1;
-    if ((has_values && !hold(exchange, PAGE_BYTES)) ||
-        !browse(exchange, delimiter, has_keys, has_values, &reply)) {
+    if (!browse(exchange, delimiter, has_keys, has_values, &reply)) {
         return false;
     }
     put_page(api_json(exchange), reply);
@@ -232,7 +224,7 @@ static bool take_names(struct exchange *exchange, struct buffer *names) {
 }
 
 /* How large the values are, so that none are read for which there is no room. */
-static bool ask_sizes(struct key_reading *reading, struct slice names, uint64_t *bytes) {
+static bool ask_sizes(struct key_reading *reading, struct slice names) {
     struct exchange *exchange = reading->exchange;
     for (struct reader rest = reader_make(names); !reader_done(&rest);) {
         const struct slice strlen_of[] = {slice_of("STRLEN"), reader_bytes(&rest)};
@@ -245,7 +237,6 @@ static bool ask_sizes(struct key_reading *reading, struct slice names, uint64_t 
         }
         uint64_t size = (uint64_t)reply_next(&reply).integer;
         key_reading_add(reading, reader_bytes(&rest), size);
-        *bytes += size <= KEYS_SHOWN_MAX ? size : 0;
     }
     return true;
 }
@@ -291,10 +282,9 @@ static uint64_t count_names(struct slice names) {
 static bool read_keys(struct exchange *exchange) {
     struct key_reading reading = {.exchange = exchange, .value_max = KEYS_SHOWN_MAX};
     struct buffer names = {0};
-    uint64_t bytes = 0;
     bool is_good = take_names(exchange, &names) && api_enter(exchange) &&
-                   ask_sizes(&reading, buffer_slice(&names), &bytes) &&
-                   hold(exchange, bytes < ANSWER_BYTES ? bytes : ANSWER_BYTES) &&
+                   ask_sizes(&reading, buffer_slice(&names)) &&
+
                    answer_read(&reading, count_names(buffer_slice(&names)));
     key_reading_free(&reading);
     buffer_free(&names);

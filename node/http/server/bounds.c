@@ -1,6 +1,7 @@
 /* The limits on concurrent HTTP requests and their memory, and each project's share of them. The
  * request's session enforces the limits that also apply to RESP. */
 #include "base/crc32c.h"
+#include "base/fair_share.h"
 #include "node/http/server/http_internal.h"
 
 enum {
@@ -19,17 +20,40 @@ void http_bounds_init(struct http *http, const struct config *config) {
     http->share_held_max = HELD_MIN + 6 * config->max_value;
     /* A full share leaves room for another project's largest value or batch of keys. */
     http->held_max = http->share_held_max + HELD_MIN / 2 + 2 * config->max_value;
-    for (unsigned i = 0; i < HTTP_SHARES; i++) {
-        semaphore_init(&http->shares[i].bulk_requests, SHARE_BULK_REQUESTS);
-    }
     semaphore_init(&http->bulk_requests, BULK_REQUESTS);
     semaphore_init(&http->scrapes, SCRAPES);
     semaphore_init(&http->searches, 1);
     /* A burst from one caller queues here, before it exceeds its fair share of max_connections. */
-    unsigned share = (config->max_connections + 3) / 4;
+    unsigned sessions = (config->max_connections + 3) / 4;
+    sessions = sessions < CALLER_SESSIONS ? sessions : CALLER_SESSIONS;
     for (unsigned i = 0; i < HTTP_CALLER_QUEUES; i++) {
-        semaphore_init(&http->callers[i], share < CALLER_SESSIONS ? share : CALLER_SESSIONS);
+        semaphore_init(&http->callers[i], sessions);
     }
+    /* One credential may serve many projects, so none of them gets all of its sessions. */
+    for (unsigned i = 0; i < HTTP_SHARES; i++) {
+        semaphore_init(&http->shares[i].sessions, sessions - sessions / 4);
+        semaphore_init(&http->shares[i].bulk_requests, SHARE_BULK_REQUESTS);
+    }
+}
+
+static void set_work(struct http_connection *connection, enum http_work work) {
+    struct http *http = connection->http;
+    struct http_share *share = &http->shares[connection->share];
+    if (connection->work == HTTP_WORK_REQUEST) {
+        http->n_requests--;
+        share->n_requests--;
+    } else if (connection->work == HTTP_WORK_STREAM) {
+        http->n_streams--;
+        share->n_streams--;
+    }
+    if (work == HTTP_WORK_REQUEST) {
+        http->n_requests++;
+        share->n_requests++;
+    } else if (work == HTTP_WORK_STREAM) {
+        http->n_streams++;
+        share->n_streams++;
+    }
+    connection->work = work;
 }
 
 static void set_held(struct http_connection *connection, uint64_t size) {
@@ -49,12 +73,9 @@ bool http_hold(struct http_connection *connection, uint64_t size) {
 }
 
 void http_release(struct http_connection *connection) {
-    struct http *http = connection->http;
     set_held(connection, 0);
+    set_work(connection, HTTP_WORK_NONE);
     connection->share = 0;
-    http->n_requests -= connection->work == HTTP_WORK_REQUEST;
-    http->n_streams -= connection->work == HTTP_WORK_STREAM;
-    connection->work = HTTP_WORK_NONE;
 }
 
 static bool refuse_busy(struct exchange *exchange, const char *text) {
@@ -62,16 +83,18 @@ static bool refuse_busy(struct exchange *exchange, const char *text) {
     return false;
 }
 
+/* The remaining connections are for health checks. */
+static unsigned max_requests(const struct http *http) {
+    unsigned max = http->max_connections - http->max_connections / 16;
+    return max < REQUESTS_MAX ? max : REQUESTS_MAX;
+}
+
 bool http_begin_request(struct exchange *exchange) {
-    struct http *http = exchange->http;
-    unsigned for_health_checks = http->max_connections / 16;
-    if (http->n_requests >= REQUESTS_MAX ||
-        http->n_requests >= http->max_connections - for_health_checks) {
+    if (exchange->http->n_requests >= max_requests(exchange->http)) {
         return refuse_busy(exchange,
                            "too many concurrent requests (http_max_connections); try again");
     }
-    exchange->connection->work = HTTP_WORK_REQUEST;
-    http->n_requests++;
+    set_work(exchange->connection, HTTP_WORK_REQUEST);
     return true;
 }
 
@@ -98,10 +121,17 @@ bool http_take_permit(struct exchange *exchange, struct semaphore *semaphore) {
 
 bool http_join_share(struct exchange *exchange, struct slice project) {
     struct http_connection *connection = exchange->connection;
+    const struct http *http = exchange->http;
     uint64_t for_headers = connection->held;
-    set_held(connection, 0);
+    http_release(connection);
     connection->share =
         project.size > 0 ? 1 + crc32c(0, project.data, project.size) % (HTTP_SHARES - 1) : 0;
+    if (!fair_share_allows_briefly(max_requests(http), http->n_requests,
+                                   http->shares[connection->share].n_requests)) {
+        return refuse_busy(exchange, "this project has its fair share of concurrent requests "
+                                     "(http_max_connections); try again");
+    }
+    set_work(connection, HTTP_WORK_REQUEST);
     return http_hold(connection, for_headers) ||
            refuse_busy(exchange, "memory limit for long headers reached; try again later");
 }
@@ -118,26 +148,34 @@ bool http_open_link(struct exchange *exchange) {
     struct slice caller = exchange->login.size > 0 ? buffer_slice(&exchange->login)
                                                    : exchange->request->authorization;
     uint32_t queue = caller.size > 0 ? crc32c(0, caller.data, caller.size) % HTTP_CALLER_QUEUES : 0;
-    if (!acquire(exchange, &http->callers[queue], &exchange->caller_permit)) {
+    unsigned share = exchange->connection->share;
+    if ((share != 0 &&
+         !acquire(exchange, &http->shares[share].sessions, &exchange->session_permit)) ||
+        !acquire(exchange, &http->callers[queue], &exchange->caller_permit)) {
         return false;
     }
-    exchange->link.tunnel = tunnel_open(http->bridge, &exchange->pass.who, exchange->peer);
+    exchange->link.tunnel =
+        tunnel_open(http->bridge, &exchange->pass.who, exchange->peer, !exchange->is_rest);
     return true;
 }
 
 void http_close_link(struct exchange *exchange) {
     link_close(&exchange->link);
     release(&exchange->caller_permit);
+    release(&exchange->session_permit);
 }
 
 bool http_become_stream(struct exchange *exchange) {
-    struct http *http = exchange->http;
-    if (http->n_streams >= STREAMS_MAX) {
+    const struct http *http = exchange->http;
+    if (!fair_share_allows_briefly(STREAMS_MAX, http->n_streams,
+                                   http->shares[exchange->connection->share].n_streams)) {
         return refuse_busy(
-            exchange, "this node has reached its limit of 10000 event streams; use another node");
+            exchange,
+            "this project has its fair share of the node's 10000 event streams; use another node");
     }
     release(&exchange->permit);
     release(&exchange->caller_permit);
+    release(&exchange->session_permit);
     release(&exchange->share_permit);
     /* A stream may last for days, and of its request only the headers are still in memory. */
     struct http_connection *connection = exchange->connection;
@@ -145,9 +183,7 @@ bool http_become_stream(struct exchange *exchange) {
     if (connection->held > head_size) {
         set_held(connection, head_size);
     }
-    connection->work = HTTP_WORK_STREAM;
-    http->n_requests--;
-    http->n_streams++;
+    set_work(connection, HTTP_WORK_STREAM);
     return true;
 }
 

@@ -43,6 +43,7 @@ struct tunnel {
     struct fiber *fiber;
     struct identity who;
     char peer[SESSION_ADDRESS_SIZE];
+    bool is_one_request;
 
     size_t received; /* HTTP thread: bytes to acknowledge */
 
@@ -52,6 +53,8 @@ struct tunnel {
     struct output commands;
     struct output replies;
     size_t acknowledged;
+    size_t converted;
+    bool is_evicted;
     enum tunnel_state shared_state;
     bool is_closed;
 
@@ -115,6 +118,7 @@ static void start_session(struct tunnel *tunnel) {
     list_push(&bridge->live, &tunnel->live);
     tunnel->session = session_new(bridge->sessions, tunnel->peer, "http", mark, tunnel);
     tunnel->session->is_http = true;
+    tunnel->session->is_one_request = tunnel->is_one_request;
     tunnel->session->redirect = false; /* HTTP clients cannot follow -MOVED */
     introduce(tunnel->session, &tunnel->who);
 }
@@ -153,6 +157,9 @@ static void on_wakeup(uv_async_t *wakeup) {
         output_append(&tunnel->input, &tunnel->commands);
         acknowledge(tunnel, tunnel->acknowledged);
         tunnel->acknowledged = 0;
+        if (tunnel->session != NULL) {
+            reply_memory_set_converted(tunnel->session, tunnel->converted);
+        }
         tunnel->is_abandoned = tunnel->is_closed;
         mark(tunnel);
     }
@@ -209,7 +216,10 @@ static void on_check(uv_check_t *check) {
 static bool return_replies(struct tunnel *tunnel) {
     struct bridge *bridge = tunnel->bridge;
     struct output replies = {0};
-    if (tunnel->session != NULL) {
+    bool is_evicted = tunnel->session != NULL && tunnel->session->reply_memory.is_evicted;
+    if (is_evicted) {
+        end_session(tunnel);
+    } else if (tunnel->session != NULL) {
         output_append(&replies, session_output(tunnel->session));
         tunnel->unacknowledged += output_size(&replies);
         if (tunnel->session->closing) {
@@ -225,6 +235,7 @@ static bool return_replies(struct tunnel *tunnel) {
     pthread_mutex_lock(&bridge->mutex);
     output_append(&tunnel->replies, &replies);
     tunnel->shared_state = tunnel->state;
+    tunnel->is_evicted = tunnel->is_evicted || is_evicted;
     if (!tunnel->is_closed) {
         list_move(&bridge->to_http, &tunnel->to_http);
     }
@@ -328,9 +339,11 @@ void bridge_deliver(struct bridge *bridge) {
     pthread_mutex_unlock(&bridge->mutex);
 }
 
-struct tunnel *tunnel_open(struct bridge *bridge, const struct identity *who, const char *peer) {
+struct tunnel *tunnel_open(struct bridge *bridge, const struct identity *who, const char *peer,
+                           bool is_one_request) {
     struct tunnel *tunnel = mem_alloc(sizeof *tunnel);
-    *tunnel = (struct tunnel){.bridge = bridge, .fiber = fiber_current(), .who = *who};
+    *tunnel = (struct tunnel){
+        .bridge = bridge, .fiber = fiber_current(), .who = *who, .is_one_request = is_one_request};
     slice_to_text(slice_of(peer), tunnel->peer, sizeof tunnel->peer);
     list_init(&tunnel->to_main);
     list_init(&tunnel->to_http);
@@ -370,6 +383,19 @@ enum tunnel_state tunnel_receive(struct tunnel *tunnel, struct buffer *replies) 
     }
     output_free(&output);
     return state;
+}
+
+bool tunnel_charge(struct tunnel *tunnel, size_t bytes) {
+    struct bridge *bridge = tunnel->bridge;
+    pthread_mutex_lock(&bridge->mutex);
+    if (tunnel->converted != bytes) {
+        tunnel->converted = bytes;
+        list_move(&bridge->to_main, &tunnel->to_main);
+        bridge->needs_flush = true;
+    }
+    bool is_evicted = tunnel->is_evicted;
+    pthread_mutex_unlock(&bridge->mutex);
+    return !is_evicted;
 }
 
 void tunnel_close(struct tunnel *tunnel) {

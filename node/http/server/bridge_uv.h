@@ -37,11 +37,16 @@ enum tunnel_state {
     TUNNEL_ENDED    /* commands without a reply may have run */
 };
 
-/* Opens a tunnel for the current fiber. The session starts authenticated as `who`. */
-struct tunnel *tunnel_open(struct bridge *bridge, const struct identity *who, const char *peer);
+/* Opens a tunnel for the current fiber. The session starts authenticated as `who`. See
+ * struct session for `is_one_request`. */
+struct tunnel *tunnel_open(struct bridge *bridge, const struct identity *who, const char *peer,
+                           bool is_one_request);
 /* Takes the commands, and acknowledges the replies received so far. Until then they count as unsent
  * output of the session, which passes the backpressure of a slow client on. */
 void tunnel_send(struct tunnel *tunnel, struct buffer *commands);
 /* Appends the replies that have arrived. */
 enum tunnel_state tunnel_receive(struct tunnel *tunnel, struct buffer *replies);
+/* Charges the project for `bytes` of a response that waits for its client, until the next call.
+ * Returns false if the project holds too much, and this response has to be abandoned. */
+bool tunnel_charge(struct tunnel *tunnel, size_t bytes);
 void tunnel_close(struct tunnel *tunnel);

@@ -29,6 +29,9 @@ enum {
 /* What the requests of a project use. Projects whose names hash alike have one share together. */
 struct http_share {
     uint64_t held;
+    unsigned n_requests;
+    unsigned n_streams;
+    struct semaphore sessions;
     struct semaphore bulk_requests;
 };
 
@@ -116,6 +119,7 @@ struct exchange {
     struct semaphore *permit;
     struct semaphore *caller_permit;
     struct semaphore *share_permit;
+    struct semaphore *session_permit;
 
     const struct api_route *route; /* NULL outside /api/ */
     struct api_value *asked;       /* the values of the route's fields */

@@ -96,16 +96,26 @@ static struct slice next_part(struct slice *rest) {
     return part;
 }
 
+static bool charge(const struct exchange *exchange, size_t bytes) {
+    return exchange->link.tunnel == NULL || tunnel_charge(exchange->link.tunnel, bytes);
+}
+
 static bool send_all(struct exchange *exchange, struct slice bytes) {
     struct http_socket *socket = &exchange->connection->socket;
+    size_t held = exchange->link.input.size + bytes.size;
+    bool has_waited = false;
     while (bytes.size > 0 && !socket->is_broken) {
         http_socket_write(socket, next_part(&bytes));
         uint64_t until_ms = clock_coarse_ms() + SEND_MS;
         while (socket->n_writes > 0 && !socket->is_broken) {
-            if (!fiber_wait(until_ms)) {
+            has_waited = true;
+            if (!charge(exchange, held) || !fiber_wait(until_ms)) {
                 socket->is_broken = true;
             }
         }
+    }
+    if (has_waited) {
+        (void)charge(exchange, 0);
     }
     return !socket->is_broken;
 }
@@ -190,9 +200,12 @@ static bool send_chunk(struct exchange *exchange, struct slice bytes) {
     if (bytes.size == 0 || exchange->request->is_old) {
         return send_all(exchange, bytes);
     }
-    buffer_reserve(&chunk, bytes.size + 32);
     buffer_printf(&chunk, "%zx\r\n", bytes.size);
-    buffer_append_slice(&chunk, bytes);
+    if (bytes.size <= PART_SIZE) {
+        buffer_append_slice(&chunk, bytes);
+    } else if (send_all(exchange, buffer_slice(&chunk)) && send_all(exchange, bytes)) {
+        chunk.size = 0;
+    }
     buffer_put_text(&chunk, "\r\n");
     bool is_sent = send_all(exchange, buffer_slice(&chunk));
     buffer_free(&chunk);

@@ -12,6 +12,7 @@
 #include "node/sessions/bounds.h"
 #include "node/sessions/credentials.h"
 #include "node/sessions/project_limits.h"
+#include "node/sessions/reply_memory.h"
 #include "node/sessions/status.h"
 #include "tests/unit/test.h"
 
@@ -152,7 +153,7 @@ TEST(memory_of_many_projects) {
         assert_false(project_limits_take(limits, key_of(limits, i), now_us, &wait_us));
         assert_true(project_limits_move(limits, 0, key_of(limits, i), now_us));
     }
-    assert_true(project_limits_memory(limits) <= 6 * MIB);
+    assert_true(project_limits_memory(limits) <= 7 * MIB);
     for (unsigned second = 2; second < 200; second++) {
         now_us += 2 * SECOND_US;
         for (unsigned i = 0; i < 5000; i++) {
@@ -331,6 +332,8 @@ static void end(void) {
     project_limits_free(t.host.projects);
     assert_int_equal(t.host.n_sessions, 0);
     assert_int_equal(t.host.input_bytes, 0);
+    assert_int_equal(t.host.charged_reply_bytes, 0);
+    assert_int_equal(t.host.n_operations, 0);
 }
 
 static const char *ask(struct session *session, const char *text) {
@@ -562,6 +565,88 @@ TEST(requests_per_second) {
     assert_int_equal(t.said, 1);
     session_free(a);
     session_free(b);
+    end();
+}
+
+TEST(a_transaction_is_admitted_as_a_whole_and_charged_afterwards) {
+    begin(false, 0, 2);
+    struct session *session = dial();
+    assert_string_equal(ask(session, "WATCHVER a 1\r\nUNWATCH\r\n"), "+OK\r\n+OK\r\n");
+    assert_null(
+        strstr(ask(session, "WATCHVER a 1\r\nMULTI\r\nDEL a\r\nDEL b\r\nDEL c\r\nEXEC\r\n"), "-"));
+    assert_int_equal(t.n_ops, 1);
+    complete_all();
+    assert_non_null(strstr(ask(session, "GET k\r\n"), "try again in 1000 ms"));
+    t.now_ms += 1000;
+    assert_string_equal(ask(session, "ONCE 0123456789abcdef0123456789abcdef 1 DEL k\r\n"), "");
+    session_free(session);
+    end();
+}
+
+TEST(a_refused_watch_aborts_its_transaction_unless_it_is_repeated) {
+    begin(false, 0, 1);
+    struct session *session = dial();
+    (void)ask(session, "WATCHVER a 1\r\nUNWATCH\r\n");
+    assert_non_null(strstr(ask(session, "WATCHVER a 1\r\n"), "-BUSY"));
+    t.now_ms += 1000;
+    assert_non_null(strstr(ask(session, "WATCHVER b 1\r\nMULTI\r\nDEL a\r\nEXEC\r\n"),
+                           "+QUEUED\r\n-EXECABORT"));
+    assert_non_null(strstr(ask(session, "WATCHVER a 1\r\n"), "-BUSY"));
+    t.now_ms += 1000;
+    assert_null(strstr(ask(session, "WATCHVER a 1\r\nMULTI\r\nDEL a\r\nEXEC\r\n"), "-"));
+    assert_int_equal(t.n_ops, 1);
+    session_free(session);
+    end();
+}
+
+static void complete_large(unsigned i) {
+    struct result result = {.kind = RESULT_BULK};
+    buffer_printf(&result.data, "%0*d", 2 * REPLY_SLACK, 0);
+    complete(i, result);
+}
+
+static void run_turns(struct session *session) {
+    for (unsigned i = 0; i < 4; i++) {
+        session_host_begin_turn(&t.host);
+        if (session_needs_resume(session)) {
+            session_resume(session);
+        }
+    }
+}
+
+TEST(large_reads_wait_for_their_projects_share) {
+    begin(false, 0, 0);
+    t.host.limits.max_replies = REPLY_SLACK;
+    struct session *stalled = dial(), *first = dial(), *second = dial();
+    (void)ask(stalled, "GET k\r\n");
+    (void)ask(first, "GET k\r\nGET k\r\n");
+    for (unsigned i = 0; i < 3; i++) {
+        complete_large(i);
+    }
+    run_turns(first);
+    assert_string_equal(ask(first, ""), "");
+    t.now_ms += REPLY_WAIT_MS;
+    run_turns(first);
+    assert_non_null(strstr(ask(first, ""), "\r\n-BUSY this project's unsent replies"));
+
+    (void)ask(first, "GET k\r\n");
+    (void)ask(second, "GET k\r\n");
+    complete_large(3);
+    complete_large(4);
+    run_turns(first);
+    run_turns(second);
+    assert_int_equal(t.n_ops, 5);
+    /* The memory suffices for one of them, which passes it on by disconnecting. */
+    session_free(stalled);
+    run_turns(second);
+    assert_int_equal(t.n_ops, 5);
+    run_turns(first);
+    session_free(first);
+    run_turns(second);
+    assert_int_equal(t.n_ops, 7);
+    complete_large(6);
+    assert_true(strlen(ask(second, "")) > 2 * REPLY_SLACK);
+    session_free(second);
     end();
 }
 

@@ -1,0 +1,163 @@
+#include "node/sessions/reply_memory.h"
+
+#include "base/fair_share.h"
+#include "node/sessions/project_limits.h"
+#include "node/sessions/session.h"
+
+enum { CHECK_DEADLINES_MS = 100 };
+
+static uint64_t key_of(const struct session *session) {
+    if (session->project_key != 0) {
+        return session->project_key;
+    }
+    return session->access.role == ROLE_ADMIN ? PROJECT_LIMITS_ADMINS : PROJECT_LIMITS_NOBODY;
+}
+
+/* A project that holds nothing always gets one reply, whatever the others hold. */
+static bool is_within_share(const struct session *session) {
+    const struct session_host *host = session->host;
+    if (host->charged_reply_bytes == 0) {
+        return true;
+    }
+    uint64_t own = project_limits_replies(host->projects, key_of(session));
+    return own <= fair_share(host->limits.max_replies, host->charged_reply_bytes);
+}
+
+bool reply_memory_has_room(const struct session *session, size_t size) {
+    return session->unsent + session->queued + size <= REPLY_SLACK || is_within_share(session);
+}
+
+/* --- accounting --- */
+
+static void set_charge(struct session *session, size_t bytes) {
+    struct session_host *host = session->host;
+    struct reply_memory *memory = &session->reply_memory;
+    if (memory->charged > 0) {
+        project_limits_charge_replies(host->projects, memory->key, -(int64_t)memory->charged,
+                                      session->run_us);
+    } else {
+        list_push(&host->backlogged, &memory->backlog);
+    }
+    if (bytes > 0) {
+        memory->key = key_of(session);
+        project_limits_charge_replies(host->projects, memory->key, (int64_t)bytes, session->run_us);
+    } else {
+        list_remove(&memory->backlog);
+    }
+    if (bytes < memory->charged) {
+        host->grant_at_ms = 0;
+    }
+    host->charged_reply_bytes += bytes - memory->charged;
+    memory->charged = bytes;
+}
+
+static void update_charge(struct session *session) {
+    const struct reply_memory *memory = &session->reply_memory;
+    /* The converted response includes the replies that the HTTP thread has not acknowledged. */
+    size_t unsent = memory->converted > session->unsent ? memory->converted : session->unsent;
+    size_t bytes = unsent + session->queued + memory->reserved;
+    if (bytes <= REPLY_SLACK || memory->is_evicted || session->host->limits.max_replies == 0) {
+        bytes = 0;
+    }
+    if (bytes != memory->charged) {
+        set_charge(session, bytes);
+    }
+}
+
+static void evict_excess(struct session_host *host, uint64_t key) {
+    static const char reason[] = "closed: its project has too many unsent replies";
+    uint64_t limit = host->limits.max_replies + LIMIT_ANSWER_SIZE;
+    struct list_node *at = host->backlogged.next;
+    while (project_limits_replies(host->projects, key) > limit) {
+        ASSERT(at != &host->backlogged);
+        struct session *session = LIST_ENTRY(at, struct session, reply_memory.backlog);
+        at = at->next;
+        if (session->reply_memory.key == key) {
+            session->reply_memory.is_evicted = true;
+            update_charge(session);
+            session_limits_reached(host, BOUND_OUTPUT, session->peer, session_project(session),
+                                   reason);
+            session_drop(session, reason);
+        }
+    }
+}
+
+void session_count_replies(struct session *session) {
+    size_t before = session->reply_bytes;
+    size_t bytes = session->unsent + session->queued;
+    session->host->reply_bytes += bytes - before;
+    session->reply_bytes = bytes;
+    if (bytes > REPLY_SLACK || session->reply_memory.charged > 0) {
+        update_charge(session);
+        if (bytes > before && session->reply_memory.charged > 0) {
+            evict_excess(session->host, session->reply_memory.key);
+        }
+    }
+}
+
+void reply_memory_set_converted(struct session *session, size_t bytes) {
+    session->reply_memory.converted = bytes;
+    update_charge(session);
+}
+
+/* --- reservations --- */
+
+enum reservation reply_memory_reserve(struct session *session, size_t size) {
+    struct session_host *host = session->host;
+    struct reply_memory *memory = &session->reply_memory;
+    uint64_t now_ms = session_host_now_ms(host);
+    if (memory->reserved > 0 || size <= REPLY_SLACK) {
+        return RESERVATION_GRANTED;
+    }
+    if (memory->until_ms == 0) {
+        memory->until_ms = now_ms + REPLY_WAIT_MS;
+    } else if (now_ms >= memory->until_ms && !is_within_share(session)) {
+        return RESERVATION_EXPIRED;
+    }
+    memory->wanted = size;
+    list_push(&host->reply_waiters, &memory->waiting);
+    host->grant_at_ms = 0;
+    return RESERVATION_WAITING;
+}
+
+size_t reply_memory_release(struct session *session) {
+    size_t size = session->reply_memory.reserved;
+    session->reply_memory.reserved = 0;
+    update_charge(session);
+    return size;
+}
+
+void reply_memory_grant(struct session_host *host) {
+    if (list_empty(&host->reply_waiters)) {
+        return;
+    }
+    uint64_t now_ms = session_host_now_ms(host);
+    if (now_ms < host->grant_at_ms) {
+        return;
+    }
+    host->grant_at_ms = now_ms + CHECK_DEADLINES_MS;
+    LIST_EACH_SAFE(struct session, session, &host->reply_waiters, reply_memory.waiting) {
+        struct reply_memory *memory = &session->reply_memory;
+        if (is_within_share(session)) {
+            memory->reserved = memory->wanted;
+            memory->until_ms = 0;
+            update_charge(session);
+        } else if (now_ms < memory->until_ms) {
+            continue;
+        }
+        list_remove(&memory->waiting);
+        session_notify(session);
+    }
+}
+
+void reply_memory_init(struct session *session) {
+    list_init(&session->reply_memory.backlog);
+    list_init(&session->reply_memory.waiting);
+}
+
+void reply_memory_free(struct session *session) {
+    ASSERT(session->host->reply_bytes >= session->reply_bytes);
+    session->host->reply_bytes -= session->reply_bytes;
+    list_remove(&session->reply_memory.waiting);
+    set_charge(session, 0);
+}

@@ -1,0 +1,56 @@
+/* Charges unsent replies to their project, for RESP, HTTP and pushes alike.
+ *
+ * A session may always hold REPLY_SLACK bytes. Beyond that, it is backlogged, and all of its
+ * replies count against its project's fair share of max_replies. While the project exceeds that
+ * share:
+ *
+ * - Its backlogged sessions start no commands.
+ * - The large result of a read is discarded, because its size was not known in advance. The read
+ *   runs again once memory has been reserved for it (see call.c).
+ * - The result of a write has to be kept. If such replies exceed anything that reads can cause, the
+ *   project's connections are closed, starting with the one that has been backlogged longest.
+ *
+ * Threads: the loop thread. */
+#pragma once
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/list.h"
+
+struct session;
+struct session_host;
+
+enum { REPLY_SLACK = 16 * 1024, REPLY_WAIT_MS = 10000 };
+
+struct reply_memory {
+    struct list_node backlog; /* in host->backlogged while `charged` is not 0 */
+    uint64_t key;             /* of the project that is charged */
+    size_t charged;
+    size_t converted; /* what the HTTP thread holds for a client that is not reading */
+    bool is_evicted;
+
+    struct list_node waiting; /* in host->reply_waiters, or alone */
+    size_t wanted;
+    size_t reserved;
+    uint64_t until_ms; /* when the wait fails; 0 before it begins */
+};
+
+/* Call this after the session's unsent or queued replies have changed. */
+void session_count_replies(struct session *session);
+void reply_memory_set_converted(struct session *session, size_t bytes);
+/* Returns whether the session may add `size` bytes to its replies. */
+bool reply_memory_has_room(const struct session *session, size_t size);
+
+enum reservation { RESERVATION_GRANTED, RESERVATION_WAITING, RESERVATION_EXPIRED };
+
+/* After RESERVATION_WAITING, the session is woken when it should call this again. */
+enum reservation reply_memory_reserve(struct session *session, size_t size);
+/* Ends the reservation, if there is one, and returns its size. */
+size_t reply_memory_release(struct session *session);
+/* Serves the waiting sessions in their order of arrival. Call it once per loop iteration. */
+void reply_memory_grant(struct session_host *host);
+
+void reply_memory_init(struct session *session);
+void reply_memory_free(struct session *session);
