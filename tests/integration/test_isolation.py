@@ -26,6 +26,8 @@ API_ROUTES = {"GET": "GET /api/v1/value?key={}", "SET": "PUT /api/v1/value?key={
 
 
 class Tenants(ClusterTest):
+    quiet_value = b"q" * 100_000
+
     def start(self, n=1, **settings):
         cluster = self.make_cluster(n, **{**SETTINGS, **settings})
         cluster.require_authentication()
@@ -86,7 +88,7 @@ class Tenants(ClusterTest):
         wait_for(lambda: self.figure("limit_reached_output") >= before + connections // 2, "the limit on replies")
 
     def check_quiet(self):
-        value = b"q" * 100_000
+        value = self.quiet_value
         with self.node.client(credentials=self.quiet) as client:
             self.assertEqual(client.pipeline([("SET", "k", value), ("GET", "k")]), ["OK", value])
         rest = Rest(self, self.node, ":".join(self.quiet))
@@ -232,6 +234,7 @@ class EachLimitTest(Tenants):
     @big
     def test_operations_in_flight(self):
         self.start(3, max_memory_inflight="2MiB")
+        self.quiet_value = b"q" * 1000  # The share that remains is about 1% of the limit.
 
         def action(protocol):
             self.node.pause()  # All requests then arrive at once.

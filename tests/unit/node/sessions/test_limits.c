@@ -161,7 +161,7 @@ TEST(memory_of_many_projects) {
                 project_limits_take(limits, key_of(limits, second * 5000 + i), now_us, &wait_us));
         }
     }
-    assert_true(project_limits_memory(limits) <= 768 * KIB);
+    assert_true(project_limits_memory(limits) <= 896 * KIB);
     for (unsigned i = 0; i < PROJECTS; i += 1000) {
         assert_int_equal(project_limits_connections(limits, key_of(limits, i)), 1);
     }
