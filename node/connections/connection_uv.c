@@ -306,10 +306,12 @@ bool connection_shake(struct connection *connection) {
     return connection_check_tls(connection);
 }
 
+/* A chunk stays in memory, and so counts as unsent, until its last byte has been sent. */
 static void connection_sent(struct connection *connection, size_t size) {
+    size_t sent_before = connection->sending.offset;
     output_consume(&connection->sending, size);
     connection->sent_ms = uv_now(connection->listener->loop);
-    session_sent(connection->session, size);
+    session_sent(connection->session, sent_before + size - connection->sending.offset);
 }
 
 /* All that was encrypted has left. */

@@ -21,7 +21,7 @@ PROTOCOLS = ("resp", "rest", "api")
 SETTINGS = {"shards": 1, "max_memory": "256MiB", "max_value": "8MiB", "log_cache": "8MiB", "shard_cache": "8MiB"}
 LARGE = b"v" * 8 * MIB
 API_ROUTES = {"GET": "GET /api/v1/value?key={}", "SET": "PUT /api/v1/value?key={}",
-              "SUBSCRIBE": "GET /api/v1/changes?prefix={}", "FLUSHDB": "DELETE /api/v1/keys?prefix={}",
+              "SUBSCRIBE": "GET /api/v1/changes?prefix={}", "FLUSHDB": "DELETE /api/v1/keys?match={}",
               "EXPORT": "GET /api/v1/export?prefix={}"}
 
 
@@ -87,6 +87,13 @@ class Tenants(ClusterTest):
         self.send(protocol, command, "large", connections=connections, **options)
         wait_for(lambda: self.figure("limit_reached_output") >= before + connections // 2, "the limit on replies")
 
+    def stall_writes(self, protocol, closed):
+        before = self.figure("limit_reached_output")
+        while self.figure("limit_reached_output") < before + closed:
+            self.assertLess(len(self.sockets), 40)
+            self.send(protocol, "GETEX", "large", b"PERSIST")
+            wait_for(lambda: len(self.sockets[-1].recv(100, socket.MSG_PEEK)) == 100, "the reply to begin")
+
     def check_quiet(self):
         value = self.quiet_value
         with self.node.client(credentials=self.quiet) as client:
@@ -107,7 +114,7 @@ class ReplyMemoryTest(Tenants):
         self.start()
         self.store_large()
         for protocol in PROTOCOLS:
-            self.stall(protocol, "GET", 30)
+            self.stall(protocol, "GET", 16)
             self.check_quiet()
             self.assertLess(self.figure("reply_bytes"), 40 * MIB)
             with self.node.client(credentials=self.loud) as client:
@@ -118,7 +125,7 @@ class ReplyMemoryTest(Tenants):
     def test_unread_results_of_writes_close_connections(self):
         self.start(max_memory=0, max_memory_inflight="1MiB")
         self.store_large()
-        self.stall("rest", "GETEX", 18, value=b"PERSIST")
+        self.stall_writes("rest", closed=2)
         self.check_quiet()
         wait_for(lambda: self.figure("reply_bytes") <= 65 * MIB, "the connections to be closed")
         self.await_release()
@@ -129,7 +136,7 @@ class ReplyMemoryTest(Tenants):
         self.store_large()
         for self.node in self.cluster.nodes:
             self.send("resp", "GET", "large")
-            wait_for(lambda: self.figure("reply_bytes") > MIB, "the download to stall")
+            wait_for(lambda: self.figure("reply_bytes") >= len(LARGE), "the download to stall")
             with self.node.client(credentials=self.loud) as client:
                 client.send_raw(b"SET n 1\r\nGET large\r\nGET n\r\nECHO e\r\nMGET n large\r\nINCR n\r\nGET n\r\n")
                 wait_for(lambda: self.figure("limit_reached_output"), "the read to wait")
@@ -224,7 +231,7 @@ class EachLimitTest(Tenants):
     def test_replies_of_writes(self):
         self.start(3, max_memory="512MiB")
         self.store_large()
-        self.exhaust(lambda protocol: self.stall(protocol, "GETEX", 60, value=b"PERSIST"), ["resp", "rest"])
+        self.exhaust(lambda protocol: self.stall_writes(protocol, closed=8), ["resp", "rest"])
 
     @big
     def test_incomplete_requests(self):
