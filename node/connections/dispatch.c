@@ -4,6 +4,7 @@
 #include "node/commands/commands.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/reply_memory.h"
 #include "node/sessions/subscriptions.h"
 
 /* False when the pending command is too large; it is answered then. */

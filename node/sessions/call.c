@@ -11,6 +11,7 @@
 #include "node/sessions/audit.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/redaction.h"
+#include "node/sessions/reply_memory.h"
 #include "node/sessions/requests.h"
 #include "node/sessions/status.h"
 #include "protocol/resp.h"

@@ -2,7 +2,6 @@
 
 #include "base/fair_share.h"
 #include "node/sessions/project_limits.h"
-#include "node/sessions/session.h"
 
 enum { CHECK_DEADLINES_MS = 100 };
 

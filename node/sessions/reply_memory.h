@@ -13,29 +13,9 @@
  * Threads: the loop thread. */
 #pragma once
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include "base/list.h"
-
-struct session;
-struct session_host;
+#include "node/sessions/session.h"
 
 enum { REPLY_SLACK = 16 * 1024, REPLY_WAIT_MS = 10000 };
-
-struct reply_memory {
-    struct list_node backlog; /* in host->backlogged while `charged` is not 0 */
-    uint64_t key;             /* of the project that is charged */
-    size_t charged;
-    size_t converted; /* what the HTTP thread holds for a client that is not reading */
-    bool is_evicted;
-
-    struct list_node waiting; /* in host->reply_waiters, or alone */
-    size_t wanted;
-    size_t reserved;
-    uint64_t until_ms; /* when the wait fails; 0 before it begins */
-};
 
 /* Call this after the session's unsent or queued replies have changed. */
 void session_count_replies(struct session *session);

@@ -5,12 +5,25 @@
 #include "node/sessions/access.h"
 #include "node/sessions/host.h"
 #include "node/sessions/output.h"
-#include "node/sessions/reply_memory.h"
 #include "node/sessions/transaction.h"
 #include "protocol/resp.h"
 
 struct subscriptions;
 struct verb;
+
+/* See reply_memory.h. */
+struct reply_memory {
+    struct list_node backlog; /* in host->backlogged while `charged` is not 0 */
+    uint64_t key;             /* of the project that is charged */
+    size_t charged;
+    size_t converted; /* what the HTTP thread holds for a client that is not reading */
+    bool is_evicted;
+
+    struct list_node waiting; /* in host->reply_waiters, or alone */
+    size_t wanted;
+    size_t reserved;
+    uint64_t until_ms; /* when the wait fails; 0 before it begins */
+};
 
 struct session {
     struct list_node link; /* in host->sessions */

@@ -7,10 +7,12 @@ import json
 import re
 import select
 import socket
+import tempfile
 import threading
 import time
 
 from harness.case import ClusterTest, asan, big, sanitizer
+from harness.cli import invoke_kv
 from harness.resp import ReplyError, encode
 from harness.wait import wait_for
 from test_api import Api
@@ -92,7 +94,13 @@ class Tenants(ClusterTest):
         while self.figure("limit_reached_output") < before + closed:
             self.assertLess(len(self.sockets), 40)
             self.send(protocol, "GETEX", "large", b"PERSIST")
-            wait_for(lambda: len(self.sockets[-1].recv(100, socket.MSG_PEEK)) == 100, "the reply to begin")
+            self.await_reply()
+
+    def await_reply(self):
+        """Waits until the newest connection has received more than the reply to AUTH."""
+        last = self.sockets[-1]
+        last.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 20)
+        self.assertEqual(len(last.recv(20, socket.MSG_PEEK)), 20)
 
     def check_quiet(self):
         value = self.quiet_value
@@ -179,6 +187,16 @@ class RetryTest(Tenants):
             status, answer = self.retry(lambda strategy=strategy: api("POST", "import", keys, strategy=strategy))
             self.assertEqual((status, answer.get("keys")), (200, 2500), answer)
         self.assertEqual(len(json.loads(self.retry(lambda: api.raw("GET", "/api/v1/export?format=object")[2]))), 2500)
+
+    def test_the_command_line_imports_under_a_rate_limit(self):
+        cluster = self.start_cluster(1, shards=1, requests_per_second=100)
+        with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
+            json.dump({f"k{i}": "v" for i in range(1500)}, file)
+            file.flush()
+            code, _, errors = invoke_kv(cluster.nodes, "import", "-p", "p", file.name)
+        self.assertEqual(code, 0, errors)
+        client = self.enterContext(cluster[1].client("p"))
+        self.assertEqual(self.retry(lambda: client.pipeline([("DBSIZE",)])), [1500])
 
     def test_a_request_larger_than_the_memory_for_requests(self):
         self.start(max_memory_inflight="1MiB")
@@ -281,7 +299,14 @@ class EachLimitTest(Tenants):
     @big
     def test_subscriptions(self):
         self.start(3, max_memory_inflight="4MiB")
-        self.provoke(b"the subscriptions of project", "SUBSCRIBE", "c" * 15000, connections=150)
+
+        def action(protocol):
+            for _ in range(150):
+                self.send(protocol, "SUBSCRIBE", "c" * 15000)
+                self.await_reply()
+            self.await_refusal(b"the subscriptions of project")
+
+        self.exhaust(action)
 
     @big
     def test_quota(self):

@@ -6,6 +6,7 @@
 #include "node/connections/loop_phase_uv.h"
 #include "node/http/server/fiber.h"
 #include "node/sessions/keyring.h"
+#include "node/sessions/reply_memory.h"
 
 enum {
     /* Large values are fed in parts, so that heartbeats leave between them. A session gets FEED_MAX
