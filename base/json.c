@@ -28,8 +28,7 @@ static enum json_status bad(struct json_cursor *cursor, const char *reason) {
     return JSON_BAD;
 }
 
-/* Where something else than `c` should stand. Quotes that a word processor or a programmer of other
- * languages would put there are no JSON's. */
+/* Reports the unexpected byte `c`, with a specific message for single or typographic quotes. */
 static enum json_status bad_text(struct json_cursor *cursor, uint8_t c, const char *reason) {
     return bad(cursor, c == 0xE2 || c == '\'' ? "JSON strings must use double quotes" : reason);
 }
@@ -53,11 +52,9 @@ enum json_status json_expect(struct json_cursor *cursor, char wanted) {
     return JSON_OK;
 }
 
-/* --- UTF-8 ------------------------------------------------------------------------------------ */
-
 /* --- strings ---------------------------------------------------------------------------------- */
 
-/* The cursor stands behind a backslash. */
+/* Skips an escape sequence. *at is the position after the backslash. */
 static enum json_status skip_escape(struct json_cursor *cursor, size_t *at) {
     if (*at == cursor->text.size) {
         return at_end(cursor);
@@ -79,7 +76,7 @@ static enum json_status skip_escape(struct json_cursor *cursor, size_t *at) {
     return JSON_OK;
 }
 
-/* One character at *at, which is not a quote. */
+/* Skips one character of a string, which must not be the closing quote. */
 static enum json_status skip_character(struct json_cursor *cursor, size_t *at) {
     uint8_t c = cursor->text.data[*at];
     if (c == '\\') {
@@ -122,7 +119,7 @@ static size_t skip_ascii(struct slice text, size_t at) {
 }
 
 static enum json_status skip_string_at(struct json_cursor *cursor, size_t *at) {
-    (*at)++; /* the quote */
+    (*at)++; /* skip the opening quote */
     while ((*at = skip_ascii(cursor->text, *at)) < cursor->text.size) {
         if (cursor->text.data[*at] == '"') {
             (*at)++;
@@ -232,14 +229,14 @@ static enum json_status skip_scalar_at(struct json_cursor *cursor, size_t *at) {
 
 enum expected {
     EXPECT_VALUE,
-    EXPECT_VALUE_OR_END, /* behind [ */
+    EXPECT_VALUE_OR_END, /* after [ */
     EXPECT_KEY,
-    EXPECT_KEY_OR_END, /* behind { */
+    EXPECT_KEY_OR_END, /* after { */
     EXPECT_COLON,
     EXPECT_COMMA_OR_END
 };
 
-/* What is open around the place that is being read. */
+/* The stack of open arrays and objects, with one bit per level. */
 struct nesting {
     unsigned depth;
     uint8_t is_object[JSON_DEPTH / 8];
@@ -267,7 +264,7 @@ static bool closes(const struct nesting *nesting, uint8_t c, enum expected expec
     return may_end && c == (in_object(nesting) ? '}' : ']');
 }
 
-/* One token at *at, which is no blank and not the end. */
+/* Skips one token. *at must point to a byte that is not whitespace. */
 static enum json_status skip_token(struct json_cursor *cursor, size_t *at, struct nesting *nesting,
                                    enum expected *expected) {
     uint8_t c = cursor->text.data[*at];
@@ -376,7 +373,8 @@ static uint8_t escaped_byte(uint8_t c) {
     }
 }
 
-/* The four digits behind \u, at `at`; moves behind them, and behind the second half of a pair. */
+/* Decodes the four digits of a Unicode escape, and the second escape of a surrogate pair. Advances
+ * *at past them. */
 static bool decode_unicode(struct slice raw, size_t *at, struct buffer *out) {
     uint32_t code = hex4(raw.data + *at);
     *at += 4;
@@ -590,7 +588,8 @@ static int base64_digit(uint8_t c) {
     return c == '+' ? 62 : c == '/' ? 63 : -1;
 }
 
-/* Four characters; `n` of them are digits, the others padding. */
+/* Decodes a group of four characters, of which the first `n` are digits and the rest are
+ * padding. */
 static bool decode_group(const uint8_t *text, size_t n, struct buffer *out) {
     uint32_t group = 0;
     for (size_t i = 0; i < n; i++) {

@@ -51,8 +51,8 @@ void files_sync_data(int fd, const char *path) {
     }
 }
 
-/* Not a sync, which would have the file system's journal written too. What fails here shows when
- * the file is synced, since that is done through another descriptor. */
+/* Avoids fsync(), which would also commit the file system's journal. Errors can be ignored, because
+ * the later sync uses another descriptor and reports them. */
 void files_write_back(const char *path, bool is_throttled) {
     enum { PAUSE_MAX_US = 100000 };
     uint64_t began_us = clock_monotonic_us();
@@ -90,7 +90,7 @@ enum error_code files_read_at(int fd, const char *path, uint64_t offset, uint8_t
     return n == (ssize_t)size ? ERROR_NONE : files_read_error(path, n < 0 ? errno : EIO, error);
 }
 
-/* The disk takes it at once, so that the last sync is short, and others' syncs wait for little. */
+/* Starts write-back immediately, so that the final sync is short and barely delays other syncs. */
 static enum error_code write_piece(int fd, const char *path, uint64_t offset, const uint8_t *bytes,
                                    size_t size, struct error *error) {
     if (fs_write_at(fd, offset, slice_make(bytes, size)) != 0) {

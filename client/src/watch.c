@@ -1,6 +1,6 @@
-/* Watching keys: a connection of its own, resumed elsewhere when it is lost. An index of the log
- * can have many events; those of an index that was told in part come again and are skipped, so that
- * the caller sees each once. */
+/* Runs watches on the event loop. Each watch has its own connection, and resumes on another node if
+ * that is lost. One log index can have many events. If only some were delivered, the new node sends
+ * them all again, and the watch skips the duplicates. */
 #include "client/src/watch.h"
 
 #include <stdio.h>
@@ -24,7 +24,7 @@ void watch_unref(struct ikv_watch *watch) {
     }
 }
 
-/* --- telling ---------------------------------------------------------------------------------- */
+/* --- event delivery --------------------------------------------------------------------------- */
 
 static bool is_closing(struct ikv_watch *watch) {
     pthread_mutex_lock(&watch->client->mutex);
@@ -54,7 +54,7 @@ static void let_go(struct ikv_watch *watch) {
     }
 }
 
-/* The last event. The watch stays attached until it is closed. */
+/* Delivers IKV_EVENT_END. The watch stays attached until the application closes it. */
 static void end(struct ikv_watch *watch, int error, const char *text) {
     if (watch->state == WATCH_ENDED) {
         return;
@@ -67,7 +67,7 @@ static void end(struct ikv_watch *watch, int error, const char *text) {
     let_go(watch);
 }
 
-/* --- beginning -------------------------------------------------------------------------------- */
+/* --- connecting ------------------------------------------------------------------------------- */
 
 static void begin(struct ikv_watch *watch);
 
@@ -184,7 +184,7 @@ static void take_progress(struct ikv_watch *watch, uint64_t index) {
 static void take_change(struct ikv_watch *watch, uint64_t index, const ikv_value *kind,
                         const ikv_value *key) {
     if (index <= watch->complete) {
-        return; /* told before */
+        return; /* already delivered */
     }
     if (index != watch->partial) {
         if (watch->partial > watch->complete) {
@@ -223,8 +223,8 @@ static void take_event(struct ikv_watch *watch, const ikv_value *value) {
     }
 }
 
-/* The history of this node does not reach back. Another one's may; when none does there is a gap.
- */
+/* Handles -GONE, which means that the node no longer has the required history. Tries the other
+ * nodes, and reports a gap if none has it. */
 static void take_gone(struct ikv_watch *watch) {
     ikv_client *client = watch->client;
     bool was_running = watch->state == WATCH_RUNNING;
@@ -289,7 +289,7 @@ void watch_read(struct connection *connection) {
     }
 }
 
-/* --- orders ----------------------------------------------------------------------------------- */
+/* --- open and close requests ------------------------------------------------------------------ */
 
 static void attach(ikv_client *client, struct ikv_watch *watch) {
     watch->is_attached = true;

@@ -1,55 +1,55 @@
-/* A watch of keys, from ikv_watch_open() to ikv_watch_close(). */
+/* The state of a key watch, from ikv_watch_open() to ikv_watch_close(). */
 #pragma once
 
 #include "client/src/connection_state.h"
 
 enum watch_state {
-    WATCH_IDLE, /* waits for a node, or for its timer */
+    WATCH_IDLE, /* waiting for the next connection attempt */
     WATCH_CONNECTING,
-    WATCH_AUTHORISING, /* the answer to AUTH or PROJECT USE is due */
-    WATCH_STARTING,    /* the answer to WATCHKEYS is due */
+    WATCH_AUTHORISING, /* waiting for the reply to AUTH or PROJECT USE */
+    WATCH_STARTING,    /* waiting for the reply to WATCHKEYS */
     WATCH_RUNNING,
     WATCH_ENDED
 };
 
 struct ikv_watch {
-    atomic_uint refs;            /* the caller's, and the thread's while it is attached */
-    ikv_client *client;          /* one reference */
-    struct ikv_project *project; /* one reference */
-    ikv_bytes prefix;            /* behind the struct */
+    atomic_uint refs;   /* one for the application, and one for the loop until it detaches */
+    ikv_client *client; /* holds a reference */
+    struct ikv_project *project; /* holds a reference */
+    ikv_bytes prefix;            /* the bytes follow the struct */
     ikv_watch_callback callback;
     void *data;
 
-    /* Under the client's mutex. */
+    /* The client's mutex protects these fields. */
     struct list_node order_link; /* in client->orders */
     bool is_closing;             /* ikv_watch_close() was called */
-    bool is_detached;            /* the thread has done with it */
+    bool is_detached;            /* the loop no longer uses the watch */
     pthread_cond_t detached;
 
-    /* The client's thread. */
+    /* Only the thread that runs the loop may access the remaining fields. */
     struct list_node link; /* in client->watches */
     bool is_attached;
     enum watch_state state;
     struct connection *connection;
-    struct node *not_this; /* the node that could not help; only compared */
+    struct node *not_this; /* the node that failed last; never dereferenced */
     struct timer timer;
-    unsigned failures; /* in a row */
-    unsigned gone;     /* nodes in a row whose history does not reach back */
-    bool resumes;      /* from `complete`; else from now on */
-    bool no_use;       /* the server has no PROJECT USE */
-    uint64_t complete; /* all events up to here have been told */
-    uint64_t partial;  /* index of the newest event */
-    uint64_t told;     /* events of it that have been told */
-    uint64_t skip;     /* events of it that come again */
+    unsigned failures; /* number of consecutive failures */
+    unsigned gone;     /* consecutive nodes that no longer had the required history */
+    bool resumes;      /* resume after `complete` instead of starting at the present */
+    bool no_use;       /* the server does not support PROJECT USE */
+    uint64_t complete; /* all events up to this log index have been delivered */
+    uint64_t partial;  /* log index of the last delivered event */
+    uint64_t told;     /* number of events delivered for the index `partial` */
+    uint64_t skip;     /* number of duplicate events to skip after a reconnect */
 };
 
 void watch_unref(struct ikv_watch *watch);
 
-/* The rest: who runs the client's loop. */
+/* Only the thread that runs the loop may call the functions below. */
 void watch_take_orders(ikv_client *client);
-/* Takes what the connection of a watch can read now. */
+/* Processes all replies and events that are available on a watch's connection. */
 void watch_read(struct connection *connection);
-/* The connection of a watch is closed. */
+/* Reconnects or ends a watch whose connection was closed. */
 void watch_lost(struct connection *connection);
-/* Ends all of them. */
+/* Ends all watches with IKV_ERR_CLOSED. */
 void watch_end_all(ikv_client *client);

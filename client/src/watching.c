@@ -1,4 +1,4 @@
-/* Opening and closing watches: the callers' side. */
+/* Opens and closes watches on the application's threads. watch.c runs them on the event loop. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -72,11 +72,11 @@ int ikv_watch_open(ikv_project *project, ikv_bytes prefix, uint64_t from_index,
     }
     made->callback = callback;
     made->data = data;
-    *watch = made; /* before any callback can look at it */
+    *watch = made; /* set before submission, because a callback may read it */
     int error = hand_over(project->client, made);
     if (error != IKV_OK) {
         *watch = NULL;
-        atomic_store(&made->refs, 1); /* the thread never had it */
+        atomic_store(&made->refs, 1); /* drops the reference reserved for the loop */
         watch_unref(made);
     }
     return message_set(error, NULL);
