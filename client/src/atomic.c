@@ -6,12 +6,12 @@
 #include "client/src/call.h"
 #include "client/src/errors.h"
 
-enum { PARTS_MAX = 1000, PART_WORDS = 5, NUMBER_SIZE = 24 };
+enum { PARTS_MAX = 1000, ARGS_PER_PART = 5, NUMBER_SIZE = 24 };
 
 /* The command's arguments, with a buffer for one formatted number per part. */
-struct atomic_words {
+struct atomic_args {
     size_t argc;
-    ikv_bytes argv[1 + PARTS_MAX * PART_WORDS];
+    ikv_bytes argv[1 + PARTS_MAX * ARGS_PER_PART];
     char numbers[PARTS_MAX][NUMBER_SIZE];
 };
 
@@ -28,7 +28,7 @@ static int refuse(size_t number, int error, const char *reason) {
 
 static int check_part(const ikv_part *part, size_t number) {
     bool has_ttl = part->type == IKV_PART_SET || part->type == IKV_PART_EXPIRE;
-    int64_t least = part->type == IKV_PART_SET ? IKV_KEEP_TTL : 0;
+    int64_t min_ttl_ms = part->type == IKV_PART_SET ? IKV_KEEP_TTL : 0;
     if (part->type < IKV_PART_CHECK || part->type > IKV_PART_EXPIRE) {
         return refuse(number, IKV_ERR_INVALID,
                       "invalid part type: expected an IKV_PART_* constant");
@@ -36,7 +36,7 @@ static int check_part(const ikv_part *part, size_t number) {
     if (part->type == IKV_PART_CHECK && part->version > INT64_MAX) {
         return refuse(number, IKV_ERR_INVALID, "invalid version: it must be below 2^63");
     }
-    if (has_ttl && part->ttl_ms < least) {
+    if (has_ttl && part->ttl_ms < min_ttl_ms) {
         return refuse(
             number, IKV_ERR_INVALID,
             "invalid time to live: ttl_ms must be 0 or more, or IKV_KEEP_TTL for IKV_PART_SET");
@@ -50,35 +50,35 @@ static int check_part(const ikv_part *part, size_t number) {
     return IKV_OK;
 }
 
-static void add(struct atomic_words *words, ikv_bytes word) {
-    words->argv[words->argc++] = word;
+static void add_arg(struct atomic_args *args, ikv_bytes arg) {
+    args->argv[args->argc++] = arg;
 }
 
-static void add_number(struct atomic_words *words, size_t part, int64_t number) {
-    char *text = words->numbers[part];
+static void add_number(struct atomic_args *args, size_t part, int64_t number) {
+    char *text = args->numbers[part];
     snprintf(text, NUMBER_SIZE, "%" PRId64, number);
-    add(words, ikv_text(text));
+    add_arg(args, ikv_text(text));
 }
 
-static void add_part(struct atomic_words *words, const ikv_part *part, size_t i) {
+static void add_part(struct atomic_args *args, const ikv_part *part, size_t i) {
     bool persists = part->type == IKV_PART_EXPIRE && part->ttl_ms == 0;
-    add(words, ikv_text(persists ? "PERSIST" : names[part->type]));
-    add(words, part->key);
+    add_arg(args, ikv_text(persists ? "PERSIST" : names[part->type]));
+    add_arg(args, part->key);
     if (part->type == IKV_PART_SET || part->type == IKV_PART_EQUAL) {
-        add(words, part->value);
+        add_arg(args, part->value);
     } else if (part->type == IKV_PART_CHECK) {
-        add_number(words, i, (int64_t)part->version);
+        add_number(args, i, (int64_t)part->version);
     } else if (part->type == IKV_PART_SUM) {
-        add_number(words, i, part->number);
+        add_number(args, i, part->number);
     }
     if (part->type != IKV_PART_SET && part->type != IKV_PART_EXPIRE) {
         return;
     }
     if (part->ttl_ms > 0) {
-        add(words, ikv_text("PX"));
-        add_number(words, i, part->ttl_ms);
+        add_arg(args, ikv_text("PX"));
+        add_number(args, i, part->ttl_ms);
     } else if (part->ttl_ms == IKV_KEEP_TTL) {
-        add(words, ikv_text("KEEPTTL"));
+        add_arg(args, ikv_text("KEEPTTL"));
     }
 }
 
@@ -96,17 +96,17 @@ static int call_atomic(ikv_project *project, const ikv_part *parts, size_t n, st
             return call_refuse(call, error);
         }
     }
-    struct atomic_words *words = malloc(sizeof *words);
-    if (words == NULL) {
+    struct atomic_args *args = malloc(sizeof *args);
+    if (args == NULL) {
         return call_refuse(call, message_set(IKV_ERR_NOMEM, NULL));
     }
-    words->argc = 0;
-    add(words, ikv_text("ATOMIC"));
+    args->argc = 0;
+    add_arg(args, ikv_text("ATOMIC"));
     for (size_t i = 0; i < n; i++) {
-        add_part(words, &parts[i], i);
+        add_part(args, &parts[i], i);
     }
-    int error = call_command(project, CALL_WRITES, words->argc, words->argv, call);
-    free(words);
+    int error = call_command(project, CALL_WRITES, args->argc, args->argv, call);
+    free(args);
     return error;
 }
 
@@ -119,12 +119,12 @@ int ikv_atomic(ikv_project *project, const ikv_part *parts, size_t n, uint32_t t
         const ikv_value *value = ikv_reply_value(call.reply);
         bool is_check = value->type == IKV_INTEGER && value->integer > 0;
         number = is_check ? (size_t)value->integer : 0;
-        error = is_check || value->type == IKV_ARRAY ? IKV_OK : call_mismatch(&call);
+        error = is_check || value->type == IKV_ARRAY ? IKV_OK : call_unexpected_reply(&call);
     }
     if (unmet != NULL) {
         *unmet = number;
     }
-    return call_hand_out(&call, error, reply);
+    return call_return_reply(&call, error, reply);
 }
 
 int ikv_atomic_async(ikv_project *project, const ikv_part *parts, size_t n, uint32_t timeout_ms,

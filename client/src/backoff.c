@@ -1,13 +1,13 @@
 #include "client/src/backoff.h"
 
 uint64_t backoff_ms(struct prng *prng, unsigned attempt, uint64_t first_ms, uint64_t max_ms) {
-    uint64_t whole = first_ms;
-    for (unsigned i = 1; i < attempt && whole < max_ms; i++) {
-        whole *= 2;
+    uint64_t ceiling_ms = first_ms;
+    for (unsigned i = 1; i < attempt && ceiling_ms < max_ms; i++) {
+        ceiling_ms *= 2;
     }
-    if (whole > max_ms) {
-        whole = max_ms;
+    if (ceiling_ms > max_ms) {
+        ceiling_ms = max_ms;
     }
-    uint64_t half = (whole + 1) / 2;
-    return half + prng_below(prng, whole - half + 1);
+    uint64_t half = (ceiling_ms + 1) / 2;
+    return half + prng_below(prng, ceiling_ms - half + 1);
 }

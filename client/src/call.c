@@ -14,7 +14,7 @@
 static ikv_reply *reply_new_error(int error, const char *text) {
     ikv_reply *reply = calloc(1, sizeof *reply);
     if (reply != NULL) {
-        reply->is_plain = true;
+        reply->is_standalone = true;
         reply_set_error(reply, error, text);
     }
     return reply;
@@ -53,57 +53,58 @@ static const struct known_command *find_subcommand(const struct known_command *c
 
 /* Detects the read-only forms of two write commands: GETEX without options, and PROJECT TOKEN
  * LIST. */
-static bool only_looks(const char *name, size_t argc, const ikv_bytes *argv) {
+static bool is_read_only_form(const char *name, size_t argc, const ikv_bytes *argv) {
     return (strcmp(name, "getex") == 0 && argc == 2) ||
            (strcmp(name, "project|token") == 0 && argc > 2 &&
             slice_equal_nocase(slice_make(argv[2].data, argv[2].size), "LIST"));
 }
 
 static enum call_kind kind_of(unsigned flags, bool has_keys) {
-    bool is_of_keys = has_keys || (flags & VERB_QUEUED) != 0;
+    bool is_key_command = has_keys || (flags & VERB_QUEUED) != 0;
     return (flags & VERB_CONNECTION) != 0 ? CALL_REFUSED
-           : (flags & VERB_ONE_TIME) != 0 ? CALL_ACTS
-           : (flags & VERB_WRITE) != 0    ? (is_of_keys ? CALL_WRITES : CALL_ACTS)
-           : (flags & VERB_READONLY) != 0 ? (is_of_keys ? CALL_READS : CALL_ASKS)
-                                          : CALL_ASKS;
+           : (flags & VERB_ONE_TIME) != 0 ? CALL_NOT_RETRYABLE
+           : (flags & VERB_WRITE) != 0    ? (is_key_command ? CALL_WRITES : CALL_NOT_RETRYABLE)
+           : (flags & VERB_READONLY) != 0 ? (is_key_command ? CALL_READS : CALL_QUERIES_NODE)
+                                          : CALL_QUERIES_NODE;
 }
 
 enum call_kind call_kind_of(size_t argc, const ikv_bytes *argv) {
     const struct known_command *first = find_command(slice_make(argv[0].data, argv[0].size));
     if (first == NULL) {
-        return CALL_ACTS;
+        return CALL_NOT_RETRYABLE;
     }
     if ((first->flags & VERB_CONTAINER) == 0 || argc == 1) {
-        return only_looks(first->name, argc, argv) ? CALL_READS
-                                                   : kind_of(first->flags, first->has_keys);
+        return is_read_only_form(first->name, argc, argv) ? CALL_READS
+                                                          : kind_of(first->flags, first->has_keys);
     }
     const struct known_command *leaf = find_subcommand(first, &argv[1]);
     if (leaf == NULL) {
-        return (first->flags & VERB_CONNECTION) != 0 ? CALL_REFUSED : CALL_ACTS;
+        return (first->flags & VERB_CONNECTION) != 0 ? CALL_REFUSED : CALL_NOT_RETRYABLE;
     }
     unsigned shared = first->flags & (VERB_READONLY | VERB_QUEUED);
-    return only_looks(leaf->name, argc, argv) ? CALL_ASKS
-                                              : kind_of(leaf->flags | shared, leaf->has_keys);
+    return is_read_only_form(leaf->name, argc, argv)
+               ? CALL_QUERIES_NODE
+               : kind_of(leaf->flags | shared, leaf->has_keys);
 }
 
 /* --- blocking calls --------------------------------------------------------------------------- */
 
 struct waiter {
     pthread_t thread;
-    bool answered_itself; /* the caller ran the loop, so the callback ran on its own thread */
+    bool completed_inline; /* the caller ran the loop, so the callback ran on its own thread */
     pthread_mutex_t mutex;
     pthread_cond_t arrived;
     ikv_reply *reply;
     bool done;
 };
 
-static void arrive(void *data, ikv_reply *reply) {
+static void on_reply(void *data, ikv_reply *reply) {
     struct waiter *waiter = data;
     ikv_reply_take(reply);
     if (pthread_equal(waiter->thread, pthread_self())) {
         waiter->reply = reply;
         waiter->done = true;
-        waiter->answered_itself = true;
+        waiter->completed_inline = true;
         return;
     }
     pthread_mutex_lock(&waiter->mutex);
@@ -114,31 +115,31 @@ static void arrive(void *data, ikv_reply *reply) {
 }
 
 /* Executes the request on this thread if the loop can be borrowed, and queues it otherwise. */
-static int carry_out(ikv_client *client, struct request *request, uint32_t timeout_ms,
-                     struct waiter *waiter) {
-    int error = request_admit(client, request, timeout_ms, arrive, waiter);
+static int execute_or_queue(ikv_client *client, struct request *request, uint32_t timeout_ms,
+                            struct waiter *waiter) {
+    int error = request_admit(client, request, timeout_ms, on_reply, waiter);
     if (error != IKV_OK) {
         return error;
     }
     bool is_alone = atomic_load(&client->n_requests) == 1;
-    request->is_waited_for = true;
-    client->calls_in_a_row = is_alone ? client->calls_in_a_row + 1 : 0;
-    bool has_loop = turn_try(client);
+    request->is_blocking = true;
+    client->consecutive_calls = is_alone ? client->consecutive_calls + 1 : 0;
+    bool has_loop = loop_try_borrow(client);
     if (!has_loop) {
         list_push(&client->inbox, &request->link);
-        client->urgent = true;
+        client->has_blocking_call = true;
         client_wake(client);
     }
     pthread_mutex_unlock(&client->mutex);
     if (has_loop) {
-        loop_carry_out(client, request, &waiter->done);
+        loop_execute_request(client, request, &waiter->done);
     } else if (client->options.thread == 0) {
         loop_serve_until(client, &waiter->done);
     }
     return IKV_OK;
 }
 
-static void wait_for_arrival(struct waiter *waiter) {
+static void wait_for_reply(struct waiter *waiter) {
     pthread_mutex_lock(&waiter->mutex);
     while (!waiter->done) {
         pthread_cond_wait(&waiter->arrived, &waiter->mutex);
@@ -146,10 +147,10 @@ static void wait_for_arrival(struct waiter *waiter) {
     pthread_mutex_unlock(&waiter->mutex);
 }
 
-static int wait_for(ikv_client *client, struct request *request, struct call *call) {
+static int call_blocking(ikv_client *client, struct request *request, struct call *call) {
     struct waiter waiter = {.thread = pthread_self()};
     int cancel_state;
-    if (client_is_own_thread(client)) {
+    if (client_is_loop_thread(client)) {
         return IKV_ERR_DEADLOCK;
     }
     /* Cancelling this thread could leave the loop without an owner, or destroy `waiter` before the
@@ -157,10 +158,10 @@ static int wait_for(ikv_client *client, struct request *request, struct call *ca
     pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
     pthread_mutex_init(&waiter.mutex, NULL);
     pthread_cond_init(&waiter.arrived, NULL);
-    int error = carry_out(client, request, call->timeout_ms, &waiter);
+    int error = execute_or_queue(client, request, call->timeout_ms, &waiter);
     if (error == IKV_OK) {
-        if (!waiter.answered_itself) {
-            wait_for_arrival(&waiter);
+        if (!waiter.completed_inline) {
+            wait_for_reply(&waiter);
         }
         call->reply = waiter.reply;
         error = waiter.reply->error;
@@ -178,13 +179,13 @@ int call_refuse(struct call *call, int error) {
     return error;
 }
 
-int call_mismatch(struct call *call) {
+int call_unexpected_reply(struct call *call) {
     static const char text[] = "the server's reply has an unexpected type for this command";
     reply_set_error(call->reply, IKV_ERR_PROTOCOL, text);
     return message_set(IKV_ERR_PROTOCOL, text);
 }
 
-int call_hand_out(struct call *call, int error, ikv_reply **reply) {
+int call_return_reply(struct call *call, int error, ikv_reply **reply) {
     if (reply != NULL) {
         *reply = call->reply;
     } else {
@@ -199,7 +200,7 @@ int call_request(ikv_client *client, struct request *request, struct call *call)
         return call_refuse(call, message_set(IKV_ERR_NOMEM, NULL));
     }
     if (!call->is_async) {
-        error = wait_for(client, request, call);
+        error = call_blocking(client, request, call);
     } else if (call->callback != NULL) {
         error = request_submit(client, request, call->timeout_ms, call->callback, call->data);
     }
@@ -255,9 +256,9 @@ int call_command(ikv_project *project, enum call_kind kind, size_t argc, const i
     }
     struct request *request = request_new(project, argc, argv);
     if (request != NULL) {
-        request->is_write = kind == CALL_WRITES || kind == CALL_ACTS;
+        request->is_write = kind == CALL_WRITES || kind == CALL_NOT_RETRYABLE;
         request->wants_once = kind == CALL_WRITES;
-        request->retry_safe = kind == CALL_READS || kind == CALL_ASKS;
+        request->retry_safe = kind == CALL_READS || kind == CALL_QUERIES_NODE;
     }
     return call_request(project->client, request, call);
 }

@@ -14,11 +14,11 @@ struct call {
 
 /* Classifies a command for routing and retries. */
 enum call_kind {
-    CALL_READS,  /* reads keys */
-    CALL_WRITES, /* writes keys, and is sent as an idempotent write */
-    CALL_ASKS,   /* queries a node and changes nothing */
-    CALL_ACTS,   /* is unknown or changes something other than keys; never sent twice */
-    CALL_REFUSED /* would change the state of a shared connection */
+    CALL_READS,         /* reads keys */
+    CALL_WRITES,        /* writes keys, and is sent as an idempotent write */
+    CALL_QUERIES_NODE,  /* queries a node and changes nothing */
+    CALL_NOT_RETRYABLE, /* is unknown or changes something other than keys; never sent twice */
+    CALL_REFUSED        /* would change the state of a shared connection */
 };
 
 /* Classifies a command. `argc` must be at least 1. */
@@ -37,7 +37,7 @@ int call_check_key(ikv_bytes key);
  * expects a reply, so this creates one with the text of the last message_set(). */
 int call_refuse(struct call *call, int error);
 /* Replaces a reply of an unexpected type with IKV_ERR_PROTOCOL, and returns that error. */
-int call_mismatch(struct call *call);
+int call_unexpected_reply(struct call *call);
 /* Stores the reply of a blocking call in *reply, or frees it if `reply` is NULL. Returns
  * `error`. */
-int call_hand_out(struct call *call, int error, ikv_reply **reply);
+int call_return_reply(struct call *call, int error, ikv_reply **reply);

@@ -41,14 +41,14 @@ static void client_free(ikv_client *client) {
     free(client->default_token);
     free(client->identities);
     free(client->topology.slots.splits);
-    free(client->scratch);
+    free(client->read_buffer);
     close_fd(client->wake_fd);
     close_fd(client->epoll_fd);
     close_fd(client->alarm_fd);
     if (client->fork_guard != NULL) {
         munmap(client->fork_guard, (size_t)sysconf(_SC_PAGESIZE));
     }
-    pthread_cond_destroy(&client->turn_changed);
+    pthread_cond_destroy(&client->loop_owner_changed);
     pthread_mutex_destroy(&client->mutex);
     free(client);
 }
@@ -75,7 +75,7 @@ void client_end_run(const struct client_run *run) {
     runs = run->outer;
 }
 
-bool client_is_own_thread(const ikv_client *client) {
+bool client_is_loop_thread(const ikv_client *client) {
     const struct client_run *run = runs;
     while (run != NULL && run->client != client) {
         run = run->outer;
@@ -85,10 +85,10 @@ bool client_is_own_thread(const ikv_client *client) {
 
 void client_wake(ikv_client *client) {
     uint64_t one = 1;
-    if (client->turn == TURN_FREE && client->options.thread != 0) {
-        client->turn = TURN_THREAD;
+    if (client->loop_owner == LOOP_OWNER_NONE && client->options.thread != 0) {
+        client->loop_owner = LOOP_OWNER_THREAD;
         client->awake = true;
-        pthread_cond_signal(&client->turn_changed);
+        pthread_cond_signal(&client->loop_owner_changed);
         return;
     }
     if (client->awake) {

@@ -12,7 +12,7 @@
  *   route.c        completes or retries the request
  *
  * Only route.c routes and completes requests. The lower layers pass requests back to it through the
- * `returned` list, which the loop drains before it sleeps. */
+ * `to_route` list, which the loop drains before it sleeps. */
 #pragma once
 
 #include <pthread.h>
@@ -36,7 +36,7 @@ enum {
     CLIENT_ARGUMENTS = 65536 - 16, /* the server's argument limit, minus room for ONCE */
     CLIENT_TEXT_SIZE = 256,
     CLIENT_PATH_SIZE = 256, /* space for a file path in an error message */
-    CLIENT_SCRATCH = 64 * 1024
+    CLIENT_READ_BUFFER_SIZE = 64 * 1024
 };
 /* Limits the total size of a request's arguments. The largest value fits with its key and
  * options. */
@@ -66,10 +66,10 @@ struct topology {
 };
 
 /* Identifies the thread that currently runs the event loop. See loop.h. */
-enum turn {
-    TURN_THREAD, /* the client's background thread */
-    TURN_FREE,   /* no thread; the next one that has work takes the loop */
-    TURN_CALLER  /* an application thread inside an API function */
+enum loop_owner {
+    LOOP_OWNER_THREAD, /* the client's background thread */
+    LOOP_OWNER_NONE,   /* no thread; the next one that has work takes the loop */
+    LOOP_OWNER_CALLER  /* an application thread inside an API function */
 };
 
 /* The client's idempotency session for one shard. */
@@ -94,15 +94,15 @@ struct ikv_client {
 
     /* These fields are shared between threads and protected by `mutex`. */
     pthread_mutex_t mutex;
-    enum turn turn;
-    pthread_cond_t turn_changed;
-    unsigned turns_taken;      /* how often callers have borrowed the loop */
-    unsigned calls_in_a_row;   /* consecutive blocking calls with no other request in flight */
-    bool urgent;               /* the inbox holds a blocking call, which overrides ikv_cork() */
-    struct list_node inbox;    /* submitted requests that the loop has not seen yet */
-    struct list_node orders;   /* watches that the loop must start or stop */
-    struct list_node resolved; /* completed DNS lookups (struct resolution) */
-    bool awake;                /* the loop will check the inbox before it sleeps */
+    enum loop_owner loop_owner;
+    pthread_cond_t loop_owner_changed;
+    unsigned n_loop_borrows;    /* how often callers have borrowed the loop */
+    unsigned consecutive_calls; /* consecutive blocking calls with no other request in flight */
+    bool has_blocking_call;     /* the inbox holds a blocking call, which overrides ikv_cork() */
+    struct list_node inbox;     /* submitted requests that the loop has not seen yet */
+    struct list_node pending_watches; /* watches that the loop must start or stop */
+    struct list_node resolved;        /* completed DNS lookups (struct resolution) */
+    bool awake;                       /* the loop will check the inbox before it sleeps */
     unsigned corked;
     bool closing;
     unsigned n_watches;
@@ -123,18 +123,19 @@ struct ikv_client {
     uint64_t now_ms;
     struct wheel wheel;
     struct prng prng;
-    struct list_node live;     /* all requests that the loop has accepted and not completed */
-    struct list_node returned; /* requests that route.c must route or complete */
-    struct list_node unrouted; /* requests that wait for the first topology */
+    struct list_node
+        active_requests;       /* all requests that the loop has accepted and not completed */
+    struct list_node to_route; /* requests that route.c must route or complete */
+    struct list_node awaiting_topology; /* requests that wait for the first topology */
     struct node *nodes[CLIENT_NODES];
     unsigned n_nodes;
     unsigned next_node; /* start position for round-robin node selection */
     struct topology topology;
-    uint64_t slots_changes; /* incremented whenever the slot map changes */
+    uint64_t slot_map_version; /* incremented whenever the slot map changes */
     /* When each shard was first reported to have no leader, or 0 if it has one. */
     uint64_t leaderless_since_ms[CLIENT_SHARDS];
-    bool topology_wanted;     /* the topology may be outdated and needs a refresh */
-    unsigned topology_asking; /* number of topology queries in flight */
+    bool needs_topology_refresh; /* the topology may be outdated and needs a refresh */
+    unsigned n_topology_queries; /* number of topology queries in flight */
     unsigned topology_failures;
     bool topology_needs_auth; /* the server requires authentication for topology queries */
     /* The project that authenticates topology queries, or NULL. Holds a reference. */
@@ -142,23 +143,21 @@ struct ikv_client {
     uint64_t topology_at_ms;   /* when the last topology arrived */
     uint64_t topology_next_ms; /* earliest time for the next topology query */
     struct timer topology_timer;
-    struct node
-        /* The node that serves PURPOSE_SESSION or PURPOSE_EVENTUAL, or NULL if none is chosen
-         * yet. */
-        *nearest[PURPOSE_COUNT];
-    struct list_node near_waiting[PURPOSE_COUNT];
+    /* The node for PURPOSE_SESSION or PURPOSE_EVENTUAL, or NULL if none is chosen yet. */
+    struct node *nearest[PURPOSE_COUNT];
+    struct list_node awaiting_nearest[PURPOSE_COUNT];
     bool session_used; /* a PURPOSE_SESSION connection has been established before */
     bool once_unsupported;
     struct shard_writes shards[CLIENT_SHARDS];
     struct list_node connections;
-    struct list_node dirty;     /* connections that have output to flush */
-    struct list_node graveyard; /* closed connections, freed at the end of the iteration */
+    struct list_node dirty;              /* connections that have output to flush */
+    struct list_node closed_connections; /* closed connections, freed at the end of the iteration */
     struct list_node watches;
     bool stopping;
     bool called_back; /* an application callback ran in this iteration */
     int last_error;   /* the most recent connection error */
     char last_text[CLIENT_TEXT_SIZE];
-    char *scratch; /* a read buffer of CLIENT_SCRATCH bytes */
+    char *read_buffer; /* a read buffer of CLIENT_READ_BUFFER_SIZE bytes */
 };
 
 void client_ref(ikv_client *client);
@@ -174,7 +173,7 @@ struct client_run {
 void client_begin_run(struct client_run *run, const ikv_client *client);
 void client_end_run(const struct client_run *run);
 /* Returns true if the current thread is running the client's loop, as it is in a callback. */
-bool client_is_own_thread(const ikv_client *client);
+bool client_is_loop_thread(const ikv_client *client);
 /* Wakes the event loop. The caller must hold the client's mutex. */
 void client_wake(ikv_client *client);
 uint64_t clock_now_ms(void);

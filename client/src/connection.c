@@ -17,16 +17,18 @@ enum {
     READS_PER_EVENT = 16,    /* keeps one connection from starving the others */
     FEED_SIZE = 16 * 1024,   /* small, because hiredis moves the unparsed input after each reply */
     WATCH_SILENCE_MS = 6000, /* the server sends a progress event every 5 s */
-    NO_NODE_MS = 10000       /* long enough to try all other seeds before retrying an HTTP port */
+    HTTP_PORT_BACKOFF_MS =
+        10000 /* long enough to try all other seeds before retrying an HTTP port */
 };
 
 static void connect_first(struct connection *connection);
 static void connect_next(struct connection *connection);
-static void fire(struct timer *timer, uint64_t now_ms);
+static void on_timer(struct timer *timer, uint64_t now_ms);
 
 /* --- creation --------------------------------------------------------------------------------- */
 
-static struct connection *make(struct node *node, enum purpose purpose, struct ikv_watch *watch) {
+static struct connection *connection_new(struct node *node, enum purpose purpose,
+                                         struct ikv_watch *watch) {
     ikv_client *client = node->client;
     struct connection *connection = calloc(1, sizeof *connection);
     if (connection == NULL) {
@@ -48,16 +50,16 @@ static struct connection *make(struct node *node, enum purpose purpose, struct i
     list_init(&connection->unauthorised);
     list_init(&connection->unprimed);
     list_init(&connection->refused);
-    timer_init(&connection->timer, fire);
+    timer_init(&connection->timer, on_timer);
     list_push(&client->connections, &connection->link);
     connection->needs_priming = purpose == PURPOSE_SESSION && client->session_used;
     return connection;
 }
 
-static void begin(struct connection *connection) {
+static void start_connecting(struct connection *connection) {
     ikv_client *client = connection->client;
-    connection->greets_by_ms = client->now_ms + client->options.connect_timeout_ms;
-    wheel_arm(&client->wheel, &connection->timer, connection->greets_by_ms);
+    connection->handshake_deadline_ms = client->now_ms + client->options.connect_timeout_ms;
+    wheel_arm(&client->wheel, &connection->timer, connection->handshake_deadline_ms);
     connection->state = CONNECTION_RESOLVING;
     enum resolve_status status = resolve_node(connection->node);
     if (status == RESOLVE_DONE) {
@@ -72,28 +74,28 @@ struct connection *connection_get(struct node *node, enum purpose purpose) {
     if (node->connections[purpose] != NULL) {
         return node->connections[purpose];
     }
-    struct connection *connection = make(node, purpose, NULL);
+    struct connection *connection = connection_new(node, purpose, NULL);
     if (connection == NULL) {
         client_note_failure(node->client, IKV_ERR_NOMEM,
                             "out of memory while creating a connection");
         return NULL;
     }
     node->connections[purpose] = connection;
-    begin(connection);
+    start_connecting(connection);
     return node->connections[purpose]; /* NULL if the attempt failed immediately */
 }
 
 struct connection *connection_new_watch(struct node *node, struct ikv_watch *watch) {
-    struct connection *connection = make(node, PURPOSE_COUNT, watch);
+    struct connection *connection = connection_new(node, PURPOSE_COUNT, watch);
     if (connection != NULL) {
-        begin(connection);
+        start_connecting(connection);
     }
     return connection;
 }
 
 /* --- closing ---------------------------------------------------------------------------------- */
 
-static const char *purpose_of(const struct connection *connection) {
+static const char *purpose_name(const struct connection *connection) {
     static const char *const purposes[] = {
         [PURPOSE_WRITE] = "write",       [PURPOSE_READ] = "read",
         [PURPOSE_BULK] = "bulk",         [PURPOSE_SESSION] = "session",
@@ -111,7 +113,7 @@ static void release_unsent(struct connection *connection) {
     list_take(&unsent, &connection->unprimed);
     list_take(&unsent, &connection->pending);
     LIST_DRAIN(struct request, request, &unsent, link) {
-        if (connection->error == IKV_ERR_AUTH && !request->maybe_done) {
+        if (connection->error == IKV_ERR_AUTH && !request->maybe_applied) {
             request_end(request, connection->error, connection->error_text);
         } else {
             request_lost(request, false, connection->error, connection->error_text);
@@ -144,10 +146,10 @@ static void log_failure(const struct connection *connection, bool was_ready) {
         why = rest;
     }
     client_log(connection->client, IKV_LOG_WARNING, "%s: %s connection to %s: %s%s",
-               was_ready ? "lost" : "failed", purpose_of(connection), name, subject, why);
+               was_ready ? "lost" : "failed", purpose_name(connection), name, subject, why);
 }
 
-static void end(struct connection *connection, int error, const char *text) {
+static void close_with_error(struct connection *connection, int error, const char *text) {
     ikv_client *client = connection->client;
     struct node *node = connection->node;
     if (connection->state == CONNECTION_CLOSED) {
@@ -160,14 +162,14 @@ static void end(struct connection *connection, int error, const char *text) {
     timer_disarm(&connection->timer);
     list_remove(&connection->dirty_link);
     socket_close(connection);
-    list_move(&client->graveyard, &connection->link);
+    list_move(&client->closed_connections, &connection->link);
     if (error != IKV_ERR_CLOSED) { /* IKV_ERR_CLOSED is a deliberate close */
         log_failure(connection, was_ready);
         if (!was_ready || error == IKV_ERR_PROTOCOL) {
-            node_penalise(node, error, connection->is_refused, connection->error_text);
+            node_record_failure(node, error, connection->is_refused, connection->error_text);
         }
         client_note_failure(client, error, connection->error_text);
-        client->topology_wanted = true;
+        client->needs_topology_refresh = true;
     }
     if (connection->purpose < PURPOSE_COUNT) { /* watches use PURPOSE_COUNT */
         node_lost_connection(node, connection->purpose, connection->error_text);
@@ -177,13 +179,13 @@ static void end(struct connection *connection, int error, const char *text) {
 }
 
 void connection_fail(struct connection *connection, int error, const char *text) {
-    connection->node->refuses &= error == IKV_ERR_CLOSED;
-    end(connection, error, text);
+    connection->node->failed_permanently &= error == IKV_ERR_CLOSED;
+    close_with_error(connection, error, text);
 }
 
-void connection_refuse(struct connection *connection, int error, const char *text) {
-    connection->node->refuses = true;
-    end(connection, error, text);
+void connection_fail_permanently(struct connection *connection, int error, const char *text) {
+    connection->node->failed_permanently = true;
+    close_with_error(connection, error, text);
 }
 
 void connection_drop(struct connection *connection) {
@@ -194,12 +196,12 @@ void connection_free(struct connection *connection) {
     redisReaderFree(connection->reader);
     value_builder_clear(&connection->builder);
     tls_free(connection->tls);
-    text_free(&connection->cipher);
+    text_free(&connection->ciphertext);
     text_free(&connection->out);
     free(connection->large_memory);
     free(connection->ring);
     free(connection->queue_error);
-    free(connection->told_error);
+    free(connection->reported_error);
     identity_map_free(&connection->authorised);
     identity_map_free(&connection->authorising);
     identity_map_free(&connection->primed);
@@ -217,7 +219,7 @@ static void connect_first(struct connection *connection) {
         snprintf(text, sizeof text, "%.120s: no address found for this host: %.80s", node->name,
                  gai_strerror(node->lookup_error));
         if (node->lookup_error == EAI_NONAME) {
-            connection_refuse(connection, IKV_ERR_UNREACHABLE, text);
+            connection_fail_permanently(connection, IKV_ERR_UNREACHABLE, text);
         } else {
             connection_fail(connection, IKV_ERR_UNREACHABLE, text);
         }
@@ -260,12 +262,12 @@ static void connect_next(struct connection *connection) {
     }
 }
 
-static void greet(struct connection *connection) {
+static void start_handshake(struct connection *connection) {
     ikv_client *client = connection->client;
-    connection->state = CONNECTION_GREETING;
+    connection->state = CONNECTION_HANDSHAKE;
     wheel_arm(&client->wheel, &connection->timer,
-              connection->greets_by_ms - client->options.connect_timeout_ms / 2);
-    if (!pipeline_put_greeting(connection)) {
+              connection->handshake_deadline_ms - client->options.connect_timeout_ms / 2);
+    if (!pipeline_put_handshake(connection)) {
         connection_fail(connection, IKV_ERR_NOMEM, "out of memory while creating a connection");
         return;
     }
@@ -275,17 +277,17 @@ static void greet(struct connection *connection) {
 /* Treats TLS errors as permanent, because a retry would be rejected in the same way. */
 static void fail_socket(struct connection *connection, const struct socket_failure *failure) {
     if (failure->error == IKV_ERR_TLS) {
-        connection_refuse(connection, failure->error, failure->text);
+        connection_fail_permanently(connection, failure->error, failure->text);
     } else {
         connection_fail(connection, failure->error, failure->text);
     }
 }
 
-static void shake_hands(struct connection *connection) {
+static void continue_tls_handshake(struct connection *connection) {
     struct socket_failure failure;
     switch (socket_handshake(connection, &failure)) {
     case SOCKET_OK:
-        greet(connection);
+        start_handshake(connection);
         return;
     case SOCKET_BLOCKED:
         return;
@@ -299,7 +301,7 @@ static void shake_hands(struct connection *connection) {
     }
 }
 
-static void connected(struct connection *connection) {
+static void on_connected(struct connection *connection) {
     struct socket_failure failure;
     if (socket_connected(connection, &failure) != SOCKET_OK) {
         connect_failed(connection, &failure);
@@ -307,7 +309,7 @@ static void connected(struct connection *connection) {
     }
     socket_want_output(connection, false);
     if (!connection->client->tls) {
-        greet(connection);
+        start_handshake(connection);
         return;
     }
     connection->tls = tls_new(connection->client->tls_context, connection->node->host);
@@ -316,7 +318,7 @@ static void connected(struct connection *connection) {
         return;
     }
     connection->state = CONNECTION_TLS;
-    shake_hands(connection);
+    continue_tls_handshake(connection);
 }
 
 /* --- replies ---------------------------------------------------------------------------------- */
@@ -327,7 +329,7 @@ static void fail_with_reply(struct connection *connection, int error, const char
     snprintf(text, sizeof text, "%.70s: %s: %.120s", connection->node->name, what,
              value->data != NULL ? value->data : "unexpected reply");
     if (error == IKV_ERR_AUTH) {
-        connection_refuse(connection, error, text);
+        connection_fail_permanently(connection, error, text);
     } else {
         connection_fail(connection, error, text);
     }
@@ -346,16 +348,16 @@ static void choose_nearest(struct connection *connection) {
             }
         }
     }
-    list_take(&client->returned, &client->near_waiting[purpose]);
+    list_take(&client->to_route, &client->awaiting_nearest[purpose]);
 }
 
-static void ready(struct connection *connection) {
+static void mark_ready(struct connection *connection) {
     ikv_client *client = connection->client;
     connection->state = CONNECTION_READY;
-    client_log(client, IKV_LOG_INFO, "established: %s connection to %s", purpose_of(connection),
+    client_log(client, IKV_LOG_INFO, "established: %s connection to %s", purpose_name(connection),
                connection->node->name);
     wheel_arm(&client->wheel, &connection->timer, client->now_ms + client->options.probe_ms);
-    node_greeted(connection->node, connection->purpose);
+    node_connection_ready(connection->node, connection->purpose);
     client->session_used |= connection->purpose == PURPOSE_SESSION;
     if (connection->purpose == PURPOSE_SESSION || connection->purpose == PURPOSE_EVENTUAL) {
         choose_nearest(connection);
@@ -364,10 +366,10 @@ static void ready(struct connection *connection) {
 }
 
 /* A -NOAUTH reply to PING also proves that the node is responding. */
-static void answer_ping(struct connection *connection) {
+static void on_ping_reply(struct connection *connection) {
     const ikv_value *value = &connection->builder.root;
     if (value_is_text(value, "PONG") || value_has_prefix(value, "NOAUTH")) {
-        ready(connection);
+        mark_ready(connection);
     } else if (value->type == IKV_ERROR) {
         fail_with_reply(connection, IKV_ERR_UNREACHABLE, "handshake refused");
     } else {
@@ -375,27 +377,27 @@ static void answer_ping(struct connection *connection) {
     }
 }
 
-static void answer_greeting(struct connection *connection) {
+static void on_handshake_auth_reply(struct connection *connection) {
     if (connection->builder.root.type == IKV_ERROR) {
-        struct error_meaning meaning = error_meaning_of(&connection->builder.root);
-        bool refused = meaning.error == IKV_ERR_AUTH || meaning.error == IKV_ERR_PERMISSION;
+        struct error_class classified = error_classify(&connection->builder.root);
+        bool refused = classified.error == IKV_ERR_AUTH || classified.error == IKV_ERR_PERMISSION;
         fail_with_reply(connection, refused ? IKV_ERR_AUTH : IKV_ERR_UNREACHABLE,
                         "handshake refused");
     }
 }
 
 /* Moves a project's requests out of `from`: those of `identity` to `own`, the rest to `others`. */
-static void take_of_name(struct list_node *from, uint64_t name, uint64_t identity,
-                         struct list_node *own, struct list_node *others) {
+static void take_project_requests(struct list_node *from, uint64_t name, uint64_t identity,
+                                  struct list_node *own, struct list_node *others) {
     LIST_EACH_SAFE(struct request, request, from, link) {
-        const struct identity *its = request->project->identity;
-        if (its->name_id == name) {
-            list_move(its->id == identity ? own : others, &request->link);
+        const struct identity *requester = request->project->identity;
+        if (requester->name_id == name) {
+            list_move(requester->id == identity ? own : others, &request->link);
         }
     }
 }
 
-static void take_of_slot(struct connection *connection, uint64_t slot, struct list_node *to) {
+static void take_slot_requests(struct connection *connection, uint64_t slot, struct list_node *to) {
     LIST_EACH_SAFE(struct request, request, &connection->unprimed, link) {
         if (request->project->identity->slot + 1 == slot) {
             list_move(to, &request->link);
@@ -403,7 +405,7 @@ static void take_of_slot(struct connection *connection, uint64_t slot, struct li
     }
 }
 
-static void push_back(struct connection *connection, struct list_node *requests) {
+static void requeue(struct connection *connection, struct list_node *requests) {
     LIST_DRAIN(struct request, request, requests, link) {
         pipeline_push(connection, request);
     }
@@ -415,13 +417,13 @@ static void refuse_identity(struct connection *connection, struct list_node *req
     const ikv_value *value = &connection->builder.root;
     while (value_has_prefix(value, "NOPERM") && !list_empty(requests)) {
         struct request *request = LIST_ENTRY(list_first(requests), struct request, link);
-        request_end(request, request->maybe_done ? IKV_ERR_UNKNOWN_OUTCOME : IKV_ERR_AUTH,
+        request_end(request, request->maybe_applied ? IKV_ERR_UNKNOWN_OUTCOME : IKV_ERR_AUTH,
                     value->data);
     }
     list_take(&connection->refused, requests);
 }
 
-static void answer_authorise(struct connection *connection, uint64_t name) {
+static void on_authorise_reply(struct connection *connection, uint64_t name) {
     const ikv_value *value = &connection->builder.root;
     uint64_t identity = identity_map_get(&connection->authorising, name);
     struct list_node waiting;
@@ -429,35 +431,35 @@ static void answer_authorise(struct connection *connection, uint64_t name) {
     list_init(&waiting);
     list_init(&others);
     identity_map_remove(&connection->authorising, name);
-    take_of_name(&connection->unauthorised, name, identity, &waiting, &others);
+    take_project_requests(&connection->unauthorised, name, identity, &waiting, &others);
     if (value->type != IKV_ERROR) {
         /* If this allocation fails, the next request authenticates again. */
         bool known = identity_map_put(&connection->authorised, name, identity);
-        if (known && connection->newest_switch == identity) {
-            connection->current = identity;
+        if (known && connection->last_requested_identity == identity) {
+            connection->current_identity = identity;
         }
-        connection->open_to_all = !connection->used_token;
-        push_back(connection, &waiting);
+        connection->needs_no_token = !connection->used_token;
+        requeue(connection, &waiting);
     } else if (reason_of(value->data) == REASON_NO_PROJECT_COMMAND) {
-        connection->no_use = true;
-        push_back(connection, &waiting);
+        connection->lacks_project_use = true;
+        requeue(connection, &waiting);
     } else {
         refuse_identity(connection, &waiting);
     }
-    push_back(connection, &others);
+    requeue(connection, &others);
 }
 
-static void answer_prime(struct connection *connection, uint64_t slot) {
+static void on_prime_reply(struct connection *connection, uint64_t slot) {
     struct list_node waiting;
     list_init(&waiting);
     identity_map_remove(&connection->priming, slot);
-    take_of_slot(connection, slot, &waiting);
+    take_slot_requests(connection, slot, &waiting);
     if (connection->builder.root.type == IKV_ERROR) {
         list_take(&connection->refused, &waiting);
     } else {
         /* If this allocation fails, the slot is primed again. */
         (void)identity_map_put(&connection->primed, slot, 1);
-        push_back(connection, &waiting);
+        requeue(connection, &waiting);
     }
 }
 
@@ -469,22 +471,22 @@ static void note_queue_error(struct connection *connection) {
 }
 
 /* Replaces the generic error of EXEC with the error of the first rejected command. */
-static void tell_queue_error(struct connection *connection) {
+static void report_queue_error(struct connection *connection) {
     ikv_value *value = &connection->builder.root;
     if (connection->queue_error == NULL) {
         return;
     }
-    free(connection->told_error);
-    connection->told_error = connection->queue_error;
+    free(connection->reported_error);
+    connection->reported_error = connection->queue_error;
     connection->queue_error = NULL;
     if (value->type == IKV_ERROR) {
-        value->data = connection->told_error;
+        value->data = connection->reported_error;
         value->size = strlen(value->data);
     }
 }
 
 /* Processes the reply in the builder. Returns the request that it answers, or NULL. */
-static struct request *take_reply(struct connection *connection) {
+static struct request *handle_reply(struct connection *connection) {
     if (connection->ring_head == connection->ring_tail) {
         fail_with_reply(connection, IKV_ERR_PROTOCOL,
                         "the server sent a reply although no request was pending");
@@ -497,23 +499,23 @@ static struct request *take_reply(struct connection *connection) {
     }
     struct entry done = *entry;
     connection->ring_head++;
-    connection->owing_since_ms = connection->client->now_ms;
+    connection->awaiting_reply_since_ms = connection->client->now_ms;
     switch (done.kind) {
     case ENTRY_REQUEST:
         connection->node->failures = 0; /* a handshake alone does not reset the backoff */
-        tell_queue_error(connection);
+        report_queue_error(connection);
         if (done.request != NULL) {
             done.request->state = REQUEST_WAITING; /* the request has left the ring */
         }
         return done.request;
-    case ENTRY_GREETING:
-        answer_greeting(connection);
+    case ENTRY_HANDSHAKE_AUTH:
+        on_handshake_auth_reply(connection);
         break;
     case ENTRY_PING:
-        answer_ping(connection);
+        on_ping_reply(connection);
         break;
     case ENTRY_AUTHORISE:
-        answer_authorise(connection, done.subject);
+        on_authorise_reply(connection, done.subject);
         break;
     case ENTRY_USE:
         if (connection->builder.root.type == IKV_ERROR) {
@@ -524,7 +526,7 @@ static struct request *take_reply(struct connection *connection) {
     case ENTRY_SETTING:
         break;
     case ENTRY_PRIME:
-        answer_prime(connection, done.subject);
+        on_prime_reply(connection, done.subject);
         break;
     }
     return NULL;
@@ -541,13 +543,14 @@ static bool receive(struct connection *connection) {
     ikv_client *client = connection->client;
     struct socket_failure failure;
     size_t got = 0;
-    switch (socket_receive(connection, client->scratch, CLIENT_SCRATCH, &got, &failure)) {
+    switch (
+        socket_receive(connection, client->read_buffer, CLIENT_READ_BUFFER_SIZE, &got, &failure)) {
     case SOCKET_OK:
-        if (got < CLIENT_SCRATCH && connection->tls == NULL) {
+        if (got < CLIENT_READ_BUFFER_SIZE && connection->tls == NULL) {
             connection->reads_left = 0; /* without TLS, a short read means the socket is drained */
         }
-        connection->heard_at_ms = client->now_ms;
-        connection->unread = client->scratch;
+        connection->last_received_ms = client->now_ms;
+        connection->unread = client->read_buffer;
         connection->unread_size = got;
         return true;
     case SOCKET_BLOCKED:
@@ -566,7 +569,7 @@ static bool receive(struct connection *connection) {
 
 static bool speaks_http(const struct connection *connection) {
     static const char start[] = "HTTP/";
-    return connection->state == CONNECTION_GREETING && connection->unread_size >= strlen(start) &&
+    return connection->state == CONNECTION_HANDSHAKE && connection->unread_size >= strlen(start) &&
            memcmp(connection->unread, start, strlen(start)) == 0;
 }
 
@@ -580,8 +583,8 @@ static bool feed(struct connection *connection) {
         snprintf(text, sizeof text,
                  "%.120s speaks HTTP: connect to the node's client port, 7101 by default",
                  connection->node->name);
-        connection_refuse(connection, IKV_ERR_PROTOCOL, text);
-        connection->node->usable_at_ms = connection->client->now_ms + NO_NODE_MS;
+        connection_fail_permanently(connection, IKV_ERR_PROTOCOL, text);
+        connection->node->usable_at_ms = connection->client->now_ms + HTTP_PORT_BACKOFF_MS;
         return false;
     }
     size_t piece = connection->unread_size < FEED_SIZE ? connection->unread_size : FEED_SIZE;
@@ -637,7 +640,7 @@ struct request *connection_next_answer(struct connection *connection) {
             request = LIST_ENTRY(list_first(&connection->refused), struct request, link);
             list_remove(&request->link);
         } else if (!is_stream(connection) && connection_next_reply(connection)) {
-            request = take_reply(connection);
+            request = handle_reply(connection);
         } else {
             return NULL;
         }
@@ -652,13 +655,13 @@ void connection_event(struct connection *connection, uint32_t events) {
         return;
     case CONNECTION_CONNECTING:
         if ((events & (EPOLLOUT | EPOLLERR | EPOLLHUP)) != 0) {
-            connected(connection);
+            on_connected(connection);
         }
         return;
     case CONNECTION_TLS:
-        shake_hands(connection);
+        continue_tls_handshake(connection);
         return;
-    case CONNECTION_GREETING:
+    case CONNECTION_HANDSHAKE:
     case CONNECTION_READY:
         break;
     }
@@ -671,7 +674,7 @@ void connection_event(struct connection *connection, uint32_t events) {
 void connection_flush(struct connection *connection) {
     struct socket_failure failure;
     list_remove(&connection->dirty_link);
-    if ((connection->state == CONNECTION_READY || connection->state == CONNECTION_GREETING) &&
+    if ((connection->state == CONNECTION_READY || connection->state == CONNECTION_HANDSHAKE) &&
         pipeline_flush(connection, &failure) == SOCKET_FAILED) {
         fail_socket(connection, &failure);
     }
@@ -679,7 +682,7 @@ void connection_flush(struct connection *connection) {
 
 /* --- health ----------------------------------------------------------------------------------- */
 
-static void end_probe(void *data, ikv_reply *reply) {
+static void on_probe_reply(void *data, ikv_reply *reply) {
     struct node *node = data;
     struct list_node *connections = &node->client->connections;
     int error = ikv_reply_error(reply);
@@ -690,7 +693,7 @@ static void end_probe(void *data, ikv_reply *reply) {
     }
     snprintf(text, sizeof text, "%.120s does not answer: %.100s", node->name,
              ikv_reply_message(reply));
-    node_penalise(node, error, false, text);
+    node_record_failure(node, error, false, text);
     LIST_EACH_SAFE(struct connection, connection, connections, link) {
         if (connection->node == node) {
             connection_fail(connection, error, text);
@@ -701,9 +704,8 @@ static void end_probe(void *data, ikv_reply *reply) {
 /* Pings the node over the control connection, because another connection has gone silent. */
 static void probe(struct node *node) {
     ikv_client *client = node->client;
-    ikv_bytes words[] = {ikv_text("PING")};
-    struct request *request =
-        node->probing || client->stopping ? NULL : request_new(NULL, 1, words);
+    ikv_bytes argv[] = {ikv_text("PING")};
+    struct request *request = node->probing || client->stopping ? NULL : request_new(NULL, 1, argv);
     if (request == NULL) {
         return;
     }
@@ -712,50 +714,54 @@ static void probe(struct node *node) {
     request->retry_safe = true;
     request->no_retry = true;
     node->probing = true;
-    request_submit_internal(client, request, client->options.probe_ms, end_probe, node);
+    request_submit_internal(client, request, client->options.probe_ms, on_probe_reply, node);
 }
 
 static uint64_t silent_since(const struct connection *connection) {
-    uint64_t owing = connection->owing_since_ms;
-    return connection->heard_at_ms > owing ? connection->heard_at_ms : owing;
+    uint64_t waiting_since_ms = connection->awaiting_reply_since_ms;
+    return connection->last_received_ms > waiting_since_ms ? connection->last_received_ms
+                                                           : waiting_since_ms;
 }
 
 static void check_health(struct connection *connection, uint64_t now_ms) {
     ikv_client *client = connection->client;
-    bool owes = connection->ring_head != connection->ring_tail || connection->watch != NULL;
+    bool expects_input =
+        connection->ring_head != connection->ring_tail || connection->watch != NULL;
     uint64_t silence = now_ms - silent_since(connection);
-    uint64_t patience = client->options.probe_ms + (is_stream(connection) ? WATCH_SILENCE_MS : 0);
+    uint64_t probe_after_ms =
+        client->options.probe_ms + (is_stream(connection) ? WATCH_SILENCE_MS : 0);
     wheel_arm(&client->wheel, &connection->timer, now_ms + client->options.probe_ms);
-    if (owes && silence >= client->options.stall_ms) {
+    if (expects_input && silence >= client->options.stall_ms) {
         char text[CLIENT_TEXT_SIZE];
         snprintf(text, sizeof text, "%.120s has not replied for %llu ms", connection->node->name,
                  (unsigned long long)silence);
         connection_fail(connection, IKV_ERR_TIMEOUT, text);
-    } else if (owes && silence >= patience && connection->purpose != PURPOSE_CONTROL) {
-        client->topology_wanted = true; /* the node may be waiting for a new leader */
+    } else if (expects_input && silence >= probe_after_ms &&
+               connection->purpose != PURPOSE_CONTROL) {
+        client->needs_topology_refresh = true; /* the node may be waiting for a new leader */
         probe(connection->node);
     }
 }
 
 /* Sends an empty line to detect an HTTP port. A node ignores the line, but an HTTP server treats it
  * as the end of the request headers and responds. */
-static void nudge(struct connection *connection) {
-    connection->nudged = true;
-    wheel_arm(&connection->client->wheel, &connection->timer, connection->greets_by_ms);
+static void send_http_probe(struct connection *connection) {
+    connection->sent_http_probe = true;
+    wheel_arm(&connection->client->wheel, &connection->timer, connection->handshake_deadline_ms);
     if (text_append(&connection->out, "\r\n", 2)) {
         connection->written += 2;
         pipeline_mark_dirty(connection);
     }
 }
 
-static void fire(struct timer *timer, uint64_t now_ms) {
+static void on_timer(struct timer *timer, uint64_t now_ms) {
     struct connection *connection = LIST_ENTRY(timer, struct connection, timer);
     if (connection->state == CONNECTION_READY) {
         check_health(connection, now_ms);
         return;
     }
-    if (connection->state == CONNECTION_GREETING && !connection->nudged) {
-        nudge(connection);
+    if (connection->state == CONNECTION_HANDSHAKE && !connection->sent_http_probe) {
+        send_http_probe(connection);
         return;
     }
     char text[CLIENT_TEXT_SIZE];

@@ -14,7 +14,7 @@ struct connection *connection_new_watch(struct node *node, struct ikv_watch *wat
 void connection_fail(struct connection *connection, int error, const char *text);
 /* Like connection_fail(), for errors that a retry cannot fix, such as a bad certificate, a wrong
  * credential or an unknown host name. */
-void connection_refuse(struct connection *connection, int error, const char *text);
+void connection_fail_permanently(struct connection *connection, int error, const char *text);
 /* Closes a connection that is no longer needed, without counting a failure. */
 void connection_drop(struct connection *connection);
 /* Resumes the connections that were waiting for the node's DNS lookup. */

@@ -17,15 +17,15 @@ enum connection_state {
     CONNECTION_RESOLVING,
     CONNECTION_CONNECTING,
     CONNECTION_TLS,
-    CONNECTION_GREETING,
+    CONNECTION_HANDSHAKE,
     CONNECTION_READY,
     CONNECTION_CLOSED
 };
 
 enum entry_kind {
     ENTRY_REQUEST,
-    ENTRY_GREETING, /* the AUTH of the handshake; an error closes the connection */
-    ENTRY_PING,     /* the PING that completes the handshake */
+    ENTRY_HANDSHAKE_AUTH, /* the AUTH of the handshake; an error closes the connection */
+    ENTRY_PING,           /* the PING that completes the handshake */
     ENTRY_AUTHORISE,
     ENTRY_USE,     /* selects a project that is already authorized, so it must succeed */
     ENTRY_SETTING, /* changes a setting; errors are ignored because they only cost speed */
@@ -42,7 +42,7 @@ struct entry {
 };
 
 struct connection {
-    struct list_node link;       /* in client->connections or client->graveyard */
+    struct list_node link;       /* in client->connections or client->closed_connections */
     struct list_node dirty_link; /* in client->dirty */
     ikv_client *client;
     struct node *node;
@@ -55,28 +55,29 @@ struct connection {
     bool wants_output; /* the socket is registered for EPOLLOUT */
     unsigned addresses_left;
     bool is_refused; /* connect() failed with ECONNREFUSED */
-    uint64_t greets_by_ms;
-    bool nudged;        /* an empty line was sent to detect an HTTP server */
-    struct timer timer; /* drives the handshake timeout, and later the health checks */
-    struct tls *tls;    /* NULL without TLS */
-    struct text cipher; /* encrypted output; the bytes from cipher_offset on are unsent */
-    size_t cipher_offset;
+    uint64_t handshake_deadline_ms;
+    bool sent_http_probe;   /* an empty line was sent to detect an HTTP server */
+    struct timer timer;     /* drives the handshake timeout, and later the health checks */
+    struct tls *tls;        /* NULL without TLS */
+    struct text ciphertext; /* encrypted output; the bytes from ciphertext_offset on are unsent */
+    size_t ciphertext_offset;
 
     redisReader *reader;
     struct value_builder builder;
-    unsigned reads_left;  /* socket reads still allowed for the current event */
-    bool reads_patiently; /* the next read blocks for up to SOCKET_PATIENCE_MS */
-    const char *unread;   /* received bytes that the parser has not seen yet */
+    unsigned reads_left;   /* socket reads still allowed for the current event */
+    bool next_read_blocks; /* the next read blocks for up to SOCKET_READ_TIMEOUT_MS */
+    const char *unread;    /* received bytes that the parser has not seen yet */
     size_t unread_size;
-    uint64_t heard_at_ms;
-    uint64_t owing_since_ms; /* when the wait for the next reply began */
+    uint64_t last_received_ms;
+    uint64_t awaiting_reply_since_ms; /* when the wait for the next reply began */
 
-    /* `out` is sent first, followed by `large`, a request body that is sent without copying. */
+    /* `out` is sent first, followed by `large_body`, a request body that is sent without copying.
+     */
     struct text out;
     size_t out_offset;
-    const char *large;
+    const char *large_body;
     size_t large_size;
-    struct request *large_request; /* the request that owns `large` */
+    struct request *large_request; /* the request that owns `large_body` */
     char *large_memory;            /* owns the body if its request was abandoned */
     uint64_t written;              /* total bytes added to the output */
     uint64_t sent;                 /* total bytes passed to the socket or to TLS */
@@ -87,19 +88,19 @@ struct connection {
     uint64_t ring_head;       /* sequence number of the oldest entry */
     uint64_t ring_tail;       /* sequence number of the next entry to add */
     char *queue_error;        /* the first error among the replies to the current transaction */
-    char *told_error;         /* keeps the last reported queue_error allocated */
+    char *reported_error;     /* keeps the last reported queue_error allocated */
     struct list_node refused; /* requests to which the error in `builder` applies */
 
     /* The state that the server will have once it has processed all output so far. */
-    uint64_t current;       /* ID of the selected identity, or 0 if unknown */
-    uint64_t newest_switch; /* identity ID of the last AUTH or PROJECT USE */
+    uint64_t current_identity;        /* ID of the selected identity, or 0 if unknown */
+    uint64_t last_requested_identity; /* identity ID of the last AUTH or PROJECT USE */
     struct identity_map authorised;
     struct identity_map authorising; /* projects with an AUTH or PROJECT USE in flight */
     struct list_node unauthorised;   /* requests that wait for their project's authorization */
     bool used_token;                 /* AUTH with a project's token was sent */
-    bool open_to_all; /* the server accepted a project without a token, so it accepts all */
-    bool no_use;      /* the server does not support PROJECT USE */
-    int redirect;     /* CLUSTER REDIRECT setting: 1 is on, 0 is off, -1 is the node's default */
+    bool needs_no_token;    /* the server accepted a project without a token, so it accepts all */
+    bool lacks_project_use; /* the server does not support PROJECT USE */
+    int redirect; /* CLUSTER REDIRECT setting: 1 is on, 0 is off, -1 is the node's default */
     bool level_set;
     uint32_t max_stale_ms;
     bool needs_priming;

@@ -5,12 +5,12 @@
 #include "client/src/value.h"
 #include "protocol/reason.h"
 
-struct prefix_meaning {
+struct prefix_class {
     const char *prefix;
-    struct error_meaning meaning;
+    struct error_class classified;
 };
 
-static const struct prefix_meaning prefixes[] = {
+static const struct prefix_class prefixes[] = {
     {"MOVED", {IKV_ERR_NO_LEADER, ERROR_MOVED, false}},
     {"NOLEADER", {IKV_ERR_NO_LEADER, ERROR_AGAIN, false}},
     {"TRYAGAIN", {IKV_ERR_NO_LEADER, ERROR_AGAIN, false}},
@@ -19,8 +19,8 @@ static const struct prefix_meaning prefixes[] = {
     {"BUSY", {IKV_ERR_BUSY, ERROR_AGAIN, false}},
     {"UNCERTAIN", {IKV_ERR_UNKNOWN_OUTCOME, ERROR_IN_DOUBT, false}},
     {"FORGOTTEN", {IKV_ERR_UNKNOWN_OUTCOME, ERROR_IN_DOUBT, false}},
-    {"NOSESSION", {IKV_ERR_UNKNOWN_OUTCOME, ERROR_SESSION, false}},
-    {"STALE", {IKV_ERR_STALE, ERROR_FRESHER, false}},
+    {"NOSESSION", {IKV_ERR_UNKNOWN_OUTCOME, ERROR_SESSION_EXPIRED, false}},
+    {"STALE", {IKV_ERR_STALE, ERROR_STALE_REPLICA, false}},
     {"NOAUTH", {IKV_ERR_AUTH, ERROR_FINAL, false}},
     {"WRONGPASS", {IKV_ERR_AUTH, ERROR_FINAL, false}},
     {"NOPROJECT", {IKV_ERR_AUTH, ERROR_FINAL, false}},
@@ -32,13 +32,13 @@ static const struct prefix_meaning prefixes[] = {
     {"WRONGTYPE", {IKV_ERR_REFUSED, ERROR_FINAL, true}},
 };
 
-struct error_meaning error_meaning_of(const ikv_value *text) {
+struct error_class error_classify(const ikv_value *text) {
     for (size_t i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
         if (value_has_prefix(text, prefixes[i].prefix)) {
-            return prefixes[i].meaning;
+            return prefixes[i].classified;
         }
     }
-    return (struct error_meaning){IKV_ERR_REFUSED, ERROR_FINAL, false};
+    return (struct error_class){IKV_ERR_REFUSED, ERROR_FINAL, false};
 }
 
 const char *ikv_strerror(int error) {

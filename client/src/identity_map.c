@@ -2,13 +2,13 @@
 
 #include <stdlib.h>
 
-static size_t home(const struct identity_map *map, uint64_t name) {
+static size_t initial_slot(const struct identity_map *map, uint64_t name) {
     return (size_t)(name * 0x9E3779B97F4A7C15u >> 20) & (map->capacity - 1);
 }
 
 /* Returns the slot that holds `name`, or the empty slot where it would be inserted. */
 static size_t find(const struct identity_map *map, uint64_t name) {
-    size_t at = home(map, name);
+    size_t at = initial_slot(map, name);
     while (map->slots[at].name != 0 && map->slots[at].name != name) {
         at = (at + 1) & (map->capacity - 1);
     }

@@ -13,15 +13,15 @@
 #include "client/src/topology.h"
 #include "client/src/watch.h"
 
-enum { EVENTS = 64, CLOSE_ROUND_MS = 10, CLOSE_MS = 300 };
+enum { EVENTS_MAX = 64, CLOSE_ROUND_MS = 10, CLOSE_MS = 300 };
 
 /* --- input ------------------------------------------------------------------------------------ */
 
 static void take_inbox(ikv_client *client) {
     pthread_mutex_lock(&client->mutex);
     bool any = !list_empty(&client->inbox);
-    list_take(&client->returned, &client->inbox);
-    client->urgent = false;
+    list_take(&client->to_route, &client->inbox);
+    client->has_blocking_call = false;
     pthread_mutex_unlock(&client->mutex);
     if (any) {
         topology_tick(client);
@@ -36,7 +36,7 @@ static void take_addresses(ikv_client *client) {
 }
 
 /* Resets the counter of an eventfd or a timerfd. */
-static void empty(int fd) {
+static void reset_counter(int fd) {
     uint64_t count;
     ssize_t got = read(fd, &count, sizeof count);
     (void)got; /* the read fails harmlessly if the counter is already 0 */
@@ -45,10 +45,10 @@ static void empty(int fd) {
 /* Returns false if work is pending, in which case the loop must not block. */
 static bool may_sleep(ikv_client *client) {
     pthread_mutex_lock(&client->mutex);
-    bool idle = list_empty(&client->inbox) && list_empty(&client->orders) &&
+    bool idle = list_empty(&client->inbox) && list_empty(&client->pending_watches) &&
                 list_empty(&client->resolved) && (!client->closing || client->stopping);
     /* Corked requests stay in the inbox until another event wakes the loop. */
-    bool corked = client->corked > 0 && !client->urgent && !list_empty(&client->inbox);
+    bool corked = client->corked > 0 && !client->has_blocking_call && !list_empty(&client->inbox);
     if (idle || corked) {
         client->awake = false;
     }
@@ -64,22 +64,22 @@ static void serve(struct connection *connection, uint32_t events) {
     }
 }
 
-static void wait_for_events(ikv_client *client, int longest_ms) {
-    struct epoll_event events[EVENTS];
+static void wait_for_events(ikv_client *client, int max_wait_ms) {
+    struct epoll_event events[EVENTS_MAX];
     int timeout_ms = 0;
     if (may_sleep(client)) {
         timeout_ms = wheel_wait_ms(&client->wheel, clock_now_ms());
     }
-    if (longest_ms >= 0 && (timeout_ms < 0 || timeout_ms > longest_ms)) {
-        timeout_ms = longest_ms;
+    if (max_wait_ms >= 0 && (timeout_ms < 0 || timeout_ms > max_wait_ms)) {
+        timeout_ms = max_wait_ms;
     }
-    int n = epoll_wait(client->epoll_fd, events, EVENTS, timeout_ms);
+    int n = epoll_wait(client->epoll_fd, events, EVENTS_MAX, timeout_ms);
     client->now_ms = clock_now_ms();
     for (int i = 0; i < n; i++) {
         if (events[i].data.ptr == NULL) {
-            empty(client->wake_fd);
+            reset_counter(client->wake_fd);
         } else if (events[i].data.ptr == client) {
-            empty(client->alarm_fd);
+            reset_counter(client->alarm_fd);
             client->alarm_ms = 0;
         } else {
             serve(events[i].data.ptr, events[i].events);
@@ -95,8 +95,8 @@ static void flush_all(ikv_client *client) {
     }
 }
 
-static void bury(ikv_client *client) {
-    LIST_DRAIN(struct connection, connection, &client->graveyard, link) {
+static void free_closed_connections(ikv_client *client) {
+    LIST_DRAIN(struct connection, connection, &client->closed_connections, link) {
         list_remove(&connection->link);
         if (connection->watch != NULL) {
             watch_lost(connection);
@@ -115,26 +115,26 @@ static void end_burst(ikv_client *client) {
 }
 
 /* Routes requests and flushes connections until no more progress is possible without waiting. */
-static void settle(ikv_client *client) {
+static void route_and_flush(ikv_client *client) {
     do {
         route_returned(client);
-        topology_turn(client);
+        topology_refresh(client);
         flush_all(client);
-    } while (!list_empty(&client->returned) || client->topology_wanted);
+    } while (!list_empty(&client->to_route) || client->needs_topology_refresh);
 }
 
-static void work(ikv_client *client) {
+static void run_pending_work(ikv_client *client) {
     take_addresses(client);
     wheel_run(&client->wheel, client->now_ms);
-    settle(client);
-    bury(client);
+    route_and_flush(client);
+    free_closed_connections(client);
 }
 
-static void iterate(ikv_client *client, int longest_ms) {
-    wait_for_events(client, longest_ms);
-    watch_take_orders(client);
+static void iterate(ikv_client *client, int max_wait_ms) {
+    wait_for_events(client, max_wait_ms);
+    watch_process_pending(client);
     take_inbox(client);
-    work(client);
+    run_pending_work(client);
     end_burst(client);
 }
 
@@ -142,11 +142,11 @@ static void iterate(ikv_client *client, int longest_ms) {
 
 static void end_requests(ikv_client *client) {
     do {
-        LIST_EACH(struct request, request, &client->live, live_link) {
+        LIST_EACH(struct request, request, &client->active_requests, active_link) {
             route_abandon(request);
         }
         route_returned(client);
-    } while (!list_empty(&client->live));
+    } while (!list_empty(&client->active_requests));
 }
 
 /* Closes the idempotency sessions, and waits up to CLOSE_MS for the nodes to confirm. */
@@ -154,7 +154,7 @@ static void close_sessions(ikv_client *client) {
     unsigned left;
     uint64_t deadline_ms = client->now_ms + CLOSE_MS;
     once_close_all(client, &left);
-    settle(client);
+    route_and_flush(client);
     while (left > 0 && client->now_ms < deadline_ms) {
         iterate(client, CLOSE_ROUND_MS);
     }
@@ -165,7 +165,7 @@ static void close_connections(ikv_client *client) {
     while (!list_empty(&client->connections)) {
         connection_drop(LIST_ENTRY(list_first(&client->connections), struct connection, link));
     }
-    bury(client);
+    free_closed_connections(client);
 }
 
 static bool is_closing(ikv_client *client) {
@@ -201,7 +201,7 @@ void *loop_run(void *data) {
     client_begin_run(&run, client);
     while (!is_closing(client)) {
         iterate(client, -1);
-        turn_lend(client);
+        loop_lend(client);
     }
     stop(client);
     client_end_run(&run);
@@ -211,36 +211,36 @@ void *loop_run(void *data) {
 /* --- running the loop on a caller's thread ---------------------------------------------------- */
 
 /* If only one reply is outstanding, blocks in recv(), which is cheaper than using epoll. This
- * delays other users of the loop by at most SOCKET_PATIENCE_MS. */
+ * delays other users of the loop by at most SOCKET_READ_TIMEOUT_MS. */
 static void wait_for_answer(const struct request *request) {
     struct connection *connection = request->connection;
     if (request->state != REQUEST_SENT || connection->wants_output ||
         connection->ring_tail - connection->ring_head != 1) {
         return;
     }
-    connection->reads_patiently = true;
+    connection->next_read_blocks = true;
     serve(connection, EPOLLIN);
-    connection->reads_patiently = false;
-    settle(connection->client);
-    bury(connection->client);
+    connection->next_read_blocks = false;
+    route_and_flush(connection->client);
+    free_closed_connections(connection->client);
 }
 
-void loop_carry_out(ikv_client *client, struct request *request, const bool *done) {
+void loop_execute_request(ikv_client *client, struct request *request, const bool *done) {
     struct client_run run;
     client_begin_run(&run, client);
     client->now_ms = clock_now_ms();
     topology_tick(client);
-    list_push(&client->returned, &request->link);
-    work(client);
+    list_push(&client->to_route, &request->link);
+    run_pending_work(client);
     if (!*done) {
         wait_for_answer(request);
     }
-    while (!*done && !turn_is_wanted(client)) {
+    while (!*done && !loop_must_return(client)) {
         wait_for_events(client, -1);
-        work(client);
+        run_pending_work(client);
     }
     client_end_run(&run);
-    turn_give_back(client);
+    loop_return(client);
 }
 
 /* Arms the timerfd so that ikv_descriptor() becomes readable when the next timer expires. An early
@@ -261,12 +261,12 @@ static void set_alarm(ikv_client *client) {
 static void leave(ikv_client *client, const struct client_run *run) {
     set_alarm(client);
     client_end_run(run);
-    turn_leave(client);
+    loop_release(client);
 }
 
 void loop_serve(ikv_client *client) {
     struct client_run run;
-    turn_take(client);
+    loop_acquire(client);
     client_begin_run(&run, client);
     iterate(client, 0);
     leave(client, &run);
@@ -274,7 +274,7 @@ void loop_serve(ikv_client *client) {
 
 void loop_serve_until(ikv_client *client, const bool *done) {
     struct client_run run;
-    turn_take(client);
+    loop_acquire(client);
     client_begin_run(&run, client);
     while (!*done && !is_closing(client)) {
         iterate(client, -1);
@@ -284,110 +284,110 @@ void loop_serve_until(ikv_client *client, const bool *done) {
 
 void loop_end(ikv_client *client) {
     struct client_run run;
-    turn_take(client);
+    loop_acquire(client);
     client_begin_run(&run, client);
     stop(client);
     client_end_run(&run);
-    turn_leave(client);
+    loop_release(client);
 }
 
 /* --- ownership of the loop -------------------------------------------------------------------- */
 
 enum {
-    LENT_MS = 20,      /* the background thread reclaims a loop that is unused for this long */
-    CALLS_IN_A_ROW = 4 /* lend the loop after this many consecutive blocking calls */
+    RECLAIM_AFTER_MS = 20, /* the background thread reclaims a loop that is unused for this long */
+    LEND_AFTER_CALLS = 4   /* lend the loop after this many consecutive blocking calls */
 };
 
 /* Returns true if there is work that a thread which borrows the loop must not do. The caller must
  * hold the client's mutex. */
-static bool has_orders(const ikv_client *client) {
-    bool corked = client->corked > 0 && !client->urgent;
-    return client->closing || !list_empty(&client->orders) ||
+static bool has_queued_work(const ikv_client *client) {
+    bool corked = client->corked > 0 && !client->has_blocking_call;
+    return client->closing || !list_empty(&client->pending_watches) ||
            (!list_empty(&client->inbox) && !corked);
 }
 
 /* Returns true if no request, watch or pending output needs the loop. */
 static bool is_idle(const ikv_client *client) {
-    return list_empty(&client->live) && list_empty(&client->watches) &&
-           list_empty(&client->returned) && list_empty(&client->dirty);
+    return list_empty(&client->active_requests) && list_empty(&client->watches) &&
+           list_empty(&client->to_route) && list_empty(&client->dirty);
 }
 
-static void wait_lent(ikv_client *client) {
+static void wait_while_lent(ikv_client *client) {
     struct timespec until;
     clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += LENT_MS * 1000000L;
+    until.tv_nsec += RECLAIM_AFTER_MS * 1000000L;
     if (until.tv_nsec >= 1000000000L) {
         until.tv_nsec -= 1000000000L;
         until.tv_sec++;
     }
-    pthread_cond_timedwait(&client->turn_changed, &client->mutex, &until);
+    pthread_cond_timedwait(&client->loop_owner_changed, &client->mutex, &until);
 }
 
-void turn_lend(ikv_client *client) {
+void loop_lend(ikv_client *client) {
     if (!is_idle(client)) {
         return;
     }
     pthread_mutex_lock(&client->mutex);
-    if (client->calls_in_a_row >= CALLS_IN_A_ROW && !has_orders(client) &&
+    if (client->consecutive_calls >= LEND_AFTER_CALLS && !has_queued_work(client) &&
         list_empty(&client->resolved)) {
         unsigned taken;
-        client->turn = TURN_FREE;
+        client->loop_owner = LOOP_OWNER_NONE;
         do {
-            taken = client->turns_taken;
-            wait_lent(client);
-        } while (client->turn == TURN_CALLER ||
-                 (client->turn == TURN_FREE && client->turns_taken != taken));
-        client->turn = TURN_THREAD;
+            taken = client->n_loop_borrows;
+            wait_while_lent(client);
+        } while (client->loop_owner == LOOP_OWNER_CALLER ||
+                 (client->loop_owner == LOOP_OWNER_NONE && client->n_loop_borrows != taken));
+        client->loop_owner = LOOP_OWNER_THREAD;
         client->awake = true;
     }
     pthread_mutex_unlock(&client->mutex);
 }
 
-bool turn_try(ikv_client *client) {
-    if (client->turn != TURN_FREE || client->options.thread == 0 || has_orders(client) ||
-        !list_empty(&client->resolved)) {
+bool loop_try_borrow(ikv_client *client) {
+    if (client->loop_owner != LOOP_OWNER_NONE || client->options.thread == 0 ||
+        has_queued_work(client) || !list_empty(&client->resolved)) {
         return false;
     }
-    client->turn = TURN_CALLER;
-    client->turns_taken++;
+    client->loop_owner = LOOP_OWNER_CALLER;
+    client->n_loop_borrows++;
     client->awake = true;
     return true;
 }
 
-bool turn_is_wanted(ikv_client *client) {
+bool loop_must_return(ikv_client *client) {
     pthread_mutex_lock(&client->mutex);
-    bool wanted = has_orders(client);
+    bool wanted = has_queued_work(client);
     pthread_mutex_unlock(&client->mutex);
     return wanted;
 }
 
-void turn_give_back(ikv_client *client) {
+void loop_return(ikv_client *client) {
     bool idle = is_idle(client);
     pthread_mutex_lock(&client->mutex);
-    client->turn = TURN_FREE;
-    if (!idle || has_orders(client) || !list_empty(&client->resolved)) {
+    client->loop_owner = LOOP_OWNER_NONE;
+    if (!idle || has_queued_work(client) || !list_empty(&client->resolved)) {
         client_wake(client);
     }
     pthread_mutex_unlock(&client->mutex);
 }
 
-void turn_take(ikv_client *client) {
+void loop_acquire(ikv_client *client) {
     pthread_mutex_lock(&client->mutex);
-    while (client->turn != TURN_FREE) {
-        pthread_cond_wait(&client->turn_changed, &client->mutex);
+    while (client->loop_owner != LOOP_OWNER_NONE) {
+        pthread_cond_wait(&client->loop_owner_changed, &client->mutex);
     }
-    client->turn = TURN_CALLER;
+    client->loop_owner = LOOP_OWNER_CALLER;
     client->awake = true;
     pthread_mutex_unlock(&client->mutex);
 }
 
-void turn_leave(ikv_client *client) {
+void loop_release(ikv_client *client) {
     pthread_mutex_lock(&client->mutex);
-    client->turn = TURN_FREE;
+    client->loop_owner = LOOP_OWNER_NONE;
     client->awake = false;
-    if (has_orders(client) || !list_empty(&client->resolved)) {
+    if (has_queued_work(client) || !list_empty(&client->resolved)) {
         client_wake(client); /* makes the application call ikv_dispatch() again */
     }
-    pthread_cond_broadcast(&client->turn_changed);
+    pthread_cond_broadcast(&client->loop_owner_changed);
     pthread_mutex_unlock(&client->mutex);
 }

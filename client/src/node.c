@@ -9,14 +9,14 @@
 enum {
     BACKOFF_FIRST_MS = 50,
     BACKOFF_MAX_MS = 2000,
-    BACKOFF_REFUSED_MS = 500, /* a lower maximum after ECONNREFUSED, which fails quickly */
-    DOWN_MS = 3000,           /* longer than a node takes to restart */
-    LULL_MS = 30000           /* failures that are further apart do not count as consecutive */
+    BACKOFF_REFUSED_MS = 500,  /* a lower maximum after ECONNREFUSED, which fails quickly */
+    DOWN_MS = 3000,            /* longer than a node takes to restart */
+    FAILURE_GAP_MAX_MS = 30000 /* failures that are further apart do not count as consecutive */
 };
 
 static void format_name(char name[CLIENT_NAME_SIZE], const char *host, uint16_t port) {
-    bool is_bare = strchr(host, ':') != NULL;
-    snprintf(name, CLIENT_NAME_SIZE, is_bare ? "[%s]:%u" : "%s:%u", host, port);
+    bool is_ipv6 = strchr(host, ':') != NULL;
+    snprintf(name, CLIENT_NAME_SIZE, is_ipv6 ? "[%s]:%u" : "%s:%u", host, port);
 }
 
 /* Finds a node by HOST:PORT. Brackets around an IPv6 address are optional. */
@@ -64,19 +64,19 @@ bool node_is_usable(const struct node *node) {
     return node->client->now_ms >= node->usable_at_ms;
 }
 
-void node_penalise(struct node *node, int error, bool refused, const char *text) {
+void node_record_failure(struct node *node, int error, bool refused, const char *text) {
     ikv_client *client = node->client;
     uint64_t now_ms = client->now_ms;
     if (!refused) {
         node->refused_since_ms = 0;
-    } else if (node->refused_since_ms == 0 || now_ms - node->failed_at_ms > LULL_MS) {
+    } else if (node->refused_since_ms == 0 || now_ms - node->failed_at_ms > FAILURE_GAP_MAX_MS) {
         node->refused_since_ms = now_ms;
     }
     node->failures++;
     node->failed_at_ms = now_ms;
     node->usable_at_ms = now_ms + backoff_ms(&client->prng, node->failures, BACKOFF_FIRST_MS,
                                              refused ? BACKOFF_REFUSED_MS : BACKOFF_MAX_MS);
-    snprintf(node->cause, sizeof node->cause, "%s", text);
+    snprintf(node->error_text, sizeof node->error_text, "%s", text);
     client_note_failure(client, error, text);
 }
 
@@ -85,23 +85,23 @@ bool node_is_down(const struct node *node) {
            node->failed_at_ms - node->refused_since_ms >= DOWN_MS;
 }
 
-void node_tell_causes(const ikv_client *client, char text[NODE_CAUSES_SIZE]) {
+void node_format_errors(const ikv_client *client, char text[NODE_ERRORS_SIZE]) {
     static const char more[] = "; and others";
     size_t size = 0;
     for (unsigned i = 0; i < client->n_nodes; i++) {
-        const char *cause = client->nodes[i]->cause;
+        const char *cause = client->nodes[i]->error_text;
         if (cause[0] == '\0') {
             continue;
         }
-        if (size + strlen("; ") + strlen(cause) + sizeof more > NODE_CAUSES_SIZE) {
-            snprintf(text + size, NODE_CAUSES_SIZE - size, "%s", more);
+        if (size + strlen("; ") + strlen(cause) + sizeof more > NODE_ERRORS_SIZE) {
+            snprintf(text + size, NODE_ERRORS_SIZE - size, "%s", more);
             return;
         }
-        size += (size_t)snprintf(text + size, NODE_CAUSES_SIZE - size, "%s%s", size > 0 ? "; " : "",
+        size += (size_t)snprintf(text + size, NODE_ERRORS_SIZE - size, "%s%s", size > 0 ? "; " : "",
                                  cause);
     }
     if (size == 0) {
-        snprintf(text, NODE_CAUSES_SIZE, "%s", client->last_text);
+        snprintf(text, NODE_ERRORS_SIZE, "%s", client->last_text);
     }
 }
 
@@ -110,11 +110,11 @@ bool node_only_seeds_work(const ikv_client *client) {
     bool seed_worked = false;
     for (unsigned i = 0; i < client->n_nodes; i++) {
         const struct node *node = client->nodes[i];
-        if (node->is_member && node->has_greeted) {
+        if (node->is_member && node->has_connected) {
             return false;
         }
         member_failed = member_failed || (node->is_member && node->failures > 0);
-        seed_worked = seed_worked || (node->is_seed && node->has_greeted);
+        seed_worked = seed_worked || (node->is_seed && node->has_connected);
     }
     return member_failed && seed_worked;
 }
@@ -144,16 +144,16 @@ struct node *node_pick(ikv_client *client, const struct node *not_this) {
 
 /* --- connections ------------------------------------------------------------------------------ */
 
-void node_greeted(struct node *node, enum purpose purpose) {
+void node_connection_ready(struct node *node, enum purpose purpose) {
     if (node->ready == 0 && purpose < PURPOSE_COUNT) {
         client_notify(node->client, IKV_NOTICE_CONNECT, node->name, 0, "");
     }
     node->ready |= purpose < PURPOSE_COUNT ? 1U << purpose : 0; /* watches are not counted */
-    node->has_greeted = true;
+    node->has_connected = true;
     node->usable_at_ms = 0;
-    node->refuses = false;
+    node->failed_permanently = false;
     node->refused_since_ms = 0;
-    node->cause[0] = '\0';
+    node->error_text[0] = '\0';
     node->client->last_error = IKV_OK;
 }
 
@@ -175,10 +175,10 @@ bool node_any_is_ready(const ikv_client *client) {
     return false;
 }
 
-bool node_all_refuse(const ikv_client *client, bool waits) {
+bool node_all_failed(const ikv_client *client, bool waits) {
     for (unsigned i = 0; i < client->n_nodes; i++) {
         const struct node *node = client->nodes[i];
-        if (!node->refuses && (waits || !node_is_down(node))) {
+        if (!node->failed_permanently && (waits || !node_is_down(node))) {
             return false;
         }
     }
@@ -202,6 +202,6 @@ void node_lost_connection(struct node *node, enum purpose purpose, const char *t
         client->nearest[purpose] = NULL;
     }
     if (client->nearest[purpose] == NULL && !node_any_is_connected(client, purpose)) {
-        list_take(&client->returned, &client->near_waiting[purpose]);
+        list_take(&client->to_route, &client->awaiting_nearest[purpose]);
     }
 }

@@ -6,7 +6,7 @@
 #include "client/src/client.h"
 #include "client/src/url.h"
 
-enum { NODE_CAUSES_SIZE = 1024 };
+enum { NODE_ERRORS_SIZE = 1024 };
 
 struct node {
     ikv_client *client;
@@ -17,17 +17,18 @@ struct node {
     bool is_member;            /* the node is listed in the latest topology */
     bool is_seed;              /* seeds are never removed from the node list */
     unsigned failures;         /* number of consecutive failures */
-    bool refuses;              /* the last attempt failed with an error that a retry cannot fix */
+    bool failed_permanently;   /* the last attempt failed with an error that a retry cannot fix */
     uint64_t refused_since_ms; /* start of the current run of ECONNREFUSED errors, or 0 */
     uint64_t failed_at_ms;
-    char cause[CLIENT_TEXT_SIZE]; /* the last error; empty if the node works or was never tried */
-    uint64_t usable_at_ms;        /* when the reconnect backoff ends */
+    char error_text[CLIENT_TEXT_SIZE]; /* the last error; empty if the node works or was never tried
+                                        */
+    uint64_t usable_at_ms;             /* when the reconnect backoff ends */
     /* After -STALE, the node is not chosen as the nearest until this time. */
-    uint64_t too_old_until_ms;
+    uint64_t stale_until_ms;
     bool probing;
     struct connection *connections[PURPOSE_COUNT];
-    unsigned ready;   /* bit mask of the purposes that have an established connection */
-    bool has_greeted; /* this address has worked at least once */
+    unsigned ready;     /* bit mask of the purposes that have an established connection */
+    bool has_connected; /* this address has worked at least once */
 
     /* For a seed whose address is not in the topology; see tunnel.c. */
     struct {
@@ -58,19 +59,19 @@ bool node_only_seeds_work(const ikv_client *client);
  * only as a last resort. It is never dereferenced, so it may point to a freed node. */
 struct node *node_pick(ikv_client *client, const struct node *not_this);
 /* Records a connection or protocol failure and starts a backoff. `refused` means ECONNREFUSED. */
-void node_penalise(struct node *node, int error, bool refused, const char *text);
+void node_record_failure(struct node *node, int error, bool refused, const char *text);
 /* Returns true if the node has refused connections for longer than a restart takes. */
 bool node_is_down(const struct node *node);
 /* Joins the last error of every node into one message. */
-void node_tell_causes(const ikv_client *client, char text[NODE_CAUSES_SIZE]);
+void node_format_errors(const ikv_client *client, char text[NODE_ERRORS_SIZE]);
 /* Records that a connection has completed its handshake. */
-void node_greeted(struct node *node, enum purpose purpose);
+void node_connection_ready(struct node *node, enum purpose purpose);
 /* Records that a connection was closed. `text` is the reason. */
 void node_lost_connection(struct node *node, enum purpose purpose, const char *text);
 /* Returns true if any node has an established connection. */
 bool node_any_is_ready(const ikv_client *client);
 /* Returns true if every node has failed permanently or is down. If `waits` is set, a node that is
  * down is still worth retrying, because it may restart. */
-bool node_all_refuse(const ikv_client *client, bool waits);
+bool node_all_failed(const ikv_client *client, bool waits);
 /* Returns true if any node has a connection for `purpose`, even one that is still connecting. */
 bool node_any_is_connected(const ikv_client *client, enum purpose purpose);

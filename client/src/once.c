@@ -12,17 +12,17 @@ enum {
     /* Limits how far sequence numbers run ahead of the oldest incomplete write. The server allows
      * 65536. */
     WINDOW = 60000,
-    CHANGE_MS = 1000, /* minimum age of a session before -BUSY causes its replacement */
+    SWITCH_MIN_AGE_MS = 1000, /* minimum age of a session before -BUSY causes its replacement */
     CLOSE_MS = 250
 };
 
 struct once {
     unsigned refs;
-    bool is_gone; /* the server replied -NOSESSION */
+    bool is_expired; /* the server replied -NOSESSION */
     char id[ID_SIZE + 1];
     uint64_t opened_ms;
     uint64_t next;               /* the next sequence number, starting at 1 */
-    struct list_node open;       /* incomplete requests, ordered by sequence number */
+    struct list_node pending;    /* incomplete requests, ordered by sequence number */
     struct ikv_project *project; /* the project that opened the session; holds a reference */
     struct shard_writes *shard;
 };
@@ -46,8 +46,8 @@ static struct shard_writes *writes_of(ikv_client *client, unsigned number) {
 
 /* --- opening sessions ------------------------------------------------------------------------- */
 
-static void take_session(struct shard_writes *shard, const ikv_value *value,
-                         struct ikv_project *project) {
+static void install_session(struct shard_writes *shard, const ikv_value *value,
+                            struct ikv_project *project) {
     struct once *once = calloc(1, sizeof *once);
     if (once == NULL) {
         return; /* the waiting writes will open another session */
@@ -59,7 +59,7 @@ static void take_session(struct shard_writes *shard, const ikv_value *value,
     memcpy(once->id, value->data, value->size);
     project_ref(project);
     once->project = project;
-    list_init(&once->open);
+    list_init(&once->pending);
     if (shard->once != NULL) {
         once_unref(shard->once);
     }
@@ -89,13 +89,13 @@ static void postpone_waiting(struct shard_writes *shard, const struct identity *
 
 static void note_waiting(struct shard_writes *shard, int error) {
     LIST_EACH(struct request, request, &shard->waiting, link) {
-        if (request->why == IKV_OK) {
-            request->why = error;
+        if (request->last_error == IKV_OK) {
+            request->last_error = error;
         }
     }
 }
 
-static void learn_refusal(struct shard_writes *shard, const struct identity *identity,
+static void on_open_error(struct shard_writes *shard, const struct identity *identity,
                           ikv_reply *reply) {
     int error = ikv_reply_error(reply);
     const char *text = ikv_reply_message(reply);
@@ -129,7 +129,7 @@ struct opening {
     struct ikv_project *project; /* holds a reference */
 };
 
-static void learn(void *data, ikv_reply *reply) {
+static void on_open_reply(void *data, ikv_reply *reply) {
     struct opening *opening = data;
     struct shard_writes *shard = opening->shard;
     ikv_client *client = shard->client;
@@ -137,9 +137,9 @@ static void learn(void *data, ikv_reply *reply) {
     shard->opening = false;
     if (!client->stopping) {
         if (ikv_reply_error(reply) != IKV_OK) {
-            learn_refusal(shard, opening->project->identity, reply);
+            on_open_error(shard, opening->project->identity, reply);
         } else if (value->type == IKV_STRING && value->size >= 1 && value->size <= ID_SIZE) {
-            take_session(shard, value, opening->project);
+            install_session(shard, value, opening->project);
         } else {
             client_note_failure(
                 client, IKV_ERR_PROTOCOL,
@@ -148,7 +148,7 @@ static void learn(void *data, ikv_reply *reply) {
                 shard, NULL, IKV_ERR_PROTOCOL,
                 "cannot open a session for idempotent writes: unexpected reply to ONCE OPEN");
         }
-        list_take(&client->returned, &shard->waiting);
+        list_take(&client->to_route, &shard->waiting);
     }
     project_unref(opening->project);
     free(opening);
@@ -156,11 +156,11 @@ static void learn(void *data, ikv_reply *reply) {
 
 static void open_session(struct shard_writes *shard) {
     ikv_client *client = shard->client;
-    ikv_bytes words[] = {ikv_text("ONCE"), ikv_text("OPEN")};
+    ikv_bytes argv[] = {ikv_text("ONCE"), ikv_text("OPEN")};
     struct request *first = LIST_ENTRY(list_first(&shard->waiting), struct request, link);
     struct ikv_project *project = first->project;
     struct opening *opening = malloc(sizeof *opening);
-    struct request *request = opening != NULL ? request_new(project, 2, words) : NULL;
+    struct request *request = opening != NULL ? request_new(project, 2, argv) : NULL;
     if (request == NULL) {
         free(opening);
         return; /* the next write tries again */
@@ -169,46 +169,46 @@ static void open_session(struct shard_writes *shard) {
     *opening = (struct opening){.shard = shard, .project = project};
     request->is_write = true;
     request->retry_safe = true; /* if the reply is lost, the unused session expires */
-    request->ends_busy = true;
+    request->fails_on_busy = true;
     shard->opening = true;
-    request_submit_internal(client, request, client->options.timeout_ms, learn, opening);
+    request_submit_internal(client, request, client->options.timeout_ms, on_open_reply, opening);
 }
 
 /* --- sequence numbers ------------------------------------------------------------------------- */
 
-static uint64_t lowest_open(const struct once *once) {
-    const struct list_node *first = list_first(&once->open);
+static uint64_t lowest_pending_sequence(const struct once *once) {
+    const struct list_node *first = list_first(&once->pending);
     return first == NULL ? once->next : LIST_ENTRY(first, struct request, once_link)->sequence;
 }
 
-static void number(struct once *once, struct request *request) {
+static void assign_sequence(struct once *once, struct request *request) {
     once->refs++;
     request->once = once;
     request->sequence = once->next++;
-    list_push(&once->open, &request->once_link);
+    list_push(&once->pending, &request->once_link);
 }
 
-enum once_verdict once_prepare(struct request *request) {
+enum once_status once_prepare(struct request *request) {
     ikv_client *client = request->client;
-    unsigned number_of_shard;
-    if (request->once != NULL && request->once->is_gone) {
-        if (request->maybe_done) {
+    unsigned shard_id;
+    if (request->once != NULL && request->once->is_expired) {
+        if (request->maybe_applied) {
             return ONCE_UNKNOWN;
         }
         once_release(request);
     }
     if (request->once != NULL || !request->wants_once || client->options.exactly_once == 0 ||
-        client->once_unsupported || !project_shard(request->project, &number_of_shard)) {
-        return ONCE_GO;
+        client->once_unsupported || !project_shard(request->project, &shard_id)) {
+        return ONCE_READY;
     }
-    struct shard_writes *shard = writes_of(client, number_of_shard);
+    struct shard_writes *shard = writes_of(client, shard_id);
     struct once *once = shard->once;
-    if (once != NULL && !once->is_gone && once->next - lowest_open(once) < WINDOW) {
-        number(once, request);
-        return ONCE_GO;
+    if (once != NULL && !once->is_expired && once->next - lowest_pending_sequence(once) < WINDOW) {
+        assign_sequence(once, request);
+        return ONCE_READY;
     }
     request_wait(request, &shard->waiting);
-    if ((once == NULL || once->is_gone) && !shard->opening) {
+    if ((once == NULL || once->is_expired) && !shard->opening) {
         open_session(shard);
     }
     return ONCE_WAIT;
@@ -220,31 +220,32 @@ void once_release(struct request *request) {
         return;
     }
     struct shard_writes *shard = once->shard;
-    bool was_lowest = lowest_open(once) == request->sequence;
+    bool was_lowest = lowest_pending_sequence(once) == request->sequence;
     list_remove(&request->once_link);
     request->once = NULL;
-    bool goes_on = was_lowest && shard->once == once && !once->is_gone &&
-                   !list_empty(&shard->waiting) && !shard->client->stopping;
+    bool can_resume = was_lowest && shard->once == once && !once->is_expired &&
+                      !list_empty(&shard->waiting) && !shard->client->stopping;
     once_unref(once);
     /* The window has space again. Resume a waiting write in the next iteration, because the caller
      * has not finished yet. */
-    if (goes_on) {
+    if (can_resume) {
         struct request *first = LIST_ENTRY(list_first(&shard->waiting), struct request, link);
         request_park(first, 0);
     }
 }
 
-void once_forget(struct request *request) {
-    request->once->is_gone = true;
+void once_mark_expired(struct request *request) {
+    request->once->is_expired = true;
 }
 
 /* A session's stored results count against the project that opened it. Other projects switch to a
  * new session instead of waiting for that project to drop below its fair share. */
-bool once_change(struct request *request, const char *text) {
+bool once_switch_session(struct request *request, const char *text) {
     struct once *once = request->once;
-    if (once == NULL || request->maybe_done || reason_of(text) != REASON_RESULTS_UNACKNOWLEDGED ||
+    if (once == NULL || request->maybe_applied ||
+        reason_of(text) != REASON_RESULTS_UNACKNOWLEDGED ||
         once->project->identity == request->project->identity ||
-        request->client->now_ms < once->opened_ms + CHANGE_MS) {
+        request->client->now_ms < once->opened_ms + SWITCH_MIN_AGE_MS) {
         return false;
     }
     struct shard_writes *shard = once->shard;
@@ -272,12 +273,12 @@ bool once_append(struct text *out, const struct request *request) {
     const struct once *once = request->once;
     return text_append_bulk(out, "ONCE", 4) && text_append_bulk(out, once->id, strlen(once->id)) &&
            text_append_bulk_number(out, request->sequence) && text_append_bulk(out, "DONE", 4) &&
-           text_append_bulk_number(out, lowest_open(once));
+           text_append_bulk_number(out, lowest_pending_sequence(once));
 }
 
 /* --- shutdown --------------------------------------------------------------------------------- */
 
-static void count_down(void *data, ikv_reply *reply) {
+static void on_close_reply(void *data, ikv_reply *reply) {
     unsigned *left = data;
     (void)reply;
     (*left)--;
@@ -296,17 +297,17 @@ void once_close_all(ikv_client *client, unsigned *left) {
     *left = 0;
     for (unsigned i = 0; i < CLIENT_SHARDS; i++) {
         struct once *once = client->shards[i].once;
-        if (once == NULL || once->is_gone || !leader_is_connected(once)) {
+        if (once == NULL || once->is_expired || !leader_is_connected(once)) {
             continue; /* a session that is not closed expires on the server */
         }
-        ikv_bytes words[] = {ikv_text("ONCE"), ikv_text("CLOSE"), ikv_text(once->id)};
-        struct request *request = request_new(once->project, 3, words);
+        ikv_bytes argv[] = {ikv_text("ONCE"), ikv_text("CLOSE"), ikv_text(once->id)};
+        struct request *request = request_new(once->project, 3, argv);
         if (request != NULL) {
             request->is_write = true;
             request->retry_safe = true;
             request->no_retry = true;
             (*left)++;
-            request_submit_internal(client, request, CLOSE_MS, count_down, left);
+            request_submit_internal(client, request, CLOSE_MS, on_close_reply, left);
         }
     }
 }

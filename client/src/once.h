@@ -12,24 +12,24 @@
 
 #include "client/src/request.h"
 
-enum once_verdict {
-    ONCE_GO,     /* the request has a sequence number or needs none */
+enum once_status {
+    ONCE_READY,  /* the request has a sequence number or needs none */
     ONCE_WAIT,   /* the request is queued and will be routed again when a session is available */
     ONCE_UNKNOWN /* the session has expired, and the write's outcome is unknown */
 };
 
 /* Assigns a session and a sequence number to the request if it needs them. */
-enum once_verdict once_prepare(struct request *request);
+enum once_status once_prepare(struct request *request);
 /* Detaches a request from its session, which allows the server to discard the stored result. */
 void once_release(struct request *request);
 /* Marks the request's session as expired, so that once_prepare() assigns a new one. */
-void once_forget(struct request *request);
+void once_mark_expired(struct request *request);
 /* These count and append the ONCE arguments that precede the command. */
 unsigned once_argc(void);
 bool once_append(struct text *out, const struct request *request);
 /* Handles a -BUSY reply. If it was caused by the fair share of another project that opened the
  * session, moves the request to a new session and returns true. */
-bool once_change(struct request *request, const char *text);
+bool once_switch_session(struct request *request, const char *text);
 /* Sends ONCE CLOSE for the open sessions. *left counts the replies that are still outstanding. */
 void once_close_all(ikv_client *client, unsigned *left);
 void once_free_all(ikv_client *client);

@@ -20,57 +20,59 @@
 
 /* --- opening ---------------------------------------------------------------------------------- */
 
-static int complain(char *message, size_t size, int error, const char *text) {
+static int report_error(char *message, size_t size, int error, const char *text) {
     if (message != NULL && size > 0) {
         snprintf(message, size, "%s", text);
     }
     return error;
 }
 
-static int take_user(ikv_client *client, const struct url_seeds *seeds, char *message,
-                     size_t size) {
+static int apply_url_user(ikv_client *client, const struct url_seeds *seeds, char *message,
+                          size_t size) {
     struct ikv_options *options = &client->options;
     if (seeds->has_user && credential_is_login(seeds->user, seeds->token) &&
         seeds->token[0] != '\0') {
         if (!options_set_text(&options->user, seeds->user) ||
             !options_set_text(&options->secret, seeds->token)) {
-            return complain(message, size, IKV_ERR_NOMEM, "out of memory");
+            return report_error(message, size, IKV_ERR_NOMEM, "out of memory");
         }
     } else if (seeds->has_user) {
         const char *token = seeds->token[0] != '\0' ? seeds->token : NULL;
         if (!url_is_project_name(seeds->user)) {
-            return complain(message, size, IKV_ERR_INVALID,
-                            "invalid project name in the URL: expected 1-128 characters of UTF-8, "
-                            "no control characters");
+            return report_error(
+                message, size, IKV_ERR_INVALID,
+                "invalid project name in the URL: expected 1-128 characters of UTF-8, "
+                "no control characters");
         }
         if (!options_set_text(&client->default_name, seeds->user) ||
             !options_set_text(&client->default_token, token)) {
-            return complain(message, size, IKV_ERR_NOMEM, "out of memory");
+            return report_error(message, size, IKV_ERR_NOMEM, "out of memory");
         }
     }
     if ((options->user == NULL) != (options->secret == NULL) ||
         (options->user != NULL && !credential_is_login(options->user, options->secret))) {
-        return complain(message, size, IKV_ERR_INVALID,
-                        "IKV_OPTION_USER must be \"service\", \"admin\" or a named credential, and "
-                        "requires its IKV_OPTION_SECRET");
+        return report_error(
+            message, size, IKV_ERR_INVALID,
+            "IKV_OPTION_USER must be \"service\", \"admin\" or a named credential, and "
+            "requires its IKV_OPTION_SECRET");
     }
     return IKV_OK;
 }
 
-static int take_seeds(ikv_client *client, const char *text, char *message, size_t size) {
+static int add_seeds(ikv_client *client, const char *text, char *message, size_t size) {
     struct url_seeds *seeds = malloc(sizeof *seeds);
     if (seeds == NULL) {
-        return complain(message, size, IKV_ERR_NOMEM, "out of memory");
+        return report_error(message, size, IKV_ERR_NOMEM, "out of memory");
     }
     int error = IKV_ERR_INVALID;
     if (url_parse_seeds(text, seeds, message, size)) {
-        error = take_user(client, seeds, message, size);
+        error = apply_url_user(client, seeds, message, size);
     }
     client->tls = seeds->tls;
     for (size_t i = 0; i < seeds->count && error == IKV_OK; i++) {
         struct node *node = node_add(client, &seeds->seeds[i]);
         if (node == NULL) {
-            error = complain(message, size, IKV_ERR_NOMEM, "out of memory");
+            error = report_error(message, size, IKV_ERR_NOMEM, "out of memory");
         } else {
             node->is_seed = true;
         }
@@ -90,8 +92,8 @@ static bool make_fork_guard(ikv_client *client) {
     return madvise(page, size, MADV_WIPEONFORK) == 0;
 }
 
-static bool watch_descriptor(const ikv_client *client, int fd, void *mark) {
-    struct epoll_event event = {.events = EPOLLIN, .data.ptr = mark};
+static bool watch_descriptor(const ikv_client *client, int fd, void *epoll_tag) {
+    struct epoll_event event = {.events = EPOLLIN, .data.ptr = epoll_tag};
     return fd >= 0 && epoll_ctl(client->epoll_fd, EPOLL_CTL_ADD, fd, &event) == 0;
 }
 
@@ -106,7 +108,7 @@ static bool make_descriptors(ikv_client *client) {
     if (client->options.thread != 0) {
         return true;
     }
-    client->turn = TURN_FREE;
+    client->loop_owner = LOOP_OWNER_NONE;
     client->alarm_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
     return watch_descriptor(client, client->alarm_fd, client);
 }
@@ -121,15 +123,16 @@ static uint64_t make_seed(const ikv_client *client) {
 }
 
 static void init_lists(ikv_client *client) {
-    struct list_node *lists[] = {&client->inbox,   &client->orders,    &client->resolved,
-                                 &client->live,    &client->unrouted,  &client->connections,
-                                 &client->dirty,   &client->graveyard, &client->watches,
-                                 &client->returned};
+    struct list_node *lists[] = {
+        &client->inbox,           &client->pending_watches,    &client->resolved,
+        &client->active_requests, &client->awaiting_topology,  &client->connections,
+        &client->dirty,           &client->closed_connections, &client->watches,
+        &client->to_route};
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) {
         list_init(lists[i]);
     }
     for (unsigned i = 0; i < PURPOSE_COUNT; i++) {
-        list_init(&client->near_waiting[i]);
+        list_init(&client->awaiting_nearest[i]);
     }
 }
 
@@ -145,12 +148,12 @@ static bool make_condition(pthread_cond_t *condition) {
     return made;
 }
 
-static ikv_client *make(void) {
+static ikv_client *client_new(void) {
     ikv_client *client = calloc(1, sizeof *client);
     if (client == NULL) {
         return NULL;
     }
-    if (!make_condition(&client->turn_changed)) {
+    if (!make_condition(&client->loop_owner_changed)) {
         free(client);
         return NULL;
     }
@@ -172,12 +175,12 @@ static int prepare(ikv_client *client, const char *seeds, const ikv_options *opt
                    size_t size) {
     if (options != NULL) {
         if (!options_copy(&client->options, options)) {
-            return complain(message, size, IKV_ERR_NOMEM, "out of memory");
+            return report_error(message, size, IKV_ERR_NOMEM, "out of memory");
         }
     } else {
         options_init(&client->options);
     }
-    int error = take_seeds(client, seeds, message, size);
+    int error = add_seeds(client, seeds, message, size);
     if (error != IKV_OK) {
         return error;
     }
@@ -187,10 +190,10 @@ static int prepare(ikv_client *client, const char *seeds, const ikv_options *opt
             return IKV_ERR_TLS;
         }
     }
-    client->scratch = malloc(CLIENT_SCRATCH);
-    if (client->scratch == NULL || !make_fork_guard(client) || !make_descriptors(client)) {
-        return complain(message, size, IKV_ERR_NOMEM,
-                        "cannot create a client: out of memory or file descriptors");
+    client->read_buffer = malloc(CLIENT_READ_BUFFER_SIZE);
+    if (client->read_buffer == NULL || !make_fork_guard(client) || !make_descriptors(client)) {
+        return report_error(message, size, IKV_ERR_NOMEM,
+                            "cannot create a client: out of memory or file descriptors");
     }
     return IKV_OK;
 }
@@ -198,18 +201,19 @@ static int prepare(ikv_client *client, const char *seeds, const ikv_options *opt
 static int open_client(const char *seeds, const ikv_options *options, ikv_client **client,
                        char *message, size_t message_size) {
     if (client == NULL || seeds == NULL) {
-        return complain(message, message_size, IKV_ERR_INVALID,
-                        "seeds and client must not be NULL");
+        return report_error(message, message_size, IKV_ERR_INVALID,
+                            "seeds and client must not be NULL");
     }
     *client = NULL;
-    ikv_client *made = make();
+    ikv_client *made = client_new();
     if (made == NULL) {
-        return complain(message, message_size, IKV_ERR_NOMEM, "out of memory");
+        return report_error(message, message_size, IKV_ERR_NOMEM, "out of memory");
     }
     int error = prepare(made, seeds, options, message, message_size);
     if (error == IKV_OK && made->options.thread != 0 &&
         !thread_start(&made->thread, loop_run, made)) {
-        error = complain(message, message_size, IKV_ERR_NOMEM, "cannot start the client's thread");
+        error =
+            report_error(message, message_size, IKV_ERR_NOMEM, "cannot start the client's thread");
     }
     if (error != IKV_OK) {
         client_unref(made);
@@ -223,7 +227,7 @@ int ikv_open(const char *seeds, const ikv_options *options, ikv_client **client,
              size_t message_size) {
     char text[CLIENT_TEXT_SIZE + CLIENT_PATH_SIZE] = "";
     int error = open_client(seeds, options, client, text, sizeof text);
-    complain(message, message_size, error, text);
+    report_error(message, message_size, error, text);
     return message_set(error, text);
 }
 
@@ -236,7 +240,7 @@ int ikv_close(ikv_client *client) {
     if (client_is_forked(client)) {
         return message_set(IKV_ERR_FORKED, NULL);
     }
-    if (client_is_own_thread(client)) {
+    if (client_is_loop_thread(client)) {
         return message_set(IKV_ERR_DEADLOCK, NULL);
     }
     pthread_mutex_lock(&client->mutex);
@@ -267,7 +271,7 @@ int ikv_dispatch(ikv_client *client) {
     if (client_is_forked(client)) {
         return message_set(IKV_ERR_FORKED, NULL);
     }
-    if (client_is_own_thread(client)) {
+    if (client_is_loop_thread(client)) {
         return message_set(IKV_ERR_DEADLOCK, NULL);
     }
     loop_serve(client);

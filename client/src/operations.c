@@ -8,8 +8,8 @@
 #include "client/src/errors.h"
 
 enum {
-    MANY_MAX = 32000,
-    SET_WORDS = 8,
+    KEYS_MAX = 32000,
+    SET_ARGS_MAX = 8,
     NUMBER_SIZE = 24,
     /* The pattern stays within the server's limit even if every byte is escaped. */
     PREFIX_MAX = 500,
@@ -30,7 +30,7 @@ static struct call asynchronous(uint32_t timeout_ms, ikv_callback callback, void
 static int take_integer(struct call *call, int error, int64_t *number) {
     int64_t value = 0;
     if (error == IKV_OK && !value_number(ikv_reply_value(call->reply), &value)) {
-        error = call_mismatch(call);
+        error = call_unexpected_reply(call);
     }
     ikv_reply_free(call->reply);
     if (number != NULL) {
@@ -39,11 +39,11 @@ static int take_integer(struct call *call, int error, int64_t *number) {
     return error;
 }
 
-static int take_truth(struct call *call, int error, int *truth) {
+static int take_boolean(struct call *call, int error, int *result) {
     int64_t number = 0;
     error = take_integer(call, error, &number);
-    if (truth != NULL) {
-        *truth = number != 0;
+    if (result != NULL) {
+        *result = number != 0;
     }
     return error;
 }
@@ -52,14 +52,14 @@ static int take_truth(struct call *call, int error, int *truth) {
 
 static int call_key(ikv_project *project, const char *verb, ikv_bytes key, enum call_kind kind,
                     struct call *call) {
-    ikv_bytes words[] = {ikv_text(verb), key};
+    ikv_bytes args[] = {ikv_text(verb), key};
     int error = call_check_key(key);
-    return error != IKV_OK ? call_refuse(call, error) : call_command(project, kind, 2, words, call);
+    return error != IKV_OK ? call_refuse(call, error) : call_command(project, kind, 2, args, call);
 }
 
 int ikv_get(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_reply **reply) {
     struct call call = blocking(timeout_ms);
-    return call_hand_out(&call, call_key(project, "GET", key, CALL_READS, &call), reply);
+    return call_return_reply(&call, call_key(project, "GET", key, CALL_READS, &call), reply);
 }
 
 int ikv_get_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_callback callback,
@@ -70,7 +70,7 @@ int ikv_get_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_
 
 int ikv_has(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, int *exists) {
     struct call call = blocking(timeout_ms);
-    return take_truth(&call, call_key(project, "EXISTS", key, CALL_READS, &call), exists);
+    return take_boolean(&call, call_key(project, "EXISTS", key, CALL_READS, &call), exists);
 }
 
 int ikv_has_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_callback callback,
@@ -81,7 +81,7 @@ int ikv_has_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_
 
 int ikv_delete(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, int *existed) {
     struct call call = blocking(timeout_ms);
-    return take_truth(&call, call_key(project, "DEL", key, CALL_WRITES, &call), existed);
+    return take_boolean(&call, call_key(project, "DEL", key, CALL_WRITES, &call), existed);
 }
 
 int ikv_delete_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms,
@@ -108,14 +108,14 @@ int ikv_get_version(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ui
     int64_t number = 0;
     if (error == IKV_OK) {
         const ikv_value *value = ikv_reply_value(call.reply);
-        bool sound = value->type == IKV_NIL || (value->type == IKV_ARRAY && value->size == 2 &&
-                                                value_number(&value->elements[1], &number));
-        error = sound ? IKV_OK : call_mismatch(&call);
+        bool is_valid = value->type == IKV_NIL || (value->type == IKV_ARRAY && value->size == 2 &&
+                                                   value_number(&value->elements[1], &number));
+        error = is_valid ? IKV_OK : call_unexpected_reply(&call);
     }
     if (version != NULL) {
         *version = (uint64_t)number;
     }
-    return call_hand_out(&call, error, reply);
+    return call_return_reply(&call, error, reply);
 }
 
 int ikv_get_version_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms,
@@ -127,21 +127,21 @@ int ikv_get_version_async(ikv_project *project, ikv_bytes key, uint32_t timeout_
 /* --- set -------------------------------------------------------------------------------------- */
 
 /* A command's arguments, with buffers for formatted numbers. */
-struct words {
-    ikv_bytes argv[SET_WORDS];
+struct args {
+    ikv_bytes argv[SET_ARGS_MAX];
     char numbers[2][NUMBER_SIZE];
     size_t argc;
     size_t n_numbers;
 };
 
-static void add(struct words *words, ikv_bytes word) {
-    words->argv[words->argc++] = word;
+static void add_arg(struct args *args, ikv_bytes arg) {
+    args->argv[args->argc++] = arg;
 }
 
-static void add_number(struct words *words, int64_t number) {
-    char *text = words->numbers[words->n_numbers++];
+static void add_number(struct args *args, int64_t number) {
+    char *text = args->numbers[args->n_numbers++];
     snprintf(text, NUMBER_SIZE, "%" PRId64, number);
-    add(words, ikv_text(text));
+    add_arg(args, ikv_text(text));
 }
 
 static bool is_one_bit(unsigned flags) {
@@ -162,41 +162,41 @@ static int check_set(const ikv_set_options *options) {
     return IKV_OK;
 }
 
-static void add_condition(struct words *words, const ikv_set_options *options) {
+static void add_condition(struct args *args, const ikv_set_options *options) {
     if ((options->flags & IKV_SET_IF_MISSING) != 0) {
-        add(words, ikv_text("NX"));
+        add_arg(args, ikv_text("NX"));
     } else if ((options->flags & IKV_SET_IF_EXISTS) != 0) {
-        add(words, ikv_text("XX"));
+        add_arg(args, ikv_text("XX"));
     } else if ((options->flags & IKV_SET_IF_EQUAL) != 0) {
-        add(words, ikv_text("IFEQ"));
-        add(words, options->expected);
+        add_arg(args, ikv_text("IFEQ"));
+        add_arg(args, options->expected);
     } else if ((options->flags & IKV_SET_IF_VERSION) != 0) {
-        add(words, ikv_text("IFVER"));
-        add_number(words, (int64_t)options->version);
+        add_arg(args, ikv_text("IFVER"));
+        add_number(args, (int64_t)options->version);
     }
 }
 
 static int call_set(ikv_project *project, ikv_bytes key, ikv_bytes value,
                     const ikv_set_options *options, struct call *call) {
     static const ikv_set_options none = {0};
-    struct words words = {.argc = 0};
+    struct args args = {.argc = 0};
     options = options != NULL ? options : &none;
     int error = call_check_key(key);
     error = error != IKV_OK ? error : check_set(options);
     if (error != IKV_OK) {
         return call_refuse(call, error);
     }
-    add(&words, ikv_text("SET"));
-    add(&words, key);
-    add(&words, value);
-    add_condition(&words, options);
+    add_arg(&args, ikv_text("SET"));
+    add_arg(&args, key);
+    add_arg(&args, value);
+    add_condition(&args, options);
     if (options->ttl_ms > 0) {
-        add(&words, ikv_text("PX"));
-        add_number(&words, options->ttl_ms);
+        add_arg(&args, ikv_text("PX"));
+        add_number(&args, options->ttl_ms);
     } else if ((options->flags & IKV_SET_KEEP_TTL) != 0) {
-        add(&words, ikv_text("KEEPTTL"));
+        add_arg(&args, ikv_text("KEEPTTL"));
     }
-    return call_command(project, CALL_WRITES, words.argc, words.argv, call);
+    return call_command(project, CALL_WRITES, args.argc, args.argv, call);
 }
 
 /* Sets *stored to 1 for an OK reply and to 0 for nil or an error, and frees the reply. */
@@ -235,24 +235,24 @@ int ikv_cas_async(ikv_project *project, ikv_bytes key, uint64_t version, ikv_byt
 
 static int call_cas_delete(ikv_project *project, ikv_bytes key, uint64_t version,
                            struct call *call) {
-    struct words words = {.argc = 0};
+    struct args args = {.argc = 0};
     int error = version > INT64_MAX
                     ? message_set(IKV_ERR_INVALID, "invalid version: it must be below 2^63")
                     : call_check_key(key);
     if (error != IKV_OK) {
         return call_refuse(call, error);
     }
-    add(&words, ikv_text("DELEX"));
-    add(&words, key);
-    add(&words, ikv_text("IFVER"));
-    add_number(&words, (int64_t)version);
-    return call_command(project, CALL_WRITES, words.argc, words.argv, call);
+    add_arg(&args, ikv_text("DELEX"));
+    add_arg(&args, key);
+    add_arg(&args, ikv_text("IFVER"));
+    add_number(&args, (int64_t)version);
+    return call_command(project, CALL_WRITES, args.argc, args.argv, call);
 }
 
 int ikv_cas_delete(ikv_project *project, ikv_bytes key, uint64_t version, uint32_t timeout_ms,
                    int *deleted) {
     struct call call = blocking(timeout_ms);
-    return take_truth(&call, call_cas_delete(project, key, version, &call), deleted);
+    return take_boolean(&call, call_cas_delete(project, key, version, &call), deleted);
 }
 
 int ikv_cas_delete_async(ikv_project *project, ikv_bytes key, uint64_t version, uint32_t timeout_ms,
@@ -262,15 +262,15 @@ int ikv_cas_delete_async(ikv_project *project, ikv_bytes key, uint64_t version, 
 }
 
 static int call_increment(ikv_project *project, ikv_bytes key, int64_t by, struct call *call) {
-    struct words words = {.argc = 0};
+    struct args args = {.argc = 0};
     int error = call_check_key(key);
     if (error != IKV_OK) {
         return call_refuse(call, error);
     }
-    add(&words, ikv_text("INCRBY"));
-    add(&words, key);
-    add_number(&words, by);
-    return call_command(project, CALL_WRITES, words.argc, words.argv, call);
+    add_arg(&args, ikv_text("INCRBY"));
+    add_arg(&args, key);
+    add_number(&args, by);
+    return call_command(project, CALL_WRITES, args.argc, args.argv, call);
 }
 
 int ikv_increment(ikv_project *project, ikv_bytes key, int64_t by, uint32_t timeout_ms,
@@ -288,8 +288,8 @@ int ikv_increment_async(ikv_project *project, ikv_bytes key, int64_t by, uint32_
 /* --- multi-key operations --------------------------------------------------------------------- */
 
 static int call_clear(ikv_project *project, struct call *call) {
-    ikv_bytes words[] = {ikv_text("FLUSHDB")};
-    return call_command(project, CALL_WRITES, 1, words, call);
+    ikv_bytes args[] = {ikv_text("FLUSHDB")};
+    return call_command(project, CALL_WRITES, 1, args, call);
 }
 
 int ikv_clear(ikv_project *project, uint32_t timeout_ms) {
@@ -303,7 +303,7 @@ int ikv_clear_async(ikv_project *project, uint32_t timeout_ms, ikv_callback call
 }
 
 static int check_many(size_t n, const ikv_bytes *keys) {
-    if (n < 1 || n > MANY_MAX || keys == NULL) {
+    if (n < 1 || n > KEYS_MAX || keys == NULL) {
         return message_set(IKV_ERR_INVALID, "the number of keys must be 1 to 32000");
     }
     for (size_t i = 0; i < n; i++) {
@@ -342,8 +342,8 @@ static int call_many(ikv_project *project, const char *verb, size_t n, const ikv
 int ikv_get_many(ikv_project *project, size_t n, const ikv_bytes *keys, uint32_t timeout_ms,
                  ikv_reply **reply) {
     struct call call = blocking(timeout_ms);
-    return call_hand_out(&call, call_many(project, "MGET", n, keys, NULL, CALL_READS, &call),
-                         reply);
+    return call_return_reply(&call, call_many(project, "MGET", n, keys, NULL, CALL_READS, &call),
+                             reply);
 }
 
 int ikv_get_many_async(ikv_project *project, size_t n, const ikv_bytes *keys, uint32_t timeout_ms,
@@ -404,7 +404,7 @@ static size_t make_pattern(char pattern[2 * PREFIX_MAX + 1], ikv_bytes prefix) {
 static int call_list(ikv_project *project, ikv_bytes prefix, uint64_t cursor, uint32_t count,
                      struct call *call) {
     char pattern[2 * PREFIX_MAX + 1];
-    struct words words = {.argc = 0};
+    struct args args = {.argc = 0};
     if (count < 1 || count > COUNT_MAX || cursor > INT64_MAX ||
         (prefix.data == NULL && prefix.size > 0)) {
         return call_refuse(call,
@@ -416,13 +416,13 @@ static int call_list(ikv_project *project, ikv_bytes prefix, uint64_t cursor, ui
         return call_refuse(call,
                            message_set(IKV_ERR_TOO_BIG, "the list prefix has more than 500 bytes"));
     }
-    add(&words, ikv_text("SCAN"));
-    add_number(&words, (int64_t)cursor);
-    add(&words, ikv_text("MATCH"));
-    add(&words, ikv_bytes_of(pattern, make_pattern(pattern, prefix)));
-    add(&words, ikv_text("COUNT"));
-    add_number(&words, count);
-    return call_command(project, CALL_READS, words.argc, words.argv, call);
+    add_arg(&args, ikv_text("SCAN"));
+    add_number(&args, (int64_t)cursor);
+    add_arg(&args, ikv_text("MATCH"));
+    add_arg(&args, ikv_bytes_of(pattern, make_pattern(pattern, prefix)));
+    add_arg(&args, ikv_text("COUNT"));
+    add_number(&args, count);
+    return call_command(project, CALL_READS, args.argc, args.argv, call);
 }
 
 int ikv_list(ikv_project *project, ikv_bytes prefix, uint64_t cursor, uint32_t count,
@@ -437,13 +437,13 @@ int ikv_list(ikv_project *project, ikv_bytes prefix, uint64_t cursor, uint32_t c
             value->elements[1].type == IKV_ARRAY) {
             *value = value->elements[1];
         } else {
-            error = call_mismatch(&call);
+            error = call_unexpected_reply(&call);
         }
     }
     if (next != NULL) {
         *next = (uint64_t)number;
     }
-    return call_hand_out(&call, error, reply);
+    return call_return_reply(&call, error, reply);
 }
 
 int ikv_list_async(ikv_project *project, ikv_bytes prefix, uint64_t cursor, uint32_t count,
@@ -455,8 +455,8 @@ int ikv_list_async(ikv_project *project, ikv_bytes prefix, uint64_t cursor, uint
 /* --- usage ------------------------------------------------------------------------------------ */
 
 static int call_usage(ikv_project *project, struct call *call) {
-    ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("INFO")};
-    return call_command(project, CALL_READS, 2, words, call);
+    ikv_bytes args[] = {ikv_text("PROJECT"), ikv_text("INFO")};
+    return call_command(project, CALL_READS, 2, args, call);
 }
 
 static uint64_t field_number(const ikv_value *map, const char *name, bool *found) {
@@ -481,7 +481,7 @@ int ikv_get_usage(ikv_project *project, uint32_t timeout_ms, ikv_usage *usage) {
         filled.quota_bytes = field_number(map, "quota_bytes", &found);
         filled.shard = (uint32_t)field_number(map, "shard", &found);
         filled.leader = (uint32_t)field_number(map, "leader", &found);
-        error = found ? IKV_OK : call_mismatch(&call);
+        error = found ? IKV_OK : call_unexpected_reply(&call);
     }
     if (usage != NULL) {
         *usage = error == IKV_OK ? filled : (ikv_usage){0};
@@ -519,7 +519,7 @@ static int call_any(ikv_project *project, size_t argc, const ikv_bytes *argv, st
 int ikv_command(ikv_project *project, size_t argc, const ikv_bytes *argv, uint32_t timeout_ms,
                 ikv_reply **reply) {
     struct call call = blocking(timeout_ms);
-    return call_hand_out(&call, call_any(project, argc, argv, &call), reply);
+    return call_return_reply(&call, call_any(project, argc, argv, &call), reply);
 }
 
 int ikv_command_async(ikv_project *project, size_t argc, const ikv_bytes *argv, uint32_t timeout_ms,
@@ -547,7 +547,7 @@ static int call_node(ikv_client *client, const char *node, size_t argc, const ik
     struct request *request = request_new(NULL, argc, argv);
     if (request != NULL) {
         request->control = true;
-        request->retry_safe = kind == CALL_READS || kind == CALL_ASKS;
+        request->retry_safe = kind == CALL_READS || kind == CALL_QUERIES_NODE;
         if (node != NULL) {
             snprintf(request->node_name, sizeof request->node_name, "%s", node);
         }
@@ -558,7 +558,7 @@ static int call_node(ikv_client *client, const char *node, size_t argc, const ik
 int ikv_node_command(ikv_client *client, const char *node, size_t argc, const ikv_bytes *argv,
                      uint32_t timeout_ms, ikv_reply **reply) {
     struct call call = blocking(timeout_ms);
-    return call_hand_out(&call, call_node(client, node, argc, argv, &call), reply);
+    return call_return_reply(&call, call_node(client, node, argc, argv, &call), reply);
 }
 
 int ikv_node_command_async(ikv_client *client, const char *node, size_t argc, const ikv_bytes *argv,
@@ -568,25 +568,26 @@ int ikv_node_command_async(ikv_client *client, const char *node, size_t argc, co
 }
 
 int ikv_ping(ikv_client *client, uint32_t timeout_ms, ikv_reply **reply) {
-    ikv_bytes words[] = {ikv_text("PING")};
-    return ikv_node_command(client, NULL, 1, words, timeout_ms, reply);
+    ikv_bytes args[] = {ikv_text("PING")};
+    return ikv_node_command(client, NULL, 1, args, timeout_ms, reply);
 }
 
 int ikv_topology(ikv_client *client, uint32_t timeout_ms, ikv_reply **reply) {
-    ikv_bytes words[] = {ikv_text("TOPOLOGY")};
+    ikv_bytes args[] = {ikv_text("TOPOLOGY")};
     struct call call = blocking(timeout_ms);
     if (client == NULL) {
-        return call_hand_out(
+        return call_return_reply(
             &call, call_refuse(&call, message_set(IKV_ERR_INVALID, "the client handle is NULL")),
             reply);
     }
     if (client_is_forked(client)) {
-        return call_hand_out(&call, call_refuse(&call, message_set(IKV_ERR_FORKED, NULL)), reply);
+        return call_return_reply(&call, call_refuse(&call, message_set(IKV_ERR_FORKED, NULL)),
+                                 reply);
     }
-    struct request *request = request_new(NULL, 1, words);
+    struct request *request = request_new(NULL, 1, args);
     if (request != NULL) {
         request->wants_topology = true;
         request->retry_safe = true;
     }
-    return call_hand_out(&call, call_request(client, request, &call), reply);
+    return call_return_reply(&call, call_request(client, request, &call), reply);
 }

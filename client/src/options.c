@@ -12,7 +12,7 @@ struct number_spec {
     size_t offset;
     uint64_t minimum;
     uint64_t maximum;
-    uint64_t normal;
+    uint64_t default_value;
 };
 
 #define NUMBER(option, field, ...)                                                                 \
@@ -49,7 +49,7 @@ static char **text_at(struct ikv_options *options, size_t i) {
 void options_init(struct ikv_options *options) {
     memset(options, 0, sizeof *options);
     for (unsigned i = 1; i < NUMBER_SPECS; i++) {
-        *number_at(options, number_specs[i].offset) = number_specs[i].normal;
+        *number_at(options, number_specs[i].offset) = number_specs[i].default_value;
     }
 }
 

@@ -8,11 +8,11 @@
 #include "client/src/project.h"
 
 enum {
-    OUTPUT_PIECE = 64 * 1024, /* requests are batched up to this size before sending */
-    OUTPUT_KEPT = 256 * 1024, /* a larger output buffer is freed once it is empty */
-    COPY_MAX = 16 * 1024,     /* larger request bodies are sent without copying */
-    RING_MAX = 32768,         /* limits the unanswered requests per connection */
-    TOKENS_MAX = 1000         /* limits the tokens used per connection; the server allows 1024 */
+    OUTPUT_BATCH_SIZE = 64 * 1024,    /* requests are batched up to this size before sending */
+    OUTPUT_RETAINED_MAX = 256 * 1024, /* a larger output buffer is freed once it is empty */
+    COPY_MAX = 16 * 1024,             /* larger request bodies are sent without copying */
+    RING_MAX = 32768,                 /* limits the unanswered requests per connection */
+    TOKENS_MAX = 1000 /* limits the tokens used per connection; the server allows 1024 */
 };
 
 /* --- ring of expected replies ----------------------------------------------------------------- */
@@ -46,7 +46,7 @@ static struct entry *add_entry(struct connection *connection, enum entry_kind ki
         return NULL;
     }
     if (connection->ring_head == connection->ring_tail) {
-        connection->owing_since_ms = connection->client->now_ms;
+        connection->awaiting_reply_since_ms = connection->client->now_ms;
     }
     struct entry *entry = pipeline_entry(connection, connection->ring_tail++);
     *entry = (struct entry){.kind = kind, .replies = 1, .start = connection->written};
@@ -55,11 +55,11 @@ static struct entry *add_entry(struct connection *connection, enum entry_kind ki
 
 /* --- commands that change connection state ---------------------------------------------------- */
 
-static bool put_words(struct connection *connection, enum entry_kind kind, uint64_t subject,
-                      unsigned argc, const char *const *argv) {
+static bool put_internal_command(struct connection *connection, enum entry_kind kind,
+                                 uint64_t subject, unsigned argc, const char *const *argv) {
     struct entry *entry = add_entry(connection, kind);
     size_t before = connection->out.size;
-    if (entry == NULL || !text_append_words(&connection->out, argc, argv)) {
+    if (entry == NULL || !text_append_command(&connection->out, argc, argv)) {
         return false;
     }
     entry->subject = subject;
@@ -67,14 +67,15 @@ static bool put_words(struct connection *connection, enum entry_kind kind, uint6
     return true;
 }
 
-bool pipeline_put_greeting(struct connection *connection) {
+bool pipeline_put_handshake(struct connection *connection) {
     const struct ikv_options *options = &connection->client->options;
     const char *auth[] = {"AUTH", options->user, options->secret};
     const char *ping[] = {"PING"};
-    if (options->secret != NULL && !put_words(connection, ENTRY_GREETING, 0, 3, auth)) {
+    if (options->secret != NULL &&
+        !put_internal_command(connection, ENTRY_HANDSHAKE_AUTH, 0, 3, auth)) {
         return false;
     }
-    return put_words(connection, ENTRY_PING, 0, 1, ping);
+    return put_internal_command(connection, ENTRY_PING, 0, 1, ping);
 }
 
 bool pipeline_put_command(struct connection *connection, size_t argc, const ikv_bytes *argv) {
@@ -84,61 +85,62 @@ bool pipeline_put_command(struct connection *connection, size_t argc, const ikv_
     return done;
 }
 
-static bool put_switch(struct connection *connection, enum entry_kind kind,
-                       const struct identity *identity) {
+static bool put_project_switch(struct connection *connection, enum entry_kind kind,
+                               const struct identity *identity) {
     const char *use[] = {"PROJECT", "USE", identity->name};
     const char *auth[] = {"AUTH", identity->name, identity->token != NULL ? identity->token : "-"};
     bool first = kind == ENTRY_AUTHORISE;
-    bool by_auth = connection->no_use || (first && identity->token != NULL);
+    bool by_auth = connection->lacks_project_use || (first && identity->token != NULL);
     if (by_auth && identity->token != NULL) {
         connection->used_token = true;
-        connection->open_to_all = false;
+        connection->needs_no_token = false;
     }
-    connection->newest_switch = identity->id;
-    connection->current = first ? 0 : identity->id;
-    return put_words(connection, kind, identity->name_id, 3, by_auth ? auth : use);
+    connection->last_requested_identity = identity->id;
+    connection->current_identity = first ? 0 : identity->id;
+    return put_internal_command(connection, kind, identity->name_id, 3, by_auth ? auth : use);
 }
 
-enum step { STEP_GO, STEP_WAITS, STEP_NO_MEMORY };
+enum step { STEP_READY, STEP_WAITS, STEP_NO_MEMORY };
 
 /* Queues RESET after the requests in flight, because the connection is close to the server's limit
  * on tokens. */
-static bool start_over(struct connection *connection) {
+static bool put_reset(struct connection *connection) {
     const struct ikv_options *options = &connection->client->options;
     static const char *const reset[] = {"RESET"};
     const char *auth[] = {"AUTH", options->user, options->secret};
     identity_map_free(&connection->authorised);
-    connection->current = 0;
-    connection->newest_switch = 0;
-    connection->open_to_all = false;
+    connection->current_identity = 0;
+    connection->last_requested_identity = 0;
+    connection->needs_no_token = false;
     connection->used_token = false;
     connection->redirect = -1;
     connection->level_set = false;
     connection->needs_priming = true;
     identity_map_free(&connection->primed);
-    return put_words(connection, ENTRY_SETTING, 0, 1, reset) &&
-           (options->secret == NULL || put_words(connection, ENTRY_GREETING, 0, 3, auth));
+    return put_internal_command(connection, ENTRY_SETTING, 0, 1, reset) &&
+           (options->secret == NULL ||
+            put_internal_command(connection, ENTRY_HANDSHAKE_AUTH, 0, 3, auth));
 }
 
 static bool put_authorise(struct connection *connection, const struct identity *identity) {
     if (connection->authorised.count >= TOKENS_MAX && connection->authorising.count == 0 &&
-        connection->priming.count == 0 && !start_over(connection)) {
+        connection->priming.count == 0 && !put_reset(connection)) {
         return false;
     }
     identity_map_remove(&connection->authorised, identity->name_id);
     return identity_map_put(&connection->authorising, identity->name_id, identity->id) &&
-           put_switch(connection, ENTRY_AUTHORISE, identity);
+           put_project_switch(connection, ENTRY_AUTHORISE, identity);
 }
 
 /* Selects the request's project, or makes the request wait until the project is authorized. */
 static enum step use_project(struct connection *connection, struct request *request) {
     const struct identity *identity = request->project->identity;
-    if (connection->current == identity->id) {
-        return STEP_GO;
+    if (connection->current_identity == identity->id) {
+        return STEP_READY;
     }
     if (identity_map_get(&connection->authorised, identity->name_id) == identity->id ||
-        (connection->open_to_all && identity->token == NULL)) {
-        return put_switch(connection, ENTRY_USE, identity) ? STEP_GO : STEP_NO_MEMORY;
+        (connection->needs_no_token && identity->token == NULL)) {
+        return put_project_switch(connection, ENTRY_USE, identity) ? STEP_READY : STEP_NO_MEMORY;
     }
     request_wait(request, &connection->unauthorised);
     if (identity_map_get(&connection->authorising, identity->name_id) != 0) {
@@ -148,9 +150,9 @@ static enum step use_project(struct connection *connection, struct request *requ
 }
 
 static bool put_session_level(struct connection *connection) {
-    static const char *const words[] = {"CONSISTENCY", "SESSION"};
+    static const char *const argv[] = {"CONSISTENCY", "SESSION"};
     connection->level_set = true;
-    return put_words(connection, ENTRY_SETTING, 0, 2, words);
+    return put_internal_command(connection, ENTRY_SETTING, 0, 2, argv);
 }
 
 /* Primes a new session connection with a linearizable read. The read advances the connection's
@@ -160,8 +162,9 @@ static bool put_prime(struct connection *connection, uint64_t slot) {
     static const char *const strict[] = {"CONSISTENCY", "LINEARIZABLE"};
     static const char *const read[] = {"EXISTS", "invoke-kv"};
     return identity_map_put(&connection->priming, slot, 1) &&
-           put_words(connection, ENTRY_SETTING, 0, 2, strict) &&
-           put_words(connection, ENTRY_PRIME, slot, 2, read) && put_session_level(connection);
+           put_internal_command(connection, ENTRY_SETTING, 0, 2, strict) &&
+           put_internal_command(connection, ENTRY_PRIME, slot, 2, read) &&
+           put_session_level(connection);
 }
 
 static enum step prepare_session(struct connection *connection, struct request *request) {
@@ -174,37 +177,38 @@ static enum step prepare_session(struct connection *connection, struct request *
         }
         return put_prime(connection, slot) ? STEP_WAITS : STEP_NO_MEMORY;
     }
-    return connection->level_set || put_session_level(connection) ? STEP_GO : STEP_NO_MEMORY;
+    return connection->level_set || put_session_level(connection) ? STEP_READY : STEP_NO_MEMORY;
 }
 
 static enum step prepare_eventual(struct connection *connection, uint32_t max_stale_ms) {
     char number[16];
-    const char *words[] = {"CONSISTENCY", "EVENTUAL", "MAXSTALE", number};
+    const char *argv[] = {"CONSISTENCY", "EVENTUAL", "MAXSTALE", number};
     if (connection->level_set && connection->max_stale_ms == max_stale_ms) {
-        return STEP_GO;
+        return STEP_READY;
     }
     snprintf(number, sizeof number, "%u", max_stale_ms);
     connection->level_set = true;
     connection->max_stale_ms = max_stale_ms;
-    bool done = put_words(connection, ENTRY_SETTING, 0, max_stale_ms > 0 ? 4 : 2, words);
-    return done ? STEP_GO : STEP_NO_MEMORY;
+    bool done = put_internal_command(connection, ENTRY_SETTING, 0, max_stale_ms > 0 ? 4 : 2, argv);
+    return done ? STEP_READY : STEP_NO_MEMORY;
 }
 
 static enum step prepare_redirect(struct connection *connection, bool redirect) {
-    const char *words[] = {"CLUSTER", "REDIRECT", redirect ? "ON" : "OFF"};
+    const char *argv[] = {"CLUSTER", "REDIRECT", redirect ? "ON" : "OFF"};
     if (connection->redirect == (redirect ? 1 : 0)) {
-        return STEP_GO;
+        return STEP_READY;
     }
     connection->redirect = redirect ? 1 : 0;
-    return put_words(connection, ENTRY_SETTING, 0, 3, words) ? STEP_GO : STEP_NO_MEMORY;
+    return put_internal_command(connection, ENTRY_SETTING, 0, 3, argv) ? STEP_READY
+                                                                       : STEP_NO_MEMORY;
 }
 
 static enum step prepare(struct connection *connection, struct request *request) {
     if (request->project == NULL) {
-        return STEP_GO;
+        return STEP_READY;
     }
     enum step step = use_project(connection, request);
-    if (step != STEP_GO) {
+    if (step != STEP_READY) {
         return step;
     }
     switch (connection->purpose) {
@@ -217,29 +221,29 @@ static enum step prepare(struct connection *connection, struct request *request)
     case PURPOSE_BULK:
         return prepare_redirect(connection, request->redirect);
     default:
-        return STEP_GO;
+        return STEP_READY;
     }
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
 
-static bool append_front(struct text *out, const struct request *request) {
+static bool append_prefix(struct text *out, const struct request *request) {
     static const char *const multi[] = {"MULTI"};
     if (request->commands > 0) {
-        return text_append_words(out, 1, multi);
+        return text_append_command(out, 1, multi);
     }
     unsigned extra = request->once != NULL ? once_argc() : 0;
     return text_append_header(out, '*', request->argc + extra) &&
            (request->once == NULL || once_append(out, request));
 }
 
-static bool append_back(struct text *out, const struct request *request) {
+static bool append_suffix(struct text *out, const struct request *request) {
     static const char *const exec[] = {"EXEC"};
     if (request->commands == 0) {
         return true;
     }
     if (request->once == NULL) {
-        return text_append_words(out, 1, exec);
+        return text_append_command(out, 1, exec);
     }
     return text_append_header(out, '*', once_argc() + 1) && once_append(out, request) &&
            text_append_bulk(out, exec[0], strlen(exec[0]));
@@ -255,9 +259,9 @@ static bool put_request(struct connection *connection, struct request *request) 
     size_t before = out->size;
     bool in_place = is_sent_in_place(request);
     struct entry *entry = add_entry(connection, ENTRY_REQUEST);
-    if (entry == NULL || !append_front(out, request) ||
+    if (entry == NULL || !append_prefix(out, request) ||
         (!in_place && !text_append(out, request->body, request->body_size)) ||
-        !append_back(out, request)) {
+        !append_suffix(out, request)) {
         return false;
     }
     entry->request = request;
@@ -269,7 +273,7 @@ static bool put_request(struct connection *connection, struct request *request) 
     list_remove(&request->link);
     connection->written += out->size - before;
     if (in_place) {
-        connection->large = request->body;
+        connection->large_body = request->body;
         connection->large_size = request->body_size;
         connection->large_request = request;
         connection->written += request->body_size;
@@ -278,14 +282,14 @@ static bool put_request(struct connection *connection, struct request *request) 
 }
 
 /* Moves one batch of pending requests to the output buffer. Returns false if out of memory. */
-static bool fill(struct connection *connection) {
+static bool fill_output(struct connection *connection) {
     while (connection->state == CONNECTION_READY && !list_empty(&connection->pending) &&
-           connection->large == NULL && connection->out.size < OUTPUT_PIECE &&
+           connection->large_body == NULL && connection->out.size < OUTPUT_BATCH_SIZE &&
            connection->ring_tail - connection->ring_head < RING_MAX) {
         struct request *request =
             LIST_ENTRY(list_first(&connection->pending), struct request, link);
         enum step step = prepare(connection, request);
-        if (step == STEP_NO_MEMORY || (step == STEP_GO && !put_request(connection, request))) {
+        if (step == STEP_NO_MEMORY || (step == STEP_READY && !put_request(connection, request))) {
             return false;
         }
     }
@@ -295,10 +299,10 @@ static bool fill(struct connection *connection) {
 /* --- sending ---------------------------------------------------------------------------------- */
 
 static void consume_large(struct connection *connection, size_t size) {
-    connection->large += size;
+    connection->large_body += size;
     connection->large_size -= size;
     if (connection->large_size == 0) {
-        connection->large = NULL;
+        connection->large_body = NULL;
         connection->large_request = NULL;
         free(connection->large_memory);
         connection->large_memory = NULL;
@@ -311,19 +315,20 @@ static void consume_out(struct connection *connection, size_t size) {
     if (connection->out_offset == out->size) {
         connection->out_offset = 0;
         out->size = 0;
-        if (out->capacity > OUTPUT_KEPT) {
+        if (out->capacity > OUTPUT_RETAINED_MAX) {
             text_free(out);
         }
     }
 }
 
 static bool has_output(const struct connection *connection) {
-    return connection->out.size > connection->out_offset || connection->large != NULL;
+    return connection->out.size > connection->out_offset || connection->large_body != NULL;
 }
 
 static enum socket_status send_some(struct connection *connection, struct socket_failure *failure) {
     bool from_out = connection->out.size > connection->out_offset;
-    const char *data = from_out ? connection->out.data + connection->out_offset : connection->large;
+    const char *data =
+        from_out ? connection->out.data + connection->out_offset : connection->large_body;
     size_t size = from_out ? connection->out.size - connection->out_offset : connection->large_size;
     size_t sent = 0;
     enum socket_status status = socket_send(connection, data, size, &sent, failure);
@@ -339,11 +344,11 @@ static enum socket_status send_some(struct connection *connection, struct socket
 }
 
 /* Returns true if encrypted bytes are still unsent. They are no longer counted in `out`. */
-static bool has_cipher(const struct connection *connection) {
-    return connection->tls != NULL && connection->cipher.size > connection->cipher_offset;
+static bool has_ciphertext(const struct connection *connection) {
+    return connection->tls != NULL && connection->ciphertext.size > connection->ciphertext_offset;
 }
 
-static enum socket_status send_cipher_rest(struct connection *connection,
+static enum socket_status flush_ciphertext(struct connection *connection,
                                            struct socket_failure *failure) {
     size_t sent = 0;
     return socket_send(connection, NULL, 0, &sent, failure);
@@ -352,15 +357,15 @@ static enum socket_status send_cipher_rest(struct connection *connection,
 enum socket_status pipeline_flush(struct connection *connection, struct socket_failure *failure) {
     enum socket_status status = SOCKET_OK;
     while (status == SOCKET_OK) {
-        if (!has_output(connection) && !fill(connection)) {
+        if (!has_output(connection) && !fill_output(connection)) {
             *failure = (struct socket_failure){.error = IKV_ERR_NOMEM,
                                                .text = "out of memory while queueing requests"};
             return SOCKET_FAILED;
         }
         if (has_output(connection)) {
             status = send_some(connection, failure);
-        } else if (has_cipher(connection)) {
-            status = send_cipher_rest(connection, failure);
+        } else if (has_ciphertext(connection)) {
+            status = flush_ciphertext(connection, failure);
         } else {
             socket_want_output(connection, false);
             return SOCKET_OK;
@@ -408,7 +413,7 @@ void pipeline_forget_identity(struct connection *connection, const struct reques
     if (identity_map_get(&connection->authorised, identity->name_id) == identity->id) {
         identity_map_remove(&connection->authorised, identity->name_id);
     }
-    if (connection->current == identity->id) {
-        connection->current = 0;
+    if (connection->current_identity == identity->id) {
+        connection->current_identity = 0;
     }
 }

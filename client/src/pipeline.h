@@ -9,7 +9,7 @@
 struct entry *pipeline_entry(struct connection *connection, uint64_t number);
 /* Queues the handshake: AUTH if the client has a credential, then PING. Returns false if out of
  * memory. */
-bool pipeline_put_greeting(struct connection *connection);
+bool pipeline_put_handshake(struct connection *connection);
 /* Queues a command for a watch, which reads its replies without the ring. Returns false if out of
  * memory. */
 bool pipeline_put_command(struct connection *connection, size_t argc, const ikv_bytes *argv);

@@ -54,7 +54,7 @@ static bool grow(ikv_client *client) {
     return true;
 }
 
-static struct identity *make(const char *name, const char *token) {
+static struct identity *identity_new(const char *name, const char *token) {
     size_t size = strlen(name) + 1;
     struct identity *identity = calloc(1, sizeof *identity + size);
     if (identity == NULL) {
@@ -88,7 +88,7 @@ static struct identity *intern(ikv_client *client, const char *name, const char 
         }
         name_id = strcmp(at->name, name) == 0 ? at->name_id : name_id;
     }
-    struct identity *identity = make(name, token);
+    struct identity *identity = identity_new(name, token);
     if (identity != NULL) {
         identity->id = client->next_identity++;
         identity->name_id = name_id != 0 ? name_id : identity->id;
@@ -137,8 +137,8 @@ bool project_shard(const struct ikv_project *project, unsigned *shard) {
         return false;
     }
     /* The shard is cached because the lookup scans all splits. */
-    if (identity->slots_changes != client->slots_changes) {
-        identity->slots_changes = client->slots_changes;
+    if (identity->slot_map_version != client->slot_map_version) {
+        identity->slot_map_version = client->slot_map_version;
         identity->shard = slot_map_owner(&client->topology.slots, identity->slot);
     }
     *shard = identity->shard;

@@ -12,10 +12,10 @@ struct identity {
     uint64_t name_id; /* shared by all identities with the same project name */
     uint64_t refs;
     unsigned slot;
-    unsigned shard;         /* caches the shard that owns `slot`; loop thread only */
-    uint64_t slots_changes; /* the value of client->slots_changes when `shard` was cached */
-    char *token;            /* NULL if there is no token */
-    char name[];            /* NUL-terminated */
+    unsigned shard;            /* caches the shard that owns `slot`; loop thread only */
+    uint64_t slot_map_version; /* the value of client->slot_map_version when `shard` was cached */
+    char *token;               /* NULL if there is no token */
+    char name[];               /* NUL-terminated */
 };
 
 struct ikv_project {

@@ -15,7 +15,8 @@ enum {
 
 /* --- creation --------------------------------------------------------------------------------- */
 
-static struct request *make(struct ikv_project *project, size_t body_size, char **body) {
+static struct request *allocate_request(struct ikv_project *project, size_t body_size,
+                                        char **body) {
     bool is_inline = body_size <= INLINE_BODY;
     struct request *request = malloc(sizeof *request + (is_inline ? body_size : 0));
     if (request == NULL) {
@@ -39,7 +40,7 @@ static struct request *make(struct ikv_project *project, size_t body_size, char 
         request->project = project;
     }
     list_init(&request->link);
-    list_init(&request->live_link);
+    list_init(&request->active_link);
     list_init(&request->once_link);
     return request;
 }
@@ -69,7 +70,7 @@ struct request *request_new(struct ikv_project *project, size_t argc, const ikv_
         size += bulk_size(&argv[i]);
     }
     char *body = NULL;
-    struct request *request = make(project, size, &body);
+    struct request *request = allocate_request(project, size, &body);
     if (request == NULL) {
         return NULL;
     }
@@ -83,7 +84,7 @@ struct request *request_new(struct ikv_project *project, size_t argc, const ikv_
 struct request *request_new_transaction(struct ikv_project *project, uint32_t commands,
                                         const void *body, size_t size) {
     char *copy = NULL;
-    struct request *request = make(project, size, &copy);
+    struct request *request = allocate_request(project, size, &copy);
     if (request != NULL) {
         memcpy(copy, body, size);
         request->commands = commands;
@@ -112,7 +113,7 @@ void ikv_reply_free(ikv_reply *reply) {
     if (reply == NULL) {
         return;
     }
-    if (reply->is_plain) {
+    if (reply->is_standalone) {
         reply_clear(reply);
         free(reply);
     } else {
@@ -122,7 +123,7 @@ void ikv_reply_free(ikv_reply *reply) {
 
 /* --- submission ------------------------------------------------------------------------------- */
 
-static int take_room(ikv_client *client, const struct request *request) {
+static int reserve_capacity(ikv_client *client, const struct request *request) {
     size_t n = atomic_fetch_add(&client->n_requests, 1);
     size_t bytes = atomic_fetch_add(&client->n_bytes, request->body_size);
     if (n < client->options.max_requests &&
@@ -134,14 +135,14 @@ static int take_room(ikv_client *client, const struct request *request) {
     return IKV_ERR_BUSY;
 }
 
-static void give_room(ikv_client *client, const struct request *request) {
+static void release_capacity(ikv_client *client, const struct request *request) {
     atomic_fetch_sub(&client->n_requests, 1);
     atomic_fetch_sub(&client->n_bytes, request->body_size);
 }
 
 int request_admit(ikv_client *client, struct request *request, uint32_t timeout_ms,
                   ikv_callback callback, void *data) {
-    int error = take_room(client, request);
+    int error = reserve_capacity(client, request);
     if (error != IKV_OK) {
         return error;
     }
@@ -153,7 +154,7 @@ int request_admit(ikv_client *client, struct request *request, uint32_t timeout_
     pthread_mutex_lock(&client->mutex);
     if (client->closing) {
         pthread_mutex_unlock(&client->mutex);
-        give_room(client, request);
+        release_capacity(client, request);
         return IKV_ERR_CLOSED;
     }
     return IKV_OK;
@@ -165,7 +166,7 @@ int request_submit(ikv_client *client, struct request *request, uint32_t timeout
     if (error != IKV_OK) {
         return error;
     }
-    client->calls_in_a_row = 0;
+    client->consecutive_calls = 0;
     list_push(&client->inbox, &request->link);
     if (client->corked == 0) {
         client_wake(client);
@@ -181,15 +182,15 @@ void request_submit_internal(ikv_client *client, struct request *request, uint64
     request->callback = callback;
     request->data = data;
     request->deadline_ms = client->now_ms + timeout_ms;
-    list_push(&client->returned, &request->link);
+    list_push(&client->to_route, &request->link);
 }
 
 /* --- completion ------------------------------------------------------------------------------- */
 
 void request_end_answered(struct request *request) {
     timer_disarm(&request->timer);
-    request_wait(request, &request->client->returned);
-    request->state = REQUEST_OVER;
+    request_wait(request, &request->client->to_route);
+    request->state = REQUEST_COMPLETED;
 }
 
 void request_end(struct request *request, int error, const char *text) {
@@ -200,8 +201,8 @@ void request_end(struct request *request, int error, const char *text) {
 void request_call_back(struct request *request) {
     ikv_client *client = request->client;
     if (!request->is_internal) {
-        give_room(client, request);
-        client->called_back |= !request->is_waited_for;
+        release_capacity(client, request);
+        client->called_back |= !request->is_blocking;
     }
     /* Freed now, because ikv_reply_take() keeps the request allocated. */
     free(request->body_memory);
@@ -234,26 +235,26 @@ void request_park(struct request *request, uint64_t delay_ms) {
               at_ms < request->deadline_ms ? at_ms : request->deadline_ms);
 }
 
-void request_note_why(struct request *request, int error, const char *text) {
+void request_note_error(struct request *request, int error, const char *text) {
     reply_set_error(&request->reply, IKV_OK, text);
-    request->why = error;
+    request->last_error = error;
 }
 
-void request_retry(struct request *request, int why, const char *text) {
+void request_retry(struct request *request, int error, const char *text) {
     ikv_client *client = request->client;
-    request_note_why(request, why, text);
+    request_note_error(request, error, text);
     request->attempts++;
     request_park(request,
                  backoff_ms(&client->prng, request->attempts, RETRY_FIRST_MS, RETRY_MAX_MS));
 }
 
 void request_lost(struct request *request, bool sent, int error, const char *text) {
-    bool open = sent && !request->retry_safe;
-    if (open && request->once == NULL) {
+    bool is_uncertain = sent && !request->retry_safe;
+    if (is_uncertain && request->once == NULL) {
         request_end(request, IKV_ERR_UNKNOWN_OUTCOME, text);
         return;
     }
-    request->maybe_done |= open;
+    request->maybe_applied |= is_uncertain;
     if (request->no_retry) {
         request_end(request, error, text);
     } else if (sent && request->attempts > 0) {
@@ -261,7 +262,7 @@ void request_lost(struct request *request, bool sent, int error, const char *tex
     } else {
         /* Retry immediately. Backoff starts only with the second lost connection. */
         request->attempts += sent ? 1 : 0;
-        request_note_why(request, error, text);
+        request_note_error(request, error, text);
         request_park(request, 0);
     }
 }

@@ -6,16 +6,16 @@
 #include "client/src/value.h"
 
 enum request_state {
-    REQUEST_NEW,     /* not routed yet */
-    REQUEST_WAITING, /* waiting in a list or for its timer */
-    REQUEST_SENT,    /* in a connection's ring */
-    REQUEST_OVER     /* the reply is set, and route.c will run the callback */
+    REQUEST_NEW,      /* not routed yet */
+    REQUEST_WAITING,  /* waiting in a list or for its timer */
+    REQUEST_SENT,     /* in a connection's ring */
+    REQUEST_COMPLETED /* the reply is set, and route.c will run the callback */
 };
 
 struct request {
     struct ikv_reply reply; /* must be first, because ikv_reply_free() frees the whole request */
     struct list_node link;  /* links the request into the list that it waits in */
-    struct list_node live_link;
+    struct list_node active_link;
     struct timer timer;
     enum request_state state;
     ikv_client *client; /* set on submission */
@@ -27,9 +27,9 @@ struct request {
     bool wants_once;                  /* send as an idempotent write if the server supports that */
     bool retry_safe;                  /* may be resent even if an earlier attempt was executed */
     bool no_retry;                    /* fail instead of retrying if the connection fails */
-    bool ends_busy;      /* do not retry after -BUSY, because another project may succeed */
+    bool fails_on_busy;  /* do not retry after -BUSY, because another project may succeed */
     bool is_internal;    /* issued by the library, not by the application */
-    bool is_waited_for;  /* the callback only wakes a blocked caller */
+    bool is_blocking;    /* the callback only wakes a blocked caller */
     bool wants_topology; /* ikv_topology(), which the client answers from its cache */
     uint32_t commands;   /* number of commands in a transaction, or 0 for a single command */
     uint32_t argc;       /* number of arguments of a single command */
@@ -48,8 +48,8 @@ struct request {
     bool redirect;                 /* ask the node to reply -MOVED instead of forwarding */
     unsigned attempts;
     unsigned redirects;
-    bool maybe_done; /* an attempt ended with an unknown outcome */
-    int why;         /* the error that caused the last retry; reported on timeout */
+    bool maybe_applied; /* an attempt ended with an unknown outcome */
+    int last_error;     /* the error that caused the last retry; reported on timeout */
 
     /* The idempotency session and the sequence number of a write. */
     struct once *once; /* holds a reference; may be NULL */
@@ -89,12 +89,12 @@ void request_end_answered(struct request *request);
  * executed it. */
 void request_lost(struct request *request, bool sent, int error, const char *text);
 /* Records the error to report if the request times out. */
-void request_note_why(struct request *request, int error, const char *text);
+void request_note_error(struct request *request, int error, const char *text);
 /* Schedules the request to be routed again after `delay_ms`. */
 void request_park(struct request *request, uint64_t delay_ms);
-/* Schedules a retry with exponential backoff. `why` is the error to report if the request times out
- * first. */
-void request_retry(struct request *request, int why, const char *text);
+/* Schedules a retry with exponential backoff. `last_error` is the error to report if the request
+ * times out first. */
+void request_retry(struct request *request, int error, const char *text);
 /* Moves the request to a wait list. The owner of the list must resume it. */
 void request_wait(struct request *request, struct list_node *list);
 /* Runs the callback, and frees the request unless the callback took the reply. Only route.c calls

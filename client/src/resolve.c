@@ -48,7 +48,7 @@ static unsigned look_up(const char *host, const char *port, int flags,
     return n;
 }
 
-static void *run(void *data) {
+static void *run_lookup(void *data) {
     struct resolution *resolution = data;
     ikv_client *client = resolution->client;
     resolution->n_addresses = look_up(resolution->host, resolution->port, AI_NUMERICSERV,
@@ -61,7 +61,7 @@ static void *run(void *data) {
     return NULL;
 }
 
-static enum resolve_status start(struct node *node, const char *port) {
+static enum resolve_status start_lookup(struct node *node, const char *port) {
     struct resolution *resolution = calloc(1, sizeof *resolution);
     if (resolution == NULL) {
         return RESOLVE_FAILED;
@@ -72,7 +72,7 @@ static enum resolve_status start(struct node *node, const char *port) {
     snprintf(resolution->host, sizeof resolution->host, "%s", node->host);
     snprintf(resolution->port, sizeof resolution->port, "%s", port);
     client_ref(node->client);
-    if (!thread_start(NULL, run, resolution)) {
+    if (!thread_start(NULL, run_lookup, resolution)) {
         client_unref(node->client);
         free(resolution);
         return RESOLVE_FAILED;
@@ -98,7 +98,7 @@ enum resolve_status resolve_node(struct node *node) {
         node->resolved_until_ms = UINT64_MAX;
         return RESOLVE_DONE;
     }
-    return start(node, port);
+    return start_lookup(node, port);
 }
 
 void resolve_abandon(struct node *node) {
@@ -108,7 +108,7 @@ void resolve_abandon(struct node *node) {
     }
 }
 
-static struct resolution *take(ikv_client *client) {
+static struct resolution *pop_resolution(ikv_client *client) {
     struct resolution *resolution = NULL;
     pthread_mutex_lock(&client->mutex);
     if (!list_empty(&client->resolved)) {
@@ -122,7 +122,7 @@ static struct resolution *take(ikv_client *client) {
 struct node *resolve_take_answer(ikv_client *client) {
     struct node *node = NULL;
     struct resolution *resolution;
-    while (node == NULL && (resolution = take(client)) != NULL) {
+    while (node == NULL && (resolution = pop_resolution(client)) != NULL) {
         node = resolution->node;
         if (node != NULL) {
             node->resolution = NULL;

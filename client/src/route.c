@@ -17,14 +17,14 @@ enum {
     REDIRECTS_MAX = 3, /* after this many, the nodes disagree on the leader, so let them forward */
     REDIRECTED_WAIT_MS = 10,
     TUNNEL_WAIT_MS = 5, /* between checks whether a seed has identified its member */
-    TOO_OLD_MS = 1000,
+    STALE_BACKOFF_MS = 1000,
     /* A shard that has no leader for this long has probably lost quorum, since elections are
      * faster. */
     LEADERLESS_MS = 2000,
     LEADERLESS_WAIT_MS = 100
 };
 
-static const char without_leader[] =
+static const char no_leader_message[] =
     "the project's shard has no leader: quorum is lost, or an election is in progress";
 
 /* --- node selection --------------------------------------------------------------------------- */
@@ -34,10 +34,10 @@ static const char without_leader[] =
  * because only they know its outcome. */
 static void park_without_node(struct request *request) {
     ikv_client *client = request->client;
-    if (node_all_refuse(client, request->maybe_done)) {
-        char text[NODE_CAUSES_SIZE];
-        node_tell_causes(client, text);
-        request_end(request, request->maybe_done ? IKV_ERR_UNKNOWN_OUTCOME : client->last_error,
+    if (node_all_failed(client, request->maybe_applied)) {
+        char text[NODE_ERRORS_SIZE];
+        node_format_errors(client, text);
+        request_end(request, request->maybe_applied ? IKV_ERR_UNKNOWN_OUTCOME : client->last_error,
                     text);
         return;
     }
@@ -65,12 +65,12 @@ static void send_to(struct request *request, struct node *node, enum purpose pur
 
 /* Connects to all eligible nodes at once. The first to complete its handshake counts as the
  * nearest. */
-static void begin_race(ikv_client *client, enum purpose purpose) {
+static void connect_to_all(ikv_client *client, enum purpose purpose) {
     bool members = client->topology.known && !node_only_seeds_work(client);
     for (unsigned i = 0; i < client->n_nodes; i++) {
         struct node *node = client->nodes[i];
-        bool runs = node->is_member || !members;
-        if (runs && node_is_usable(node) && client->now_ms >= node->too_old_until_ms) {
+        bool is_candidate = node->is_member || !members;
+        if (is_candidate && node_is_usable(node) && client->now_ms >= node->stale_until_ms) {
             (void)connection_get(node, purpose);
         }
     }
@@ -83,9 +83,9 @@ static void send_nearest(struct request *request, enum purpose purpose) {
         send_to(request, nearest, purpose);
         return;
     }
-    request_wait(request, &client->near_waiting[purpose]);
+    request_wait(request, &client->awaiting_nearest[purpose]);
     if (!node_any_is_connected(client, purpose)) {
-        begin_race(client, purpose);
+        connect_to_all(client, purpose);
         if (!node_any_is_connected(client, purpose)) {
             park_without_node(request);
         }
@@ -112,7 +112,7 @@ static void route_to_node(struct request *request) {
     } else if (node == NULL) {
         request_end(request, IKV_ERR_INVALID, "the cluster has no node with that address");
     } else if (node_is_down(node)) {
-        request_end(request, IKV_ERR_UNREACHABLE, node->cause);
+        request_end(request, IKV_ERR_UNREACHABLE, node->error_text);
     } else {
         send_to(request, request->no_retry || node_is_usable(node) ? node : NULL, PURPOSE_CONTROL);
     }
@@ -126,16 +126,16 @@ static void route_to_leader(struct request *request, enum purpose purpose) {
         leader = node_find_id(client, client->topology.leaders[shard]);
     }
     bool usable = leader != NULL && node_is_usable(leader) &&
-                  (leader->has_greeted || !node_only_seeds_work(client));
+                  (leader->has_connected || !node_only_seeds_work(client));
     if (client->topology.known && !usable) {
-        client->topology_wanted = true; /* another node will soon become the leader */
+        client->needs_topology_refresh = true; /* another node will soon become the leader */
     }
     /* Ask for redirects only from the presumed leader. Any other node forwards the request. */
     request->redirect = usable && request->commands == 0 && request->redirects < REDIRECTS_MAX;
     send_to(request, usable ? leader : node_pick(client, leader), purpose);
 }
 
-static enum purpose lane_of(const struct request *request) {
+static enum purpose purpose_of(const struct request *request) {
     if (!request->is_write) {
         return PURPOSE_READ;
     }
@@ -160,8 +160,8 @@ static void route_by_level(struct request *request) {
     ikv_client *client = request->client;
     enum ikv_level level = request->project->level;
     if (waits_for_leader(request)) {
-        client->topology_wanted = true;
-        request_note_why(request, IKV_ERR_NO_LEADER, without_leader);
+        client->needs_topology_refresh = true;
+        request_note_error(request, IKV_ERR_NO_LEADER, no_leader_message);
         request_park(request, LEADERLESS_WAIT_MS);
         return;
     }
@@ -171,7 +171,7 @@ static void route_by_level(struct request *request) {
     } else if (level == IKV_EVENTUAL && !request->is_write && !request->to_leader) {
         send_nearest(request, PURPOSE_EVENTUAL);
     } else {
-        route_to_leader(request, lane_of(request));
+        route_to_leader(request, purpose_of(request));
     }
 }
 
@@ -191,7 +191,7 @@ static void route(struct request *request) {
         return;
     }
     switch (once_prepare(request)) {
-    case ONCE_GO:
+    case ONCE_READY:
         route_by_level(request);
         return;
     case ONCE_WAIT:
@@ -207,9 +207,9 @@ static void route(struct request *request) {
 /* --- completion and timeouts ------------------------------------------------------------------ */
 
 /* Returns true if the request has side effects and an attempt may have been executed. */
-static bool is_open(const struct request *request) {
+static bool is_outcome_unknown(const struct request *request) {
     bool sent = request->state == REQUEST_SENT && pipeline_has_sent(request);
-    return !request->retry_safe && (sent || request->maybe_done);
+    return !request->retry_safe && (sent || request->maybe_applied);
 }
 
 /* Returns true if nodes are reachable but report no leader for the request's shard. */
@@ -222,7 +222,7 @@ static bool lacks_leader(const struct request *request) {
 }
 
 /* Fails the request in any state, detaching it from its connection if necessary. */
-static void give_up(struct request *request, int error, const char *text) {
+static void fail_request(struct request *request, int error, const char *text) {
     if (request->state == REQUEST_SENT) {
         pipeline_orphan(request);
     }
@@ -231,51 +231,52 @@ static void give_up(struct request *request, int error, const char *text) {
 
 static void expire(struct request *request) {
     const ikv_client *client = request->client;
-    char text[NODE_CAUSES_SIZE + 64];
-    char causes[NODE_CAUSES_SIZE];
-    bool says_why = request->why != IKV_OK && request->why != IKV_ERR_UNREACHABLE &&
-                    request->why != IKV_ERR_TIMEOUT;
-    if (is_open(request)) {
+    char text[NODE_ERRORS_SIZE + 64];
+    char causes[NODE_ERRORS_SIZE];
+    bool has_specific_error = request->last_error != IKV_OK &&
+                              request->last_error != IKV_ERR_UNREACHABLE &&
+                              request->last_error != IKV_ERR_TIMEOUT;
+    if (is_outcome_unknown(request)) {
         snprintf(text, sizeof text,
                  "no answer by the deadline; the request may or may not have been executed%s%s",
-                 lacks_leader(request) ? "; " : "", lacks_leader(request) ? without_leader : "");
-        give_up(request, IKV_ERR_UNKNOWN_OUTCOME, text);
-    } else if (!says_why && lacks_leader(request)) {
-        give_up(request, IKV_ERR_NO_LEADER, without_leader);
+                 lacks_leader(request) ? "; " : "", lacks_leader(request) ? no_leader_message : "");
+        fail_request(request, IKV_ERR_UNKNOWN_OUTCOME, text);
+    } else if (!has_specific_error && lacks_leader(request)) {
+        fail_request(request, IKV_ERR_NO_LEADER, no_leader_message);
     } else if (request->state == REQUEST_SENT) {
         snprintf(text, sizeof text, "no answer from %s by the deadline",
                  request->connection->node->name);
-        give_up(request, IKV_ERR_TIMEOUT, text);
-    } else if (request->why != IKV_OK && request->why != IKV_ERR_UNREACHABLE) {
-        give_up(request, request->why, request->reply.message);
+        fail_request(request, IKV_ERR_TIMEOUT, text);
+    } else if (request->last_error != IKV_OK && request->last_error != IKV_ERR_UNREACHABLE) {
+        fail_request(request, request->last_error, request->reply.message);
     } else if (client->last_error != IKV_OK) {
-        node_tell_causes(client, causes);
+        node_format_errors(client, causes);
         snprintf(text, sizeof text, "no node was available by the deadline: %s", causes);
-        give_up(request, client->last_error, text);
-    } else if (request->why != IKV_OK) {
-        give_up(request, request->why, request->reply.message);
+        fail_request(request, client->last_error, text);
+    } else if (request->last_error != IKV_OK) {
+        fail_request(request, request->last_error, request->reply.message);
     } else {
-        give_up(request, IKV_ERR_UNREACHABLE, "no node was reached by the deadline");
+        fail_request(request, IKV_ERR_UNREACHABLE, "no node was reached by the deadline");
     }
 }
 
 void route_abandon(struct request *request) {
-    bool open = is_open(request);
-    if (request->state != REQUEST_OVER) {
-        give_up(request, open ? IKV_ERR_UNKNOWN_OUTCOME : IKV_ERR_CLOSED,
-                open ? "the client was closed before the reply arrived"
-                     : "the client was closed before the request was executed");
+    bool is_uncertain = is_outcome_unknown(request);
+    if (request->state != REQUEST_COMPLETED) {
+        fail_request(request, is_uncertain ? IKV_ERR_UNKNOWN_OUTCOME : IKV_ERR_CLOSED,
+                     is_uncertain ? "the client was closed before the reply arrived"
+                                  : "the client was closed before the request was executed");
     }
 }
 
 static void finish(struct request *request) {
     timer_disarm(&request->timer);
-    list_remove(&request->live_link);
+    list_remove(&request->active_link);
     once_release(request);
     request_call_back(request);
 }
 
-static void fire(struct timer *timer, uint64_t now_ms) {
+static void on_timer(struct timer *timer, uint64_t now_ms) {
     struct request *request = LIST_ENTRY(timer, struct request, timer);
     if (now_ms >= request->deadline_ms) {
         expire(request);
@@ -287,16 +288,16 @@ static void fire(struct timer *timer, uint64_t now_ms) {
 void route_returned(ikv_client *client) {
     struct list_node taken;
     list_init(&taken);
-    list_take(&taken, &client->returned);
+    list_take(&taken, &client->to_route);
     LIST_DRAIN(struct request, request, &taken, link) {
         list_remove(&request->link);
-        if (request->state == REQUEST_OVER) {
+        if (request->state == REQUEST_COMPLETED) {
             finish(request);
             continue;
         }
         if (request->state == REQUEST_NEW) {
-            list_push(&client->live, &request->live_link);
-            timer_init(&request->timer, fire);
+            list_push(&client->active_requests, &request->active_link);
+            timer_init(&request->timer, on_timer);
         }
         route(request);
     }
@@ -305,7 +306,7 @@ void route_returned(ikv_client *client) {
 /* --- reply handling --------------------------------------------------------------------------- */
 
 /* Handles "MOVED SLOT HOST:PORT", which names the leader of the request's shard. */
-static void follow(struct request *request, const ikv_value *value) {
+static void follow_redirect(struct request *request, const ikv_value *value) {
     ikv_client *client = request->client;
     const char *address = strrchr(value->data, ' ');
     struct node *node = address != NULL ? node_find(client, address + 1) : NULL;
@@ -316,45 +317,45 @@ static void follow(struct request *request, const ikv_value *value) {
     } else {
         request->redirects = REDIRECTS_MAX;
     }
-    client->topology_wanted = true;
+    client->needs_topology_refresh = true;
     request->redirects++;
-    request_note_why(request, IKV_ERR_NO_LEADER, value->data);
+    request_note_error(request, IKV_ERR_NO_LEADER, value->data);
     request_park(request, request->redirects < REDIRECTS_MAX ? 0 : REDIRECTED_WAIT_MS);
 }
 
-static void answer_final(struct request *request, struct connection *connection,
-                         struct error_meaning meaning, const ikv_value *value) {
-    if (meaning.error == IKV_ERR_AUTH) {
+static void on_final_error(struct request *request, struct connection *connection,
+                           struct error_class classified, const ikv_value *value) {
+    if (classified.error == IKV_ERR_AUTH) {
         pipeline_forget_identity(connection, request);
     }
-    bool open = is_open(request) && !meaning.settles;
-    request_end(request, open ? IKV_ERR_UNKNOWN_OUTCOME : meaning.error, value->data);
+    bool is_uncertain = is_outcome_unknown(request) && !classified.proves_no_effect;
+    request_end(request, is_uncertain ? IKV_ERR_UNKNOWN_OUTCOME : classified.error, value->data);
 }
 
-static void answer_uncertain(struct request *request, const ikv_value *value) {
+static void on_uncertain(struct request *request, const ikv_value *value) {
     if (!request->retry_safe && (request->once == NULL || value_has_prefix(value, "FORGOTTEN"))) {
         request_end(request, IKV_ERR_UNKNOWN_OUTCOME, value->data);
         return;
     }
-    request->maybe_done |= !request->retry_safe;
+    request->maybe_applied |= !request->retry_safe;
     request_retry(request, IKV_ERR_NO_LEADER, value->data);
 }
 
-static void answer_session_gone(struct request *request, const ikv_value *value) {
-    if (is_open(request) || request->once == NULL) {
+static void on_session_expired(struct request *request, const ikv_value *value) {
+    if (is_outcome_unknown(request) || request->once == NULL) {
         request_end(request, IKV_ERR_UNKNOWN_OUTCOME, value->data);
         return;
     }
-    once_forget(request);
-    request_note_why(request, IKV_ERR_NO_LEADER, value->data);
+    once_mark_expired(request);
+    request_note_error(request, IKV_ERR_NO_LEADER, value->data);
     request_park(request, 0);
 }
 
 /* Handles -STALE. An eventual read is retried on the leader. A session moves to another replica
  * entirely, because if only this read moved, later reads could return older data. */
-static void answer_stale(struct request *request, struct connection *connection,
-                         const ikv_value *value) {
-    connection->node->too_old_until_ms = request->client->now_ms + TOO_OLD_MS;
+static void on_stale(struct request *request, struct connection *connection,
+                     const ikv_value *value) {
+    connection->node->stale_until_ms = request->client->now_ms + STALE_BACKOFF_MS;
     request->to_leader = connection->purpose == PURPOSE_EVENTUAL;
     request_retry(request, IKV_ERR_STALE, value->data);
     if (connection->purpose == PURPOSE_SESSION) {
@@ -363,37 +364,37 @@ static void answer_stale(struct request *request, struct connection *connection,
     }
 }
 
-static void refused(struct request *request, struct connection *connection,
-                    const ikv_value *value) {
-    struct error_meaning meaning = error_meaning_of(value);
-    switch (meaning.action) {
+static void on_error_reply(struct request *request, struct connection *connection,
+                           const ikv_value *value) {
+    struct error_class classified = error_classify(value);
+    switch (classified.action) {
     case ERROR_FINAL:
-        answer_final(request, connection, meaning, value);
+        on_final_error(request, connection, classified, value);
         return;
     case ERROR_AGAIN:
-        if (request->ends_busy && meaning.error == IKV_ERR_BUSY) {
-            request_end(request, meaning.error, value->data);
+        if (request->fails_on_busy && classified.error == IKV_ERR_BUSY) {
+            request_end(request, classified.error, value->data);
             return;
         }
-        if (meaning.error == IKV_ERR_BUSY && once_change(request, value->data)) {
+        if (classified.error == IKV_ERR_BUSY && once_switch_session(request, value->data)) {
             return;
         }
-        if (meaning.error == IKV_ERR_NO_LEADER) {
-            request->client->topology_wanted = true;
+        if (classified.error == IKV_ERR_NO_LEADER) {
+            request->client->needs_topology_refresh = true;
         }
-        request_retry(request, meaning.error, value->data);
+        request_retry(request, classified.error, value->data);
         return;
     case ERROR_MOVED:
-        follow(request, value);
+        follow_redirect(request, value);
         return;
     case ERROR_IN_DOUBT:
-        answer_uncertain(request, value);
+        on_uncertain(request, value);
         return;
-    case ERROR_FRESHER:
-        answer_stale(request, connection, value);
+    case ERROR_STALE_REPLICA:
+        on_stale(request, connection, value);
         return;
-    case ERROR_SESSION:
-        answer_session_gone(request, value);
+    case ERROR_SESSION_EXPIRED:
+        on_session_expired(request, value);
         return;
     }
 }
@@ -403,7 +404,7 @@ void route_answers(struct connection *connection) {
     while ((request = connection_next_answer(connection)) != NULL) {
         struct value_builder *builder = &connection->builder;
         if (builder->root.type == IKV_ERROR) {
-            refused(request, connection, &builder->root);
+            on_error_reply(request, connection, &builder->root);
         } else {
             value_move(builder, &request->reply);
             finish(request);

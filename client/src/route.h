@@ -3,7 +3,7 @@
 
 #include "client/src/connection.h"
 
-/* Routes or completes the requests in client->returned. */
+/* Routes or completes the requests in client->to_route. */
 void route_returned(ikv_client *client);
 /* Processes all replies that are available on the connection. */
 void route_answers(struct connection *connection);

@@ -14,12 +14,12 @@
 enum { KEEPALIVE_IDLE_S = 15, KEEPALIVE_INTERVAL_S = 5, KEEPALIVE_PROBES = 3 };
 
 static enum socket_status fail(struct connection *connection, struct socket_failure *failure,
-                               int error, const char *what, int number) {
+                               int error, const char *what, int errnum) {
     char reason[128];
     failure->error = error;
-    failure->is_refused = number == ECONNREFUSED;
+    failure->is_refused = errnum == ECONNREFUSED;
     snprintf(failure->text, sizeof failure->text, "%.112s: %s: %.96s", connection->node->name, what,
-             errno_text(number, reason, sizeof reason));
+             errno_text(errnum, reason, sizeof reason));
     return SOCKET_FAILED;
 }
 
@@ -64,40 +64,41 @@ enum socket_status socket_connect(struct connection *connection, struct socket_f
     set_options(fd);
     int result = connect(fd, (const struct sockaddr *)address, address_size(address));
     if (result != 0 && errno != EINPROGRESS) {
-        int number = errno;
+        int errnum = errno;
         close(fd);
-        return fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot connect", number);
+        return fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot connect", errnum);
     }
     connection->fd = fd;
     if (!watch_socket(connection)) {
-        int number = errno;
+        int errnum = errno;
         socket_close(connection);
-        return fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot poll the socket", number);
+        return fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot poll the socket", errnum);
     }
     return SOCKET_OK;
 }
 
 /* Makes the socket blocking, with a short receive timeout. Calls that must not block pass
  * MSG_DONTWAIT. */
-static bool begin_to_wait(int fd) {
-    struct timeval patience = {.tv_usec = SOCKET_PATIENCE_MS * 1000};
+static bool enable_blocking_reads(int fd) {
+    struct timeval timeout = {.tv_usec = SOCKET_READ_TIMEOUT_MS * 1000};
     int flags = fcntl(fd, F_GETFL);
-    return flags >= 0 && setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience) == 0 &&
+    return flags >= 0 && setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout) == 0 &&
            fcntl(fd, F_SETFL, flags & ~O_NONBLOCK) == 0;
 }
 
 enum socket_status socket_connected(struct connection *connection, struct socket_failure *failure) {
-    int number = 0;
-    socklen_t size = sizeof number;
-    if (getsockopt(connection->fd, SOL_SOCKET, SO_ERROR, &number, &size) != 0) {
-        number = errno;
+    int errnum = 0;
+    socklen_t size = sizeof errnum;
+    if (getsockopt(connection->fd, SOL_SOCKET, SO_ERROR, &errnum, &size) != 0) {
+        errnum = errno;
     }
-    if (number != 0) {
-        return fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot connect", number);
+    if (errnum != 0) {
+        return fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot connect", errnum);
     }
-    return begin_to_wait(connection->fd) ? SOCKET_OK
-                                         : fail(connection, failure, IKV_ERR_UNREACHABLE,
-                                                "cannot configure the connected socket", errno);
+    return enable_blocking_reads(connection->fd)
+               ? SOCKET_OK
+               : fail(connection, failure, IKV_ERR_UNREACHABLE,
+                      "cannot configure the connected socket", errno);
 }
 
 void socket_close(struct connection *connection) {
@@ -133,30 +134,30 @@ static enum socket_status send_plain(struct connection *connection, const char *
     return fail(connection, failure, IKV_ERR_UNREACHABLE, "connection lost", errno);
 }
 
-/* Sends the pending TLS output, using connection->cipher as the buffer. */
-static enum socket_status send_cipher(struct connection *connection,
-                                      struct socket_failure *failure) {
-    struct text *cipher = &connection->cipher;
+/* Sends the pending TLS output, using connection->ciphertext as the buffer. */
+static enum socket_status send_ciphertext(struct connection *connection,
+                                          struct socket_failure *failure) {
+    struct text *ciphertext = &connection->ciphertext;
     for (;;) {
-        if (connection->cipher_offset == cipher->size) {
-            if (!text_reserve(cipher, CLIENT_SCRATCH)) {
+        if (connection->ciphertext_offset == ciphertext->size) {
+            if (!text_reserve(ciphertext, CLIENT_READ_BUFFER_SIZE)) {
                 return fail(connection, failure, IKV_ERR_NOMEM, "cannot buffer outgoing TLS data",
                             ENOMEM);
             }
-            connection->cipher_offset = 0;
-            cipher->size = tls_output(connection->tls, cipher->data, cipher->capacity);
-            if (cipher->size == 0) {
+            connection->ciphertext_offset = 0;
+            ciphertext->size = tls_output(connection->tls, ciphertext->data, ciphertext->capacity);
+            if (ciphertext->size == 0) {
                 return SOCKET_OK;
             }
         }
         size_t sent = 0;
         enum socket_status status =
-            send_plain(connection, cipher->data + connection->cipher_offset,
-                       cipher->size - connection->cipher_offset, &sent, failure);
+            send_plain(connection, ciphertext->data + connection->ciphertext_offset,
+                       ciphertext->size - connection->ciphertext_offset, &sent, failure);
         if (status != SOCKET_OK) {
             return status;
         }
-        connection->cipher_offset += sent;
+        connection->ciphertext_offset += sent;
     }
 }
 
@@ -166,16 +167,16 @@ enum socket_status socket_send(struct connection *connection, const char *data, 
         return send_plain(connection, data, size, sent, failure);
     }
     /* Send earlier output first, so that at most one encrypted chunk is buffered. */
-    enum socket_status status = send_cipher(connection, failure);
+    enum socket_status status = send_ciphertext(connection, failure);
     if (status != SOCKET_OK || size == 0) {
         return status;
     }
-    size_t piece = size < CLIENT_SCRATCH ? size : CLIENT_SCRATCH;
-    if (tls_write(connection->tls, data, piece) != TLS_OK) {
+    size_t chunk = size < CLIENT_READ_BUFFER_SIZE ? size : CLIENT_READ_BUFFER_SIZE;
+    if (tls_write(connection->tls, data, chunk) != TLS_OK) {
         return fail_tls(connection, failure);
     }
-    *sent = piece;
-    status = send_cipher(connection, failure);
+    *sent = chunk;
+    status = send_ciphertext(connection, failure);
     return status == SOCKET_BLOCKED ? SOCKET_OK : status;
 }
 
@@ -192,8 +193,8 @@ static bool may_read(struct connection *connection) {
 static enum socket_status receive_plain(struct connection *connection, char *data, size_t size,
                                         size_t *got, struct socket_failure *failure) {
     ssize_t result =
-        recv(connection->fd, data, size, connection->reads_patiently ? 0 : MSG_DONTWAIT);
-    connection->reads_patiently = false;
+        recv(connection->fd, data, size, connection->next_read_blocks ? 0 : MSG_DONTWAIT);
+    connection->next_read_blocks = false;
     if (result > 0) {
         *got = (size_t)result;
         return SOCKET_OK;
@@ -209,10 +210,10 @@ static enum socket_status receive_plain(struct connection *connection, char *dat
 
 /* Reads one chunk from the socket and passes it to TLS. */
 static enum socket_status feed_tls(struct connection *connection, struct socket_failure *failure) {
-    char piece[16 * 1024];
+    char chunk[16 * 1024];
     size_t got = 0;
-    enum socket_status status = receive_plain(connection, piece, sizeof piece, &got, failure);
-    if (status == SOCKET_OK && !tls_feed(connection->tls, piece, got)) {
+    enum socket_status status = receive_plain(connection, chunk, sizeof chunk, &got, failure);
+    if (status == SOCKET_OK && !tls_feed(connection->tls, chunk, got)) {
         return fail(connection, failure, IKV_ERR_NOMEM, "cannot buffer incoming TLS data", ENOMEM);
     }
     return status;
@@ -246,7 +247,7 @@ enum socket_status socket_receive(struct connection *connection, char *data, siz
 enum socket_status socket_handshake(struct connection *connection, struct socket_failure *failure) {
     for (;;) {
         enum tls_status status = tls_handshake(connection->tls);
-        enum socket_status sent = send_cipher(connection, failure); /* also sends TLS alerts */
+        enum socket_status sent = send_ciphertext(connection, failure); /* also sends TLS alerts */
         if (status == TLS_FAILED) {
             return fail_tls(connection, failure);
         }

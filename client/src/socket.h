@@ -3,7 +3,7 @@
 
 #include "client/src/connection_state.h"
 
-enum { SOCKET_PATIENCE_MS = 4 };
+enum { SOCKET_READ_TIMEOUT_MS = 4 };
 
 enum socket_status {
     SOCKET_OK,

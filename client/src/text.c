@@ -67,7 +67,7 @@ bool text_append_bulk_number(struct text *text, uint64_t number) {
     return text_append_bulk(text, header + 1, size - 3);
 }
 
-bool text_append_words(struct text *text, unsigned argc, const char *const *argv) {
+bool text_append_command(struct text *text, unsigned argc, const char *const *argv) {
     bool done = text_append_header(text, '*', argc);
     for (unsigned i = 0; i < argc && done; i++) {
         done = text_append_bulk(text, argv[i], strlen(argv[i]));

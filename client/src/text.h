@@ -22,7 +22,7 @@ bool text_append_header(struct text *text, char kind, uint64_t number);
 bool text_append_bulk(struct text *text, const void *data, size_t size);
 bool text_append_bulk_number(struct text *text, uint64_t number);
 /* Appends a command whose arguments are NUL-terminated strings. */
-bool text_append_words(struct text *text, unsigned argc, const char *const *argv);
+bool text_append_command(struct text *text, unsigned argc, const char *const *argv);
 void text_free(struct text *text);
 
 enum { TEXT_HEADER_SIZE = 24 };

@@ -26,59 +26,60 @@ struct tls_leftover {
     struct tls_leftover *next;
 };
 
-enum { LONGEST_USE_S = 2 };
+enum { EXIT_WAIT_S = 2 };
 
-static pthread_rwlock_t in_use = PTHREAD_RWLOCK_INITIALIZER;
-static atomic_bool is_over;
+static pthread_rwlock_t openssl_lock = PTHREAD_RWLOCK_INITIALIZER;
+static atomic_bool is_exiting;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static bool is_ready;
 static _Atomic(struct tls_leftover *) leftovers;
 
 /* Waits until no other thread is inside OpenSSL. The wait has a timeout, because a signal handler
  * that calls exit() may have interrupted an OpenSSL call on this thread. */
-static void end_use(void) {
+static void on_process_exit(void) {
     struct timespec until;
-    atomic_store(&is_over, true);
+    atomic_store(&is_exiting, true);
     clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_sec += LONGEST_USE_S;
-    if (pthread_rwlock_timedwrlock(&in_use, &until) == 0) {
-        pthread_rwlock_unlock(&in_use);
+    until.tv_sec += EXIT_WAIT_S;
+    if (pthread_rwlock_timedwrlock(&openssl_lock, &until) == 0) {
+        pthread_rwlock_unlock(&openssl_lock);
     }
 }
 
 /* Resets the lock after fork(), because the threads that held it do not exist in the child. */
-static void forget_users(void) {
-    pthread_rwlock_init(&in_use, NULL);
+static void reset_lock_after_fork(void) {
+    pthread_rwlock_init(&openssl_lock, NULL);
 }
 
 /* Exit handlers run in reverse order, so OpenSSL must register its handler before this library
  * does. */
-static void prepare(void) {
-    is_ready = OPENSSL_init_ssl(0, NULL) == 1 && pthread_atfork(NULL, NULL, forget_users) == 0 &&
-               atexit(end_use) == 0;
+static void init_openssl(void) {
+    is_ready = OPENSSL_init_ssl(0, NULL) == 1 &&
+               pthread_atfork(NULL, NULL, reset_lock_after_fork) == 0 &&
+               atexit(on_process_exit) == 0;
 }
 
 /* Must be called before the first use of OpenSSL. Returns false if out of memory. */
 static bool tls_use_init(void) {
-    return pthread_once(&once, prepare) == 0 && is_ready;
+    return pthread_once(&once, init_openssl) == 0 && is_ready;
 }
 
 /* Every use of OpenSSL must be enclosed in tls_use_begin() and tls_use_end(), and must not block.
  * Returns false once exit() has begun; the caller must then skip both OpenSSL and tls_use_end(). */
 static bool tls_use_begin(void) {
-    pthread_rwlock_rdlock(&in_use);
-    if (!atomic_load(&is_over)) {
+    pthread_rwlock_rdlock(&openssl_lock);
+    if (!atomic_load(&is_exiting)) {
         return true;
     }
-    pthread_rwlock_unlock(&in_use);
+    pthread_rwlock_unlock(&openssl_lock);
     return false;
 }
 
 static void tls_use_end(void) {
-    pthread_rwlock_unlock(&in_use);
+    pthread_rwlock_unlock(&openssl_lock);
 }
 
-static void tls_use_leave(struct tls_leftover *leftover) {
+static void keep_leftover(struct tls_leftover *leftover) {
     leftover->next = atomic_load(&leftovers);
     while (!atomic_compare_exchange_weak(&leftovers, &leftover->next, leftover)) {
         /* The failed exchange has updated `next` to the current head. */
@@ -113,17 +114,17 @@ static void take_error(char *text, size_t size, const char *what) {
 
 /* --- certificates ----------------------------------------------------------------------------- */
 
-struct complaint {
+struct error_buffer {
     char *text; /* may be NULL */
     size_t size;
 };
 
-__attribute__((format(printf, 2, 3))) static bool complain(const struct complaint *complaint,
-                                                           const char *format, ...) {
-    if (complaint->text != NULL && complaint->size > 0) {
+__attribute__((format(printf, 2, 3))) static bool report_error(const struct error_buffer *errors,
+                                                               const char *format, ...) {
+    if (errors->text != NULL && errors->size > 0) {
         va_list arguments;
         va_start(arguments, format);
-        vsnprintf(complaint->text, complaint->size, format, arguments);
+        vsnprintf(errors->text, errors->size, format, arguments);
         va_end(arguments);
     }
     ERR_clear_error();
@@ -131,12 +132,12 @@ __attribute__((format(printf, 2, 3))) static bool complain(const struct complain
 }
 
 /* Checks the file in advance, because OpenSSL's error messages omit the file name. */
-static bool can_read(const char *path, const char *what, const struct complaint *complaint) {
+static bool can_read(const char *path, const char *what, const struct error_buffer *errors) {
     FILE *file = fopen(path, "re");
     if (file == NULL) {
         char reason[128];
-        return complain(complaint, "%s %s: %s", what, path,
-                        errno_text(errno, reason, sizeof reason));
+        return report_error(errors, "%s %s: %s", what, path,
+                            errno_text(errno, reason, sizeof reason));
     }
     fclose(file);
     return true;
@@ -144,7 +145,7 @@ static bool can_read(const char *path, const char *what, const struct complaint 
 
 /* Returns the path of the system's CA bundle, or NULL to use OpenSSL's defaults. A statically
  * linked OpenSSL has the default paths of its build system, which other distributions may lack. */
-static const char *find_authorities(void) {
+static const char *find_ca_bundle(void) {
     static const char *const files[] = {"/etc/ssl/certs/ca-certificates.crt",
                                         "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"};
     if (getenv(X509_get_default_cert_file_env()) != NULL ||
@@ -161,66 +162,66 @@ static const char *find_authorities(void) {
     return NULL;
 }
 
-static bool load_trust(SSL_CTX *ctx, const char *path, const struct complaint *complaint) {
+static bool load_trust(SSL_CTX *ctx, const char *path, const struct error_buffer *errors) {
     static const char what[] = "the CA file";
     if (path == NULL) {
-        path = find_authorities();
+        path = find_ca_bundle();
     }
     if (path == NULL) {
         return SSL_CTX_set_default_verify_paths(ctx) == 1 ||
-               complain(complaint, "cannot load the system's CA certificates");
+               report_error(errors, "cannot load the system's CA certificates");
     }
-    return can_read(path, what, complaint) &&
+    return can_read(path, what, errors) &&
            (SSL_CTX_load_verify_locations(ctx, path, NULL) == 1 ||
-            complain(complaint, "%s %s: no certificate in PEM format found", what, path));
+            report_error(errors, "%s %s: no certificate in PEM format found", what, path));
 }
 
 static bool load_certificate(SSL_CTX *ctx, const struct ikv_options *options,
-                             const struct complaint *complaint) {
+                             const struct error_buffer *errors) {
     const char *path = options->cert_file;
     const char *key = options->key_file != NULL ? options->key_file : path;
     if (path == NULL) {
         return true;
     }
-    if (!can_read(path, "the certificate file", complaint) ||
-        !can_read(key, "the private key file", complaint)) {
+    if (!can_read(path, "the certificate file", errors) ||
+        !can_read(key, "the private key file", errors)) {
         return false;
     }
     if (SSL_CTX_use_certificate_chain_file(ctx, path) != 1) {
-        return complain(complaint, "the certificate file %s: no certificate in PEM format found",
-                        path);
+        return report_error(errors, "the certificate file %s: no certificate in PEM format found",
+                            path);
     }
     if (SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM) != 1 ||
         SSL_CTX_check_private_key(ctx) != 1) {
-        return complain(complaint, "the private key file %s: no key in PEM format matches %s", key,
-                        path);
+        return report_error(errors, "the private key file %s: no key in PEM format matches %s", key,
+                            path);
     }
     return true;
 }
 
 static bool fill_context(struct tls_context *context, const struct ikv_options *options,
-                         const struct complaint *complaint) {
+                         const struct error_buffer *errors) {
     context->ctx = SSL_CTX_new(TLS_client_method());
     if (context->ctx == NULL || !options_set_text(&context->name, options->tls_name) ||
         SSL_CTX_set_min_proto_version(context->ctx, TLS1_2_VERSION) != 1) {
-        return complain(complaint, "out of memory while setting up TLS");
+        return report_error(errors, "out of memory while setting up TLS");
     }
     SSL_CTX_set_verify(context->ctx, SSL_VERIFY_PEER, NULL);
     SSL_CTX_set_mode(context->ctx, SSL_MODE_RELEASE_BUFFERS);
-    return load_trust(context->ctx, options->ca_file, complaint) &&
-           load_certificate(context->ctx, options, complaint);
+    return load_trust(context->ctx, options->ca_file, errors) &&
+           load_certificate(context->ctx, options, errors);
 }
 
 struct tls_context *tls_context_new(const struct ikv_options *options, char *message,
                                     size_t message_size) {
-    struct complaint complaint = {message, message_size};
+    struct error_buffer errors = {message, message_size};
     struct tls_context *context = calloc(1, sizeof *context);
     if (context == NULL || !tls_use_init() || !tls_use_begin()) {
         free(context);
-        complain(&complaint, "cannot set up TLS: out of memory, or the process is exiting");
+        report_error(&errors, "cannot set up TLS: out of memory, or the process is exiting");
         return NULL;
     }
-    bool filled = fill_context(context, options, &complaint);
+    bool filled = fill_context(context, options, &errors);
     tls_use_end();
     if (!filled) {
         tls_context_free(context);
@@ -235,7 +236,7 @@ void tls_context_free(struct tls_context *context) {
     }
     free(context->name);
     if (!tls_use_begin()) {
-        tls_use_leave(&context->leftover);
+        keep_leftover(&context->leftover);
         return;
     }
     SSL_CTX_free(context->ctx);
@@ -260,7 +261,7 @@ static bool expect_host(SSL *ssl, const char *host) {
            SSL_set_tlsext_host_name(ssl, host) == 1;
 }
 
-static bool fill(struct tls *tls, const struct tls_context *context, const char *host) {
+static bool init_stream(struct tls *tls, const struct tls_context *context, const char *host) {
     tls->ssl = SSL_new(context->ctx);
     tls->input = BIO_new(BIO_s_mem());
     tls->output = BIO_new(BIO_s_mem());
@@ -284,7 +285,7 @@ struct tls *tls_new(struct tls_context *context, const char *host) {
         free(tls);
         return NULL;
     }
-    bool filled = fill(tls, context, host);
+    bool filled = init_stream(tls, context, host);
     tls_use_end();
     if (!filled) {
         free(tls);
@@ -298,7 +299,7 @@ void tls_free(struct tls *tls) {
         return;
     }
     if (!tls_use_begin()) {
-        tls_use_leave(&tls->leftover);
+        keep_leftover(&tls->leftover);
         return;
     }
     SSL_free(tls->ssl);
@@ -325,14 +326,14 @@ static enum tls_status status_of(struct tls *tls, int result, const char *what) 
     return TLS_FAILED;
 }
 
-static enum tls_status end_of_process(struct tls *tls) {
+static enum tls_status fail_exiting(struct tls *tls) {
     snprintf(tls->error, sizeof tls->error, "TLS is unavailable because the process is exiting");
     return TLS_FAILED;
 }
 
 enum tls_status tls_handshake(struct tls *tls) {
     if (!tls_use_begin()) {
-        return end_of_process(tls);
+        return fail_exiting(tls);
     }
     ERR_clear_error();
     int result = SSL_do_handshake(tls->ssl);
@@ -360,7 +361,7 @@ static enum tls_status encrypt_all(struct tls *tls, const void *data, size_t siz
 
 enum tls_status tls_write(struct tls *tls, const void *data, size_t size) {
     if (!tls_use_begin()) {
-        return end_of_process(tls);
+        return fail_exiting(tls);
     }
     enum tls_status status = encrypt_all(tls, data, size);
     tls_use_end();
@@ -370,7 +371,7 @@ enum tls_status tls_write(struct tls *tls, const void *data, size_t size) {
 enum tls_status tls_read(struct tls *tls, void *data, size_t size, size_t *got) {
     *got = 0;
     if (!tls_use_begin()) {
-        return end_of_process(tls);
+        return fail_exiting(tls);
     }
     ERR_clear_error();
     int result = SSL_read(tls->ssl, data, size > INT_MAX ? INT_MAX : (int)size);

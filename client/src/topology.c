@@ -16,7 +16,7 @@ enum {
     REFRESH_MAX_MS = 2000,
     REFRESH_FIRST_MAX_MS = 500,  /* maximum delay until the first topology has arrived */
     REFRESH_LEADERLESS_MS = 500, /* maximum delay while a shard has no leader */
-    ASKED_AT_ONCE = 8            /* number of seeds queried in parallel for the first topology */
+    PARALLEL_QUERIES_MAX = 8     /* number of seeds queried in parallel for the first topology */
 };
 
 /* --- parsing ---------------------------------------------------------------------------------- */
@@ -73,14 +73,15 @@ static bool parse_leaders(const ikv_value *value, struct topology *topology) {
 
 /* Parses [parent, first slot, last slot, leader] and adds the child shard. */
 static bool parse_split(const ikv_value *value, struct topology *topology) {
-    const int64_t most[] = {topology->n_shards - 1, SLOT_COUNT - 1, SLOT_COUNT - 1, UINT32_MAX};
+    const int64_t max_values[] = {topology->n_shards - 1, SLOT_COUNT - 1, SLOT_COUNT - 1,
+                                  UINT32_MAX};
     int64_t numbers[4];
     if (value->type != IKV_ARRAY || value->size < 4) {
         return false;
     }
     for (unsigned i = 0; i < 4; i++) {
         if (!value_number(&value->elements[i], &numbers[i]) || numbers[i] < 0 ||
-            numbers[i] > most[i]) {
+            numbers[i] > max_values[i]) {
             return false;
         }
     }
@@ -100,14 +101,14 @@ static bool parse_splits(const ikv_value *value, struct topology *topology) {
         return false;
     }
     topology->slots.splits = calloc(value->size + 1, sizeof(struct split));
-    bool is_sound = topology->slots.splits != NULL;
-    for (size_t i = 0; i < value->size && is_sound; i++) {
-        is_sound = parse_split(&value->elements[i], topology);
+    bool is_valid = topology->slots.splits != NULL;
+    for (size_t i = 0; i < value->size && is_valid; i++) {
+        is_valid = parse_split(&value->elements[i], topology);
     }
-    if (!is_sound) {
+    if (!is_valid) {
         topology_free(topology);
     }
-    return is_sound;
+    return is_valid;
 }
 
 void topology_free(struct topology *topology) {
@@ -138,7 +139,7 @@ bool topology_parse(const ikv_value *value, struct topology *topology,
 
 /* --- updating the cache ----------------------------------------------------------------------- */
 
-static bool any_is_of(const struct list_node *connections, const struct node *node) {
+static bool has_connection_to(const struct list_node *connections, const struct node *node) {
     LIST_EACH(struct connection, connection, connections, link) {
         if (connection->node == node) {
             return true;
@@ -153,7 +154,8 @@ static void drop_nodes(ikv_client *client) {
     for (unsigned i = 0; i < client->n_nodes; i++) {
         struct node *node = client->nodes[i];
         if (node->is_member || node->is_seed || node->probing ||
-            any_is_of(&client->connections, node) || any_is_of(&client->graveyard, node)) {
+            has_connection_to(&client->connections, node) ||
+            has_connection_to(&client->closed_connections, node)) {
             client->nodes[kept++] = node;
         } else {
             resolve_abandon(node);
@@ -227,11 +229,11 @@ static bool has_same_slots(const struct slot_map *a, const struct slot_map *b) {
 /* Replaces the cached topology and takes ownership of the new one. A topology with fewer splits,
  * from a lagging node or a restored cluster, is safe to use: nodes forward misrouted requests, and
  * a session stays valid when its projects move. */
-static void take_over(ikv_client *client, const struct topology *topology,
-                      const struct topology_node *nodes, unsigned n_nodes) {
+static void install_topology(ikv_client *client, const struct topology *topology,
+                             const struct topology_node *nodes, unsigned n_nodes) {
     struct topology known = client->topology;
     log_changes(client, topology, n_nodes);
-    client->slots_changes += !has_same_slots(&known.slots, &topology->slots);
+    client->slot_map_version += !has_same_slots(&known.slots, &topology->slots);
     topology_free(&known);
     client->topology = *topology;
     for (unsigned i = 0; i < topology->n_shards; i++) {
@@ -258,7 +260,7 @@ static void take_over(ikv_client *client, const struct topology *topology,
 }
 
 /* Returns true if every shard has a usable leader. Otherwise the client soon queries again. */
-static bool helps(ikv_client *client) {
+static bool all_leaders_usable(ikv_client *client) {
     for (unsigned i = 0; i < client->topology.n_shards; i++) {
         const struct node *leader = node_find_id(client, client->topology.leaders[i]);
         if (leader == NULL || !node_is_usable(leader)) {
@@ -270,18 +272,18 @@ static bool helps(ikv_client *client) {
 
 /* --- querying --------------------------------------------------------------------------------- */
 
-static void plan_next(ikv_client *client, bool good, uint64_t longest_ms) {
+static void schedule_refresh(ikv_client *client, bool good, uint64_t max_delay_ms) {
     client->topology_failures = good ? 0 : client->topology_failures + 1;
     client->topology_next_ms =
         client->now_ms +
-        backoff_ms(&client->prng, client->topology_failures + 1, REFRESH_FIRST_MS, longest_ms);
+        backoff_ms(&client->prng, client->topology_failures + 1, REFRESH_FIRST_MS, max_delay_ms);
 }
 
 /* Fails the waiting requests of a project that could not authenticate for the topology query. The
  * next query uses another project's token. */
 static void refuse_project(ikv_client *client, const struct ikv_project *project, int error,
                            const char *text) {
-    LIST_EACH_SAFE(struct request, request, &client->unrouted, link) {
+    LIST_EACH_SAFE(struct request, request, &client->awaiting_topology, link) {
         if (request->project != NULL && request->project->identity == project->identity) {
             request_end(request, error, text);
         }
@@ -299,16 +301,16 @@ static void set_project(ikv_client *client, struct ikv_project *project) {
 }
 
 /* Retries sooner while there is no topology, so that waiting requests detect failure quickly. */
-static void plan_again(ikv_client *client) {
-    plan_next(client, false, client->topology.known ? REFRESH_MAX_MS : REFRESH_FIRST_MAX_MS);
+static void schedule_retry(ikv_client *client) {
+    schedule_refresh(client, false, client->topology.known ? REFRESH_MAX_MS : REFRESH_FIRST_MAX_MS);
 }
 
-static void learn_failure(ikv_client *client, ikv_reply *reply) {
+static void on_query_error(ikv_client *client, ikv_reply *reply) {
     int error = ikv_reply_error(reply);
     const char *text = ikv_reply_message(reply);
     if (reason_of(text) == REASON_UNKNOWN_COMMAND || reason_of(text) == REASON_UNKNOWN_SUBCOMMAND) {
         client->topology.unsupported = !client->topology.known;
-        list_take(&client->returned, &client->unrouted);
+        list_take(&client->to_route, &client->awaiting_topology);
         return;
     }
     if (error == IKV_ERR_AUTH && client->options.secret == NULL) {
@@ -318,64 +320,66 @@ static void learn_failure(ikv_client *client, ikv_reply *reply) {
         }
         client->topology_needs_auth = true;
     }
-    plan_again(client);
+    schedule_retry(client);
 }
 
 /* Returns true if there is no topology, no query is in flight or due, and no node is worth
  * retrying. */
-static bool is_hopeless(const ikv_client *client) {
-    return !client->topology.known && client->topology_asking == 0 &&
-           client->now_ms < client->topology_next_ms && node_all_refuse(client, false);
+static bool is_cluster_unreachable(const ikv_client *client) {
+    return !client->topology.known && client->n_topology_queries == 0 &&
+           client->now_ms < client->topology_next_ms && node_all_failed(client, false);
 }
 
 void topology_wait(struct request *request) {
     ikv_client *client = request->client;
-    if (is_hopeless(client)) {
-        char text[NODE_CAUSES_SIZE];
-        node_tell_causes(client, text);
+    if (is_cluster_unreachable(client)) {
+        char text[NODE_ERRORS_SIZE];
+        node_format_errors(client, text);
         request_end(request, client->last_error, text);
         return;
     }
-    request_wait(request, &client->unrouted);
-    client->topology_wanted = true;
+    request_wait(request, &client->awaiting_topology);
+    client->needs_topology_refresh = true;
 }
 
-static void learn(void *data, ikv_reply *reply) {
+static void on_query_reply(void *data, ikv_reply *reply) {
     ikv_client *client = data;
     struct topology topology;
     struct topology_node nodes[CLIENT_NODES];
     unsigned n_nodes;
-    client->topology_asking--;
+    client->n_topology_queries--;
     if (client->stopping) {
         return;
     }
     if (ikv_reply_error(reply) != IKV_OK) {
-        learn_failure(client, reply);
+        on_query_error(client, reply);
     } else if (!topology_parse(ikv_reply_value(reply), &topology, nodes, &n_nodes)) {
         client_note_failure(client, IKV_ERR_PROTOCOL, "unexpected reply to CLUSTER TOPOLOGY");
-        plan_next(client, false, REFRESH_MAX_MS);
+        schedule_refresh(client, false, REFRESH_MAX_MS);
     } else {
-        take_over(client, &topology, nodes, n_nodes);
+        install_topology(client, &topology, nodes, n_nodes);
         client->topology_at_ms = client->now_ms;
-        plan_next(client, helps(client), REFRESH_LEADERLESS_MS);
-        list_take(&client->returned, &client->unrouted);
+        schedule_refresh(client, all_leaders_usable(client), REFRESH_LEADERLESS_MS);
+        list_take(&client->to_route, &client->awaiting_topology);
     }
-    if (is_hopeless(client)) {
-        list_take(&client->returned, &client->unrouted); /* topology_wait() will fail them */
+    if (is_cluster_unreachable(client)) {
+        list_take(&client->to_route,
+                  &client->awaiting_topology); /* topology_wait() will fail them */
     }
     if (!client->topology.unsupported &&
-        (!list_empty(&client->unrouted) || (client->topology.known && !helps(client)))) {
-        client->topology_wanted = true;
+        (!list_empty(&client->awaiting_topology) ||
+         (client->topology.known && !all_leaders_usable(client)))) {
+        client->needs_topology_refresh = true;
     }
 }
 
 /* Returns the project that authenticates the topology query, or NULL if none is needed or known. */
-static struct ikv_project *asking_project(ikv_client *client) {
+static struct ikv_project *project_for_query(ikv_client *client) {
     if (!client->topology_needs_auth) {
         return NULL;
     }
     if (client->topology_project == NULL) {
-        LIST_EACH(struct request, request, &client->unrouted, link) {
+        LIST_EACH(struct request, request, &client->awaiting_topology, link) {
             if (request->project != NULL) {
                 set_project(client, request->project);
                 break;
@@ -385,9 +389,9 @@ static struct ikv_project *asking_project(ikv_client *client) {
     return client->topology_project;
 }
 
-static void ask(ikv_client *client, const struct node *node) {
-    ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("TOPOLOGY")};
-    struct request *request = request_new(asking_project(client), 2, words);
+static void query_node(ikv_client *client, const struct node *node) {
+    ikv_bytes argv[] = {ikv_text("CLUSTER"), ikv_text("TOPOLOGY")};
+    struct request *request = request_new(project_for_query(client), 2, argv);
     if (request == NULL) {
         return;
     }
@@ -395,40 +399,41 @@ static void ask(ikv_client *client, const struct node *node) {
     request->control = true;
     request->retry_safe = true;
     request->no_retry = true;
-    client->topology_asking++;
-    request_submit_internal(client, request, client->options.connect_timeout_ms, learn, client);
+    client->n_topology_queries++;
+    request_submit_internal(client, request, client->options.connect_timeout_ms, on_query_reply,
+                            client);
 }
 
-static void ask_somebody(ikv_client *client) {
+static void start_queries(ikv_client *client) {
     client->next_node++;
     if (client->topology.known) {
         tunnel_retry_members(client);
         struct node *node = node_pick(client, NULL);
         if (node != NULL) {
-            ask(client, node);
+            query_node(client, node);
         }
         return;
     }
     unsigned asked = 0;
-    for (unsigned i = 0; i < client->n_nodes && asked < ASKED_AT_ONCE; i++) {
+    for (unsigned i = 0; i < client->n_nodes && asked < PARALLEL_QUERIES_MAX; i++) {
         const struct node *node = client->nodes[(client->next_node + i) % client->n_nodes];
         if (node_is_usable(node)) {
-            ask(client, node);
+            query_node(client, node);
             asked++;
         }
     }
 }
 
-static void fire(struct timer *timer, uint64_t now_ms) {
+static void on_timer(struct timer *timer, uint64_t now_ms) {
     (void)now_ms;
-    LIST_ENTRY(timer, ikv_client, topology_timer)->topology_wanted = true;
+    LIST_ENTRY(timer, ikv_client, topology_timer)->needs_topology_refresh = true;
 }
 
-void topology_turn(ikv_client *client) {
-    bool wanted = client->topology_wanted;
-    client->topology_wanted = false;
+void topology_refresh(ikv_client *client) {
+    bool wanted = client->needs_topology_refresh;
+    client->needs_topology_refresh = false;
     if (!wanted || client->topology.unsupported || client->stopping ||
-        client->topology_asking > 0) {
+        client->n_topology_queries > 0) {
         return;
     }
     if (client->now_ms < client->topology_next_ms) {
@@ -438,9 +443,9 @@ void topology_turn(ikv_client *client) {
         return;
     }
     timer_disarm(&client->topology_timer);
-    ask_somebody(client);
-    if (client->topology_asking == 0) { /* no node is usable now */
-        plan_again(client);
+    start_queries(client);
+    if (client->n_topology_queries == 0) { /* no node is usable now */
+        schedule_retry(client);
         wheel_arm(&client->wheel, &client->topology_timer, client->topology_next_ms);
     }
 }
@@ -448,12 +453,12 @@ void topology_turn(ikv_client *client) {
 void topology_tick(ikv_client *client) {
     if (client->topology.known &&
         client->now_ms - client->topology_at_ms >= client->options.topology_ms) {
-        client->topology_wanted = true;
+        client->needs_topology_refresh = true;
     }
 }
 
 void topology_init(ikv_client *client) {
-    timer_init(&client->topology_timer, fire);
+    timer_init(&client->topology_timer, on_timer);
 }
 
 /* --- ikv_topology() --------------------------------------------------------------------------- */

@@ -13,7 +13,7 @@ void topology_init(ikv_client *client);
 /* Requests a refresh if the cached topology is older than IKV_OPTION_TOPOLOGY_MS. */
 void topology_tick(ikv_client *client);
 /* Sends a topology query if a refresh was requested, or schedules it for the end of the backoff. */
-void topology_turn(ikv_client *client);
+void topology_refresh(ikv_client *client);
 /* Queues the request until the topology is known, or fails it if no node can provide one. */
 void topology_wait(struct request *request);
 /* Records a shard's leader from a topology or a -MOVED reply. An `id` of 0 means no leader. */

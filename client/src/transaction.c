@@ -143,7 +143,7 @@ static int run(ikv_transaction *transaction, struct call *call) {
 
 int ikv_transaction_run(ikv_transaction *transaction, uint32_t timeout_ms, ikv_reply **reply) {
     struct call call = {.timeout_ms = timeout_ms};
-    return call_hand_out(&call, run(transaction, &call), reply);
+    return call_return_reply(&call, run(transaction, &call), reply);
 }
 
 int ikv_transaction_run_async(ikv_transaction *transaction, uint32_t timeout_ms,

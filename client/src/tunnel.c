@@ -58,7 +58,7 @@ struct node *tunnel_choose(struct node *member) {
         if (leads_there && seed->tunnel.is_in_use) {
             return seed; /* a series of commands, such as a backup, must keep its connection */
         }
-        if (seed->is_seed && !seed->is_member && !member->has_greeted) {
+        if (seed->is_seed && !seed->is_member && !member->has_connected) {
             identify(seed);
             is_asking = is_asking || seed->tunnel.is_asking;
             found = leads_there ? seed : found;

@@ -10,8 +10,8 @@
 
 enum { PROJECT_NAME_CHARACTERS = 128 };
 
-__attribute__((format(printf, 3, 4))) static bool complain(char *message, size_t message_size,
-                                                           const char *format, ...) {
+__attribute__((format(printf, 3, 4))) static bool report_error(char *message, size_t message_size,
+                                                               const char *format, ...) {
     if (message != NULL && message_size > 0) {
         va_list arguments;
         va_start(arguments, format);
@@ -130,7 +130,7 @@ static bool join_credentials(struct parsing *parsing, const struct credentials *
         parsing->has_url = true;
         seeds->tls = tls;
     } else if (seeds->tls != tls) {
-        return complain(
+        return report_error(
             parsing->message, parsing->message_size,
             "the server URLs mix redis:// and rediss://; use TLS for all nodes or for none");
     }
@@ -139,8 +139,9 @@ static bool join_credentials(struct parsing *parsing, const struct credentials *
     }
     if (seeds->has_user && (strcmp(seeds->user, credentials->user) != 0 ||
                             strcmp(seeds->token, credentials->token) != 0)) {
-        return complain(parsing->message, parsing->message_size,
-                        "the server URLs name different projects or tokens; use the same in all");
+        return report_error(
+            parsing->message, parsing->message_size,
+            "the server URLs name different projects or tokens; use the same in all");
     }
     seeds->has_user = true;
     memcpy(seeds->user, credentials->user, sizeof seeds->user);
@@ -153,8 +154,8 @@ static bool parse_seed(struct parsing *parsing, const char *text, size_t size) {
     struct url_seeds *seeds = parsing->seeds;
     size_t number = seeds->count + 1;
     if (seeds->count == URL_SEEDS) {
-        return complain(parsing->message, parsing->message_size,
-                        "at most %d server addresses are allowed", URL_SEEDS);
+        return report_error(parsing->message, parsing->message_size,
+                            "at most %d server addresses are allowed", URL_SEEDS);
     }
     struct url_seed *seed = &seeds->seeds[seeds->count];
     struct credentials credentials = {0};
@@ -162,7 +163,7 @@ static bool parse_seed(struct parsing *parsing, const char *text, size_t size) {
     if (tls || slice_has_prefix(slice_make(text, size), "redis://")) {
         size_t scheme = tls ? strlen("rediss://") : strlen("redis://");
         if (!parse_url(text + scheme, size - scheme, seed, &credentials)) {
-            return complain(
+            return report_error(
                 parsing->message, parsing->message_size,
                 "server address number %zu is not a URL like redis://PROJECT:TOKEN@HOST:PORT%s",
                 number,
@@ -174,9 +175,9 @@ static bool parse_seed(struct parsing *parsing, const char *text, size_t size) {
             return false;
         }
     } else if (!parse_address(text, size, seed)) {
-        return complain(parsing->message, parsing->message_size,
-                        "server address number %zu is not HOST:PORT or a redis:// or rediss:// URL",
-                        number);
+        return report_error(
+            parsing->message, parsing->message_size,
+            "server address number %zu is not HOST:PORT or a redis:// or rediss:// URL", number);
     }
     seeds->count++;
     return true;

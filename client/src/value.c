@@ -28,15 +28,15 @@ static struct value_block *add_block(struct value_builder *builder, size_t size)
 
 /* Allocates memory for the reply that is being parsed. A top-level string gets a block of its own
  * size, while array elements share blocks. */
-static void *take(struct value_builder *builder, size_t size, bool alone) {
+static void *allocate(struct value_builder *builder, size_t size, bool is_top_level) {
     size_t rounded = (size + 15) & ~(size_t)15;
     if (rounded < size || rounded > builder->limit - builder->used) {
         return NULL;
     }
     struct value_block *block = builder->blocks;
     if (block == NULL || block->size - block->used < rounded) {
-        size_t least = alone || rounded > BLOCK_SIZE ? rounded : BLOCK_SIZE;
-        block = add_block(builder, least);
+        size_t block_size = is_top_level || rounded > BLOCK_SIZE ? rounded : BLOCK_SIZE;
+        block = add_block(builder, block_size);
     }
     if (block == NULL) {
         return NULL;
@@ -47,7 +47,7 @@ static void *take(struct value_builder *builder, size_t size, bool alone) {
     return memory;
 }
 
-static ikv_value *place(const redisReadTask *task, struct value_builder *builder) {
+static ikv_value *value_for_task(const redisReadTask *task, struct value_builder *builder) {
     if (task->parent == NULL) {
         builder->filled = true;
         return &builder->root;
@@ -57,7 +57,7 @@ static ikv_value *place(const redisReadTask *task, struct value_builder *builder
     return (ikv_value *)(uintptr_t)&array->elements[task->idx];
 }
 
-static const char *common_word(const char *text, size_t size) {
+static const char *static_status(const char *text, size_t size) {
     static const char *const words[] = {"OK", "QUEUED", "PONG"};
     for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
         if (strlen(words[i]) == size && memcmp(words[i], text, size) == 0) {
@@ -69,9 +69,9 @@ static const char *common_word(const char *text, size_t size) {
 
 static void *create_string(const redisReadTask *task, char *text, size_t size) {
     struct value_builder *builder = task->privdata;
-    const char *data = common_word(text, size);
+    const char *data = static_status(text, size);
     if (data == NULL) {
-        char *copy = take(builder, size + 1, task->parent == NULL);
+        char *copy = allocate(builder, size + 1, task->parent == NULL);
         if (copy == NULL) {
             return NULL;
         }
@@ -79,7 +79,7 @@ static void *create_string(const redisReadTask *task, char *text, size_t size) {
         copy[size] = '\0';
         data = copy;
     }
-    ikv_value *value = place(task, builder);
+    ikv_value *value = value_for_task(task, builder);
     int type = task->type == REDIS_REPLY_ERROR    ? IKV_ERROR
                : task->type == REDIS_REPLY_STATUS ? IKV_STATUS
                                                   : IKV_STRING;
@@ -94,13 +94,13 @@ static void *build_array(const redisReadTask *task, size_t count) {
     }
     ikv_value *elements = NULL;
     if (count > 0) {
-        elements = take(builder, count * sizeof *elements, false);
+        elements = allocate(builder, count * sizeof *elements, false);
         if (elements == NULL) {
             return NULL;
         }
         memset(elements, 0, count * sizeof *elements);
     }
-    ikv_value *value = place(task, builder);
+    ikv_value *value = value_for_task(task, builder);
     *value = (ikv_value){.type = IKV_ARRAY, .elements = elements, .size = count};
     return value;
 }
@@ -116,13 +116,13 @@ static void *create_array(const redisReadTask *task, int count) {
 #endif
 
 static void *create_integer(const redisReadTask *task, long long integer) {
-    ikv_value *value = place(task, task->privdata);
+    ikv_value *value = value_for_task(task, task->privdata);
     *value = (ikv_value){.type = IKV_INTEGER, .integer = integer};
     return value;
 }
 
 static void *create_nil(const redisReadTask *task) {
-    ikv_value *value = place(task, task->privdata);
+    ikv_value *value = value_for_task(task, task->privdata);
     *value = (ikv_value){.type = IKV_NIL};
     return value;
 }

@@ -17,7 +17,7 @@ struct ikv_reply {
     /* During a callback, points to the flag that ikv_reply_take() sets. The flag is stored
      * elsewhere because another thread may free the reply before the callback returns. */
     bool *taken;
-    bool is_plain; /* the reply is not embedded in a request */
+    bool is_standalone; /* the reply is not embedded in a request */
     uint32_t sends;
     char *message; /* the error message, or NULL */
     ikv_value value;

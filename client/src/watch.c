@@ -33,16 +33,16 @@ static bool is_closing(struct ikv_watch *watch) {
     return closing;
 }
 
-static void tell(struct ikv_watch *watch, const ikv_event *event) {
+static void deliver(struct ikv_watch *watch, const ikv_event *event) {
     if (!is_closing(watch)) {
         watch->client->called_back = true;
         watch->callback(watch->data, event);
     }
 }
 
-static void tell_index(struct ikv_watch *watch, enum ikv_event_type type, uint64_t index) {
+static void deliver_index(struct ikv_watch *watch, enum ikv_event_type type, uint64_t index) {
     ikv_event event = {.type = (int)type, .index = index, .message = ""};
-    tell(watch, &event);
+    deliver(watch, &event);
 }
 
 static void let_go(struct ikv_watch *watch) {
@@ -55,15 +55,15 @@ static void let_go(struct ikv_watch *watch) {
 }
 
 /* Delivers IKV_EVENT_END. The watch stays attached until the application closes it. */
-static void end(struct ikv_watch *watch, int error, const char *text) {
+static void end_watch(struct ikv_watch *watch, int error, const char *text) {
     if (watch->state == WATCH_ENDED) {
         return;
     }
     watch->state = WATCH_ENDED;
     timer_disarm(&watch->timer);
     ikv_event event = {
-        .type = IKV_EVENT_END, .error = error, .index = watch->complete, .message = text};
-    tell(watch, &event);
+        .type = IKV_EVENT_END, .error = error, .index = watch->complete_index, .message = text};
+    deliver(watch, &event);
     let_go(watch);
 }
 
@@ -88,7 +88,7 @@ static void retry(struct ikv_watch *watch) {
 static void begin(struct ikv_watch *watch) {
     ikv_client *client = watch->client;
     if (!client->topology.known && !client->topology.unsupported) {
-        client->topology_wanted = true;
+        client->needs_topology_refresh = true;
     }
     struct node *node = node_pick(client, watch->not_this);
     if (node == NULL) {
@@ -112,7 +112,7 @@ static void put(struct connection *connection, size_t argc, const ikv_bytes *arg
 
 static void authorise(struct ikv_watch *watch, struct connection *connection) {
     const struct identity *identity = watch->project->identity;
-    bool by_auth = watch->no_use || identity->token != NULL;
+    bool by_auth = watch->lacks_project_use || identity->token != NULL;
     const char *token = identity->token != NULL ? identity->token : "-";
     ikv_bytes auth[] = {ikv_text("AUTH"), ikv_text(identity->name), ikv_text(token)};
     ikv_bytes use[] = {ikv_text("PROJECT"), ikv_text("USE"), ikv_text(identity->name)};
@@ -120,13 +120,13 @@ static void authorise(struct ikv_watch *watch, struct connection *connection) {
     put(connection, 3, by_auth ? auth : use);
 }
 
-static void start(struct ikv_watch *watch, struct connection *connection) {
+static void send_watchkeys(struct ikv_watch *watch, struct connection *connection) {
     char index[24];
-    ikv_bytes words[] = {ikv_text("WATCHKEYS"), watch->prefix, ikv_text("FROM"), {index, 0}};
-    words[3].size =
-        (size_t)snprintf(index, sizeof index, "%llu", (unsigned long long)watch->complete);
+    ikv_bytes argv[] = {ikv_text("WATCHKEYS"), watch->prefix, ikv_text("FROM"), {index, 0}};
+    argv[3].size =
+        (size_t)snprintf(index, sizeof index, "%llu", (unsigned long long)watch->complete_index);
     watch->state = WATCH_STARTING;
-    put(connection, watch->resumes ? 4 : 2, words);
+    put(connection, watch->resumes ? 4 : 2, argv);
 }
 
 void watch_lost(struct connection *connection) {
@@ -137,7 +137,7 @@ void watch_lost(struct connection *connection) {
         return;
     }
     if (connection->error == IKV_ERR_AUTH) {
-        end(watch, connection->error, connection->error_text);
+        end_watch(watch, connection->error, connection->error_text);
     } else {
         retry(watch);
     }
@@ -145,109 +145,109 @@ void watch_lost(struct connection *connection) {
 
 /* --- events ----------------------------------------------------------------------------------- */
 
-static void lose(struct ikv_watch *watch, const char *text) {
+static void fail_protocol(struct ikv_watch *watch, const char *text) {
     connection_fail(watch->connection, IKV_ERR_PROTOCOL, text);
 }
 
-static void take_start(struct ikv_watch *watch, const ikv_value *value) {
+static void on_start_reply(struct ikv_watch *watch, const ikv_value *value) {
     int64_t index;
     if (value->type != IKV_ARRAY || value->size != 3 ||
         !value_is_text(&value->elements[0], "watchkeys") ||
         !value_number(&value->elements[2], &index) || index < 0) {
-        lose(watch, "unexpected reply to WATCHKEYS");
+        fail_protocol(watch, "unexpected reply to WATCHKEYS");
         return;
     }
     if (!watch->resumes) {
-        watch->complete = (uint64_t)index;
-        watch->partial = 0;
-        watch->told = 0;
+        watch->complete_index = (uint64_t)index;
+        watch->partial_index = 0;
+        watch->n_delivered = 0;
     }
     watch->resumes = true;
     watch->state = WATCH_RUNNING;
     watch->failures = 0;
-    watch->gone = 0;
+    watch->n_without_history = 0;
     watch->not_this = NULL;
-    watch->skip = watch->told;
-    tell_index(watch, IKV_EVENT_READY, watch->complete);
+    watch->n_to_skip = watch->n_delivered;
+    deliver_index(watch, IKV_EVENT_READY, watch->complete_index);
 }
 
-static void take_progress(struct ikv_watch *watch, uint64_t index) {
-    if (index > watch->complete) {
-        watch->complete = index;
+static void on_progress(struct ikv_watch *watch, uint64_t index) {
+    if (index > watch->complete_index) {
+        watch->complete_index = index;
     }
-    watch->partial = 0;
-    watch->told = 0;
-    watch->skip = 0;
-    tell_index(watch, IKV_EVENT_PROGRESS, watch->complete);
+    watch->partial_index = 0;
+    watch->n_delivered = 0;
+    watch->n_to_skip = 0;
+    deliver_index(watch, IKV_EVENT_PROGRESS, watch->complete_index);
 }
 
-static void take_change(struct ikv_watch *watch, uint64_t index, const ikv_value *kind,
-                        const ikv_value *key) {
-    if (index <= watch->complete) {
+static void on_change(struct ikv_watch *watch, uint64_t index, const ikv_value *kind,
+                      const ikv_value *key) {
+    if (index <= watch->complete_index) {
         return; /* already delivered */
     }
-    if (index != watch->partial) {
-        if (watch->partial > watch->complete) {
-            watch->complete = watch->partial;
+    if (index != watch->partial_index) {
+        if (watch->partial_index > watch->complete_index) {
+            watch->complete_index = watch->partial_index;
         }
-        watch->partial = index;
-        watch->told = 0;
-        watch->skip = 0;
+        watch->partial_index = index;
+        watch->n_delivered = 0;
+        watch->n_to_skip = 0;
     }
-    if (watch->skip > 0) {
-        watch->skip--;
+    if (watch->n_to_skip > 0) {
+        watch->n_to_skip--;
         return;
     }
-    watch->told++;
+    watch->n_delivered++;
     ikv_event event = {.type = IKV_EVENT_CHANGE,
                        .index = index,
                        .kind = {kind->data, kind->size},
                        .key = {key->data, key->size},
                        .message = ""};
-    tell(watch, &event);
+    deliver(watch, &event);
 }
 
-static void take_event(struct ikv_watch *watch, const ikv_value *value) {
+static void on_event(struct ikv_watch *watch, const ikv_value *value) {
     int64_t index;
     if (value->type != IKV_ARRAY || value->size != 4 ||
         !value_is_text(&value->elements[0], "event") ||
         !value_number(&value->elements[1], &index) || index < 0 ||
         value->elements[2].type != IKV_STRING || value->elements[3].type != IKV_STRING) {
-        lose(watch, "malformed WATCHKEYS event");
+        fail_protocol(watch, "malformed WATCHKEYS event");
         return;
     }
     if (value_is_text(&value->elements[2], "progress")) {
-        take_progress(watch, (uint64_t)index);
+        on_progress(watch, (uint64_t)index);
     } else {
-        take_change(watch, (uint64_t)index, &value->elements[2], &value->elements[3]);
+        on_change(watch, (uint64_t)index, &value->elements[2], &value->elements[3]);
     }
 }
 
 /* Handles -GONE, which means that the node no longer has the required history. Tries the other
  * nodes, and reports a gap if none has it. */
-static void take_gone(struct ikv_watch *watch) {
+static void on_history_gone(struct ikv_watch *watch) {
     ikv_client *client = watch->client;
     bool was_running = watch->state == WATCH_RUNNING;
-    watch->gone += was_running ? 0 : 1;
+    watch->n_without_history += was_running ? 0 : 1;
     watch->not_this = watch->connection->node;
     let_go(watch);
-    if (watch->gone >= client->n_nodes) {
-        watch->gone = 0;
+    if (watch->n_without_history >= client->n_nodes) {
+        watch->n_without_history = 0;
         watch->resumes = false;
-        tell_index(watch, IKV_EVENT_GAP, watch->complete);
+        deliver_index(watch, IKV_EVENT_GAP, watch->complete_index);
     }
     retry(watch);
 }
 
-static void take_error(struct ikv_watch *watch, const ikv_value *value) {
-    struct error_meaning meaning = error_meaning_of(value);
+static void on_error_reply(struct ikv_watch *watch, const ikv_value *value) {
+    struct error_class classified = error_classify(value);
     if (value_has_prefix(value, "GONE")) {
-        take_gone(watch);
+        on_history_gone(watch);
     } else if (reason_of(value->data) == REASON_NO_PROJECT_COMMAND) {
-        watch->no_use = true;
+        watch->lacks_project_use = true;
         authorise(watch, watch->connection);
-    } else if (meaning.action == ERROR_FINAL) {
-        end(watch, meaning.error, value->data);
+    } else if (classified.action == ERROR_FINAL) {
+        end_watch(watch, classified.error, value->data);
     } else {
         watch->not_this = watch->connection->node;
         let_go(watch);
@@ -255,23 +255,23 @@ static void take_error(struct ikv_watch *watch, const ikv_value *value) {
     }
 }
 
-static void take_reply(struct ikv_watch *watch, const ikv_value *value) {
+static void on_reply(struct ikv_watch *watch, const ikv_value *value) {
     if (value->type == IKV_ERROR) {
-        take_error(watch, value);
+        on_error_reply(watch, value);
         return;
     }
     switch (watch->state) {
     case WATCH_AUTHORISING:
-        start(watch, watch->connection);
+        send_watchkeys(watch, watch->connection);
         return;
     case WATCH_STARTING:
-        take_start(watch, value);
+        on_start_reply(watch, value);
         return;
     case WATCH_RUNNING:
-        take_event(watch, value);
+        on_event(watch, value);
         return;
     default:
-        lose(watch, "unsolicited reply");
+        fail_protocol(watch, "unsolicited reply");
         return;
     }
 }
@@ -285,7 +285,7 @@ void watch_read(struct connection *connection) {
         authorise(watch, connection);
     }
     while (watch->connection == connection && connection_next_reply(connection)) {
-        take_reply(watch, &connection->builder.root);
+        on_reply(watch, &connection->builder.root);
     }
 }
 
@@ -304,7 +304,7 @@ static void detach(ikv_client *client, struct ikv_watch *watch) {
     let_go(watch);
     list_remove(&watch->link);
     pthread_mutex_lock(&client->mutex);
-    list_remove(&watch->order_link);
+    list_remove(&watch->pending_link);
     watch->is_detached = true;
     client->n_watches--;
     pthread_cond_broadcast(&watch->detached);
@@ -312,22 +312,22 @@ static void detach(ikv_client *client, struct ikv_watch *watch) {
     watch_unref(watch);
 }
 
-static struct ikv_watch *take_order(ikv_client *client, bool *closing) {
+static struct ikv_watch *pop_pending(ikv_client *client, bool *closing) {
     struct ikv_watch *watch = NULL;
     pthread_mutex_lock(&client->mutex);
-    if (!list_empty(&client->orders)) {
-        watch = LIST_ENTRY(list_first(&client->orders), struct ikv_watch, order_link);
-        list_remove(&watch->order_link);
+    if (!list_empty(&client->pending_watches)) {
+        watch = LIST_ENTRY(list_first(&client->pending_watches), struct ikv_watch, pending_link);
+        list_remove(&watch->pending_link);
         *closing = watch->is_closing;
     }
     pthread_mutex_unlock(&client->mutex);
     return watch;
 }
 
-void watch_take_orders(ikv_client *client) {
+void watch_process_pending(ikv_client *client) {
     struct ikv_watch *watch;
     bool closing;
-    while ((watch = take_order(client, &closing)) != NULL) {
+    while ((watch = pop_pending(client, &closing)) != NULL) {
         if (!watch->is_attached) {
             attach(client, watch);
         }
@@ -338,9 +338,9 @@ void watch_take_orders(ikv_client *client) {
 }
 
 void watch_end_all(ikv_client *client) {
-    watch_take_orders(client);
+    watch_process_pending(client);
     LIST_DRAIN(struct ikv_watch, watch, &client->watches, link) {
-        end(watch, IKV_ERR_CLOSED, ikv_strerror(IKV_ERR_CLOSED));
+        end_watch(watch, IKV_ERR_CLOSED, ikv_strerror(IKV_ERR_CLOSED));
         detach(client, watch);
     }
 }

@@ -21,9 +21,9 @@ struct ikv_watch {
     void *data;
 
     /* The client's mutex protects these fields. */
-    struct list_node order_link; /* in client->orders */
-    bool is_closing;             /* ikv_watch_close() was called */
-    bool is_detached;            /* the loop no longer uses the watch */
+    struct list_node pending_link; /* in client->pending_watches */
+    bool is_closing;               /* ikv_watch_close() was called */
+    bool is_detached;              /* the loop no longer uses the watch */
     pthread_cond_t detached;
 
     /* Only the thread that runs the loop may access the remaining fields. */
@@ -33,20 +33,20 @@ struct ikv_watch {
     struct connection *connection;
     struct node *not_this; /* the node that failed last; never dereferenced */
     struct timer timer;
-    unsigned failures; /* number of consecutive failures */
-    unsigned gone;     /* consecutive nodes that no longer had the required history */
-    bool resumes;      /* resume after `complete` instead of starting at the present */
-    bool no_use;       /* the server does not support PROJECT USE */
-    uint64_t complete; /* all events up to this log index have been delivered */
-    uint64_t partial;  /* log index of the last delivered event */
-    uint64_t told;     /* number of events delivered for the index `partial` */
-    uint64_t skip;     /* number of duplicate events to skip after a reconnect */
+    unsigned failures;          /* number of consecutive failures */
+    unsigned n_without_history; /* consecutive nodes that no longer had the required history */
+    bool resumes;            /* resume after `complete_index` instead of starting at the present */
+    bool lacks_project_use;  /* the server does not support PROJECT USE */
+    uint64_t complete_index; /* all events up to this log index have been delivered */
+    uint64_t partial_index;  /* log index of the last delivered event */
+    uint64_t n_delivered;    /* number of events delivered for the index `partial_index` */
+    uint64_t n_to_skip;      /* number of duplicate events to skip after a reconnect */
 };
 
 void watch_unref(struct ikv_watch *watch);
 
 /* Only the thread that runs the loop may call the functions below. */
-void watch_take_orders(ikv_client *client);
+void watch_process_pending(ikv_client *client);
 /* Processes all replies and events that are available on a watch's connection. */
 void watch_read(struct connection *connection);
 /* Reconnects or ends a watch whose connection was closed. */

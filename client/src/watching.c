@@ -7,7 +7,7 @@
 #include "client/src/project.h"
 #include "client/src/watch.h"
 
-static struct ikv_watch *make(ikv_project *project, ikv_bytes prefix, uint64_t from_index) {
+static struct ikv_watch *watch_new(ikv_project *project, ikv_bytes prefix, uint64_t from_index) {
     struct ikv_watch *watch = calloc(1, sizeof *watch + prefix.size + 1);
     if (watch == NULL) {
         return NULL;
@@ -27,13 +27,13 @@ static struct ikv_watch *make(ikv_project *project, ikv_bytes prefix, uint64_t f
     watch->project = project;
     project_ref(project);
     watch->resumes = from_index > 0;
-    watch->complete = from_index;
+    watch->complete_index = from_index;
     list_init(&watch->link);
-    list_init(&watch->order_link);
+    list_init(&watch->pending_link);
     return watch;
 }
 
-static int hand_over(ikv_client *client, struct ikv_watch *watch) {
+static int submit_watch(ikv_client *client, struct ikv_watch *watch) {
     int error = IKV_OK;
     pthread_mutex_lock(&client->mutex);
     if (client->closing) {
@@ -42,7 +42,7 @@ static int hand_over(ikv_client *client, struct ikv_watch *watch) {
         error = IKV_ERR_BUSY;
     } else {
         client->n_watches++;
-        list_push(&client->orders, &watch->order_link);
+        list_push(&client->pending_watches, &watch->pending_link);
         client_wake(client);
     }
     pthread_mutex_unlock(&client->mutex);
@@ -66,14 +66,14 @@ int ikv_watch_open(ikv_project *project, ikv_bytes prefix, uint64_t from_index,
     if (client_is_forked(project->client)) {
         return message_set(IKV_ERR_FORKED, NULL);
     }
-    struct ikv_watch *made = make(project, prefix, from_index);
+    struct ikv_watch *made = watch_new(project, prefix, from_index);
     if (made == NULL) {
         return message_set(IKV_ERR_NOMEM, NULL);
     }
     made->callback = callback;
     made->data = data;
     *watch = made; /* set before submission, because a callback may read it */
-    int error = hand_over(project->client, made);
+    int error = submit_watch(project->client, made);
     if (error != IKV_OK) {
         *watch = NULL;
         atomic_store(&made->refs, 1); /* drops the reference reserved for the loop */
@@ -87,18 +87,18 @@ void ikv_watch_close(ikv_watch *watch) {
         return;
     }
     ikv_client *client = watch->client;
-    bool own_thread = client_is_own_thread(client);
+    bool own_thread = client_is_loop_thread(client);
     pthread_mutex_lock(&client->mutex);
     watch->is_closing = true;
     if (!watch->is_detached) {
-        if (list_empty(&watch->order_link)) {
-            list_push(&client->orders, &watch->order_link);
+        if (list_empty(&watch->pending_link)) {
+            list_push(&client->pending_watches, &watch->pending_link);
         }
         client_wake(client);
     }
-    bool serves = !watch->is_detached && !own_thread && client->options.thread == 0;
+    bool must_run_loop = !watch->is_detached && !own_thread && client->options.thread == 0;
     pthread_mutex_unlock(&client->mutex);
-    if (serves) {
+    if (must_run_loop) {
         loop_serve_until(client, &watch->is_detached);
     }
     pthread_mutex_lock(&client->mutex);

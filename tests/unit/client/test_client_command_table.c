@@ -16,9 +16,9 @@ static const struct {
 
 TEST(the_nodejs_package_has_every_command) {
     static const char *const kinds[] = {[CALL_READS] = "read",
-                                        [CALL_ASKS] = "read",
+                                        [CALL_QUERIES_NODE] = "read",
                                         [CALL_WRITES] = "write",
-                                        [CALL_ACTS] = "action",
+                                        [CALL_NOT_RETRYABLE] = "action",
                                         [CALL_REFUSED] = "connection"};
     struct buffer rows = {0};
     for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {

@@ -355,16 +355,16 @@ static enum call_kind kind_of(const char *one, const char *two, const char *thre
 TEST(verbs) {
     assert_int_equal(kind_of("get", "k", NULL), CALL_READS);
     assert_int_equal(kind_of("SeT", "k", "v"), CALL_WRITES);
-    assert_int_equal(kind_of("setx", "k", "v"), CALL_ACTS);
+    assert_int_equal(kind_of("setx", "k", "v"), CALL_NOT_RETRYABLE);
     assert_int_equal(kind_of("getex", "k", NULL), CALL_READS);
     assert_int_equal(kind_of("getex", "k", "persist"), CALL_WRITES);
-    assert_int_equal(kind_of("client", "list", NULL), CALL_ASKS);
+    assert_int_equal(kind_of("client", "list", NULL), CALL_QUERIES_NODE);
     assert_int_equal(kind_of("client", "reply", "off"), CALL_REFUSED);
     assert_int_equal(kind_of("client", NULL, NULL), CALL_REFUSED);
     assert_int_equal(kind_of("project", "use", "x"), CALL_REFUSED);
-    assert_int_equal(kind_of("project", "create", "x"), CALL_ACTS);
-    assert_int_equal(kind_of("project", "token", "list"), CALL_ASKS);
-    assert_int_equal(kind_of("project", "token", "add"), CALL_ACTS);
+    assert_int_equal(kind_of("project", "create", "x"), CALL_NOT_RETRYABLE);
+    assert_int_equal(kind_of("project", "token", "list"), CALL_QUERIES_NODE);
+    assert_int_equal(kind_of("project", "token", "add"), CALL_NOT_RETRYABLE);
     assert_int_equal(kind_of("multi", NULL, NULL), CALL_REFUSED);
     assert_int_equal(kind_of("once", "open", NULL), CALL_REFUSED);
 }
@@ -394,9 +394,9 @@ TEST(encoding) {
     text_free(&text);
 }
 
-static struct error_meaning meaning_of(const char *text) {
+static struct error_class meaning_of(const char *text) {
     ikv_value value = {.type = IKV_ERROR, .data = text, .size = strlen(text)};
-    return error_meaning_of(&value);
+    return error_classify(&value);
 }
 
 TEST(errors) {

@@ -253,8 +253,9 @@ static enum fake_action move_round(struct fake_server *server, struct fake_comma
 
 static unsigned count_redirects(const ikv_client *client) {
     unsigned n = 0;
-    for (struct list_node *at = client->live.next; at != &client->live; at = at->next) {
-        n += LIST_ENTRY(at, struct request, live_link)->redirects;
+    for (struct list_node *at = client->active_requests.next; at != &client->active_requests;
+         at = at->next) {
+        n += LIST_ENTRY(at, struct request, active_link)->redirects;
     }
     return n;
 }
