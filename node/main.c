@@ -125,6 +125,7 @@ struct arguments {
     char **words;            /* that it takes */
     struct source_wish wish; /* of restore */
     bool accepts_data_loss;
+    bool allows_corrupt;
     bool stages; /* restore --stage */
     struct replay_only staged;
     uint64_t versions_above; /* of restore and recover, or 0 */
@@ -158,11 +159,12 @@ static void print_usage(FILE *to) {
         "  --project NAME    write the keys of this project to standard output instead, for\n"
         "                    invoke-kv import; the node may be running\n"
         "  --stage SHARD,SLOT\n"
-        "                    restore only this shard, for invoke-kv cluster recover --from\n"
+        "                    restore only this shard, as a copy that a recovery can use\n"
         "  --detailed-exit-code\n"
         "                    make restore exit with status 2 instead of 1 if the backup is "
         "corrupt\n"
         "  recover           force a single-node cluster after quorum is permanently lost\n"
+        "  --allow-corrupt   let recover continue with the intact data of a corrupt shard\n"
         "  --versions-above N\n"
         "                    with restore or recover: make all new versions exceed N. This is "
         "only\n"
@@ -241,7 +243,7 @@ static int run_tool(const struct arguments *given, const struct config *config) 
     int status = given->tool == &tools[TOOL_RESTORE]
                      ? offline_restore(&given->wish, given->versions_above, config)
                  : given->tool == &tools[TOOL_RECOVER]
-                     ? offline_recover(config, given->versions_above)
+                     ? offline_recover(config, given->versions_above, given->allows_corrupt)
                      : offline_go_back(config);
     if (status == 0 && given->tool != &tools[TOOL_DOWNGRADE]) {
         audit_note_save(config, given->tool == &tools[TOOL_RESTORE] ? "cluster.restore"
@@ -310,6 +312,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         OPT_SET,
         OPT_CHECK,
         OPT_DATA_LOSS,
+        OPT_ALLOW_CORRUPT,
         OPT_UNTIL,
         OPT_CLUSTER,
         OPT_PROJECT,
@@ -329,6 +332,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         {"until", required_argument, NULL, OPT_UNTIL},
         {"cluster", required_argument, NULL, OPT_CLUSTER},
         {"project", required_argument, NULL, OPT_PROJECT},
+        {"allow-corrupt", no_argument, NULL, OPT_ALLOW_CORRUPT},
         {"stage", required_argument, NULL, OPT_STAGE},
         {"detailed-exit-code", no_argument, NULL, OPT_DETAILED_EXIT_CODE},
         {"tell-damage", no_argument, NULL, OPT_DETAILED_EXIT_CODE}, /* the former name */
@@ -355,6 +359,9 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
             break;
         case OPT_DATA_LOSS:
             given->accepts_data_loss = true;
+            break;
+        case OPT_ALLOW_CORRUPT:
+            given->allows_corrupt = true;
             break;
         case OPT_UNTIL:
             given->wish.until = optarg;
@@ -395,6 +402,10 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
             print_hint(options, argv[optind - 1]);
             return EXIT_USAGE;
         }
+    }
+    if (given->allows_corrupt && given->tool != &tools[TOOL_RECOVER]) {
+        fputs("invoke-kvd: --allow-corrupt applies only to recover\n", stderr);
+        return EXIT_USAGE;
     }
     if (given->tool != NULL) {
         return check_tool(argc - optind, argv + optind, given);

@@ -250,12 +250,17 @@ static void print_unreached(struct cli *cli, const struct cluster_info *cluster)
 /* No fault either: operators decide when that ends. */
 static void print_level(struct cli *cli, const struct cluster_info *cluster) {
     const struct node_info *waits = NULL;
+    uint64_t level = 0;
     char time[UNITS_TEXT_SIZE];
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        waits = node->is_up && node->level_newest > node->level ? node : waits;
+        /* A node that is empty or lagging does not know that the upgrade was finalized. */
+        if (node->is_up && node_info_shard(node, 0)->applied > 0) {
+            level = node->level > level ? node->level : level;
+            waits = waits == NULL || node->level_newest >= waits->level_newest ? node : waits;
+        }
     }
-    if (waits == NULL) {
+    if (waits == NULL || waits->level_newest <= level) {
         return;
     }
     cli_print(cli, "  (upgrade not finalized: feature level %" PRIu64 " is pending",

@@ -33,6 +33,18 @@ static uint64_t newest_level(const struct cluster_info *cluster) {
     return newest;
 }
 
+/* A node that is empty or lagging reports a lower level, and would offer an impossible rollback. */
+static bool is_best_informed(const struct cluster_info *cluster, const struct node_info *node) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *other = &cluster->nodes[i];
+        if (is_reached_member(cluster, other) && other->level_newest == node->level_newest &&
+            other->level > node->level) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Sends the command to a node of the newest release. During an upgrade, the other nodes do not know
  * the pending level, and may not know the command. */
 static int ask(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply) {
@@ -44,7 +56,7 @@ static int ask(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **
     for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK && error != IKV_OK; i++) {
         const struct node_info *node = &cluster.nodes[i];
         if (is_reached_member(&cluster, node) && node->level_newest == newest &&
-            (*reply == NULL || is_unknown(*reply))) {
+            is_best_informed(&cluster, node) && (*reply == NULL || is_unknown(*reply))) {
             ikv_reply_free(*reply);
             error = ikv_node_command(cli->client, node->address, argc, argv, 0, reply);
         }

@@ -14,13 +14,45 @@ char *machine_staged_path(const char *data_dir, unsigned shard) {
     return files_join(data_dir, name);
 }
 
-enum error_code machine_stage(const struct machine_options *options, const char *data_dir,
-                              struct error *error) {
+unsigned machine_staged_slot(const struct slot_map *slots, unsigned shard) {
+    unsigned slot = 0;
+    while (slot < SLOT_COUNT - 1 && slot_map_owner(slots, slot) != shard) {
+        slot++;
+    }
+    return slot;
+}
+
+enum error_code machine_stage(const struct machine_options *options, bool is_ancestor,
+                              const char *data_dir, struct error *error) {
     char *path = machine_staged_path(data_dir, options->shard);
-    enum error_code code = machine_adopt(options, slice_of(""), error);
+    enum error_code code = is_ancestor ? machine_adopt(options, slice_of(""), error)
+                                       : files_sync(options->path, error);
     code = code == ERROR_NONE ? files_rename(options->path, path, error) : code;
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
     mem_free(path);
+    return code;
+}
+
+enum error_code machine_copy_staged(const struct machine_options *options, const char *data_dir,
+                                    struct machine_state *state, struct buffer *config,
+                                    struct error *error) {
+    char *staged = machine_staged_path(data_dir, options->shard);
+    struct machine *machine = NULL;
+    enum error_code code = files_remove_all(options->path, "", error);
+    code = code == ERROR_NONE ? files_copy(staged, options->path, error) : code;
+    code = code == ERROR_NONE ? machine_open_to_read(&machine, options, error) : code;
+    if (code == ERROR_NONE) {
+        code = machine_check(machine, error);
+        *state = machine_state(machine);
+        if (config != NULL) {
+            buffer_assign(config, machine_config(machine));
+        }
+        machine_abandon(machine);
+    }
+    if (code != ERROR_NONE) {
+        (void)files_remove_all(options->path, "", NULL);
+    }
+    mem_free(staged);
     return code;
 }
 
@@ -35,7 +67,8 @@ static enum error_code stage_orphans(struct machine *machine, const struct recov
         /* A split that this machine has applied has created the child in the usual way. */
         if (code == ERROR_NONE && (split == NULL || split->index == 0)) {
             code = machine_export(machine, path, error);
-            code = code == ERROR_NONE ? machine_stage(&options, point->data_dir, error) : code;
+            code =
+                code == ERROR_NONE ? machine_stage(&options, true, point->data_dir, error) : code;
         }
     }
     mem_free(path);
@@ -56,7 +89,7 @@ enum error_code machine_recover(struct machine *machine, const struct recovery_p
     }
     splits_catch_up(machine, &point->slots);
     /* A backup may predate the level, which cannot be raised in the log while members are down. */
-    while (machine->state.level < MACHINE_LEVEL_4) {
+    while (machine->state.level < MACHINE_LEVEL_4 || machine->state.level < point->level) {
         apply_next_level(machine);
     }
     const struct machine_entry entry = {.index = machine->state.applied_index + 1,
@@ -69,14 +102,11 @@ enum error_code machine_recover(struct machine *machine, const struct recovery_p
 
 enum error_code machine_build_recovered(const struct machine_options *options, bool is_empty,
                                         const struct recovery_point *point, struct error *error) {
-    char *staged = machine_staged_path(point->data_dir, options->shard);
     struct machine *machine = NULL;
     struct machine_state state;
-    enum error_code code = files_remove_all(options->path, "", error);
-    if (code == ERROR_NONE && !is_empty) {
-        code = files_copy(staged, options->path, error);
-        code = code == ERROR_NONE ? machine_verify(options, true, &state, error) : code;
-    }
+    enum error_code code = is_empty
+                               ? files_remove_all(options->path, "", error)
+                               : machine_copy_staged(options, point->data_dir, &state, NULL, error);
     code = code == ERROR_NONE ? machine_open(&machine, options, error) : code;
     code = code == ERROR_NONE ? machine_recover(machine, point, error) : code;
     if (code == ERROR_NONE) {
@@ -87,7 +117,6 @@ enum error_code machine_build_recovered(const struct machine_options *options, b
     if (code != ERROR_NONE) {
         (void)files_remove_all(options->path, "", NULL);
     }
-    mem_free(staged);
     return code;
 }
 
@@ -108,13 +137,16 @@ enum error_code machine_peek_state(const char *path, struct machine_state *state
     struct database database;
     sqlite3_stmt *query = NULL;
     int rc = open_query(&database, path,
-                        "SELECT applied_index, applied_term, clock, keys FROM meta", &query);
+                        "SELECT applied_index, applied_term, clock, keys, "
+                        "config_index * (length(config) > 0) FROM meta",
+                        &query);
     rc = rc == SQLITE_OK ? sqlite3_step(query) : rc;
     if (rc == SQLITE_ROW) {
         *state = (struct machine_state){.applied_index = database_number(query, 0),
                                         .applied_term = database_number(query, 1),
                                         .clock_ms = database_number(query, 2),
-                                        .keys = database_number(query, 3)};
+                                        .keys = database_number(query, 3),
+                                        .config_index = database_number(query, 4)};
     }
     enum error_code code = rc == SQLITE_ROW ? ERROR_NONE : database_error(&database, rc, error);
     database_close(&database);

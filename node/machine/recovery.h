@@ -13,6 +13,7 @@ struct recovery_point {
     const char *cluster;
     uint64_t index;
     uint64_t term;
+    unsigned level; /* a feature level that the cluster has reached */
     struct buffer config;
     struct slot_map slots;    /* the splits that the cluster knows of */
     struct shard_set orphans; /* children whose data survives only in this shard */
@@ -25,16 +26,24 @@ enum error_code machine_recover(struct machine *machine, const struct recovery_p
 
 /* Returns the path of a staged copy, for mem_free(). */
 char *machine_staged_path(const char *data_dir, unsigned shard);
+/* Returns a slot of the shard, by which it is found in a backup that has other splits. */
+unsigned machine_staged_slot(const struct slot_map *slots, unsigned shard);
 /* Durably turns the single-file database `options->path` into the staged copy of `options->shard`.
- */
-enum error_code machine_stage(const struct machine_options *options, const char *data_dir,
-                              struct error *error);
+ * A copy of an ancestor loses its Raft configuration, so that no log is replayed on top of it. */
+enum error_code machine_stage(const struct machine_options *options, bool is_ancestor,
+                              const char *data_dir, struct error *error);
+/* Copies the staged copy to `options->path`, verifies the result, and describes it. `config` may be
+ * NULL. */
+enum error_code machine_copy_staged(const struct machine_options *options, const char *data_dir,
+                                    struct machine_state *state, struct buffer *config,
+                                    struct error *error);
 /* Writes a recovered snapshot to `options->path`, from the staged copy or without any data. */
 enum error_code machine_build_recovered(const struct machine_options *options, bool is_empty,
                                         const struct recovery_point *point, struct error *error);
 
 /* These two read a database, which may be in use, as of its last flush and without verifying it.
- * The first sets only the applied index and term, the clock and the number of keys. */
+ * The first sets only the applied index and term, the clock, the number of keys, and the index of
+ * the configuration if there is one. */
 enum error_code machine_peek_state(const char *path, struct machine_state *state,
                                    struct error *error);
 /* Appends one page of names with buffer_put_bytes(). *cursor starts and ends at 0. */

@@ -394,7 +394,8 @@ static enum error_code take_over(const struct survivor *survivor, struct restore
 }
 
 static enum error_code recover_shards(const struct config *config, uint64_t versions_above,
-                                      struct identity *identity, struct error *error) {
+                                      bool allows_corrupt, struct identity *identity,
+                                      struct error *error) {
     struct log_tool tool;
     struct restore_floor floor = {.index = versions_above};
     enum error_code code = restore_floor_check(floor, error);
@@ -402,7 +403,8 @@ static enum error_code recover_shards(const struct config *config, uint64_t vers
     if (code != ERROR_NONE) {
         return code;
     }
-    const struct survivor survivor = {.config = config, .identity = identity, .tool = &tool};
+    const struct survivor survivor = {
+        .config = config, .identity = identity, .tool = &tool, .allows_corrupt = allows_corrupt};
     code = survivor_gather(&survivor, &floor, error);
     code = code == ERROR_NONE ? restore_floor_check(floor, error) : code;
     /* The id changes first, so that the old cluster never accepts a partly recovered node. */
@@ -416,7 +418,7 @@ static enum error_code recover_shards(const struct config *config, uint64_t vers
 }
 
 static enum error_code recover(const struct config *config, uint64_t versions_above,
-                               struct error *error) {
+                               bool allows_corrupt, struct error *error) {
     struct identity identity;
     struct known_peers peers = {.dir = NULL};
     int lock = -1;
@@ -434,7 +436,9 @@ static enum error_code recover(const struct config *config, uint64_t versions_ab
                                               config->shards, &identity, error)
                               : code;
     code = code == ERROR_NONE ? known_peers_load(config->data_dir, &identity, &peers, error) : code;
-    code = code == ERROR_NONE ? recover_shards(config, versions_above, &identity, error) : code;
+    code = code == ERROR_NONE
+               ? recover_shards(config, versions_above, allows_corrupt, &identity, error)
+               : code;
     code = code == ERROR_NONE ? known_peers_forget_all(&peers, error) : code;
     known_peers_free(&peers);
     if (lock >= 0) {
@@ -443,9 +447,9 @@ static enum error_code recover(const struct config *config, uint64_t versions_ab
     return code;
 }
 
-int offline_recover(const struct config *config, uint64_t versions_above) {
+int offline_recover(const struct config *config, uint64_t versions_above, bool allows_corrupt) {
     struct error error = {0};
-    if (recover(config, versions_above, &error) != ERROR_NONE) {
+    if (recover(config, versions_above, allows_corrupt, &error) != ERROR_NONE) {
         return refuse(&error);
     }
     printf("node %u is now a single-node cluster: start it, then add other nodes with empty data "

@@ -19,7 +19,7 @@ int offline_restore_project(const struct source_wish *wish, const char *project,
 
 /* Makes a cluster of this node alone from its data directory, when the majority is lost for good.
  * Everything that is in its log counts as committed; what only the lost nodes had is lost. */
-int offline_recover(const struct config *config, uint64_t versions_above);
+int offline_recover(const struct config *config, uint64_t versions_above, bool allows_corrupt);
 
 /* Checks identity, log and databases of a data directory. */
 int offline_verify(const char *dir);

@@ -25,13 +25,14 @@ static enum error_code check_origin(const struct backup_manifest *manifest, uint
 }
 
 static enum error_code put_in_place(const char *dir, const char *file, unsigned shard,
-                                    const struct config *config, struct error *error) {
+                                    bool is_ancestor, const struct config *config,
+                                    struct error *error) {
     char path[PATH_MAX];
     snprintf(path, sizeof path, "%s/%s", dir, file);
     const struct machine_options options = {
         .path = path, .cluster = config->cluster, .shard = shard};
     const struct owner owner = owner_of(config->data_dir);
-    return owner_give(&owner, path) ? machine_stage(&options, config->data_dir, error)
+    return owner_give(&owner, path) ? machine_stage(&options, is_ancestor, config->data_dir, error)
                                     : error_set(error, ERROR_IO,
                                                 "cannot change the owner of %s to the node's user; "
                                                 "run the command as that user or as root",
@@ -59,7 +60,8 @@ static enum error_code stage(struct source *source, struct replay_only wanted, c
                          "earlier time with --until",
                          wanted.slot, found.shard, wanted.shard);
     }
-    return put_in_place(dir, manifest->shards[found.shard].file, wanted.shard, config, error);
+    return put_in_place(dir, manifest->shards[found.shard].file, wanted.shard,
+                        found.shard != wanted.shard, config, error);
 }
 
 int offline_stage(const struct source_wish *wish, struct replay_only wanted,

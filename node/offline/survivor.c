@@ -4,9 +4,12 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "node/machine/machine.h"
+#include "node/machine/recovery.h"
 #include "node/offline/owner.h"
 #include "node/process/release.h"
+#include "node/worker/quarantine_dir.h"
+#include "os/clock.h"
+#include "os/files.h"
 #include "raft/core/rescue.h"
 
 enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, CACHE = 16 << 20 };
@@ -27,6 +30,7 @@ struct gathering {
     const struct survivor *survivor;
     struct restore_floor *floor;
     unsigned n_shards;
+    struct slot_map slots; /* the splits that the shards so far have applied */
     struct found found[LIMIT_SHARDS];
     unsigned shard; /* the one that is looked at */
     struct machine *machine;
@@ -36,18 +40,23 @@ static void path_of(const struct gathering *all, unsigned shard, char path[PATH_
     snprintf(path, PATH_SIZE, "%s/shard-%u.db", all->survivor->config->data_dir, shard);
 }
 
+static struct machine_options options_of(const struct gathering *all, unsigned shard,
+                                         const char *path) {
+    const struct log *log = all->survivor->tool->log;
+    bool is_truncated = shard < log_groups(log) && log_state(log, shard).first > 1;
+    return (struct machine_options){.path = path,
+                                    .must_exist = is_truncated,
+                                    .cluster = all->survivor->config->cluster,
+                                    .shard = shard,
+                                    .filter_bytes = CACHE,
+                                    .rows_bytes = CACHE,
+                                    .level_max = release_level()};
+}
+
 static enum error_code open_shard(struct gathering *all, unsigned shard, struct error *error) {
     char path[PATH_SIZE];
     path_of(all, shard, path);
-    const struct log *log = all->survivor->tool->log;
-    bool is_truncated = shard < log_groups(log) && log_state(log, shard).first > 1;
-    const struct machine_options options = {.path = path,
-                                            .must_exist = is_truncated,
-                                            .cluster = all->survivor->config->cluster,
-                                            .shard = shard,
-                                            .filter_bytes = CACHE,
-                                            .rows_bytes = CACHE,
-                                            .level_max = release_level()};
+    const struct machine_options options = options_of(all, shard, path);
     all->shard = shard;
     return machine_open(&all->machine, &options, error);
 }
@@ -55,6 +64,73 @@ static enum error_code open_shard(struct gathering *all, unsigned shard, struct 
 static void close_shard(struct gathering *all) {
     machine_close(all->machine);
     all->machine = NULL;
+}
+
+/* --- corruption ------------------------------------------------------------------------------- */
+
+/* The log is applied to the copy later, like any other unapplied entries. */
+static enum error_code replace_with_staged(struct gathering *all, unsigned shard,
+                                           const char *staged, struct error *error) {
+    char path[PATH_SIZE];
+    path_of(all, shard, path);
+    const struct machine_options own = options_of(all, shard, path);
+    const struct machine_options copy = options_of(all, shard, staged);
+    const struct log *log = all->survivor->tool->log;
+    struct machine_state state = {0};
+    enum error_code code = machine_verify(&copy, true, &state, error);
+    code = code == ERROR_NONE ? machine_peek_state(staged, &state, error) : code;
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    if (state.config_index == 0 ||
+        (state.applied_index < log_state(log, shard).last &&
+         !rescue_log_continues(log, shard, state.applied_index, state.applied_term))) {
+        return error_set(error, ERROR_MISMATCH,
+                         "shard %u is corrupt, and its log (from entry %" PRIu64
+                         ") does not continue %s (entry %" PRIu64
+                         "); stage a newer backup, or delete that file",
+                         shard, log_state(log, shard).first, staged, state.applied_index);
+    }
+    printf("shard %u: corrupt; replaying its log on top of %s\n", shard, staged);
+    quarantine_dir_add(path, clock_wall_ms());
+    code = machine_replace(&own, staged, error);
+    return code == ERROR_NONE ? open_shard(all, shard, error) : code;
+}
+
+static void print_alternatives(const struct gathering *all, unsigned shard, bool can_open) {
+    fprintf(stderr,
+            "invoke-kvd: shard %u is corrupt; to replay its log on top of a backup, first run: "
+            "invoke-kvd restore BACKUP --stage %u,%u --config FILE\n",
+            shard, shard, machine_staged_slot(&all->slots, shard));
+    if (can_open) {
+        fputs("invoke-kvd: to continue with the shard's intact data only, pass --allow-corrupt\n",
+              stderr);
+    }
+}
+
+/* Other survivors are wiped after the recovery, so corruption has to be found before it. */
+static enum error_code open_verified(struct gathering *all, unsigned shard, struct error *error) {
+    enum error_code code = open_shard(all, shard, error);
+    bool can_open = code == ERROR_NONE;
+    code = can_open ? machine_check(all->machine, error) : code;
+    if (code != ERROR_CORRUPT) {
+        return code;
+    }
+    if (can_open) {
+        machine_abandon(all->machine);
+    }
+    all->machine = NULL;
+    char *staged = machine_staged_path(all->survivor->config->data_dir, shard);
+    if (files_exists(staged, "")) {
+        code = replace_with_staged(all, shard, staged, error);
+    } else if (can_open && all->survivor->allows_corrupt) {
+        fprintf(stderr, "invoke-kvd: warning: %s\n", error->message);
+        code = open_shard(all, shard, error);
+    } else {
+        print_alternatives(all, shard, can_open);
+    }
+    mem_free(staged);
+    return code;
 }
 
 /* --- the log's entries ------------------------------------------------------------------------ */
@@ -91,6 +167,7 @@ static void note_applied_splits(struct gathering *all) {
             all->found[child].is_given = true;
         }
     }
+    (void)slot_map_join(&all->slots, slots);
     note_shards(all, slots->n_splits > 0 ? slot_map_shards(slots) : 0);
 }
 
@@ -151,7 +228,7 @@ static enum error_code look(struct gathering *all, unsigned shard, struct error 
                          "shard has not applied: " ELSEWHERE,
                          shard);
     }
-    enum error_code code = open_shard(all, shard, error);
+    enum error_code code = open_verified(all, shard, error);
     if (code == ERROR_CORRUPT) {
         const struct error cause = *error;
         (void)error_set(error, code, "%s: " ELSEWHERE, cause.message);
@@ -212,7 +289,7 @@ static enum error_code take_birth(struct gathering *all, unsigned child, struct 
     char path[PATH_SIZE];
     path_of(all, child, path);
     enum error_code code = machine_take_birth(path, error);
-    code = code == ERROR_NONE ? open_shard(all, child, error) : code;
+    code = code == ERROR_NONE ? open_verified(all, child, error) : code;
     code = code == ERROR_NONE ? look_at_state(all, error) : code;
     close_shard(all);
     return code;
@@ -224,6 +301,7 @@ enum error_code survivor_gather(const struct survivor *survivor, struct restore_
     enum error_code code = ERROR_NONE;
     all->survivor = survivor;
     all->floor = floor;
+    all->slots.n_founded = survivor->config->shards;
     all->n_shards = log_groups(survivor->tool->log);
     for (unsigned i = 0; i < all->n_shards && code == ERROR_NONE; i++) {
         code = look(all, i, error);
@@ -233,6 +311,7 @@ enum error_code survivor_gather(const struct survivor *survivor, struct restore_
         code =
             code == ERROR_NONE && all->found[i].apply_to > 0 ? make_children(all, i, error) : code;
     }
+    slot_map_free(&all->slots);
     mem_free(all);
     return code;
 }

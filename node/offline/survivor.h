@@ -11,12 +11,13 @@ struct survivor {
     const struct config *config;
     const struct identity *identity;
     struct log_tool *tool;
+    bool allows_corrupt; /* A corrupt shard is accepted if it can be opened. */
 };
 
-/* Finds all shards, and gives each a log that goes on from its state. Splits that stand in the log
- * are carried out: a child that the node made later would wait for the members that are lost.
- * ERROR_CORRUPT: some shard is not whole here, and no entry was applied. Raises `floor` to cover
- * every shard. */
+/* Finds and verifies all shards, and gives each a log that continues its state. A corrupt shard is
+ * replaced with its staged copy if the log continues that copy. Splits in the log are carried out,
+ * because a child that the node created later would wait for the lost members. Raises `floor` to
+ * cover every shard. After ERROR_CORRUPT, no entry has been applied. */
 enum error_code survivor_gather(const struct survivor *survivor, struct restore_floor *floor,
                                 struct error *error);
 

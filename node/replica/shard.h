@@ -122,13 +122,16 @@ enum shard_repair {
 struct shard_recovery {
     enum {
         RECOVERY_NONE,
-        RECOVERY_APPLYING, /* the whole log, whether it is known to be committed or not */
+        RECOVERY_AWAITING_BASE, /* an intact state that the log continues */
+        RECOVERY_REPLAYING,     /* the entries that the corrupt state had applied */
+        RECOVERY_APPLYING,      /* the whole log, whether it is known to be committed or not */
         RECOVERY_REBASING,
         RECOVERY_RECEIVING, /* a snapshot at the recovery point, instead of those two steps */
         RECOVERY_DURABLE
     } step;
     const struct recovery_point *point;
     bool uses_snapshot;
+    uint64_t base_node;
     uint64_t retry_ms;
     uint64_t reached; /* the index of the point, once the recovery has finished */
 };
@@ -305,7 +308,11 @@ bool shard_scrub(struct shard_scrub *scrub);
 /* Recovery from quorum loss. `point` is borrowed until the step is RECOVERY_NONE again. */
 void shard_begin_recovery(struct shard *shard, const struct recovery_point *point,
                           bool uses_snapshot);
-/* Call this on every tick. It ends in RECOVERY_DURABLE, or in RECOVERY_NONE after a failure. */
+/* Lets a quarantined replica install an older snapshot, and replay its log on top of it. */
+void shard_begin_replay(struct shard *shard);
+bool shard_awaits_base(const struct shard *shard, const struct snapshot_info *info);
+/* Call this on every tick. A recovery ends in RECOVERY_DURABLE, or in RECOVERY_NONE after a
+ * failure. A replay always ends in RECOVERY_NONE, and has succeeded if the quarantine has ended. */
 void shard_advance_recovery(struct shard *shard);
 /* Both return false if they have to be repeated. The first restarts the Raft group. */
 bool shard_finish_recovery(struct shard *shard);

@@ -273,6 +273,8 @@ void shard_pump(struct shard *shard) {
     }
     if (shard->recovery.step == RECOVERY_APPLYING) {
         commit = group_last(shard->group);
+    } else if (shard->recovery.step == RECOVERY_REPLAYING) {
+        commit = shard->settled;
     }
     keep_ahead(shard);
     shard_go_on_splitting(shard);

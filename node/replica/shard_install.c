@@ -21,7 +21,7 @@ void shard_on_snapshot_lost(struct shard *shard) {
  * a group that has not started, group_start() reconciles the two as it does after a crash. */
 static bool rebuilds_in_place(const struct shard *shard, const struct snapshot_info *info) {
     if (shard->recovery.step != RECOVERY_NONE) {
-        return shard_awaits_recovered(shard, info);
+        return shard_awaits_recovered(shard, info) || shard_awaits_base(shard, info);
     }
     return shard_is_quarantined(shard) && info->index >= shard_rebuild_index(shard) &&
            (!group_is_started(shard->group) || info->index <= group_commit(shard->group));
@@ -51,12 +51,12 @@ void shard_install_free(struct shard *shard) {
     shard->is_replacing = false;
 }
 
-static void end_rebuild(struct shard *shard) {
-    const struct machine_state *state = &shard->state;
+void shard_end_rebuild(struct shard *shard, uint64_t from) {
+    const struct machine_state *state = &shard->durable;
     struct error error = {0};
     shard->stats.rebuilds++;
     say_info("corrupt replica rebuilt", "shard=%u from=%llu index=%llu", shard->options.number,
-             (unsigned long long)shard->install->from, (unsigned long long)state->applied_index);
+             (unsigned long long)from, (unsigned long long)state->applied_index);
     shard_end_quarantine(shard);
     if (!group_is_started(shard->group) && !shard->stopped &&
         group_start(shard->group, shard_now_of(shard), state->applied_index, state->applied_term,
@@ -80,8 +80,15 @@ static void install_done(struct job *job) {
             shard_on_recovered(shard);
             return;
         }
+        if (shard_awaits_base(shard, &shard->install->info)) {
+            uint64_t from = shard->install->from;
+            job_free(job);
+            shard_install_free(shard);
+            shard_on_base_installed(shard, from);
+            return;
+        }
         if (shard_is_quarantined(shard)) {
-            end_rebuild(shard);
+            shard_end_rebuild(shard, shard->install->from);
         }
     }
     job_free(job);

@@ -128,6 +128,8 @@ struct log_hold shard_snapshot_hold(const struct shard *shard);
 /* ---- shard_install.c ---- */
 
 void shard_install_free(struct shard *shard);
+/* Ends the quarantine, and starts the Raft group if the shard could not be opened. */
+void shard_end_rebuild(struct shard *shard, uint64_t from);
 void shard_resume_install(struct shard *shard);
 void shard_end_installing(struct shard *shard);
 
@@ -138,12 +140,14 @@ void shard_update_last_resort(struct shard *shard);
 void shard_limit_halted_log(struct shard *shard);
 /* The corrupt state has been replaced or removed. */
 void shard_end_quarantine(struct shard *shard);
+void shard_set_condition(struct shard *shard, enum group_condition condition);
 
 /* ---- shard_recovery.c ---- */
 
 bool shard_awaits_recovered(const struct shard *shard, const struct snapshot_info *info);
 /* The state is durable at the recovery point. */
 void shard_on_recovered(struct shard *shard);
+void shard_on_base_installed(struct shard *shard, uint64_t from);
 
 /* ---- shard_split.c ---- */
 

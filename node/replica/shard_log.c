@@ -155,7 +155,7 @@ static unsigned trailing_of(const struct shard *shard, uint64_t durable_index) {
  * are others: so what is kept for somebody counts as if it was not durable, and may go a moment
  * later. */
 void shard_cut_log(struct shard *shard) {
-    if (shard_is_halted(shard)) {
+    if (shard_is_halted(shard) || shard->recovery.step == RECOVERY_AWAITING_BASE) {
         return;
     }
     const struct machine_state *durable = &shard->durable;

@@ -9,7 +9,7 @@
 #include "node/process/logging.h"
 #include "node/replica/shard_internal.h"
 
-static void set_condition(struct shard *shard, enum group_condition condition) {
+void shard_set_condition(struct shard *shard, enum group_condition condition) {
     shard->condition = condition;
     shard->apply_limit = 0;
     shard->repair = REPAIR_POSSIBLE;
@@ -22,6 +22,7 @@ static void set_condition(struct shard *shard, enum group_condition condition) {
 
 void shard_update_last_resort(struct shard *shard) {
     bool serves = shard->condition == GROUP_CORRUPT && !shard->is_paused &&
+                  shard->recovery.step == RECOVERY_NONE &&
                   group_is_last_resort(shard->group, shard_now_of(shard));
     if (serves == shard->is_last_resort) {
         return;
@@ -54,7 +55,7 @@ void shard_quarantine(struct shard *shard, enum group_condition condition, const
         "corrupt replica quarantined", "shard=%u halted=%s while=%s reason=%s detail=%s",
         shard->options.number, condition == GROUP_HALTED ? "yes" : "no", activity, reason,
         "it is rebuilt automatically if a peer has a healthy replica; see docs/corruption.md");
-    set_condition(shard, condition);
+    shard_set_condition(shard, condition);
 }
 
 bool shard_found_corruption(struct shard *shard, const struct job *job) {
@@ -70,7 +71,7 @@ void shard_end_quarantine(struct shard *shard) {
     if (shard_is_quarantined(shard)) {
         shard_flusher_reset(shard);
         shard_abandon_expiry(shard);
-        set_condition(shard, GROUP_HEALTHY);
+        shard_set_condition(shard, GROUP_HEALTHY);
     }
 }
 
@@ -116,7 +117,7 @@ void shard_discard_files(struct shard *shard) {
     }
     say_warn("deleting a corrupt replica to make room for its replacement", "shard=%u",
              shard->options.number);
-    set_condition(shard, GROUP_HALTED);
+    shard_set_condition(shard, GROUP_HALTED);
     shard->is_replacing = true;
     struct job *job = job_new(JOB_DISCARD, shard->options.number, on_discarded, shard);
     job->snapshot_number = ++shard->n_snapshots;
@@ -154,7 +155,8 @@ static void on_pinned_for_scrub(struct job *job) {
 
 bool shard_scrub(struct shard_scrub *scrub) {
     struct shard *shard = scrub->shard;
-    if (shard->stopped || shard->is_replacing || shard->state.applied_index == 0) {
+    if (shard->stopped || shard->is_scrubbing || shard->is_replacing ||
+        shard->state.applied_index == 0) {
         return false;
     }
     shard->is_scrubbing = true;

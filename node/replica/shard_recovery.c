@@ -2,11 +2,16 @@
  *
  * The old Raft group keeps running until the new state is durable. It has no leader, so its log
  * does not change. A crash before that flush leaves an old replica, and a crash after it leaves a
- * state that is ahead of its log, which group_start() reconciles. */
+ * state that is ahead of its log, which group_start() reconciles.
+ *
+ * Before that, or instead of it, a corrupt replica can replace its state with an older, intact one
+ * (the base) and replay its log. It stays quarantined until it is back at its previous index, so
+ * clients never see the older state. A crash leaves a valid replica that is merely behind. */
 #include "base/assert.h"
 #include "node/machine/recovery.h"
 #include "node/process/logging.h"
 #include "node/replica/shard_internal.h"
+#include "raft/core/rescue.h"
 
 enum { RETRY_MS = 1000 };
 
@@ -25,6 +30,44 @@ bool shard_cancel_recovery(struct shard *shard) {
         shard->recovery = (struct shard_recovery){0};
     }
     return shard->recovery.step == RECOVERY_NONE;
+}
+
+void shard_begin_replay(struct shard *shard) {
+    ASSERT(shard->recovery.step == RECOVERY_NONE);
+    shard->recovery = (struct shard_recovery){.step = RECOVERY_AWAITING_BASE};
+    shard_update_last_resort(shard);
+}
+
+bool shard_awaits_base(const struct shard *shard, const struct snapshot_info *info) {
+    return shard->recovery.step == RECOVERY_AWAITING_BASE && shard_is_quarantined(shard) &&
+           !group_is_installing(shard->group) && group_config_is_valid(info->config) &&
+           rescue_log_continues(shard->options.log, shard->options.number, info->index, info->term);
+}
+
+void shard_on_base_installed(struct shard *shard, uint64_t from) {
+    shard->recovery.step = RECOVERY_REPLAYING;
+    shard->recovery.base_node = from;
+    shard_split_reset(shard);
+    shard_flusher_reset(shard);
+    shard_set_condition(shard, GROUP_CORRUPT);
+    shard_pump(shard);
+}
+
+static bool has_applied(const struct shard *shard, uint64_t index) {
+    return shard->state.applied_index >= index && !shard_is_applying(shard) &&
+           !shard_has_results(shard) && !shard->is_replacing;
+}
+
+/* A snapshot from a leader may end the quarantine first. */
+static void advance_replay(struct shard *shard) {
+    bool is_replaying = shard->recovery.step == RECOVERY_REPLAYING;
+    if (!shard_is_quarantined(shard) || (is_replaying && shard_is_halted(shard))) {
+        (void)shard_cancel_recovery(shard);
+    } else if (is_replaying && has_applied(shard, shard->settled)) {
+        shard->recovery.step = RECOVERY_NONE;
+        shard_end_rebuild(shard, shard->recovery.base_node);
+        shard_note_new_state(shard);
+    }
 }
 
 bool shard_is_at_recovery_point(const struct shard *shard) {
@@ -66,17 +109,15 @@ static void on_rebased(struct job *job) {
     job_free(job);
 }
 
-static bool has_applied_log(const struct shard *shard) {
-    return shard->state.applied_index >= group_last(shard->group) && !shard_is_applying(shard) &&
-           !shard_has_results(shard) && !shard->is_replacing;
-}
-
 void shard_advance_recovery(struct shard *shard) {
     struct shard_recovery *recovery = &shard->recovery;
-    if (recovery->step == RECOVERY_APPLYING &&
-        (shard_is_halted(shard) || group_role(shard->group) == GROUP_LEADER)) {
+    if (recovery->step == RECOVERY_AWAITING_BASE || recovery->step == RECOVERY_REPLAYING) {
+        advance_replay(shard);
+    } else if (recovery->step == RECOVERY_APPLYING &&
+               (shard_is_halted(shard) || group_role(shard->group) == GROUP_LEADER)) {
         (void)shard_cancel_recovery(shard);
-    } else if (recovery->step == RECOVERY_APPLYING && has_applied_log(shard)) {
+    } else if (recovery->step == RECOVERY_APPLYING &&
+               has_applied(shard, group_last(shard->group))) {
         shard_flush(shard); /* A snapshot for a backup may be waiting for it. */
         shard->is_replacing = true;
         recovery->step = RECOVERY_REBASING;

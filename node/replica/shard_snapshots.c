@@ -192,8 +192,8 @@ void shard_submit_waiting_pin(struct shard *shard) {
 
 static bool may_send(const struct shard *shard) {
     return !shard->stopped && !shard_is_quarantined(shard) && !shard->is_replacing &&
-           shard->sender->pins == 0 && shard->state.config_index > 0 &&
-           shard_now_of(shard) >= shard->sender->pin_after_ms;
+           shard->recovery.step == RECOVERY_NONE && shard->sender->pins == 0 &&
+           shard->state.config_index > 0 && shard_now_of(shard) >= shard->sender->pin_after_ms;
 }
 
 void shard_send_rebuild(struct shard *shard, uint64_t to, uint64_t min_index) {

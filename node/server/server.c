@@ -136,7 +136,7 @@ static enum error_code open_cluster(struct server *server, struct error *error) 
                             server->admission, server->restore, server->splitter, server->upgrade);
     server->participant =
         participant_new(&server->local, server->shards, server->registry, server->locator,
-                        server->archive, server->splitter, server->fences);
+                        server->archive, server->splitter, server->fences, server->disk);
     server->coordinator = coordinator_new(&server->local, server->shards, server->registry,
                                           server->fences, server->participant);
     return ERROR_NONE;

@@ -2,8 +2,7 @@
 
 #include <stddef.h>
 
-/* Returns true if the log can continue from the applied position. */
-static bool log_fits(const struct log *log, unsigned number, uint64_t applied_index,
+bool rescue_log_continues(const struct log *log, unsigned number, uint64_t applied_index,
                      uint64_t applied_term) {
     uint64_t term = 0;
     enum log_entry_kind kind;
@@ -24,7 +23,7 @@ void rescue_reconcile(struct log *log, unsigned group, uint64_t applied_index,
     if (state.term < applied_term) {
         log_set_vote(log, group, applied_term, 0, NULL);
     }
-    if (!log_fits(log, group, applied_index, applied_term)) {
+    if (!rescue_log_continues(log, group, applied_index, applied_term)) {
         log_reset(log, group, applied_index, applied_term, NULL);
     }
 }

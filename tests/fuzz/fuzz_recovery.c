@@ -27,6 +27,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     if (inventory_decode(bytes, &inventory) &&
         recovery_decide(&census, true, &plan, &error) == ERROR_NONE &&
         recovery_choose_point(&census, &point, &error) == ERROR_NONE) {
+        (void)recovery_check_sources(&census, &plan, &error);
         ASSERT(plan.n_shards > 0 && point.index > plan.shards[0].copy.last.index);
     }
     return 0;

@@ -11,9 +11,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness.audit import audit_records
-from harness.case import big, sanitizer
+from harness.case import big, long, sanitizer
 from harness.cli import LOCAL, NO, OK, REFUSED, invoke_kv
 from harness.cluster import SEED, Options
+from harness.remedies import expect_remedy
 from harness.resp import ConnectionLost, ReplyError
 from harness.wait import require, wait_for
 from test_archive import Archiver
@@ -56,13 +57,17 @@ class Recoveries(Placed):
             self.assertEqual(node.wait_exit(), 1)
             self.assertIn("[directory_fenced", node.log().splitlines()[-1])
 
-    def wipe(self, node):
+    def wipe(self, node, join="yes"):
         shutil.rmtree(node.data)
-        node.settings["join"] = "yes"
+        node.settings["join"] = join
         node.write_config()
 
     def source(self, node, target):
         return ("--from", target, "--node-config", node.config_path, "--program", Options.binary)
+
+    def wait_for_writes(self, writers):
+        wanted = {writer: len(writer.results) + 3 for writer in writers}
+        wait_for(lambda: all(len(one.results) >= n for one, n in wanted.items()), "writes", 90)
 
     def lose_all_replicas(self, voters):
         """Returns the shards that have no replica left."""
@@ -145,7 +150,7 @@ class RecoveryTest(Recoveries):
         self.assertEqual(glob.glob(f"{node.data}/recovery-*"), [])
         self.bring_back(lost)
 
-    @big
+    @long
     def test_the_archive_is_replayed_and_continues(self):
         cluster = self.cluster = self.make_placed("abcd").start()
         voters = self.settle(cluster)
@@ -168,7 +173,6 @@ class RecoveryTest(Recoveries):
         self.wait_archived(cluster, 120)
         self.assert_filled(self.restore(cluster, target, "latest"), "later")
 
-    @big
     def test_a_backup_from_before_a_split_replaces_corrupt_shards(self):
         cluster = self.cluster = self.start_cluster(3, shards=2)
         fill(cluster[1], "before")
@@ -193,7 +197,6 @@ class RecoveryTest(Recoveries):
         self.assertCountEqual(self.kv("project", "list")[0].split(), PROJECTS)
         self.kv("backup", backup + "-after")
 
-    @big
     def test_a_read_replica_is_the_only_survivor(self):
         cluster = self.cluster = self.start_cluster(1, shards=SHARDS)
         voter, reader = cluster[1], cluster.add_node()
@@ -218,6 +221,26 @@ class RecoveryTest(Recoveries):
         cluster.reload()
         self.bring_back([voter])  # A sole voter needs no election, and nobody lists it any more.
 
+    def test_wiped_nodes_run_during_the_recovery(self):
+        cluster = self.cluster = self.start_cluster(3, shards=SHARDS)
+        fill(cluster[1], "before")
+        cluster.wait_caught_up()
+        lost = cluster.others(cluster[1])
+        for node in lost:
+            node.kill()
+        for node in lost:
+            shutil.rmtree(node.data)
+            node.start()
+        expect_remedy(self, cluster, "quorum_refused", "bootstrapping")
+        self.assertNotIn("rollback", self.kv("cluster", "status", expect=None)[0])
+        self.confirm(self.plan())
+        for node in lost:
+            self.kv("cluster", "replace", node.id)
+        self.kv("cluster", "status", "--wait-healthy")
+        cluster.wait_settled(60)
+        for node in cluster.nodes:
+            self.assert_filled(node, "before")
+
     def add_voter(self):
         node = self.cluster.add_node()
         self.cluster.write_configs()
@@ -226,7 +249,6 @@ class RecoveryTest(Recoveries):
         self.kv("cluster", "add", node.id)
         return node
 
-    @big
     def test_a_majority_that_the_survivor_never_met_is_fenced(self):
         cluster = self.cluster = self.start_cluster(3, shards=1)
         cluster.wait_newest_level()
@@ -243,7 +265,6 @@ class RecoveryTest(Recoveries):
         self.bring_back(unknown)
         self.assertEqual(survivor.call("GETVER", "key"), written)
 
-    @big
     def test_a_later_member_that_lacks_the_list_is_not_fenced(self):
         cluster = self.cluster = self.start_cluster(2, shards=1)
         cluster.wait_newest_level()
@@ -280,8 +301,7 @@ class Writer(threading.Thread):
 class RandomLossTest(Recoveries):
     """A write to an old leader would show as a version that is lower than its predecessor's."""
 
-    def recover_despite_a_crash(self, chance):
-        victim = chance.choice(self.cluster.running())
+    def recover_despite_a_crash(self, chance, victim):
         plan = self.plan()
         with ThreadPoolExecutor(1) as pool:
             pool.submit(self.confirm, plan, expect=None)
@@ -298,10 +318,6 @@ class RandomLossTest(Recoveries):
 
         wait_for(is_recovered, "the recovery", 120)
 
-    def wait_for_writes(self, writers):
-        wanted = {writer: len(writer.results) + 3 for writer in writers}
-        wait_for(lambda: all(len(one.results) >= n for one, n in wanted.items()), "writes", 90)
-
     def lose_quorums(self, cluster, choose_voters):
         self.cluster = cluster
         chance = random.Random(SEED)
@@ -313,18 +329,23 @@ class RandomLossTest(Recoveries):
         for writer in writers:
             self.addCleanup(writer.stopping.set)
             writer.start()
-        for _ in range(2):
+        for are_restarted in chance.sample((False, True), 2):
             self.wait_for_writes(writers)
             lost = [cluster[node] for node in chance.sample(sorted(choose_voters(chance)), 2)]
             for node in lost:
                 node.kill()
-            self.recover_despite_a_crash(chance)
+            survivors = cluster.running()
+            for node in lost if are_restarted else ():
+                self.wipe(node, join=chance.choice(("yes", "no")))
+                node.start()
+            self.recover_despite_a_crash(chance, chance.choice(survivors))
             self.wait_for_writes(writers)
-            self.bring_back(lost)
-            for node in lost:
-                self.wipe(node)
-                if chance.random() < 0.5:
-                    node.start()
+            if not are_restarted:
+                self.bring_back(lost)
+                for node in lost:
+                    self.wipe(node)
+                    if chance.random() < 0.5:
+                        node.start()
             for node in lost:
                 self.kv("cluster", "replace", node.id)
             cluster.start(120)

@@ -177,6 +177,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/old_majority_behind_a_slow_link", "node/cluster/state/fences.c",
         "    ANSWER_TIMEOUTS = 4,",
         "    ANSWER_TIMEOUTS = 0,"),
+    "early-fences-dropped": (
+        "an empty node ignores the fences that arrive before it knows its cluster ID",
+        "scenario/while_the_wiped_nodes_run", "node/cluster/state/fences.c",
+        "(own == 0 || own == cluster_id)", "own == cluster_id"),
+    "recovery-skips-verification": (
+        "a recovery trusts a replica that it has not verified",
+        "scenario/avoids_a_damaged_candidate", "node/cluster/recovery/verifier.c",
+        "shard->replica.applied == 0 ||", "shard->replica.applied > 0 ||"),
     "replaced-learner-stays": (
         "a follower ends the replacement of a learner whose old data directory is still a member",
         "scenario/replaced_through_a_follower", "node/cluster/state/changes.c",

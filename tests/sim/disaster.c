@@ -89,7 +89,7 @@ static void verify(void *data) {
 }
 
 static void recover(void *config) {
-    exit_with(offline_recover(config, 0));
+    exit_with(offline_recover(config, 0, false));
 }
 
 static void restore(void *config) {

@@ -28,6 +28,7 @@ static struct history {
 
 static uint64_t lost;
 static bool is_fenced;
+static bool are_wiped; /* The lost nodes are running with empty disks. */
 static uint64_t n_operations;
 
 static bool is_lost(unsigned id) {
@@ -40,7 +41,7 @@ static void check_leader(const struct node *node, unsigned k, const struct shard
     struct history *history = &histories[k];
     uint64_t term = group_term(shard->group);
     bool is_superseded = group_last(shard->group) + RECOVERY_JUMP < history->index;
-    if (is_superseded || (is_fenced && is_lost(node->id)) ||
+    if (is_superseded || (is_fenced && !are_wiped && is_lost(node->id)) ||
         (term == history->term && node->id != history->leader)) {
         sim_fail("TWO-LEADERS shard %u: node %u serves in term %" PRIu64 ", after node %u", k,
                  node->id, term, history->leader);
@@ -268,7 +269,8 @@ void loss_recover(unsigned crashes) {
         unsigned node = some_survivor();
         UNTIL(survivors_are_connected());
         const char *plan = loss_plan(node);
-        if (strstr(plan, "[quorum_intact]") != NULL) {
+        if (strstr(plan, "[quorum_intact]") != NULL ||
+            strstr(plan, "[recovery_needs_backup") != NULL) {
             return;
         }
         EXPECT(attempt < crashes + 4);
@@ -310,7 +312,37 @@ static bool has_left(unsigned id) {
            member_marks(group_of(cluster_node(root), 0), id).directory == 0;
 }
 
-void loss_replace(void) {
+void loss_start_wiped(bool joins) {
+    are_wiped = true;
+    EACH_NODE(id) {
+        struct node *node = cluster_node(id);
+        if (is_lost(id)) {
+            node->host->disk = disk_new(node->host);
+            node->joins = joins;
+            node_start(node);
+        }
+    }
+    run_for_ms(kernel_random(4000));
+}
+
+static bool has_rejoined(unsigned id) {
+    unsigned root = cluster_leader(0);
+    return root != 0 && member_marks(group_of(cluster_node(root), 0), id).directory ==
+                            cluster_node(id)->server->local.identity.incarnation;
+}
+
+static void replace_running(void) {
+    EACH_NODE(id) {
+        if (is_lost(id)) {
+            UNTIL(is_accepted("REPLACE", id));
+            UNTIL(has_left(id) || has_rejoined(id));
+            run_for_ms(kernel_random(2) * kernel_random(8000));
+        }
+    }
+    cover("replacements that ran during a recovery");
+}
+
+static void replace_stopped(void) {
     EACH_NODE(id) {
         struct node *node = cluster_node(id);
         if (is_lost(id)) {
@@ -326,6 +358,11 @@ void loss_replace(void) {
             node_start(cluster_node(id));
         }
     }
+}
+
+void loss_replace(void) {
+    (are_wiped ? replace_running : replace_stopped)();
+    are_wiped = false;
     lost = 0;
     is_fenced = false;
     UNTIL(is_settled());
@@ -385,12 +422,16 @@ uint64_t loss_run_random(void) {
         uint64_t victims = choose_victims();
         lead_up_to_loss(victims);
         loss_kill(victims);
+        if (kernel_random(3) == 0) {
+            loss_start_wiped(kernel_random(2) == 0);
+        }
         loss_recover((unsigned)kernel_random(4));
         loss_check_counters();
         const struct server *server = cluster_node(some_survivor())->server;
         unsigned victim = (unsigned)__builtin_ctzll(victims);
         /* With placement, every shard may have kept its quorum, so that nobody was fenced. */
-        if (fence_list_has(fences_list(server->fences),
+        if (!are_wiped &&
+            fence_list_has(fences_list(server->fences),
                            member_marks(shards_group(server->shards, 0), victim).directory)) {
             loss_bring_back();
         }

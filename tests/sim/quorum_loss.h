@@ -27,6 +27,9 @@ const char *loss_outcome(unsigned node);
 void loss_recover(unsigned crashes);
 /* Starts all lost nodes at once with their old disks, and waits until they have exited. */
 void loss_bring_back(void);
+/* Starts the lost nodes with empty disks, as a supervisor would. `joins` is their `join` setting.
+ */
+void loss_start_wiped(bool joins);
 /* Replaces the lost nodes, and waits for full redundancy. */
 void loss_replace(void);
 

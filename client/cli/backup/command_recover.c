@@ -11,6 +11,7 @@
 enum {
     POLL_MS = 100,
     SETTLE_MS = 30000, /* for dead connections to close and leaders to step down */
+    QUIET_MS = 2000,   /* A shorter wait is not reported. */
     WITHIN_MS = 3600000,
     PROJECTS_SHOWN = 20,
     NUMBER_SIZE = 24
@@ -21,6 +22,7 @@ struct recovery {
     const struct arguments *arguments;
     struct cluster_info cluster;
     const char *coordinator; /* its address */
+    uint64_t within_ms;
     ikv_reply *plan;
     char id[NUMBER_SIZE];
 };
@@ -29,10 +31,14 @@ static bool field_is(const ikv_value *map, const char *name, const char *text) {
     return slice_equal(cli_field_text(map, name), slice_of(text));
 }
 
-static const ikv_value *list_of(const struct recovery *recovery, const char *name) {
+static const ikv_value *list_in(const ikv_reply *reply, const char *name) {
     static const ikv_value empty = {.type = IKV_ARRAY};
-    const ikv_value *list = cli_field(ikv_reply_value(recovery->plan), name);
+    const ikv_value *list = cli_field(ikv_reply_value(reply), name);
     return list != NULL && list->type == IKV_ARRAY ? list : &empty;
+}
+
+static const ikv_value *list_of(const struct recovery *recovery, const char *name) {
+    return list_in(recovery->plan, name);
 }
 
 /* Sends CLUSTER RECOVER with these words, which end with NULL, and repeats it while the node is
@@ -41,7 +47,9 @@ static int ask(const struct recovery *recovery, const char *address, const char 
                ikv_reply **reply) {
     ikv_bytes argv[8] = {ikv_text("CLUSTER"), ikv_text("RECOVER")};
     size_t argc = 2;
-    uint64_t deadline_ms = clock_monotonic_ms() + SETTLE_MS;
+    uint64_t began_ms = clock_monotonic_ms();
+    uint64_t deadline_ms = began_ms + SETTLE_MS;
+    bool is_announced = false;
     while (*words != NULL) {
         argv[argc++] = ikv_text(*words++);
     }
@@ -49,8 +57,17 @@ static int ask(const struct recovery *recovery, const char *address, const char 
         ikv_reply_free(*reply);
         *reply = NULL;
         int error = ikv_node_command(recovery->cli->client, address, argc, argv, 0, reply);
-        if (error != IKV_ERR_BUSY || clock_monotonic_ms() >= deadline_ms) {
+        uint64_t now_ms = clock_monotonic_ms();
+        bool is_verifying =
+            error == IKV_ERR_BUSY && cli_reason(*reply) == REASON_RECOVERY_VERIFYING;
+        if (error != IKV_ERR_BUSY ||
+            now_ms >= (is_verifying ? began_ms + recovery->within_ms : deadline_ms)) {
             return error;
+        }
+        deadline_ms = is_verifying ? now_ms + SETTLE_MS : deadline_ms;
+        if (is_verifying && !is_announced && now_ms >= began_ms + QUIET_MS) {
+            is_announced = true;
+            cli_note(recovery->cli, "invoke-kv: verifying the surviving copies");
         }
         clock_sleep_ms(POLL_MS);
     }
@@ -86,18 +103,36 @@ static int check_lost_nodes(const struct recovery *recovery) {
     return code;
 }
 
-/* Nodes that were restarted with an empty data directory cannot coordinate. */
-static int make_plan(struct recovery *recovery) {
+/* Asks the nodes of the newest release first, because older ones do not verify the copies. Nodes
+ * that were restarted with an empty data directory cannot coordinate. */
+static int find_coordinator(struct recovery *recovery) {
+    const struct cluster_info *cluster = &recovery->cluster;
     int error = IKV_ERR_TIMEOUT;
-    for (unsigned i = 0; i < recovery->cluster.n_nodes; i++) {
-        if (recovery->cluster.nodes[i].is_reached) {
-            recovery->coordinator = recovery->cluster.nodes[i].address;
+    uint64_t newest = 0;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        newest = cluster->nodes[i].level_newest > newest ? cluster->nodes[i].level_newest : newest;
+    }
+    for (unsigned i = 0; i < 2 * cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i % cluster->n_nodes];
+        bool is_first_pass = i < cluster->n_nodes;
+        if (node->is_reached && (node->level_newest == newest) == is_first_pass) {
+            recovery->coordinator = node->address;
             error = ask_for_plan(recovery);
             enum reason_code reason = error != IKV_OK ? cli_reason(recovery->plan) : REASON_NONE;
             if (reason != REASON_NOT_JOINED && reason != REASON_RECOVERY_NEEDS_LEVEL) {
                 break;
             }
         }
+    }
+    return error;
+}
+
+/* If `may_stage` is set, the plan can be missing because only a backup would make one possible. */
+static int make_plan(struct recovery *recovery, bool may_stage) {
+    int error = find_coordinator(recovery);
+    if (error != IKV_OK && may_stage &&
+        cli_reason(recovery->plan) == REASON_RECOVERY_NEEDS_BACKUP) {
+        return EXIT_OK;
     }
     if (error != IKV_OK) {
         return cli_fail_reply(recovery->cli, error, recovery->plan, NULL);
@@ -107,8 +142,7 @@ static int make_plan(struct recovery *recovery) {
 }
 
 /* Shards with a survivor are restored too, because the archive may be ahead of the survivor. */
-static int stage_backups(struct recovery *recovery) {
-    const ikv_value *shards = list_of(recovery, "shards");
+static int stage_shards(const struct recovery *recovery, const ikv_value *shards) {
     for (size_t i = 0; i < shards->size; i++) {
         const ikv_value *shard = &shards->elements[i];
         uint64_t number = cli_field_number(shard, "shard");
@@ -116,14 +150,25 @@ static int stage_backups(struct recovery *recovery) {
                                 cli_field_number(shard, "first_slot")) == EXIT_OK) {
             continue;
         }
-        if (cli_field_number(shard, "last_index") == 0) {
+        if (field_is(shard, "source", "none") || field_is(shard, "source", "empty")) {
             return cli_fail(recovery->cli, EXIT_LOCAL, "cannot restore shard %" PRIu64, number);
         }
         cli_note(recovery->cli,
-                 "invoke-kv: cannot restore shard %" PRIu64 "; the plan uses a surviving copy",
+                 "invoke-kv: cannot restore shard %" PRIu64
+                 "; only its surviving copies are considered",
                  number);
     }
-    return make_plan(recovery);
+    return EXIT_OK;
+}
+
+static int stage_backups(struct recovery *recovery) {
+    ikv_reply *status = NULL;
+    int error = ask(recovery, recovery->coordinator, (const char *[]){"STATUS", NULL}, &status);
+    int code = error == IKV_OK ? stage_shards(recovery, list_in(status, "corrupt"))
+                               : cli_fail_reply(recovery->cli, error, status, NULL);
+    ikv_reply_free(status);
+    code = code == EXIT_OK ? stage_shards(recovery, list_of(recovery, "shards")) : code;
+    return code == EXIT_OK ? make_plan(recovery, false) : code;
 }
 
 /* --- showing the plan ------------------------------------------------------------------------- */
@@ -139,11 +184,15 @@ static void put_projects(struct cli *cli, const ikv_value *names, uint64_t *coun
     }
 }
 
+/* Older releases have no `state_node`. */
+static uint64_t state_node_of(const ikv_value *shard) {
+    return cli_field_number(shard, cli_field(shard, "state_node") != NULL ? "state_node" : "node");
+}
+
 /* Returns false if the list is incomplete. */
 static bool list_projects(const struct recovery *recovery, const ikv_value *shard,
                           uint64_t *count) {
-    const struct node_info *node =
-        cluster_find_node(&recovery->cluster, cli_field_number(shard, "node"));
+    const struct node_info *node = cluster_find_node(&recovery->cluster, state_node_of(shard));
     char number[NUMBER_SIZE];
     char holder[NUMBER_SIZE];
     char cursor[NUMBER_SIZE] = "0";
@@ -167,11 +216,38 @@ static bool list_projects(const struct recovery *recovery, const ikv_value *shar
     return has_ended;
 }
 
+static void print_loss(struct cli *cli, const ikv_value *shard) {
+    uint64_t last = cli_field_number(shard, "last_index");
+    uint64_t committed = cli_field_number(shard, "known_commit");
+    uint64_t logged = cli_field_number(shard, "unused_log_index");
+    if (cli_field_number(shard, "repair") != 0) {
+        cli_print(cli, "  loses:    nothing\n");
+    } else if (logged > committed || (logged > 0 && committed <= last)) {
+        cli_print(cli,
+                  "  LOSES:    the writes up to entry %" PRIu64
+                  " that only the log of node %" PRIu64 " has, and any later ones\n",
+                  logged, cli_field_number(shard, "unused_log_node"));
+    } else if (committed > last) {
+        cli_print(cli,
+                  "  LOSES:    the committed entries %" PRIu64 " to %" PRIu64
+                  ", and any later writes\n",
+                  last + 1, committed);
+    } else {
+        cli_print(cli, "  may lose: writes after entry %" PRIu64 "; no survivor knows of any\n",
+                  last);
+    }
+    if (cli_field_number(shard, "could_replay") != 0) {
+        cli_print(cli,
+                  "  To keep those writes, run this command on the host of node %" PRIu64
+                  " instead.\n",
+                  cli_field_number(shard, "unused_log_node"));
+    }
+}
+
 static void print_copy(const struct recovery *recovery, const ikv_value *shard) {
     struct cli *cli = recovery->cli;
     uint64_t last = cli_field_number(shard, "last_index");
     uint64_t applied = cli_field_number(shard, "applied_index");
-    uint64_t committed = cli_field_number(shard, "known_commit");
     uint64_t count = 0;
     char time[64];
     clock_format(time, sizeof time, CLOCK_ISO_8601,
@@ -183,14 +259,10 @@ static void print_copy(const struct recovery *recovery, const ikv_value *shard) 
     if (last > applied) {
         cli_print(cli, ", and %" PRIu64 " later log entries", last - applied);
     }
-    if (committed > last) {
-        cli_print(cli,
-                  "\n  LOSES:    the committed entries %" PRIu64 " to %" PRIu64
-                  ", and any later writes\n",
-                  last + 1, committed);
-    } else {
-        cli_print(cli, "\n  may lose: writes after entry %" PRIu64 "; no survivor knows of any\n",
-                  last);
+    cli_print(cli, "\n");
+    print_loss(cli, shard);
+    if (cli_field_number(shard, "verified") == 0 && !field_is(shard, "source", "corrupt_replica")) {
+        cli_print(cli, "  This copy is NOT VERIFIED, because its node runs an older release.\n");
     }
     cli_print(cli, "  projects: ");
     if (!list_projects(recovery, shard, &count)) {
@@ -212,16 +284,29 @@ static void print_shard(const struct recovery *recovery, const ikv_value *shard)
                                                      : "");
         return;
     }
-    cli_print(cli, "continues from %s on node %" PRIu64 "\n",
-              field_is(shard, "source", "replica")  ? "the replica"
-              : field_is(shard, "source", "staged") ? "the restored copy"
-              : field_is(shard, "source", "parent") ? "the data of its parent shard"
-                                                    : "the CORRUPT replica",
-              cli_field_number(shard, "node"));
+    cli_print(cli, "continues from %s on node %" PRIu64,
+              field_is(shard, "source", "parent")            ? "the data of its parent shard"
+              : field_is(shard, "source", "corrupt_replica") ? "the CORRUPT replica"
+              : cli_field_number(shard, "staged") != 0       ? "the restored copy"
+                                                             : "the replica",
+              state_node_of(shard));
+    if (field_is(shard, "source", "replayed")) {
+        cli_print(cli, " and the log of node %" PRIu64, cli_field_number(shard, "node"));
+    }
+    cli_print(cli, "\n");
     print_copy(recovery, shard);
     if (cli_field_number(shard, "shard") == 0) {
         cli_print(cli, "  This shard also stores the member list and the named credentials.\n");
     }
+}
+
+static bool may_lose_writes(const ikv_value *shards) {
+    for (size_t i = 0; i < shards->size; i++) {
+        if (cli_field_number(&shards->elements[i], "repair") == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static void print_plan(const struct recovery *recovery) {
@@ -236,12 +321,16 @@ static void print_plan(const struct recovery *recovery) {
     for (size_t i = 0; i < shards->size; i++) {
         print_shard(recovery, &shards->elements[i]);
     }
-    cli_print(recovery->cli, "Lost writes can include new projects, deletions and revocations.\n");
+    if (may_lose_writes(shards)) {
+        cli_print(recovery->cli,
+                  "Lost writes can include new projects, deletions and revocations.\n");
+    }
 }
 
 static void put_json_plan(const struct recovery *recovery) {
-    static const char *const numbers[] = {"shard",         "node",         "leader", "last_index",
-                                          "applied_index", "known_commit", "keys",   "time_ms"};
+    static const char *const numbers[] = {
+        "shard",        "node", "leader",  "last_index",       "applied_index",
+        "known_commit", "keys", "time_ms", "unused_log_index", "unused_log_node"};
     const ikv_value *lost = list_of(recovery, "lost");
     const ikv_value *shards = list_of(recovery, "shards");
     struct buffer *out = &recovery->cli->out;
@@ -260,6 +349,8 @@ static void put_json_plan(const struct recovery *recovery) {
             json_put_unsigned(out, numbers[k], cli_field_number(&shards->elements[i], numbers[k]));
         }
         json_put_words(out, "source", cli_field_text(&shards->elements[i], "source"));
+        json_put_bool(out, "verified", cli_field_number(&shards->elements[i], "verified") != 0);
+        json_put_bool(out, "repair", cli_field_number(&shards->elements[i], "repair") != 0);
         json_open(out, "projects", '[');
         bool is_listed = list_projects(recovery, &shards->elements[i], &count);
         json_close(out, ']');
@@ -296,6 +387,8 @@ static int show_plan(const struct recovery *recovery) {
 static int await_outcome(const struct recovery *recovery, const char *id, uint64_t deadline_ms) {
     struct cli *cli = recovery->cli;
     ikv_reply *reply = NULL;
+    char waiting[ERROR_MESSAGE_SIZE] = "";
+    uint64_t quiet_until_ms = clock_monotonic_ms() + QUIET_MS;
     int code = -1;
     while (code < 0) {
         clock_sleep_ms(POLL_MS);
@@ -312,8 +405,14 @@ static int await_outcome(const struct recovery *recovery, const char *id, uint64
             struct slice why = cli_field_text(status, "error");
             code = cli_fail(cli, EXIT_REFUSED, "%.*s", (int)why.size, (const char *)why.data);
         } else if (clock_monotonic_ms() >= deadline_ms) {
-            code = cli_fail(cli, EXIT_UNKNOWN,
-                            "the recovery continues in the background; see the nodes' logs");
+            code = cli_fail(cli, EXIT_UNKNOWN, "the recovery continues in the background; %s",
+                            waiting[0] != '\0' ? waiting : "see the nodes' logs");
+        } else if (clock_monotonic_ms() >= quiet_until_ms) {
+            enum reason_code before = reason_of(waiting);
+            cli_field_copy(status, "waiting", waiting, sizeof waiting);
+            if (waiting[0] != '\0' && reason_of(waiting) != before) {
+                cli_note(cli, "invoke-kv: waiting: %s", waiting);
+            }
         }
     }
     ikv_reply_free(reply);
@@ -339,14 +438,17 @@ static void print_outcome(const struct recovery *recovery) {
         cli_print(cli, "node %" PRIu64 ": fenced; replace or remove it\n",
                   cli_field_number(&lost->elements[i], "node"));
     }
-    cli_print(cli, "Take a backup now, and repeat recent revocations of tokens and credentials.\n");
+    if (may_lose_writes(shards)) {
+        cli_print(cli,
+                  "Take a backup now, and repeat recent revocations of tokens and credentials.\n");
+    }
 }
 
-static int carry_out(struct recovery *recovery, const char *id, int64_t within_ms) {
+static int carry_out(struct recovery *recovery, const char *id) {
     ikv_reply *reply = NULL;
     int error = ask(recovery, recovery->coordinator, (const char *[]){"CONFIRM", id, NULL}, &reply);
     int code = error == IKV_OK ? await_outcome(recovery, recovery->id,
-                                               clock_monotonic_ms() + (uint64_t)within_ms)
+                                               clock_monotonic_ms() + recovery->within_ms)
                                : cli_fail_reply(recovery->cli, error, reply, NULL);
     ikv_reply_free(reply);
     if (code != EXIT_OK) {
@@ -357,7 +459,7 @@ static int carry_out(struct recovery *recovery, const char *id, int64_t within_m
     /* A recovered log may have contained a split, whose child starts with the old voters. */
     if (code == EXIT_OK && ask_for_plan(recovery) == IKV_OK) {
         code = cli_fail(recovery->cli, EXIT_NO,
-                        "another shard has no quorum; run invoke-kv cluster recover again");
+                        "a shard still has no quorum; run invoke-kv cluster recover again");
     }
     return code;
 }
@@ -371,10 +473,11 @@ int run_cluster_recover(struct cli *cli, const struct arguments *arguments) {
         return cli_fail(cli, EXIT_USAGE, "--until requires --from");
     }
     int code = argument_within(cli, arguments, &within_ms);
+    recovery.within_ms = (uint64_t)within_ms;
     code = code == EXIT_OK ? cluster_gather(cli, &recovery.cluster) : code;
-    code = code == EXIT_OK ? make_plan(&recovery) : code;
+    code = code == EXIT_OK ? make_plan(&recovery, has_target && id == NULL) : code;
     if (code == EXIT_OK && id != NULL) {
-        code = carry_out(&recovery, id, within_ms);
+        code = carry_out(&recovery, id);
     } else if (code == EXIT_OK) {
         code = has_target ? stage_backups(&recovery) : code;
         code = code == EXIT_OK ? show_plan(&recovery) : code;

@@ -540,7 +540,7 @@ const struct command command_table[] = {
      {{"within", 0, "TIME", NULL, "how long to wait; default 60s"}}},
     {"cluster recover",
      "",
-     "recover the shards that have permanently lost their quorum",
+     "recover shards that have lost their quorum or all intact replicas",
      "Shows a plan and exits with status 1. With --confirm, permanently fences all nodes that are "
      "down, and restarts each such shard from its best surviving copy. This can lose acknowledged "
      "writes. To use --from, run the command on the host of a surviving node.",

@@ -8,16 +8,23 @@
 #include "protocol/reason.h"
 #include "raft/core/quorum.h"
 
-/* Halted replicas may hold further elections. The margin is small because libraft cannot start with
- * both a long index and a long term (docs/replication.md). */
+/* Halted replicas may hold further elections. */
 enum { TERM_MARGIN = 100 };
 
-const char *recovery_source_name(enum recovery_source source) {
+/* The fences and a small flush need this much space. A staged copy is duplicated and converted. */
+enum { MIN_FREE_BYTES = 256 << 10, STAGED_COPIES = 3 };
+
+uint32_t recovery_state_node(const struct recovery_step *step) {
+    return step->base_node != 0 ? step->base_node : step->node;
+}
+
+const char *recovery_source_name(const struct recovery_step *step) {
     static const char *const names[] = {
         [SOURCE_NONE] = "none",       [SOURCE_EMPTY] = "empty",
         [SOURCE_REPLICA] = "replica", [SOURCE_CORRUPT_REPLICA] = "corrupt_replica",
         [SOURCE_STAGED] = "staged",   [SOURCE_PARENT] = "parent"};
-    return names[source];
+    return step->source == SOURCE_REPLICA && step->base_node != 0 ? "replayed"
+                                                                  : names[step->source];
 }
 
 const struct inventory *census_find(const struct census *census, uint64_t node) {
@@ -61,25 +68,51 @@ static bool is_usable(const struct shard_inventory *shard) {
     return shard->replica.last.index > 0 && (shard->flags & REPLICA_HALTED) == 0;
 }
 
-/* A quorum of halted replicas elects a leader, but can never serve. */
-static bool has_quorum(const struct census *census, unsigned shard) {
-    bool has_winner = false;
-    bool has_data = false;
+static bool is_intact(const struct shard_inventory *shard) {
+    return is_usable(shard) && (shard->flags & REPLICA_CORRUPT) == 0;
+}
+
+/* What the surviving replicas of a shard can do without a recovery. */
+struct outlook {
+    bool has_quorum;
+    bool can_serve; /* A quorum of halted replicas elects a leader, but can never serve. */
+    bool can_heal;  /* An intact replica is current, or can catch up. */
+    uint32_t newest_node;
+    const struct shard_inventory *newest; /* has the most recent log */
+};
+
+/* A corrupt leader sends entries, but no snapshots. */
+static bool can_catch_up(const struct outlook *outlook, const struct shard_inventory *shard) {
+    return (shard->flags & REPLICA_LEADS) != 0 ||
+           shard->log_last.index + 1 >= outlook->newest->log_first;
+}
+
+static struct outlook assess(const struct census *census, unsigned shard) {
+    struct outlook outlook = {.newest = shard_at(NULL, shard)};
     for (unsigned i = 0; i < census->n; i++) {
-        has_winner |= can_win(census, shard, shard_at(census->nodes[i], shard));
-        has_data |= is_usable(shard_at(census->nodes[i], shard));
+        const struct shard_inventory *own = shard_at(census->nodes[i], shard);
+        outlook.has_quorum |= can_win(census, shard, own);
+        if (log_position_is_before(outlook.newest->log_last, own->log_last)) {
+            outlook.newest = own;
+            outlook.newest_node = census->nodes[i]->node;
+        }
     }
-    return has_winner && has_data;
+    for (unsigned i = 0; i < census->n && outlook.has_quorum; i++) {
+        const struct shard_inventory *own = shard_at(census->nodes[i], shard);
+        outlook.can_serve |= is_usable(own);
+        outlook.can_heal |= is_intact(own) && can_catch_up(&outlook, own);
+    }
+    return outlook;
 }
 
 /* Whether a leader has yet to step down, or a snapshot or a rebuild may bring the quorum back. */
-static bool is_changing(const struct census *census, unsigned shard) {
+static bool is_changing(const struct census *census, unsigned shard, bool has_quorum) {
     uint64_t offered = 0;
     uint64_t needed = UINT64_MAX;
     for (unsigned i = 0; i < census->n; i++) {
         const struct shard_inventory *own = shard_at(census->nodes[i], shard);
         if ((own->flags & REPLICA_IN_FLUX) != 0 ||
-            (is_usable(own) && (own->flags & REPLICA_LEADS) != 0)) {
+            (!has_quorum && is_usable(own) && (own->flags & REPLICA_LEADS) != 0)) {
             return true;
         }
         if ((own->flags & REPLICA_UNOPENED) != 0) {
@@ -118,11 +151,18 @@ static enum error_code check_links(const struct census *census, const struct inv
     return ERROR_NONE;
 }
 
+static enum error_code refuse_for_space(const struct inventory *node, struct error *error) {
+    return REFUSE(error, REASON_RECOVERY_NEEDS_SPACE, .node = node->node,
+                  .bytes = node->free_bytes);
+}
+
 static enum error_code check_nodes(const struct census *census, struct error *error) {
     enum error_code code = ERROR_NONE;
     for (unsigned i = 0; i < census->n && code == ERROR_NONE; i++) {
         const struct inventory *node = census->nodes[i];
-        if (node->is_working) {
+        if (node->lacks_space) {
+            code = refuse_for_space(node, error);
+        } else if (node->is_working) {
             code = REFUSE(error, REASON_RECOVERY_IN_PROGRESS, .node = node->node);
         } else if (node->n_shards > 0 && node->split_steps != slot_map_steps(census->slots)) {
             code = REFUSE(error, REASON_RECOVERY_WAITING, .node = node->node);
@@ -187,6 +227,11 @@ static void find_lost(const struct census *census, struct recovery_plan *plan) {
 
 /* --- sources ---------------------------------------------------------------------------------- */
 
+/* Orders sources that have the same data. */
+static unsigned effort_of(const struct planned_shard *option) {
+    return 2U * option->is_staged + (option->step.base_node != 0);
+}
+
 /* A corrupt replica cannot send snapshots, so it is the last resort however long its log is. */
 static bool is_better(const struct planned_shard *a, const struct planned_shard *b) {
     bool is_a_intact = a->step.source != SOURCE_CORRUPT_REPLICA;
@@ -196,6 +241,9 @@ static bool is_better(const struct planned_shard *a, const struct planned_shard 
     if (is_a_intact != (b->step.source != SOURCE_CORRUPT_REPLICA)) {
         return is_a_intact;
     }
+    if ((a->step.mode == MODE_REPAIR) != (b->step.mode == MODE_REPAIR)) {
+        return a->step.mode == MODE_REPAIR;
+    }
     /* A backup from before an earlier recovery may have a term that the survivors never saw. */
     if (a->copy.applied > b->copy.last.index || b->copy.applied > a->copy.last.index) {
         return a->copy.applied > b->copy.applied;
@@ -203,7 +251,10 @@ static bool is_better(const struct planned_shard *a, const struct planned_shard 
     if (a->copy.last.index != b->copy.last.index || a->copy.last.term != b->copy.last.term) {
         return log_position_is_before(b->copy.last, a->copy.last);
     }
-    return a->is_staged != b->is_staged ? b->is_staged : a->step.leader != 0 && b->step.leader == 0;
+    if (effort_of(a) != effort_of(b)) {
+        return effort_of(a) < effort_of(b);
+    }
+    return a->step.leader != 0 && b->step.leader == 0;
 }
 
 static void consider_node(const struct inventory *node, bool leads, struct planned_shard *best) {
@@ -227,36 +278,122 @@ static void consider_node(const struct inventory *node, bool leads, struct plann
     }
 }
 
-/* A parent that continues from before a split still has the projects of the child. */
-static void consider_parent(const struct recovery_plan *plan, const struct split *split,
-                            struct planned_shard *best) {
+static void consider_base(struct planned_shard option, uint32_t base_node, struct shard_copy base,
+                          struct planned_shard *best) {
+    base.last = option.copy.last;
+    option.copy = base;
+    option.step.base_node = base_node;
+    option.is_staged = base_node == option.step.node;
+    if (is_better(&option, best)) {
+        *best = option;
+    }
+}
+
+/* The log of a corrupt replica is still valid, and can continue any intact state that it reaches.
+ */
+static void consider_log(const struct census *census, const struct inventory *node, bool repairs,
+                         struct planned_shard *best) {
+    const struct shard_inventory *own = shard_at(node, best->step.shard);
+    struct planned_shard option = *best;
+    if ((own->flags & REPLICA_CORRUPT) == 0 || !node->is_extended) {
+        return;
+    }
+    option.step.source = SOURCE_REPLICA;
+    option.step.node = node->node;
+    option.step.leader = repairs || may_lead(newest_root(census), node) ? node->node : 0;
+    option.step.mode = repairs ? MODE_REPAIR : MODE_REBASE;
+    option.copy.last = own->log_last;
+    for (unsigned i = 0; i < census->n; i++) {
+        const struct shard_inventory *peer = shard_at(census->nodes[i], best->step.shard);
+        uint64_t index = peer->replica.applied;
+        if (is_intact(peer) && index > 0 && index + 1 >= own->log_first &&
+            index <= own->log_last.index && log_position_is_before(peer->log_last, own->log_last)) {
+            consider_base(option, census->nodes[i]->node, peer->replica, best);
+        }
+    }
+    if ((own->checks & CHECK_LOG_CONTINUES_STAGED) != 0) {
+        consider_base(option, node->node, own->staged, best);
+    }
+}
+
+/* A parent that continues from before a split still has the projects of the child. If its log
+ * contains the split, it creates the child only on a node that has never had one. */
+static bool can_provide_child(const struct census *census, const struct planned_shard *parent,
+                              const struct split *split, unsigned child) {
+    const struct shard_inventory *own = shard_at(census_find(census, parent->step.node), child);
+    return parent->step.shard == split->parent && parent->copy.applied < split->index &&
+           parent->step.source != SOURCE_CORRUPT_REPLICA && parent->step.mode != MODE_REPAIR &&
+           (parent->copy.last.index < split->index || parent->step.base_node == 0 ||
+            (own->log_last.index == 0 && own->floor.index == 0));
+}
+
+static void consider_parent(const struct census *census, const struct recovery_plan *plan,
+                            const struct split *split, struct planned_shard *best) {
     for (unsigned i = 0; i < plan->n_shards && best->copy.last.index < split->index; i++) {
         struct planned_shard option = plan->shards[i];
-        if (option.step.shard == split->parent && option.copy.applied < split->index &&
-            option.step.source != SOURCE_CORRUPT_REPLICA && is_better(&option, best)) {
+        if (can_provide_child(census, &option, split, best->step.shard) &&
+            is_better(&option, best)) {
             option.step.shard = best->step.shard;
             option.step.source = SOURCE_PARENT;
+            option.step.mode = MODE_REBASE;
             option.committed = best->committed;
             *best = option;
         }
     }
 }
 
+/* Whether every replica of shard 0 has failed to open, so that the members and splits are unknown.
+ */
+static bool lacks_root(const struct census *census) {
+    bool is_unopened = false;
+    for (unsigned i = 0; i < census->n; i++) {
+        is_unopened |= (shard_at(census->nodes[i], 0)->flags & REPLICA_UNOPENED) != 0;
+    }
+    return is_unopened && shard_at(newest_root(census), 0)->replica.last.index == 0;
+}
+
+static void describe_choice(const struct census *census, const struct outlook *outlook,
+                            struct planned_shard *best) {
+    const struct shard_inventory *newest = outlook->newest;
+    const struct inventory *node = census_find(census, recovery_state_node(&best->step));
+    unsigned check = best->is_staged ? CHECK_STAGED_VERIFIED : CHECK_REPLICA_VERIFIED;
+    bool drops_log = best->step.mode != MODE_REPAIR &&
+                     best->copy.applied < newest->log_last.index &&
+                     log_position_is_before(best->copy.last, newest->log_last);
+    best->is_verified = best->step.source != SOURCE_CORRUPT_REPLICA &&
+                        (shard_at(node, best->holder)->checks & check) != 0;
+    best->logged = drops_log ? newest->log_last.index : 0;
+    best->log_node = drops_log ? outlook->newest_node : 0;
+    best->could_replay = drops_log && best->is_staged && best->log_node != best->step.node &&
+                         newest->log_first > 0 && best->copy.applied + 1 >= newest->log_first;
+}
+
 static struct planned_shard plan_shard(const struct census *census,
-                                       const struct recovery_plan *plan, unsigned shard) {
+                                       const struct recovery_plan *plan, unsigned shard,
+                                       const struct outlook *outlook) {
     const struct inventory *root = newest_root(census);
     const struct split *split = slot_map_split(census->slots, shard);
+    bool only_repairs = lacks_root(census);
     struct planned_shard best = {.step.shard = (uint16_t)shard, .holder = shard};
     for (unsigned i = 0; i < census->n; i++) {
         consider_node(census->nodes[i], may_lead(root, census->nodes[i]), &best);
     }
+    for (unsigned i = 0; i < census->n; i++) {
+        const struct inventory *node = census->nodes[i];
+        bool can_rejoin = outlook->has_quorum && can_catch_up(outlook, shard_at(node, shard));
+        consider_log(census, node, can_rejoin || only_repairs, &best);
+    }
     if (split != NULL) {
-        consider_parent(plan, split, &best);
+        consider_parent(census, plan, split, &best);
     }
     for (unsigned i = 0; i < census->n && best.step.leader == 0; i++) {
         const struct inventory *node = census->nodes[(shard + i) % census->n];
         best.step.leader = may_lead(root, node) ? node->node : 0;
     }
+    if (outlook->can_serve && best.step.mode != MODE_REPAIR) {
+        best.step.mode = MODE_SUPERSEDE;
+    }
+    describe_choice(census, outlook, &best);
     return best;
 }
 
@@ -268,6 +405,8 @@ static uint64_t mix(uint64_t hash, uint64_t value) {
     return prng_next(&prng);
 }
 
+/* The source's node is left out: it changes when a corrupt replica is rebuilt, but the data does
+ * not. A repair loses nothing, however far the shard's log has grown. */
 static uint64_t identify(const struct census *census, const struct recovery_plan *plan) {
     uint64_t id = 0;
     for (unsigned i = 0; i < plan->n_lost; i++) {
@@ -278,44 +417,113 @@ static uint64_t identify(const struct census *census, const struct recovery_plan
     }
     for (unsigned i = 0; i < plan->n_shards; i++) {
         const struct planned_shard *shard = &plan->shards[i];
-        id = mix(mix(mix(id, shard->step.shard), shard->step.source), shard->step.node);
-        id = mix(mix(id, shard->copy.last.index), shard->copy.last.term);
+        id = mix(mix(mix(id, shard->step.shard), shard->step.source), shard->step.mode);
+        if (shard->step.mode != MODE_REPAIR) {
+            id = mix(mix(id, shard->copy.last.index), shard->copy.last.term);
+        }
     }
     return id | 1;
 }
 
+bool recovery_only_repairs(const struct recovery_plan *plan) {
+    for (unsigned i = 0; i < plan->n_shards; i++) {
+        if (plan->shards[i].step.mode != MODE_REPAIR) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static enum error_code decide_shard(const struct census *census, unsigned number, bool allows_empty,
+                                    struct recovery_plan *plan, struct error *error) {
+    const struct outlook outlook = assess(census, number);
+    if (outlook.can_heal) {
+        return ERROR_NONE;
+    }
+    if (is_changing(census, number, outlook.has_quorum)) {
+        return REFUSE(error, REASON_RECOVERY_UNSETTLED, .shard = number);
+    }
+    struct planned_shard shard = plan_shard(census, plan, number, &outlook);
+    bool is_intact_source =
+        shard.step.source != SOURCE_NONE && shard.step.source != SOURCE_CORRUPT_REPLICA;
+    /* A shard that still serves most of its data is never emptied. */
+    if (!is_intact_source && (outlook.can_serve || lacks_root(census))) {
+        shard_set_add(&plan->corrupt, number);
+        return ERROR_NONE;
+    }
+    if (shard.step.leader == 0) {
+        return REFUSE(error, REASON_RECOVERY_NEEDS_VOTER);
+    }
+    if (shard.step.source == SOURCE_NONE && allows_empty) {
+        shard.step.source = SOURCE_EMPTY;
+        shard.step.node = shard.step.leader;
+    }
+    plan->shards[plan->n_shards++] = shard;
+    return ERROR_NONE;
+}
+
 enum error_code recovery_decide(const struct census *census, bool allows_empty,
                                 struct recovery_plan *plan, struct error *error) {
+    unsigned n_shards = lacks_root(census) ? 1 : slot_map_shards(census->slots);
     plan->id = 0;
     plan->n_shards = 0;
     plan->n_lost = 0;
+    plan->corrupt = (struct shard_set){0};
     enum error_code code = check_nodes(census, error);
+    for (unsigned i = 0; i < n_shards && code == ERROR_NONE; i++) {
+        code = decide_shard(census, i, allows_empty, plan, error);
+    }
     if (code != ERROR_NONE) {
         return code;
     }
-    for (unsigned i = 0; i < slot_map_shards(census->slots); i++) {
-        if (has_quorum(census, i)) {
-            continue;
-        }
-        if (is_changing(census, i)) {
-            return REFUSE(error, REASON_RECOVERY_UNSETTLED, .shard = i);
-        }
-        struct planned_shard shard = plan_shard(census, plan, i);
-        if (shard.step.leader == 0) {
-            return REFUSE(error, REASON_RECOVERY_NEEDS_VOTER);
-        }
-        if (shard.step.source == SOURCE_NONE && allows_empty) {
-            shard.step.source = SOURCE_EMPTY;
-            shard.step.node = shard.step.leader;
-        }
-        plan->shards[plan->n_shards++] = shard;
-    }
     if (plan->n_shards == 0) {
-        return REFUSE(error, REASON_QUORUM_INTACT);
+        return shard_set_is_empty(&plan->corrupt)
+                   ? REFUSE(error, REASON_QUORUM_INTACT)
+                   : REFUSE(error, REASON_RECOVERY_NEEDS_BACKUP,
+                            .shard = shard_set_next(&plan->corrupt, 0));
     }
-    find_lost(census, plan);
+    if (!recovery_only_repairs(plan)) {
+        find_lost(census, plan);
+    }
     plan->id = identify(census, plan);
     return ERROR_NONE;
+}
+
+/* An older release can neither verify a copy on request, which the plan shows, nor halt one. */
+static enum error_code check_source(const struct inventory *node, const struct planned_shard *shard,
+                                    struct error *error) {
+    const struct recovery_step *step = &shard->step;
+    const struct shard_inventory *own = shard_at(node, step->shard);
+    if (!node->is_extended) {
+        return step->mode == MODE_SUPERSEDE && is_usable(own) && !is_intact(own)
+                   ? REFUSE(error, REASON_RECOVERY_NEEDS_UPGRADE, .node = node->node,
+                            .shard = step->shard)
+                   : ERROR_NONE;
+    }
+    uint64_t copied = shard->is_staged && node->node == step->node ? own->staged_bytes : 0;
+    bool writes = step->mode != MODE_REPAIR || node->node == step->node;
+    if (writes && node->free_bytes < MIN_FREE_BYTES + STAGED_COPIES * copied) {
+        return refuse_for_space(node, error);
+    }
+    if (node->node != recovery_state_node(step) || shard->is_verified ||
+        shard->copy.last.index == 0 || step->source == SOURCE_CORRUPT_REPLICA) {
+        return ERROR_NONE;
+    }
+    return node->cannot_verify ? REFUSE(error, REASON_RECOVERY_INTERRUPTED, .node = node->node,
+                                        .detail = node->failure)
+                               : REFUSE(error, REASON_RECOVERY_VERIFYING, .node = node->node,
+                                        .shard = shard->holder);
+}
+
+enum error_code recovery_check_sources(const struct census *census,
+                                       const struct recovery_plan *plan, struct error *error) {
+    enum error_code code = ERROR_NONE;
+    for (unsigned i = 0; i < plan->n_shards && code == ERROR_NONE; i++) {
+        for (unsigned k = 0; k < census->n && code == ERROR_NONE; k++) {
+            code = check_source(census->nodes[k], &plan->shards[i], error);
+        }
+    }
+    return code;
 }
 
 /* All shards count, because any of them may show that versions have run ahead of the clock. */
@@ -329,6 +537,7 @@ enum error_code recovery_choose_point(const struct census *census, struct log_po
         for (unsigned k = 0; k < census->nodes[i]->n_shards; k++) {
             const struct shard_inventory *shard = &census->nodes[i]->shards[k];
             uint64_t last = greater(shard->replica.last.index, shard->staged.last.index);
+            last = greater(last, shard->log_last.index);
             floor.index = greater(floor.index, greater(last, shard->committed));
             term = greater(term, greater(shard->term, shard->staged.last.term));
         }

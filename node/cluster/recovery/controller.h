@@ -16,13 +16,18 @@ struct planned_shard {
     struct shard_copy copy;
     uint64_t committed; /* the highest index that is known to have been committed */
     unsigned holder;    /* the shard that `copy` belongs to: this one or an ancestor */
-    bool is_staged;
+    bool is_staged;     /* The state comes from a staged copy. */
+    bool is_verified;
+    uint64_t logged;   /* the end of a more recent log that the plan cannot use, or 0 */
+    uint32_t log_node; /* has that log */
+    bool could_replay; /* It could be used if the copy were staged on that node. */
 };
 
 struct recovery_plan {
     uint64_t id; /* covers everything that determines what is lost */
     unsigned n_shards;
     struct planned_shard shards[LIMIT_SHARDS];
+    struct shard_set corrupt; /* Shards that are left out, because only a backup can help them. */
     unsigned n_lost;
     struct known_directory lost[FENCES_MAX];
 };
@@ -33,7 +38,14 @@ const struct inventory *census_find(const struct census *census, uint64_t node);
 /* Returns ERROR_BUSY if the obstacle may be temporary. */
 enum error_code recovery_decide(const struct census *census, bool allows_empty,
                                 struct recovery_plan *plan, struct error *error);
+/* Checks that the sources are verified and that the nodes have enough disk space. */
+enum error_code recovery_check_sources(const struct census *census,
+                                       const struct recovery_plan *plan, struct error *error);
+/* Whether the plan leaves all Raft groups as they are, so that it fences and loses nothing. */
+bool recovery_only_repairs(const struct recovery_plan *plan);
+/* Returns the node that has the state from which the step starts. */
+uint32_t recovery_state_node(const struct recovery_step *step);
 /* Chooses an index that the lost replicas cannot have reached, and a term above the survivors'. */
 enum error_code recovery_choose_point(const struct census *census, struct log_position *point,
                                       struct error *error);
-const char *recovery_source_name(enum recovery_source source);
+const char *recovery_source_name(const struct recovery_step *step);

@@ -5,6 +5,8 @@
 
 #include "base/mem.h"
 #include "node/cluster/recovery/controller.h"
+#include "node/cluster/recovery/executor.h"
+#include "node/machine/recovery.h"
 #include "node/process/logging.h"
 #include "node/router/forward.h"
 #include "os/clock.h"
@@ -34,8 +36,10 @@ struct coordinator {
     struct survey *survey;      /* allocated on first use */
     struct recovery_plan *plan; /* likewise; the latest one */
     bool allows_empty;
-    uint64_t confirmed;   /* the id of the latest confirmed plan, or 0 */
-    struct error outcome; /* of that plan */
+    uint64_t confirmed; /* the id of the latest confirmed plan, or 0 */
+    uint64_t confirmed_ms;
+    struct error outcome;  /* of that plan */
+    struct error obstacle; /* what that plan is waiting for, if the operator should know */
 };
 
 struct coordinator *coordinator_new(const struct local_node *local, struct shards *shards,
@@ -93,15 +97,36 @@ bool coordinator_receive(struct coordinator *coordinator, uint64_t from, struct 
     return true;
 }
 
+/* A plan may rely on any earlier verification, because the confirmation repeats it. */
+static void request_verification(struct coordinator *coordinator) {
+    struct survey *survey = coordinator->survey;
+    survey->max_age_ms = coordinator->phase == PHASE_PLANNING
+                             ? UINT64_MAX
+                             : clock_monotonic_ms() - coordinator->confirmed_ms;
+    survey->to_verify = (struct shard_set){0};
+    for (unsigned i = 0; i < coordinator->plan->n_shards; i++) {
+        shard_set_add(&survey->to_verify, coordinator->plan->shards[i].holder);
+    }
+}
+
 static void send_survey(struct coordinator *coordinator) {
-    struct buffer header = {0};
-    coordinator->survey->round = coordinator->round;
+    const struct config *config = coordinator->local->config;
+    struct survey *survey = coordinator->survey;
+    survey->round = coordinator->round;
     coordinator->sent_ms = clock_monotonic_ms();
-    survey_encode(coordinator->survey, &header);
-    registry_broadcast(coordinator->registry, MACHINE_LEVEL_4, PEER_PRIORITY_NORMAL,
-                       PEER_MESSAGE_SURVEY, buffer_slice(&header));
-    buffer_free(&header);
-    record(coordinator, participant_answer(coordinator->participant, coordinator->survey));
+    request_verification(coordinator);
+    for (unsigned i = 0; i < config->n_nodes; i++) {
+        uint64_t id = config->nodes[i].id;
+        unsigned level = registry_get(coordinator->registry, id)->handshake.level;
+        if (id != config->node_id && level >= MACHINE_LEVEL_4) {
+            struct buffer header = {0};
+            survey->is_extended = level >= MACHINE_LEVEL_5;
+            survey_encode(survey, &header);
+            registry_send(coordinator->registry, id, PEER_MESSAGE_SURVEY, &header);
+        }
+    }
+    survey->is_extended = true;
+    record(coordinator, participant_answer(coordinator->participant, survey));
 }
 
 /* Returns ERROR_BUSY until this node and all connected ones have answered. */
@@ -123,6 +148,7 @@ static enum error_code check_complete(const struct coordinator *coordinator, str
 static void enter(struct coordinator *coordinator, enum phase phase) {
     next_round(coordinator);
     coordinator->phase = phase;
+    coordinator->obstacle = (struct error){0};
     coordinator->deadline_ms =
         clock_monotonic_ms() + (phase == PHASE_PLANNING ? FRESH_MS : PATIENCE_MS);
     if (phase == PHASE_IDLE) {
@@ -137,23 +163,21 @@ static void enter(struct coordinator *coordinator, enum phase phase) {
 static enum error_code check_unchanged(struct coordinator *coordinator, struct error *error) {
     enum error_code code =
         recovery_decide(&coordinator->census, coordinator->allows_empty, coordinator->plan, error);
-    return code == ERROR_NONE && coordinator->plan->id != coordinator->confirmed
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    return coordinator->plan->id != coordinator->confirmed
                ? REFUSE(error, REASON_RECOVERY_PLAN_CHANGED)
-               : code;
+               : recovery_check_sources(&coordinator->census, coordinator->plan, error);
 }
 
-static enum error_code begin_fencing(struct coordinator *coordinator, struct error *error) {
+static enum error_code list_fences(struct coordinator *coordinator, struct error *error) {
     const struct recovery_plan *plan = coordinator->plan;
     struct survey *survey = coordinator->survey;
     bool is_restored = false;
-    uint64_t ballot = 0;
     for (unsigned i = 0; i < coordinator->census.n; i++) {
-        const struct inventory *node = coordinator->census.nodes[i];
-        ballot = node->ballot > ballot ? node->ballot : ballot;
-        is_restored |= node->is_restored;
+        is_restored |= coordinator->census.nodes[i]->is_restored;
     }
-    survey->kind = SURVEY_FENCE;
-    survey->ballot = ((ballot >> BALLOT_SHIFT) + 1) << BALLOT_SHIFT | coordinator->local->id;
     survey->fences = *fences_list(coordinator->fences);
     survey->fences.cluster_id = coordinator->local->identity.cluster_id;
     survey->fences.is_unrestored |= !is_restored;
@@ -171,8 +195,24 @@ static enum error_code begin_fencing(struct coordinator *coordinator, struct err
                  plan->lost[i].node, plan->lost[i].directory,
                  "that node can rejoin only with an empty data directory");
     }
-    enter(coordinator, PHASE_FENCING);
     return ERROR_NONE;
+}
+
+static enum error_code begin_fencing(struct coordinator *coordinator, struct error *error) {
+    struct survey *survey = coordinator->survey;
+    uint64_t ballot = 0;
+    for (unsigned i = 0; i < coordinator->census.n; i++) {
+        const struct inventory *node = coordinator->census.nodes[i];
+        ballot = node->ballot > ballot ? node->ballot : ballot;
+    }
+    survey->kind = SURVEY_FENCE;
+    survey->ballot = ((ballot >> BALLOT_SHIFT) + 1) << BALLOT_SHIFT | coordinator->local->id;
+    enum error_code code =
+        recovery_only_repairs(coordinator->plan) ? ERROR_NONE : list_fences(coordinator, error);
+    if (code == ERROR_NONE) {
+        enter(coordinator, PHASE_FENCING);
+    }
+    return code;
 }
 
 static enum error_code begin_recovering(struct coordinator *coordinator, struct error *error) {
@@ -195,10 +235,12 @@ static enum error_code begin_recovering(struct coordinator *coordinator, struct 
         survey->steps[survey->n_steps++] = shard->step;
         say_warn("recovering a shard",
                  "plan=%016" PRIx64 " shard=%u source=%s node=%u index=%" PRIu64 " detail=%s",
-                 plan->id, shard->step.shard, recovery_source_name(shard->step.source),
-                 shard->step.node, shard->copy.last.index,
-                 "after quorum loss, the shard continues from the copy on that node; any writes "
-                 "after that log index are lost");
+                 plan->id, shard->step.shard, recovery_source_name(&shard->step), shard->step.node,
+                 shard->copy.last.index,
+                 shard->step.mode == MODE_REPAIR
+                     ? "that node replays its log on top of an intact copy"
+                     : "the shard continues from the copy on that node; any writes after that log "
+                       "index are lost");
     }
     enter(coordinator, PHASE_RECOVERING);
     return ERROR_NONE;
@@ -215,15 +257,31 @@ static const char *failure_of(const struct coordinator *coordinator, const struc
     return node->failure[0] != '\0' ? node->failure : NULL;
 }
 
+/* A replica that has become corrupt will never send the snapshot that another node waits for. */
+static bool has_lost_copy(const struct recovery_step *step, const struct inventory *node) {
+    bool sends = node->node == step->node ? node->node != step->leader && !node->is_working
+                                          : node->node == step->base_node;
+    return sends && step->source != SOURCE_PARENT && step->shard < node->n_shards &&
+           (node->shards[step->shard].flags & REPLICA_CORRUPT) != 0;
+}
+
 static enum error_code check_progress(struct coordinator *coordinator, struct error *error) {
+    enum { ROLES = 3 };
     const struct survey *survey = coordinator->survey;
     uint32_t working = 0;
-    for (unsigned i = 0; i < 2U * survey->n_steps; i++) {
-        uint32_t id = i % 2 == 0 ? survey->steps[i / 2].node : survey->steps[i / 2].leader;
+    for (unsigned i = 0; i < ROLES * (unsigned)survey->n_steps; i++) {
+        const struct recovery_step *step = &survey->steps[i / ROLES];
+        const uint32_t ids[ROLES] = {step->node, step->leader, recovery_state_node(step)};
+        uint32_t id = ids[i % ROLES];
         const struct inventory *node = census_find(&coordinator->census, id);
         const char *failure = failure_of(coordinator, node);
-        if (failure != NULL) {
-            return REFUSE(error, REASON_RECOVERY_INTERRUPTED, .node = id, .detail = failure);
+        if (failure != NULL || has_lost_copy(step, node)) {
+            return REFUSE(error, REASON_RECOVERY_INTERRUPTED, .node = id,
+                          .detail = failure != NULL ? failure : "the node's copy is corrupt");
+        }
+        if (node->lacks_space) {
+            (void)REFUSE(&coordinator->obstacle, REASON_RECOVERY_NEEDS_SPACE, .node = id,
+                         .bytes = node->free_bytes);
         }
         working = node->is_working ? id : working;
     }
@@ -241,10 +299,15 @@ static enum error_code check_progress(struct coordinator *coordinator, struct er
 /* The plan is checked once before the fences, which cannot be undone, and once after them, when no
  * lost node can change a survivor's log any more. */
 static enum error_code advance(struct coordinator *coordinator, struct error *error) {
+    coordinator->obstacle = (struct error){0};
     if (coordinator->phase == PHASE_RECOVERING) {
         return check_progress(coordinator, error);
     }
     enum error_code code = check_unchanged(coordinator, error);
+    if (code == ERROR_BUSY && reason_of(error->message) == REASON_RECOVERY_VERIFYING) {
+        coordinator->deadline_ms = clock_monotonic_ms() + PATIENCE_MS;
+        coordinator->obstacle = *error;
+    }
     if (code != ERROR_NONE) {
         return code;
     }
@@ -287,23 +350,25 @@ static void write_id(struct buffer *out, const char *name, uint64_t id) {
 
 static void write_shard(const struct planned_shard *shard, const struct slot_map *slots,
                         struct buffer *out, int version) {
-    unsigned slot = 0;
-    while (slot < SLOT_COUNT - 1 && slot_map_owner(slots, slot) != shard->step.shard) {
-        slot++;
-    }
-    resp_write_map(out, 12, version);
+    resp_write_map(out, 18, version);
     resp_write_number_field(out, "shard", shard->step.shard);
-    resp_write_text_field(out, "source", recovery_source_name(shard->step.source));
+    resp_write_text_field(out, "source", recovery_source_name(&shard->step));
     resp_write_number_field(out, "node", shard->step.node);
     resp_write_number_field(out, "leader", shard->step.leader);
     resp_write_number_field(out, "holder", shard->holder);
     resp_write_number_field(out, "staged", shard->is_staged);
-    resp_write_number_field(out, "first_slot", slot);
+    resp_write_number_field(out, "first_slot", machine_staged_slot(slots, shard->step.shard));
     resp_write_number_field(out, "last_index", shard->copy.last.index);
     resp_write_number_field(out, "applied_index", shard->copy.applied);
     resp_write_number_field(out, "known_commit", shard->committed);
     resp_write_number_field(out, "keys", shard->copy.keys);
     resp_write_number_field(out, "time_ms", shard->copy.time_ms);
+    resp_write_number_field(out, "state_node", recovery_state_node(&shard->step));
+    resp_write_number_field(out, "verified", shard->is_verified);
+    resp_write_number_field(out, "repair", shard->step.mode == MODE_REPAIR);
+    resp_write_number_field(out, "unused_log_index", shard->logged);
+    resp_write_number_field(out, "unused_log_node", shard->log_node);
+    resp_write_number_field(out, "could_replay", shard->could_replay);
 }
 
 static void write_plan(const struct coordinator *coordinator, struct buffer *out, int version) {
@@ -327,28 +392,55 @@ static void write_status(const struct coordinator *coordinator, struct buffer *o
                         : coordinator->outcome.code != ERROR_NONE ? "failed"
                         : coordinator->confirmed != 0             ? "done"
                                                                   : "none";
-    resp_write_map(out, 4, version);
+    const struct shard_set corrupt =
+        coordinator->plan != NULL ? coordinator->plan->corrupt : (struct shard_set){0};
+    resp_write_map(out, 6, version);
     resp_write_text_field(out, "state", state);
     write_id(out, "plan", coordinator->confirmed);
     resp_write_text_field(out, "error", coordinator->outcome.message);
     write_id(out, "directory", coordinator->local->identity.incarnation);
+    resp_write_text_field(out, "waiting", coordinator->obstacle.message);
+    resp_write_array_field(out, "corrupt", shard_set_count(&corrupt));
+    SHARD_SET_EACH (shard, &corrupt) {
+        resp_write_map(out, 2, version);
+        resp_write_number_field(out, "shard", shard);
+        resp_write_number_field(out, "first_slot",
+                                machine_staged_slot(coordinator->census.slots, shard));
+    }
 }
 
 /* Any shard's level proves that the upgrade was finalized, and so does an earlier recovery. */
+static bool has_level(const struct coordinator *coordinator) {
+    return fences_list(coordinator->fences)->cluster_id != 0 ||
+           executor_known_level(coordinator->shards) >= MACHINE_LEVEL_4;
+}
+
+/* The level may be unknown until shard 0 has been repaired. */
 static enum error_code check_ready(const struct coordinator *coordinator, struct error *error) {
-    bool has_level = fences_list(coordinator->fences)->cluster_id != 0;
-    for (unsigned i = 0; i < shards_count(coordinator->shards); i++) {
-        has_level |= shards_get(coordinator->shards, i)->state.level >= MACHINE_LEVEL_4;
-    }
     if (!participant_has_data(coordinator->participant) || coordinator->local->is_stopping) {
         return REFUSE(error, REASON_NOT_JOINED);
     }
-    if (!has_level) {
+    if (!has_level(coordinator) && !group_awaits_rebuild(shards_group(coordinator->shards, 0))) {
         return REFUSE(error, REASON_RECOVERY_NEEDS_LEVEL, .level = MACHINE_LEVEL_4);
+    }
+    if (coordinator->obstacle.code == ERROR_NOSPACE) {
+        *error = coordinator->obstacle;
+        return error->code;
     }
     return coordinator->phase > PHASE_PLANNING
                ? REFUSE(error, REASON_RECOVERY_IN_PROGRESS, .node = coordinator->local->id)
                : ERROR_NONE;
+}
+
+static enum error_code decide(struct coordinator *coordinator, struct error *error) {
+    struct recovery_plan *plan = coordinator->plan;
+    enum error_code code =
+        recovery_decide(&coordinator->census, coordinator->allows_empty, plan, error);
+    if (code == ERROR_NONE && !has_level(coordinator) && !recovery_only_repairs(plan)) {
+        plan->id = 0;
+        return REFUSE(error, REASON_RECOVERY_NEEDS_LEVEL, .level = MACHINE_LEVEL_4);
+    }
+    return code == ERROR_NONE ? recovery_check_sources(&coordinator->census, plan, error) : code;
 }
 
 static enum error_code make_plan(struct coordinator *coordinator, bool allows_empty,
@@ -367,7 +459,7 @@ static enum error_code make_plan(struct coordinator *coordinator, bool allows_em
     enum error_code code = check_complete(coordinator, error);
     if (code == ERROR_NONE) {
         coordinator->allows_empty = allows_empty;
-        code = recovery_decide(&coordinator->census, allows_empty, coordinator->plan, error);
+        code = decide(coordinator, error);
         enter(coordinator, PHASE_IDLE);
     }
     return code;
@@ -386,6 +478,7 @@ static enum error_code confirm(struct coordinator *coordinator, uint64_t id, str
         }
     }
     coordinator->confirmed = id;
+    coordinator->confirmed_ms = clock_monotonic_ms();
     coordinator->outcome = (struct error){0};
     enter(coordinator, PHASE_CHECKING);
     return ERROR_NONE;

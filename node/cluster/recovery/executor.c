@@ -19,8 +19,10 @@ struct task {
     enum task_state state;
     struct recovery_point point;
     uint64_t requested_ms;
-    char *path;         /* of the snapshot that is built from a staged copy */
-    struct error error; /* of that build */
+    bool needs_base;           /* The replica has yet to replay its log on top of an intact copy. */
+    struct machine_state base; /* of the staged copy that serves as that base */
+    char *path;                /* of the snapshot that is built from a staged copy */
+    struct error error;        /* of that build */
 };
 
 struct executor {
@@ -125,16 +127,28 @@ static struct task *parent_task(const struct task *task) {
     return NULL;
 }
 
+unsigned executor_known_level(const struct shards *shards) {
+    unsigned level = 0;
+    for (unsigned i = 0; i < shards_count(shards); i++) {
+        unsigned own = shards_get(shards, i)->state.level;
+        level = own > level ? own : level;
+    }
+    return level;
+}
+
 static void add_task(struct executor *executor, struct recovery_step step,
                      struct log_position point) {
     const struct config *config = executor->local->config;
     struct task *task = &executor->tasks[executor->n_tasks++];
     *task = (struct task){.executor = executor,
                           .step = step,
+                          .needs_base = step.source == SOURCE_REPLICA && step.base_node != 0 &&
+                                        step.node == executor->local->id,
                           .point = {.data_dir = config->data_dir,
                                     .cluster = config->cluster,
                                     .index = point.index,
                                     .term = point.term,
+                                    .level = executor_known_level(executor->shards),
                                     .slots.n_founded = config->shards}};
     (void)slot_map_join(&task->point.slots, shards_slots(executor->shards));
     struct task *parent = parent_task(task);
@@ -146,12 +160,24 @@ static void add_task(struct executor *executor, struct recovery_step step,
     }
 }
 
+/* A quorum of corrupt replicas would keep acknowledging writes that the recovered shard lacks. */
+static void halt_superseded(const struct executor *executor, unsigned shard) {
+    if (shard < shards_count(executor->shards) &&
+        shard_is_quarantined(shards_get(executor->shards, shard))) {
+        shard_quarantine(shards_get(executor->shards, shard), GROUP_HALTED, "recovering the shard",
+                         "an intact copy replaces this replica");
+    }
+}
+
 void executor_start(struct executor *executor, const struct survey *order) {
     free_tasks(executor);
     executor->failure = (struct error){0};
     executor->tasks = mem_zalloc(order->n_steps + 1U, sizeof *executor->tasks);
     for (unsigned i = 0; i < order->n_steps; i++) {
         const struct recovery_step step = order->steps[i];
+        if (step.mode == MODE_SUPERSEDE) {
+            halt_superseded(executor, step.shard);
+        }
         if (step.node == executor->local->id || step.leader == executor->local->id) {
             add_task(executor, step, order->point);
         }
@@ -168,8 +194,11 @@ static void build_on_pool(void *data) {
                                             .filter_bytes = BUILD_CACHE,
                                             .rows_bytes = BUILD_CACHE,
                                             .level_max = release_level()};
-    task->error.code = machine_build_recovered(&options, task->step.source == SOURCE_EMPTY,
-                                               &task->point, &task->error);
+    task->error.code = task->needs_base
+                           ? machine_copy_staged(&options, task->point.data_dir, &task->base,
+                                                 &task->point.config, &task->error)
+                           : machine_build_recovered(&options, task->step.source == SOURCE_EMPTY,
+                                                     &task->point, &task->error);
 }
 
 static void on_built(void *data) {
@@ -177,19 +206,41 @@ static void on_built(void *data) {
     task->executor->is_building = false;
     if (task->error.code != ERROR_NONE) {
         fail(task, task->error.message);
+    } else if (task->needs_base) {
+        task->state = TASK_BUILT;
+        shard_begin_replay(replica_of(task));
     } else {
         task->state = TASK_BUILT;
         shard_begin_recovery(replica_of(task), &task->point, true);
     }
 }
 
+static void build(struct task *task) {
+    struct executor *executor = task->executor;
+    if (!executor->is_building) {
+        executor->is_building = true;
+        task->state = TASK_BUILDING;
+        task->path =
+            files_join(shards_path(executor->shards, task->step.shard).text, ".incoming-recovery");
+        local_offload(executor->local, build_on_pool, on_built, task);
+    }
+}
+
 static void install_built(struct task *task) {
-    const struct snapshot_info info = {.index = task->point.index,
-                                       .term = task->point.term,
-                                       .config_index = task->point.index,
-                                       .config = buffer_slice(&task->point.config)};
-    if (shard_accepts_snapshot(replica_of(task), &info)) {
-        shard_on_snapshot_received(replica_of(task), task->step.node, &info, task->path);
+    struct shard *replica = replica_of(task);
+    struct snapshot_info info = {.index = task->point.index,
+                                 .term = task->point.term,
+                                 .config_index = task->point.index,
+                                 .config = buffer_slice(&task->point.config)};
+    if (task->needs_base) {
+        info.index = task->base.applied_index;
+        info.term = task->base.applied_term;
+        info.config_index = task->base.config_index;
+    }
+    /* The replica discards a base that has become useless, and run_replay() finds out why. */
+    if (shard_accepts_snapshot(replica, &info) ||
+        (task->needs_base && !shard_awaits_base(replica, &info))) {
+        shard_on_snapshot_received(replica, task->step.node, &info, task->path);
         task->state = TASK_RUNNING;
     }
 }
@@ -197,23 +248,29 @@ static void install_built(struct task *task) {
 /* --- running ---------------------------------------------------------------------------------- */
 
 static void begin_at_source(struct task *task) {
-    struct executor *executor = task->executor;
     struct shard *replica = replica_of(task);
     enum recovery_source source = task->step.source;
     /* The parent's log may have contained the split, in which case the child has just appeared. */
     bool is_created =
         source == SOURCE_PARENT && replica->state.applied_index > 0 && !shard_is_halted(replica);
-    if (!write_members(task)) {
+    if (source == SOURCE_REPLICA && shard_is_quarantined(replica)) {
+        fail(task, "the replica is corrupt");
+    } else if (!write_members(task)) {
         fail(task, "this node's replica of shard 0 does not list the new leader");
     } else if (source == SOURCE_REPLICA || source == SOURCE_CORRUPT_REPLICA || is_created) {
         task->state = TASK_RUNNING;
         shard_begin_recovery(replica, &task->point, false);
-    } else if (!executor->is_building) {
-        executor->is_building = true;
-        task->state = TASK_BUILDING;
-        task->path =
-            files_join(shards_path(executor->shards, task->step.shard).text, ".incoming-recovery");
-        local_offload(executor->local, build_on_pool, on_built, task);
+    } else {
+        build(task);
+    }
+}
+
+static void begin_replay(struct task *task) {
+    if (task->step.base_node == task->step.node) {
+        build(task);
+    } else {
+        task->state = TASK_RUNNING;
+        shard_begin_replay(replica_of(task));
     }
 }
 
@@ -223,6 +280,8 @@ static void begin(struct task *task) {
     if (task->step.node != executor->local->id) {
         task->state = TASK_RUNNING;
         shard_begin_recovery(replica_of(task), &task->point, true);
+    } else if (task->needs_base) {
+        begin_replay(task);
     } else if (parent != NULL && parent->state == TASK_FAILED) {
         task->state = TASK_FAILED;
     } else if ((parent == NULL || parent->state == TASK_DONE) && !replica_of(task)->is_replacing) {
@@ -255,17 +314,35 @@ static void finish(struct task *task) {
     }
 }
 
-static void await_snapshot(struct task *task, bool has_coordinator) {
+static void await_snapshot(struct task *task, uint32_t from, uint64_t min_index,
+                           bool has_coordinator) {
     const struct executor *executor = task->executor;
-    bool is_local = task->step.node == executor->local->id;
+    bool is_local = from == executor->local->id;
     if (is_local || !has_coordinator) {
         if (shard_cancel_recovery(replica_of(task))) {
             fail(task, is_local ? "the copy could not be installed"
                                 : "no snapshot has arrived from the node with the surviving copy");
         }
     } else if (!replica_of(task)->is_replacing && local_is_due(&task->requested_ms, REQUEST_MS)) {
-        healer_request_snapshot(executor->registry, task->step.shard, task->step.node,
-                                (struct log_position){.index = task->point.index});
+        healer_request_snapshot(executor->registry, task->step.shard, from,
+                                (struct log_position){.index = min_index});
+    }
+}
+
+static void run_replay(struct task *task, bool has_coordinator) {
+    const struct shard *replica = replica_of(task);
+    if (replica->recovery.step == RECOVERY_AWAITING_BASE) {
+        uint64_t first = log_state(shards_log(task->executor->shards), task->step.shard).first;
+        await_snapshot(task, task->step.base_node, first - 1, has_coordinator);
+    } else if (replica->recovery.step == RECOVERY_NONE && shard_is_quarantined(replica)) {
+        fail(task, "the log could not be replayed on top of the copy");
+    } else if (replica->recovery.step == RECOVERY_NONE) {
+        task->needs_base = false;
+        task->state = TASK_DONE;
+        /* This must not wait for the next tick, or rebuilt peers might elect a leader first. */
+        if (task->step.mode != MODE_REPAIR) {
+            begin_at_source(task);
+        }
     }
 }
 
@@ -273,10 +350,12 @@ static void run(struct task *task, bool has_coordinator) {
     struct shard *replica = replica_of(task);
     shards_set_active(task->executor->shards, task->step.shard, true);
     shard_advance_recovery(replica);
-    if (replica->recovery.step == RECOVERY_DURABLE) {
+    if (task->needs_base) {
+        run_replay(task, has_coordinator);
+    } else if (replica->recovery.step == RECOVERY_DURABLE) {
         finish(task);
     } else if (replica->recovery.step == RECOVERY_RECEIVING) {
-        await_snapshot(task, has_coordinator);
+        await_snapshot(task, task->step.node, task->point.index, has_coordinator);
     } else if (replica->recovery.step == RECOVERY_NONE) {
         fail(task,
              shard_is_halted(replica) ? "the replica is corrupt" : "the shard has a leader again");

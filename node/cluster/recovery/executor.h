@@ -9,6 +9,9 @@ struct executor *executor_new(struct local_node *local, struct shards *shards,
                               struct registry *registry);
 void executor_free(struct executor *executor);
 
+/* Returns the highest feature level of this node's replicas. All members support that level. */
+unsigned executor_known_level(const struct shards *shards);
+
 /* The executor must not be working. */
 void executor_start(struct executor *executor, const struct survey *order);
 /* Call this on every tick. Without a coordinator, it stops waiting for snapshots. */

@@ -2,6 +2,8 @@
 
 #include "node/cluster/join/restore_base.h"
 
+enum { SURVEY_EXTENDED = 0x100 };
+
 static void put_position(struct buffer *out, struct log_position position) {
     buffer_put_u64(out, position.index);
     buffer_put_u64(out, position.term);
@@ -48,7 +50,9 @@ static void put_shard(struct buffer *out, const struct shard_inventory *shard) {
 }
 
 static void read_shard(struct reader *reader, struct shard_inventory *shard) {
+    *shard = (struct shard_inventory){0};
     read_copy(reader, &shard->replica);
+    shard->log_last = shard->replica.last;
     read_copy(reader, &shard->staged);
     shard->floor = read_position(reader);
     shard->term = reader_u64(reader);
@@ -58,6 +62,32 @@ static void read_shard(struct reader *reader, struct shard_inventory *shard) {
     shard->n_reachable = (uint8_t)read_at_most(reader, INVENTORY_VOTERS_MAX);
     for (unsigned i = 0; i < shard->n_reachable; i++) {
         shard->reachable[i] = reader_u32(reader);
+    }
+}
+
+static void put_inventory_extension(struct buffer *out, const struct inventory *inventory) {
+    buffer_put_u8(out, inventory->lacks_space);
+    buffer_put_u8(out, inventory->cannot_verify);
+    buffer_put_u64(out, inventory->free_bytes);
+    for (unsigned i = 0; i < inventory->n_shards; i++) {
+        const struct shard_inventory *shard = &inventory->shards[i];
+        buffer_put_u64(out, shard->log_first);
+        put_position(out, shard->log_last);
+        buffer_put_u64(out, shard->staged_bytes);
+        buffer_put_u8(out, shard->checks);
+    }
+}
+
+static void read_inventory_extension(struct reader *reader, struct inventory *inventory) {
+    inventory->lacks_space = reader_u8(reader) != 0;
+    inventory->cannot_verify = reader_u8(reader) != 0;
+    inventory->free_bytes = reader_u64(reader);
+    for (unsigned i = 0; i < inventory->n_shards; i++) {
+        struct shard_inventory *shard = &inventory->shards[i];
+        shard->log_first = reader_u64(reader);
+        shard->log_last = read_position(reader);
+        shard->staged_bytes = reader_u64(reader);
+        shard->checks = reader_u8(reader);
     }
 }
 
@@ -85,6 +115,9 @@ void inventory_encode(const struct inventory *inventory, struct buffer *out) {
     buffer_put_u16(out, inventory->n_shards);
     for (unsigned i = 0; i < inventory->n_shards; i++) {
         put_shard(out, &inventory->shards[i]);
+    }
+    if (inventory->is_extended) {
+        put_inventory_extension(out, inventory);
     }
 }
 
@@ -114,12 +147,42 @@ bool inventory_decode(struct slice bytes, struct inventory *inventory) {
     for (unsigned i = 0; i < inventory->n_shards; i++) {
         read_shard(&reader, &inventory->shards[i]);
     }
+    inventory->is_extended = reader.rest.size > 0;
+    inventory->lacks_space = inventory->cannot_verify = false;
+    inventory->free_bytes = UINT64_MAX;
+    if (inventory->is_extended) {
+        read_inventory_extension(&reader, inventory);
+    }
     return reader_done(&reader);
+}
+
+static void put_survey_extension(struct buffer *out, const struct survey *survey) {
+    for (unsigned i = 0; i < survey->n_steps; i++) {
+        buffer_put_u16(out, (uint16_t)survey->steps[i].mode);
+        buffer_put_u32(out, survey->steps[i].base_node);
+    }
+    buffer_put_u64(out, survey->max_age_ms);
+    for (unsigned i = 0; i < SHARD_SET_WORDS; i++) {
+        buffer_put_u64(out, survey->to_verify.words[i]);
+    }
+}
+
+static void read_survey_extension(struct reader *reader, struct survey *survey) {
+    for (unsigned i = 0; i < survey->n_steps; i++) {
+        struct recovery_step *step = &survey->steps[i];
+        step->mode = (enum recovery_mode)read_at_most(reader, MODE_REPAIR);
+        step->base_node = reader_u32(reader);
+        reader->failed |= step->mode == MODE_REPAIR && step->base_node == 0;
+    }
+    survey->max_age_ms = reader_u64(reader);
+    for (unsigned i = 0; i < SHARD_SET_WORDS; i++) {
+        shard_set_put_word(&survey->to_verify, i, reader_u64(reader));
+    }
 }
 
 void survey_encode(const struct survey *survey, struct buffer *out) {
     buffer_put_u64(out, survey->round);
-    buffer_put_u16(out, (uint16_t)survey->kind);
+    buffer_put_u16(out, (uint16_t)(survey->kind | (survey->is_extended ? SURVEY_EXTENDED : 0)));
     buffer_put_u64(out, survey->ballot);
     put_position(out, survey->point);
     buffer_put_u16(out, survey->n_steps);
@@ -129,13 +192,19 @@ void survey_encode(const struct survey *survey, struct buffer *out) {
         buffer_put_u32(out, survey->steps[i].node);
         buffer_put_u32(out, survey->steps[i].leader);
     }
+    if (survey->is_extended) {
+        put_survey_extension(out, survey);
+    }
     fence_list_encode(&survey->fences, out);
 }
 
 bool survey_decode(struct slice bytes, struct survey *survey) {
     struct reader reader = reader_make(bytes);
-    survey->round = reader_u64(&reader);
-    survey->kind = (enum survey_kind)read_at_most(&reader, SURVEY_CLEAN_UP);
+    *survey = (struct survey){.round = reader_u64(&reader)};
+    unsigned kind = read_at_most(&reader, SURVEY_EXTENDED | SURVEY_CLEAN_UP);
+    survey->is_extended = kind >= SURVEY_EXTENDED;
+    survey->kind = (enum survey_kind)(kind % SURVEY_EXTENDED);
+    reader.failed |= survey->kind > SURVEY_CLEAN_UP;
     survey->ballot = reader_u64(&reader);
     survey->point = read_position(&reader);
     survey->n_steps = read_at_most(&reader, LIMIT_SHARDS);
@@ -147,6 +216,9 @@ bool survey_decode(struct slice bytes, struct survey *survey) {
         step->leader = reader_u32(&reader);
         reader.failed |=
             step->source == SOURCE_NONE || (i > 0 && step->shard <= survey->steps[i - 1].shard);
+    }
+    if (survey->is_extended) {
+        read_survey_extension(&reader, survey);
     }
     bool has_point = restore_base_is_valid(survey->point.index) && survey->point.term > 0;
     return !reader.failed && (survey->n_steps == 0 || has_point) &&

@@ -1,5 +1,9 @@
 /* The messages of a recovery. The coordinator sends a survey to every node, and each node answers
- * with an inventory. Fields are encoded in the order of their declaration. No I/O. */
+ * with an inventory. Fields are encoded in the order of their declaration. No I/O.
+ *
+ * Fields that are marked "extended" are exchanged only between nodes whose release supports feature
+ * level 5. The level does not have to be enabled, because these fields change no replicated state.
+ */
 #pragma once
 
 #include "node/cluster/state/fences.h"
@@ -14,6 +18,12 @@ enum replica_flags {
     REPLICA_HALTED = 16,
     REPLICA_UNOPENED = 32, /* It joins Raft after a rebuild at `applied` or later. */
     REPLICA_IN_FLUX = 64   /* Its state is being replaced. */
+};
+
+enum copy_checks {
+    CHECK_REPLICA_VERIFIED = 1,
+    CHECK_STAGED_VERIFIED = 2,
+    CHECK_LOG_CONTINUES_STAGED = 4
 };
 
 struct shard_copy {
@@ -34,6 +44,11 @@ struct shard_inventory {
     uint8_t n_reachable;
     uint32_t reachable[INVENTORY_VOTERS_MAX]; /* the voters that are connected with the right
                                                  directory */
+    /* Extended. The log is described even if the replica's state is unusable. */
+    uint64_t log_first;
+    struct log_position log_last;
+    uint64_t staged_bytes;
+    uint8_t checks;
 };
 
 struct known_directory {
@@ -52,13 +67,18 @@ struct inventory {
     bool is_reader;
     bool is_restored;
     bool is_working;
-    char failure[ERROR_MESSAGE_SIZE]; /* of this node's steps in `ballot` */
+    char failure[ERROR_MESSAGE_SIZE]; /* of a verification, or of the steps in `ballot` */
     uint16_t n_links;
     uint32_t links[LIMIT_NODES];
     uint16_t n_directories;
     struct known_directory directories[INVENTORY_DIRECTORIES_MAX];
     uint16_t n_shards; /* 0 if the node has no data */
     struct shard_inventory shards[LIMIT_SHARDS];
+    /* Extended. */
+    bool is_extended;
+    bool lacks_space; /* The fences or the steps are waiting for disk space. */
+    bool cannot_verify;
+    uint64_t free_bytes;
 };
 
 enum recovery_source {
@@ -70,11 +90,22 @@ enum recovery_source {
     SOURCE_PARENT
 };
 
+enum recovery_mode {
+    MODE_REBASE,    /* The shard restarts at the recovery point, with a single voter. */
+    MODE_SUPERSEDE, /* The same, but corrupt replicas are still serving and have to halt. */
+    MODE_REPAIR     /* Only the source's state is replaced. Raft continues as it is. */
+};
+
 struct recovery_step {
     uint16_t shard;
     enum recovery_source source;
     uint32_t node;   /* has the source */
     uint32_t leader; /* becomes the only voter; differs from `node` if that node cannot vote */
+    /* Extended. */
+    enum recovery_mode mode;
+    /* If not 0, the source is corrupt, and replays its log on top of an intact copy from this node:
+     * its own staged copy, or the replica of a peer. */
+    uint32_t base_node;
 };
 
 enum survey_kind {
@@ -91,6 +122,11 @@ struct survey {
     struct log_position point; /* from which the shards continue */
     uint16_t n_steps;
     struct recovery_step steps[LIMIT_SHARDS]; /* by ascending shard */
+    /* Extended, which is encoded as a flag in `kind`. */
+    bool is_extended;
+    uint64_t max_age_ms; /* An older verification has to be repeated. */
+    struct shard_set to_verify;
+    /* This is last in both forms, because it has no length. */
     struct fence_list fences;
 };
 

@@ -1,10 +1,12 @@
 #include "node/cluster/recovery/participant.h"
 
 #include <stdio.h>
+#include <sys/stat.h>
 
 #include "base/mem.h"
 #include "node/cluster/join/restore_base.h"
 #include "node/cluster/recovery/executor.h"
+#include "node/cluster/recovery/verifier.h"
 #include "node/disk/removal.h"
 #include "node/machine/project_name.h"
 #include "node/machine/recovery.h"
@@ -14,8 +16,12 @@
 #include "os/files.h"
 #include "protocol/reason.h"
 #include "protocol/resp.h"
+#include "raft/core/rescue.h"
 
-enum { COORDINATOR_SILENCE_MS = 10000 };
+enum {
+    COORDINATOR_SILENCE_MS = 10000,
+    SLOW_MS = 2000 /* Steps that take longer on a nearly full disk are reported. */
+};
 
 struct participant {
     struct local_node *local;
@@ -25,16 +31,19 @@ struct participant {
     const struct archive *archive;
     struct splitter *splitter;
     struct fences *fences;
+    const struct disk_monitor *disk;
+    struct verifier *verifier;
     struct executor *executor;
     uint64_t promised; /* the highest ballot */
     uint64_t obeyed;   /* the ballot of the latest order */
+    uint64_t obeyed_ms;
     uint64_t ordered_ms;
 };
 
 struct participant *participant_new(struct local_node *local, struct shards *shards,
                                     struct registry *registry, const struct locator *locator,
                                     const struct archive *archive, struct splitter *splitter,
-                                    struct fences *fences) {
+                                    struct fences *fences, const struct disk_monitor *disk) {
     struct participant *participant = mem_alloc(sizeof *participant);
     *participant = (struct participant){.local = local,
                                         .shards = shards,
@@ -43,16 +52,20 @@ struct participant *participant_new(struct local_node *local, struct shards *sha
                                         .archive = archive,
                                         .splitter = splitter,
                                         .fences = fences,
+                                        .disk = disk,
+                                        .verifier = verifier_new(local, shards),
                                         .executor = executor_new(local, shards, registry)};
     return participant;
 }
 
 void participant_free(struct participant *participant) {
     executor_free(participant->executor);
+    mem_free(participant->verifier);
     mem_free(participant);
 }
 
 void participant_update(struct participant *participant, uint64_t now_ms) {
+    verifier_update(participant->verifier);
     executor_update(participant->executor,
                     now_ms < participant->ordered_ms + COORDINATOR_SILENCE_MS);
 }
@@ -75,18 +88,25 @@ static struct shard_copy copy_of(const struct machine_state *state) {
                                .time_ms = state->clock_ms};
 }
 
-static struct shard_copy find_staged(const struct participant *participant, unsigned shard) {
+static void describe_staged(const struct participant *participant, unsigned shard,
+                            struct shard_inventory *to) {
     char *path = machine_staged_path(participant->local->config->data_dir, shard);
     struct machine_state state = {0};
     struct error error = {0};
-    if (files_exists(path, "") && machine_peek_state(path, &state, &error) != ERROR_NONE) {
+    struct stat file = {0};
+    if (stat(path, &file) == 0 && machine_peek_state(path, &state, &error) != ERROR_NONE) {
         say_warn("ignoring an unreadable staged copy", "shard=%u reason=%s detail=%s", shard,
                  error.message,
                  "the recovery cannot use this copy from a backup; run invoke-kvd restore --stage "
                  "again");
     }
     mem_free(path);
-    return copy_of(&state);
+    to->staged = copy_of(&state);
+    to->staged_bytes = (uint64_t)file.st_size;
+    if (state.config_index > 0 && rescue_log_continues(shards_log(participant->shards), shard,
+                                                       state.applied_index, state.applied_term)) {
+        to->checks |= CHECK_LOG_CONTINUES_STAGED;
+    }
 }
 
 static uint8_t flags_of(const struct shard *replica) {
@@ -113,13 +133,16 @@ static void describe_shard(const struct participant *participant, unsigned shard
     to->flags = flags_of(replica);
     to->replica = copy_of(&replica->state);
     to->replica.last = group_last_position(replica->group);
+    to->log_last = to->replica.last;
+    to->log_first = log_state(shards_log(participant->shards), shard).first;
     if ((to->flags & REPLICA_UNOPENED) != 0) {
         to->replica = (struct shard_copy){.applied = shard_rebuild_index(replica)};
     }
-    to->staged = find_staged(participant, shard);
+    describe_staged(participant, shard, to);
     to->floor = participant->local->identity.floors[shard];
     const struct log_position heard[] = {
         to->floor,
+        {to->replica.applied, 0},
         {announced->commit, announced->term},
         {group_commit(replica->group), log_state(shards_log(participant->shards), shard).term},
         {archive_last_archived(participant->archive, shard), 0}};
@@ -168,6 +191,11 @@ static struct inventory *take_inventory(const struct participant *participant, u
     to->is_reader = participant->local->config->role == CONFIG_ROLE_READER;
     to->is_restored = group_last(shards_group(shards, 0)) >= RESTORE_BASE_MIN;
     to->is_working = executor_is_working(participant->executor);
+    const struct disk_usage *disk = disk_usage(participant->disk);
+    to->free_bytes = disk->total_bytes > 0 || disk->is_low ? disk->free_bytes : UINT64_MAX;
+    to->lacks_space = fences_lack_space(participant->fences) ||
+                      (to->is_working && disk->is_low &&
+                       clock_monotonic_ms() >= participant->obeyed_ms + SLOW_MS);
     if (participant->obeyed == participant->promised) {
         snprintf(to->failure, sizeof to->failure, "%s", executor_failure(participant->executor));
     }
@@ -181,32 +209,44 @@ static struct inventory *take_inventory(const struct participant *participant, u
 
 /* --- surveys ---------------------------------------------------------------------------------- */
 
+static void remove_if_present(const struct participant *participant, const char *path) {
+    if (files_exists(path, "")) {
+        removal_of_file(participant->local->loop, path);
+    }
+}
+
 static void remove_staged(const struct participant *participant) {
     for (unsigned i = 0; i < shards_count(participant->shards); i++) {
         char *path = machine_staged_path(participant->local->config->data_dir, i);
-        if (files_exists(path, "")) {
-            removal_of_file(participant->local->loop, path);
-        }
+        char *corrupt = files_join(path, STAGED_CORRUPT_SUFFIX);
+        remove_if_present(participant, path);
+        remove_if_present(participant, corrupt);
+        mem_free(corrupt);
         mem_free(path);
     }
 }
 
 struct inventory *participant_answer(struct participant *participant, const struct survey *survey) {
     fences_add(participant->fences, &survey->fences);
-    if (!fences_are_enforced(participant->fences) || participant->local->is_stopping) {
+    bool is_enforced = fences_are_enforced(participant->fences);
+    bool can_explain = survey->is_extended && fences_lack_space(participant->fences);
+    if ((!is_enforced && !can_explain) || participant->local->is_stopping) {
         return NULL;
     }
-    if (survey->kind == SURVEY_FENCE && survey->ballot > participant->promised) {
+    if (is_enforced && survey->kind == SURVEY_FENCE && survey->ballot > participant->promised) {
         participant->promised = survey->ballot;
     }
     if (survey->kind == SURVEY_RECOVER && survey->ballot == participant->promised) {
         participant->ordered_ms = clock_monotonic_ms();
         if (participant->obeyed != survey->ballot && !executor_is_working(participant->executor)) {
             participant->obeyed = survey->ballot;
+            participant->obeyed_ms = participant->ordered_ms;
             executor_start(participant->executor, survey);
         }
     }
     struct inventory *inventory = take_inventory(participant, survey->round);
+    inventory->is_extended = survey->is_extended;
+    verifier_answer(participant->verifier, survey, inventory);
     if (survey->kind == SURVEY_CLEAN_UP && survey->ballot >= participant->promised) {
         remove_staged(participant);
     }

@@ -6,13 +6,14 @@
 #include "node/backup/archive.h"
 #include "node/cluster/recovery/messages.h"
 #include "node/cluster/split/splitter.h"
+#include "node/disk/disk.h"
 
 struct participant;
 
 struct participant *participant_new(struct local_node *local, struct shards *shards,
                                     struct registry *registry, const struct locator *locator,
                                     const struct archive *archive, struct splitter *splitter,
-                                    struct fences *fences);
+                                    struct fences *fences, const struct disk_monitor *disk);
 void participant_free(struct participant *participant);
 /* Call this on every tick. */
 void participant_update(struct participant *participant, uint64_t now_ms);

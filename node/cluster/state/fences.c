@@ -30,6 +30,7 @@ struct fences {
     uint64_t confirmed[FENCES_MAX];
     unsigned n_confirmed;
     bool is_dirty;
+    bool lacks_space; /* The latest attempt to save the list has found the disk full. */
     uint64_t tried_ms;
     uint64_t dialing_since_ms; /* Opening the shards may take long, and does not count. */
 };
@@ -119,13 +120,27 @@ const struct fence_list *fences_list(const struct fences *fences) {
     return &fences->list;
 }
 
-/* The list of another cluster is left over from before `invoke-kvd recover`. */
+/* The list of another cluster is left over from before `invoke-kvd recover`. A node with an empty
+ * data directory may learn its cluster ID only after the list, which its peers do not repeat. */
+static bool may_be_own_cluster(const struct fences *fences, uint64_t cluster_id) {
+    uint64_t own = fences->local->identity.cluster_id;
+    return cluster_id != 0 && (own == 0 || own == cluster_id);
+}
+
+static void clear(struct fences *fences) {
+    fences->list = (struct fence_list){0};
+    fences->n_confirmed = 0;
+}
+
 static void merge(struct fences *fences, const struct fence_list *more) {
     struct fence_list *list = &fences->list;
-    unsigned before = list->n + list->n_survivors + list->is_unrestored;
-    if (more->cluster_id == 0 || more->cluster_id != fences->local->identity.cluster_id) {
+    if (!may_be_own_cluster(fences, more->cluster_id)) {
         return;
     }
+    if (list->cluster_id != more->cluster_id) {
+        clear(fences);
+    }
+    unsigned before = list->n + list->n_survivors + list->is_unrestored;
     list->cluster_id = more->cluster_id;
     list->is_unrestored |= more->is_unrestored;
     for (unsigned i = 0; i < more->n; i++) {
@@ -182,6 +197,7 @@ static void save(struct fences *fences) {
     fences->is_dirty = whole_file_replace(fences->local->config->data_dir, file_name, &bytes,
                                           &error) != ERROR_NONE;
     buffer_free(&bytes);
+    fences->lacks_space = fences->is_dirty && error.code == ERROR_NOSPACE;
     if (fences->is_dirty) {
         say_error("cannot save the list of fenced nodes", "reason=%s", error.message);
     }
@@ -262,6 +278,9 @@ void fences_update(struct fences *fences) {
     if (fences->dialing_since_ms == 0) {
         fences->dialing_since_ms = clock_monotonic_ms();
     }
+    if (fences->list.cluster_id != 0 && !may_be_own_cluster(fences, fences->list.cluster_id)) {
+        clear(fences);
+    }
     if (!fences->is_dirty || !local_is_due(&fences->tried_ms, RETRY_MS)) {
         return;
     }
@@ -279,6 +298,10 @@ void fences_update(struct fences *fences) {
 
 bool fences_are_enforced(const struct fences *fences) {
     return !fences->is_dirty;
+}
+
+bool fences_lack_space(const struct fences *fences) {
+    return fences->lacks_space;
 }
 
 bool fences_allow_leading(const struct fences *fences) {

@@ -44,6 +44,8 @@ void fences_add(struct fences *fences, const struct fence_list *more);
 void fences_update(struct fences *fences);
 /* Whether fences_update() has nothing left to do. */
 bool fences_are_enforced(const struct fences *fences);
+/* Whether a full disk keeps it from saving the list. */
+bool fences_lack_space(const struct fences *fences);
 
 /* Returns false and the reason for the refusal if the directory is fenced. */
 bool fences_admit(const struct fences *fences, uint64_t node, uint64_t directory,

@@ -51,6 +51,18 @@ SCENARIO_SEEDS(quorum_loss_nodes_are_replaced_through_a_follower, 2) {
     EXPECT(member_marks(group_of(leader, 0), lost->id).directory != directory);
 }
 
+SCENARIO_SEEDS(quorum_loss_is_recovered_while_the_wiped_nodes_run, 3) {
+    loss_start((struct cluster_options){.n_nodes = 3, .n_shards = 3, .rebalance = true});
+    loss_kill(NODES_2_3);
+    loss_start_wiped(scenario_seed() % 3 == 0);
+    loss_recover(0);
+    loss_replace();
+    for (unsigned id = 1; id <= 3; id++) {
+        lead_from(id, 0);
+        loss_write_everywhere();
+    }
+}
+
 SCENARIO(quorum_loss_plan_is_void_once_a_node_returns) {
     char plan[64];
     loss_start((struct cluster_options){.n_nodes = 3});
@@ -64,6 +76,7 @@ SCENARIO(quorum_loss_plan_is_void_once_a_node_returns) {
     EXPECT(begins(loss_confirm(1, plan), "OK"));
     EXPECT(has(loss_outcome(1), "[quorum_intact]"));
     node_start(cluster_node(3));
+    UNTIL(cluster_node(3)->server != NULL);
     loss_write_everywhere();
 }
 
@@ -235,9 +248,121 @@ SCENARIO(quorum_loss_recovery_waits_for_disk_space) {
     disk->capacity = 0;
     run_for_ms(3000);
     EXPECT(shard->recovery.step == RECOVERY_REBASING);
+    EXPECT(has(ask(1, "CLUSTER RECOVER STATUS"), "[recovery_needs_space"));
     disk->capacity = capacity;
     EXPECT(begins(loss_outcome(1), "[state, done"));
     loss_check_counters();
+}
+
+/* With seed 2, the disk fills up just before the fences are saved. */
+SCENARIO_SEEDS(quorum_loss_recovery_names_a_full_disk, 2) {
+    loss_start((struct cluster_options){.n_nodes = 3});
+    loss_kill(NODES_2_3);
+    struct disk *disk = cluster_node(1)->host->disk;
+    uint64_t capacity = disk->capacity;
+    if (scenario_seed() == 2) {
+        EXPECT(begins(loss_confirm(1, loss_plan(1)), "OK"));
+        UNTIL(!fences_are_enforced(cluster_node(1)->server->fences));
+    }
+    disk->capacity = 64 * KIB;
+    run_for_ms(1000);
+    EXPECT(scenario_seed() == 1 || has(loss_outcome(1), "[recovery_needs_space node=1"));
+    EXPECT(has(loss_plan(1), "[recovery_needs_space node=1"));
+    disk->capacity = capacity;
+    run_for_ms(2000);
+    recover_and_replace(0);
+}
+
+#define COLD "a-value-that-nobody-reads"
+
+static void restart(unsigned id) {
+    node_stop(cluster_node(id));
+    UNTIL(cluster_node(id)->state == NODE_DOWN);
+    node_start(cluster_node(id));
+    UNTIL(cluster_node(id)->server != NULL);
+}
+
+/* Nodes 1 and 4 have the key `cold` in an SSTable of its own. */
+static void start_with_cold_key(void) {
+    loss_start((struct cluster_options){.n_nodes = 4, .trailing_entries = 4096});
+    restart(1);
+    restart(4);
+    UNTIL(begins(loss_ask(2, 0, "SET cold " COLD), "OK"));
+    settle_cluster();
+    restart(1);
+    restart(4);
+    settle_cluster();
+    lead_from(2, 0);
+}
+
+static void corrupt_cold_key(struct node *node) {
+    const struct disk_names *names = &node->host->disk->names;
+    for (size_t i = 0; i < names->n; i++) {
+        struct inode *inode = names->items[i].inode;
+        const uint8_t *at =
+            begins(names->items[i].path, "/data/shard-0.db-rows-") && inode->size > 0
+                ? memmem(inode_bytes(inode), inode->size, COLD, strlen(COLD))
+                : NULL;
+        if (at != NULL) {
+            inode_corrupt(inode, (uint64_t)(at - inode_bytes(inode)), 1);
+            node->is_rotten = true;
+        }
+    }
+    EXPECT(node->is_rotten);
+}
+
+/* With seed 2, the damage happens between the plan and its confirmation. */
+SCENARIO_SEEDS(quorum_loss_avoids_a_damaged_candidate, 2) {
+    char plan[64];
+    start_with_cold_key();
+    loss_kill(NODES_2_3);
+    if (scenario_seed() == 1) {
+        corrupt_cold_key(cluster_node(1));
+    }
+    snprintf(plan, sizeof plan, "%s", loss_plan(4));
+    if (scenario_seed() == 2) {
+        corrupt_cold_key(cluster_node(1));
+    }
+    EXPECT(begins(loss_confirm(4, plan), "OK"));
+    EXPECT(begins(loss_outcome(4), "[state, done"));
+    EXPECT(begins(loss_ask(1, 0, "GET cold"), COLD));
+    loss_replace();
+}
+
+static bool starves_node_4(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    return to == 4 &&
+           (message->type == PEER_MESSAGE_APPEND || (message->type >= PEER_MESSAGE_SNAPSHOT_FIRST &&
+                                                     message->type <= PEER_MESSAGE_SNAPSHOT_LAST));
+}
+
+SCENARIO_SEEDS(quorum_loss_replays_the_log_of_a_damaged_replica_on_an_older_one, 4) {
+    start_with_cold_key();
+    lose_messages(starves_node_4);
+    for (unsigned i = 0; i < 20; i++) {
+        (void)loss_ask(2, 0, "INCR late");
+    }
+    run_for_ms(200);
+    loss_kill(NODES_2_3);
+    lose_messages(NULL);
+    corrupt_cold_key(cluster_node(1));
+    EXPECT(has(loss_plan(1), "source, replayed, node, 1"));
+    recover_and_replace((scenario_seed() - 1) % 4);
+    EXPECT(begins(loss_ask(3, 0, "MGET late cold"), "[20, " COLD));
+}
+
+SCENARIO_SEEDS(quorum_loss_recovery_is_repeated_if_its_only_copy_is_damaged, 2) {
+    start_with_cold_key();
+    loss_kill(NODES_2_3);
+    lose_messages(starves_node_4);
+    loss_recover(0);
+    corrupt_cold_key(cluster_node(1));
+    EXPECT(has(loss_ask(1, 0, "GET cold"), "corrupt"));
+    run_for_ms(30000); /* A snapshot from before the damage times out. */
+    lose_messages(NULL);
+    EXPECT(has(loss_plan(1), "source, replica, node, 4"));
+    recover_and_replace(0);
+    EXPECT(begins(loss_ask(1, 0, "GET cold"), COLD));
 }
 
 static void halt_shard_1(void *data) {
