@@ -6,6 +6,7 @@ import shutil
 import time
 
 from harness.cli import LOCAL, NO
+from harness.remedies import expect_remedy
 from harness.wait import wait_for
 from test_api import Api
 from test_backup_places import HOUR, Places
@@ -61,6 +62,7 @@ class CorruptionTest(Places):
         self.assertEqual(len(glob.glob(f"{self.target}/backups/*/*/proved.json")), 2)
         self.assert_reported("2 corrupt backups")
         api = Api(self.cluster[1])
+        expect_remedy(self, self.cluster, "backup_corrupt")
         wait_for(lambda: "--remove-corrupt" in str(api.get("cluster")["problems"]), "the advice")
 
         self.age_backups(self.cluster, 24 * HOUR)

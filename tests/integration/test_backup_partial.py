@@ -8,6 +8,7 @@ import shutil
 from harness.case import big, long
 from harness.cli import LOCAL, NO, UNREACHABLE
 from harness.cluster import Options, run_server
+from harness.remedies import expect_remedy
 from harness.wait import wait_for
 from test_archive import Archiver, metric
 from test_backup_places import HOUR, Places
@@ -88,6 +89,7 @@ class PartialBackupTest(Places, Placed):
         wait_for(lambda: metric(node, "invokekv_backup_troubles") == 1, "the alert")
         wait_for(lambda: self.age(node) > 71 * HOUR, "the age of the complete backup")
         self.assertIn("the backup is partial", self.run_cli("cluster", "status", expect=None).text)
+        expect_remedy(self, cluster, "backup_partial")
         for shard, project in enumerate(PROJECTS):
             expected = f"{project} {'old' if shard in lost else 'new'}"
             self.assertEqual(self.restored(node, conf, project), {expected})

@@ -12,6 +12,7 @@ from harness import runbook
 from harness.case import big, quick
 from harness.cli import NO, REFUSED
 from harness.disk import DiskFaults, SmallDisk, newest_records, overwrite
+from harness.remedies import expect_remedy
 from harness.wait import require, wait_for
 from test_placement import PROJECTS, SHARDS, Placed, fill
 from test_tls_protocol import make_certificate
@@ -99,6 +100,7 @@ class Procedures:
         cluster = self.begin()
         cluster[2].pause()
         self.wait_shown("node 2 is ")
+        expect_remedy(self, self.cluster, "node_unresponsive")
         self.inline(2, "systemctl restart invoke-kv")
         self.execute(1, "kv cluster status --wait-healthy")
         new = cluster.add_node()
@@ -117,6 +119,7 @@ class Procedures:
     def test_a_node_is_down(self):
         self.begin()[2].kill()
         self.wait_shown("node 2 is down")
+        expect_remedy(self, self.cluster, "node_down")
         self.paste(2)
         self.assertRegex(self.paste(2), "^healthy")
         self.finish()
@@ -127,6 +130,7 @@ class Procedures:
         self.lose_disk(2)
         cluster[2].start()
         self.wait_shown("lost its disk")
+        expect_remedy(self, self.cluster, "peer_refused", "directory_mismatch")
         self.inline(1, "kv cluster add 2", REFUSED)
         self.paste(2)
         self.assertIn("removed from every shard", self.paste(3).splitlines()[-1])
@@ -159,6 +163,7 @@ class Procedures:
         for node in (2, 3):
             self.lose_disk(node)
         self.wait_shown("quorum lost")
+        expect_remedy(self, self.cluster, "quorum_lost")
         self.wait_shown("--confirm", self.blocks[0])
         plan = re.search(r"--confirm (\w+)", self.execute(1, self.blocks.pop(0), NO))[1]
         self.execute(1, self.blocks.pop(0).replace("PLAN", plan))
@@ -205,9 +210,12 @@ class Procedures:
         cluster.disks += [SmallDisk(node.data, 96) for node in cluster.nodes]
         self.begin(cluster)
         self.execute(1, "kv set spare 1")
+        cluster.disks[1].fill(leave_bytes=14 << 20)
+        expect_remedy(self, self.cluster, "disk_full")
         for disk in cluster.disks:
             disk.fill(leave_bytes=14 << 20)
         self.wait_shown("all shards are read-only")
+        expect_remedy(self, self.cluster, "shards_read_only")
         self.execute(1, "kv set more data", REFUSED)
         self.execute(1, "kv delete spare")
         self.execute(1, "kv clear --yes")
@@ -225,6 +233,7 @@ class Procedures:
         (host / "target").touch()
         self.inline(2, "systemctl start invoke-kv-backup", None)
         self.wait_shown("backups fail on")
+        expect_remedy(self, self.cluster, "first_backup_failing")
         self.assertNotIn("OK:", self.execute(2, self.blocks[0], None))
         (host / "target").unlink()
         (host / "target").mkdir()

@@ -14,9 +14,10 @@
 #include "protocol/cluster_health.h"
 #include "protocol/slot.h"
 #include "tests/sim/places.h"
+#include "tests/sim/reports.h"
 #include "tests/sim/scenario.h"
 
-enum { NODES = 5, SHARDS = 2, REPAIR_MS = 12000, REPORT_OLD_MS = 3000 };
+enum { NODES = 5, SHARDS = 2, REPAIR_MS = 12000 };
 enum { COMBINATIONS = 7 * 7 * 7 * 7, STRIDE = 1017 /* coprime to 7 */, SAMPLE = 4 };
 enum condition { HEALTHY, DEAD, LOST, WIPED, FULL, DRAINING, LEAVING, CONDITIONS };
 
@@ -99,38 +100,6 @@ static void note_problem(void *data, const struct health_problem *problem) {
     }
 }
 
-static void read_report(struct node_info *node, unsigned id, const char *health) {
-    static const char field[] = ", report, ";
-    char head[32];
-    char *rest;
-    snprintf(head, sizeof head, "[id, %u, age_ms, ", id);
-    const char *at = strstr(health, head);
-    ASSERT(at != NULL);
-    long age_ms = strtol(at + strlen(head), &rest, 10);
-    if (age_ms >= 0) {
-        const char *report = rest + strlen(field);
-        const char *end = strstr(report, "\n]");
-        ASSERT(end != NULL);
-        node_info_parse(node, slice_make(report, (size_t)(end - report)));
-        node->is_up = node->is_reached = age_ms <= REPORT_OLD_MS;
-    }
-}
-
-/* The command line asks every node, whereas the console shows what one node has heard. */
-static struct cluster_info gather(bool asks_all) {
-    struct cluster_info cluster = {.n_nodes = NODES,
-                                   .nodes = mem_zalloc(NODES, sizeof *cluster.nodes)};
-    EACH_NODE(id) {
-        cluster.nodes[id - 1].id = id;
-        if (!asks_all || is_running(id)) {
-            read_report(&cluster.nodes[id - 1], id,
-                        ask(asks_all ? id : observer, "CLUSTER HEALTH"));
-        }
-    }
-    cluster_count_shards(&cluster, SHARDS);
-    return cluster;
-}
-
 static void compare_shard(const struct cluster_info *cluster, const struct findings *found,
                           unsigned shard) {
     const struct shard_info *best = cluster_best_replica(cluster, shard);
@@ -172,7 +141,7 @@ static void compare_member(const struct cluster_info *cluster, const struct find
 }
 
 static void compare_status(bool asks_all) {
-    struct cluster_info cluster = gather(asks_all);
+    struct cluster_info cluster = reports_gather(asks_all ? 0 : observer);
     struct findings found = {0};
     buffer_printf(&shown, "%s:\n", asks_all ? "status" : "console");
     enum health health = cluster_health(&cluster, &health_now, note_problem, &found);
