@@ -3,8 +3,10 @@
 The other steps generate their inventories and enable optional features, so they cannot notice that
 a playbook depends on such a feature. Here the lab adapts to the inventory: its isolated hosts get
 the example's addresses, and an SSH configuration maps the example's host names to them.
+The first host, which runs the tasks for the whole cluster, and the added one have Debian 13.
 """
 
+import json
 import re
 import shutil
 import time
@@ -32,7 +34,7 @@ class Example:
         self.ssh_config.write_text("\n".join(lines) + "\n")
 
     def add_host(self, number: int) -> None:
-        self.context.lab.add_hosts(number)
+        self.context.lab.add_hosts(number, suite="trixie" if number in (1, 4) else "bookworm")
         hosts = (self.directory / "hosts.yml").read_text()
         address = re.findall(r"invoke_kv_address: (\S+)", hosts)[number - 1]
         self.context.host(number).execute("ip", "address", "add", f"{address}/12", "dev", "eth0")
@@ -83,8 +85,17 @@ def check_rotation(example: Example) -> None:
     assert certificate.read_text() != before
 
 
+def check_misfit(example: Example, playbook: str, field: tuple[str, str], cause: str) -> None:
+    context = example.context
+    package = renamed(context, context.packages[0], "95.0-1", {"DEBIAN/control": field})
+    output = example.play(playbook, json.dumps({"invoke_kv_package_files": [package]}), fails=True)
+    assert output.count("The package does not fit") == 3 and output.count(cause) == 3, output
+
+
 def check_upgrade(example: Example) -> None:
     context = example.context
+    newer_glibc = ("\nDepends: ", "\nDepends: libc6 (>= 9), ")
+    check_misfit(example, "upgrade.yml", newer_glibc, "the package needs libc6 (>= 9)")
     older = renamed(context, context.packages[0], "0.0.2-1")
     install(context.host(1), older)
     shutil.copy(older, Path(context.host(1).root, "var/cache/invoke-kv"))  # for a rollback
@@ -126,6 +137,8 @@ def step_example(context: Context) -> None:
     try:
         for number in (1, 2, 3):
             example.add_host(number)
+        other_architecture = ("Architecture: ", "Architecture: hurd-")
+        check_misfit(example, "site.yml", other_architecture, "was built for hurd-")
         assert "The cluster prod is ready" in example.play("site.yml")
         context.host(1).cli("--project", "app", "set", "greeting", "hello")
         check_rotation(example)

@@ -18,10 +18,12 @@ import uuid
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 
-SUITE = "bookworm"
 IMAGE_PACKAGES = """systemd systemd-sysv dbus openssh-server python3 python3-apt iproute2 procps nftables
-    ca-certificates openssl kmod libuv1 libsqlite3-0 libssl3 libhiredis0.14 libcurl4
-    libraft0/bookworm-backports""".split()
+    ca-certificates openssl kmod""".split()
+LIBRARIES = {
+    "bookworm": "libuv1 libsqlite3-0 libssl3 libhiredis0.14 libcurl4 libraft0/bookworm-backports".split(),
+    "trixie": "libuv1t64 libsqlite3-0 libssl3t64 libhiredis1.1.0 libcurl4t64 libraft0".split(),
+}
 
 PREFIX = "10.93.7"
 
@@ -37,6 +39,11 @@ def run(*command, timeout_s=300, **options):
     if done.returncode != 0:
         raise CommandFailed(f"{' '.join(map(str, command))}\n{done.stdout}{done.stderr}")
     return done.stdout
+
+
+def image_of(suite):
+    script = os.path.join(ROOT, "scripts/lib/debian-root")
+    return run(script, "host", suite, *IMAGE_PACKAGES, *LIBRARIES[suite], timeout_s=1200).strip()
 
 
 def cgroup_roots():
@@ -102,13 +109,13 @@ class Host:
         self.process = None
         self.mounted = False
 
-    def create(self):
+    def create(self, suite):
         """Blank, also when there was a host of this number before."""
         for name in ("upper", "work"):
             shutil.rmtree(os.path.join(self.directory, name), ignore_errors=True)
         for name in ("root", "upper", "work"):
             os.makedirs(os.path.join(self.directory, name), exist_ok=True)
-        layers = f"lowerdir={self.lab.image},upperdir={self.directory}/upper,workdir={self.directory}/work"
+        layers = f"lowerdir={image_of(suite)},upperdir={self.directory}/upper,workdir={self.directory}/work"
         run("mount", "-t", "overlay", "overlay", "-o", layers, self.root)
         self.mounted = True
         self._write("etc/hostname", self.name + "\n")
@@ -264,7 +271,6 @@ class Lab:
         self.known_hosts = os.path.join(self.directory, "known_hosts")
         self.key = os.path.join(self.directory, "key")
         self.hosts = {}
-        self.image = None
         self.public_key = None
         self.loads = []
         self.servers = []
@@ -272,8 +278,6 @@ class Lab:
         self.journals = []  # of hosts that are gone
 
     def open(self):
-        words = run(os.path.join(ROOT, "scripts/lib/debian-root"), "host", SUITE, *IMAGE_PACKAGES, timeout_s=1200)
-        self.image = words.strip()
         run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.key)
         with open(self.key + ".pub", encoding="utf-8") as file:
             self.public_key = file.read()
@@ -283,10 +287,10 @@ class Lab:
         run("ip", "-n", self.hub, "address", "add", f"{PREFIX}.254/24", "dev", "bridge")
         run("ip", "-n", self.hub, "link", "set", "bridge", "up")
 
-    def add_hosts(self, *numbers):
+    def add_hosts(self, *numbers, suite="bookworm"):
         for number in numbers:
             self.hosts[number] = Host(self, number)
-            self.hosts[number].create()
+            self.hosts[number].create(suite)
         for number in numbers:
             self.hosts[number].boot()
 

@@ -44,6 +44,11 @@
     is_in_files: "{{ invoke_kv_package_files | length > 0 and invoke_kv_version in ['', invoke_kv_offered] }}"
     invoke_kv_find: "{{ invoke_kv_version or invoke_kv_offered }}"
 
+- name: Check that the packages fit the host
+  ansible.builtin.import_tasks: check_fit.yml
+  vars:
+    invoke_kv_to_check: "{{ invoke_kv_brought }}"
+
 - name: Record the target version
   ansible.builtin.set_fact:
     invoke_kv_wanted: "{{ invoke_kv_version or invoke_kv_offered }}"
