@@ -145,6 +145,13 @@ foreach(pair "server;invoke-kv" "library;libinvokekv${PROJECT_VERSION_MAJOR}" "c
           DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/${package} COMPONENT ${component})
 endforeach()
 
+# One file of each library that is compiled into the programs. tidy.cmake derives Built-Using from them.
+set(CPACK_IKV_EMBEDDED ${LUA_ARCHIVE} ${LUA_CJSON_ARCHIVE} ${LUA_BITOP_ARCHIVE} ${HIREDIS_ARCHIVE}
+                       ${XXHASH_INCLUDEDIR}/xxhash.h)
+if(LLHTTP_SOURCE_DIR)
+  list(APPEND CPACK_IKV_EMBEDDED ${LLHTTP_SOURCE_DIR}/llhttp.c)
+endif()
+list(FILTER CPACK_IKV_EMBEDDED EXCLUDE REGEX "-NOTFOUND$")
 set(CPACK_POST_BUILD_SCRIPTS ${CMAKE_CURRENT_SOURCE_DIR}/deb/tidy.cmake)
 include(CPack)
 foreach(group main library dev)
