@@ -173,12 +173,16 @@ class AuditTest(ClusterTest):
                 client.pipeline([("PROJECT", "USE", name)] + [("FLUSHDB",)] * count)
         self.node.stop()
         log = self.node.log()
-        targets = [record["target"] for record in audit_records(log) if record["role"] != "platform"]
+        targets = [
+            record["target"] for record in audit_records(log) if record["role"] != "platform"
+        ]
         self.assertEqual([name for name in targets if "quiet" in name], ["quiet-0"] + ["quiet"] * 3)
         written = sum("loud" in name for name in targets)
         self.assertIn(written, range(4 * 60, 5 * 60 + 1))  # A new minute may begin once.
         self.assertEqual(written + sum(map(int, re.findall(r'suppressed" count=(\d+)', log))), 4000)
-        self.assertRegex(log, r'suppressed" count=\d+ credential=service .* action=project.clear target=loud')
+        self.assertRegex(
+            log, r'suppressed" count=\d+ credential=service .* action=project.clear target=loud'
+        )
 
     @quick
     def test_administrative_actions_are_not_rate_limited(self):

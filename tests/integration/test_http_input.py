@@ -42,7 +42,13 @@ class HttpInputTest(ClusterTest):
 
     @quick
     def test_an_empty_body_is_an_empty_value(self):
-        for path in ("/set/a?NX", "/set/b?EX=1000", "/setex/c/1000", "/set/d/v?NX", "/mset/e/v/f/v"):
+        for path in (
+            "/set/a?NX",
+            "/set/b?EX=1000",
+            "/setex/c/1000",
+            "/set/d/v?NX",
+            "/mset/e/v/f/v",
+        ):
             self.assertEqual(self.rest(path, b""), (200, OK), path)
         self.assertEqual(self.rest("/mget/a/b/c/d", b"")[1], {"result": ["", "", "", "v"]})
         self.assertEqual(self.rest("/set/d?NX", b"")[1], {"result": None})
@@ -80,7 +86,9 @@ class HttpInputTest(ClusterTest):
             (gzip.compress(bytes(4 * MIB)), GZIP, 413),
         ):
             for path in UPLOADS:
-                self.assertEqual(self.upload(path, body, headers), status, (path, body[:40], headers))
+                self.assertEqual(
+                    self.upload(path, body, headers), status, (path, body[:40], headers)
+                )
         self.assertEqual(self.node.call("GET", "k"), b"kept")
 
     @quick
@@ -89,14 +97,20 @@ class HttpInputTest(ClusterTest):
         url = f"HTTP://127.0.0.1:{self.node.http_port}"
         self.assertEqual(self.rest(url + "/set/k?NX", b"v", {"Host": "other.example"}), (200, OK))
         self.assertEqual(self.rest(url, ["GET", "k"]), (200, {"result": "v"}))
-        for target, status in (("http://other.example", 421), ("http://u@localhost", 400), ("ftp://localhost", 400)):
+        for target, status in (
+            ("http://other.example", 421),
+            ("http://u@localhost", 400),
+            ("ftp://localhost", 400),
+        ):
             response = Rest(self, self.node).open(target + "/get/k", None, {"Host": "localhost"})
             self.assertEqual(response.status, status, target)
 
     @quick
     def test_tcp_keepalive(self):
         def seconds_until_probe(client):
-            ends = [f"0100007F:{port:04X}" for _, port in (client.getpeername(), client.getsockname())]
+            ends = [
+                f"0100007F:{port:04X}" for _, port in (client.getpeername(), client.getsockname())
+            ]
             for row in map(str.split, Path("/proc/net/tcp").read_text().splitlines()):
                 if row[1:3] == ends and row[5].startswith("02:"):
                     return int(row[5][3:], 16) / os.sysconf("SC_CLK_TCK")
@@ -106,4 +120,8 @@ class HttpInputTest(ClusterTest):
         subscriber.call("SUBSCRIBE", "c")
         self.rest("/ping")
         for client in (subscriber.socket, self.rest.connection.sock):
-            wait_for(lambda client=client: 200 < seconds_until_probe(client) <= 300, "the keepalive timer", 10)
+            wait_for(
+                lambda client=client: 200 < seconds_until_probe(client) <= 300,
+                "the keepalive timer",
+                10,
+            )

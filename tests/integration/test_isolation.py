@@ -20,11 +20,21 @@ from test_rest import OK, Rest
 
 MIB = 1 << 20
 PROTOCOLS = ("resp", "rest", "api")
-SETTINGS = {"shards": 1, "max_memory": "256MiB", "max_value": "8MiB", "log_cache": "8MiB", "shard_cache": "8MiB"}
+SETTINGS = {
+    "shards": 1,
+    "max_memory": "256MiB",
+    "max_value": "8MiB",
+    "log_cache": "8MiB",
+    "shard_cache": "8MiB",
+}
 LARGE = b"v" * 8 * MIB
-API_ROUTES = {"GET": "GET /api/v1/value?key={}", "SET": "PUT /api/v1/value?key={}",
-              "SUBSCRIBE": "GET /api/v1/changes?prefix={}", "FLUSHDB": "DELETE /api/v1/keys?match={}",
-              "EXPORT": "GET /api/v1/export?prefix={}"}
+API_ROUTES = {
+    "GET": "GET /api/v1/value?key={}",
+    "SET": "PUT /api/v1/value?key={}",
+    "SUBSCRIBE": "GET /api/v1/changes?prefix={}",
+    "FLUSHDB": "DELETE /api/v1/keys?match={}",
+    "EXPORT": "GET /api/v1/export?prefix={}",
+}
 
 
 class Tenants(ClusterTest):
@@ -57,19 +67,28 @@ class Tenants(ClusterTest):
         """Sends a request of the loud project, except for its last bytes, and reads nothing."""
         login = ":".join(self.loud)
         if protocol == "resp":
-            data = encode("AUTH", *self.loud) + encode(command, key, *([value] if value else [])) * times
+            data = (
+                encode("AUTH", *self.loud)
+                + encode(command, key, *([value] if value else [])) * times
+            )
         else:
             line, authorization = f"POST /{command}/{key}", f"Bearer {login}"
             if protocol == "api":
-                line, authorization = API_ROUTES[command].format(key), "Basic " + base64.b64encode(login.encode()).decode()
-            head = f"{line} HTTP/1.1\r\nHost: localhost\r\nX-Invoke-KV: 1\r\nAuthorization: {authorization}\r\n"
+                line, authorization = (
+                    API_ROUTES[command].format(key),
+                    "Basic " + base64.b64encode(login.encode()).decode(),
+                )
+            head = f"{line} HTTP/1.1\r\nHost: localhost\r\n"
+            head += f"X-Invoke-KV: 1\r\nAuthorization: {authorization}\r\n"
             data = (f"{head}Content-Length: {len(value)}\r\n\r\n".encode() + value) * times
         for _ in range(connections):
             client = socket.socket()
             self.sockets.append(client)
             client.settimeout(30)
             client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32768)
-            client.connect(("127.0.0.1", self.node.port if protocol == "resp" else self.node.http_port))
+            client.connect(
+                ("127.0.0.1", self.node.port if protocol == "resp" else self.node.http_port)
+            )
             with contextlib.suppress(ConnectionError):  # A refusal may close the connection.
                 client.sendall(memoryview(data)[: len(data) - withheld])
 
@@ -87,7 +106,10 @@ class Tenants(ClusterTest):
     def stall(self, protocol, command, connections=40, **options):
         before = self.figure("limit_reached_output")
         self.send(protocol, command, "large", connections=connections, **options)
-        wait_for(lambda: self.figure("limit_reached_output") >= before + connections // 2, "the limit on replies")
+        wait_for(
+            lambda: self.figure("limit_reached_output") >= before + connections // 2,
+            "the limit on replies",
+        )
 
     def stall_writes(self, protocol, closed):
         before = self.figure("limit_reached_output")
@@ -109,12 +131,18 @@ class Tenants(ClusterTest):
         rest = Rest(self, self.node, ":".join(self.quiet))
         self.assertEqual(rest("/set/k", value), (200, OK))
         rest.connection.close()
-        self.assertEqual(Api(self.node, login=self.quiet).raw("GET", "/api/v1/value?key=k")[::2], (200, value))
+        self.assertEqual(
+            Api(self.node, login=self.quiet).raw("GET", "/api/v1/value?key=k")[::2], (200, value)
+        )
 
     def await_release(self):
         self.hang_up()
-        wait_for(lambda: self.figure("connected_clients") <= 2 and self.figure("operations_under_way") == 0,
-                 "the loud project's requests to end", 60)
+        wait_for(
+            lambda: self.figure("connected_clients") <= 2
+            and self.figure("operations_under_way") == 0,
+            "the loud project's requests to end",
+            60,
+        )
 
 
 class ReplyMemoryTest(Tenants):
@@ -146,7 +174,10 @@ class ReplyMemoryTest(Tenants):
             self.send("resp", "GET", "large")
             wait_for(lambda: self.figure("reply_bytes") >= len(LARGE), "the download to stall")
             with self.node.client(credentials=self.loud) as client:
-                client.send_raw(b"SET n 1\r\nGET large\r\nGET n\r\nECHO e\r\nMGET n large\r\nINCR n\r\nGET n\r\n")
+                client.send_raw(
+                    b"SET n 1\r\nGET large\r\nGET n\r\nECHO e\r\n"
+                    b"MGET n large\r\nINCR n\r\nGET n\r\n"
+                )
                 wait_for(lambda: self.figure("limit_reached_output"), "the read to wait")
                 self.node.call("SET", "n", 5, credentials=self.loud)
                 self.hang_up()
@@ -173,20 +204,29 @@ class RetryTest(Tenants):
         self.start(requests_per_second=5)
         client = self.enterContext(self.node.client(credentials=self.loud))
         for total in (50, 100):
-            replies = self.retry(lambda: client.pipeline([("MULTI",), *[("INCR", "n")] * 50, ("EXEC",)]))
+            replies = self.retry(
+                lambda: client.pipeline([("MULTI",), *[("INCR", "n")] * 50, ("EXEC",)])
+            )
             self.assertNotIsInstance(replies[-1], ReplyError)
             self.assertEqual(replies[-1][-1], total)
         rest = Rest(self, self.node, ":".join(self.loud))
-        self.assertEqual(self.retry(lambda: rest("/multi-exec", [["INCR", "n"]] * 50))[1][-1], {"result": 150})
+        self.assertEqual(
+            self.retry(lambda: rest("/multi-exec", [["INCR", "n"]] * 50))[1][-1], {"result": 150}
+        )
 
     def test_api_requests_under_a_rate_limit(self):
         self.start(requests_per_second=1)
         api = Api(self.node, login=self.loud)
         keys = {f"k{i}": "v" for i in range(2500)}
         for strategy in ("merge", "replace"):
-            status, answer = self.retry(lambda strategy=strategy: api("POST", "import", keys, strategy=strategy))
+            status, answer = self.retry(
+                lambda strategy=strategy: api("POST", "import", keys, strategy=strategy)
+            )
             self.assertEqual((status, answer.get("keys")), (200, 2500), answer)
-        self.assertEqual(len(json.loads(self.retry(lambda: api.raw("GET", "/api/v1/export?format=object")[2]))), 2500)
+        self.assertEqual(
+            len(json.loads(self.retry(lambda: api.raw("GET", "/api/v1/export?format=object")[2]))),
+            2500,
+        )
 
     def test_the_command_line_imports_under_a_rate_limit(self):
         cluster = self.start_cluster(1, shards=1, requests_per_second=100)
@@ -202,7 +242,9 @@ class RetryTest(Tenants):
         self.start(max_memory_inflight="1MiB")
         with self.node.client(credentials=self.loud) as client:
             self.assertEqual(client.call("SET", "k", LARGE), "OK")
-            self.assertEqual(client.pipeline([("MULTI",), ("SET", "k", LARGE), ("EXEC",)])[-1], ["OK"])
+            self.assertEqual(
+                client.pipeline([("MULTI",), ("SET", "k", LARGE), ("EXEC",)])[-1], ["OK"]
+            )
 
 
 class EachLimitTest(Tenants):
@@ -294,7 +336,15 @@ class EachLimitTest(Tenants):
     @big
     def test_http_requests(self):
         self.start(3, http_max_connections=200)
-        self.provoke(b"http_max_connections", "SET", "k", b"value", connections=190, withheld=1, protocols=["rest", "api"])
+        self.provoke(
+            b"http_max_connections",
+            "SET",
+            "k",
+            b"value",
+            connections=190,
+            withheld=1,
+            protocols=["rest", "api"],
+        )
 
     @big
     def test_subscriptions(self):
@@ -320,7 +370,10 @@ class EachLimitTest(Tenants):
         def action(protocol):
             self.loud = self.create(f"{protocol}-{self.node.id}")
             self.send(protocol, "FLUSHDB", "SYNC", connections=20, times=20)
-            wait_for(lambda: self.node.log().count(f"target={self.loud[0]} ") > 60, "the budget to be used")
+            wait_for(
+                lambda: self.node.log().count(f"target={self.loud[0]} ") > 60,
+                "the budget to be used",
+            )
 
         self.exhaust(action)
         for node in self.cluster.nodes:
