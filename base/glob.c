@@ -97,3 +97,13 @@ bool glob_match_counted(struct slice pattern, struct slice text, uint64_t *steps
     *steps += pattern.size; /* match() counts only the cost of backtracking */
     return match(pattern, text, false, steps);
 }
+
+struct slice glob_literal_prefix(struct slice pattern) {
+    for (size_t i = 0; i < pattern.size; i++) {
+        uint8_t c = pattern.data[i];
+        if (c == '*' || c == '?' || c == '[' || c == '\\') {
+            return slice_make(pattern.data, i);
+        }
+    }
+    return pattern;
+}

@@ -10,3 +10,5 @@ bool glob_match(struct slice pattern, struct slice text, bool ignore_case);
 /* A case-sensitive match that adds its cost to *steps: about one for each pattern byte that it
  * reads. */
 bool glob_match_counted(struct slice pattern, struct slice text, uint64_t *steps);
+/* Returns the bytes before the first special character. Every matching text starts with them. */
+struct slice glob_literal_prefix(struct slice pattern);

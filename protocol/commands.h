@@ -17,7 +17,7 @@
  * READ(OPERATION, number, traits, flags, arguments, function)
  *
  *     number     stands in the log and in messages between nodes, and so belongs to it for ever;
- *                the next free ones are 38 for a write and 97 for a read
+ *                the next free ones are 40 for a write and 98 for a read
  *     traits     enum operation_trait in node/machine/command.c. SINCE_LEVEL(n): cluster members of
  *                an older release do not know it, so it is refused below that feature level
  *     flags      enum command_flags that it may have
@@ -196,14 +196,19 @@ COMMAND("command|list", -2, VERB_MONITOR, NO_KEYS, SERVER,
         "Lists the names of the supported commands", RUNS(verb_command_list))
 COMMAND("config", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Configuration commands",
         NEEDS_SUBCOMMAND)
-COMMAND("config|get", -3, 0, NO_KEYS, SERVER, "pattern [pattern ...]",
+COMMAND("config|get", -3, VERB_SETTLED, NO_KEYS, SERVER, "pattern [pattern ...]",
         "Returns settings under their Redis parameter names", RUNS(verb_config_get))
+/* the flags of node/machine/notifications.h, or nil if the project has never set them */
+READ(NOTIFICATIONS, 97, ALONE | SINCE_LEVEL(5), 0, "", read_notifications)
 COMMAND("config|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("config|resetstat", 2, VERB_ADMIN | VERB_ONE_TIME, NO_KEYS, SERVER, "",
         "Sets the counters of INFO stats to zero", RUNS(verb_config_resetstat))
-COMMAND("config|set", -4, VERB_ONE_TIME, NO_KEYS, SERVER, "parameter value [parameter value ...]",
-        "Accepts notify-keyspace-events for supported events; other settings are read-only",
+COMMAND("config|set", -4, VERB_ONE_TIME | VERB_SETTLED, NO_KEYS, SERVER,
+        "parameter value [parameter value ...]",
+        "Sets the project's notify-keyspace-events; other settings are read-only",
         RUNS(verb_config_set))
+/* the flags of node/machine/notifications.h : OK */
+WRITE(SET_NOTIFICATIONS, 39, GROWS | ALONE | SINCE_LEVEL(5), 0, "n", apply_set_notifications)
 COMMAND("consistency", -1, VERB_FAST | VERB_SETTLED | VERB_OWN | VERB_CONNECTION, NO_KEYS,
         CONNECTION, "[LINEARIZABLE | SESSION [token] | EVENTUAL [MAXSTALE milliseconds]]",
         "Sets or returns the read consistency of this connection", RUNS(verb_consistency))
@@ -470,6 +475,11 @@ COMMAND("pubsub|numpat", 2, VERB_READONLY | VERB_SETTLED, NO_KEYS, PUBSUB, "",
         "Counts the distinct patterns that have subscribers on any node", RUNS(verb_pubsub_numpat))
 COMMAND("pubsub|numsub", -2, VERB_READONLY | VERB_SETTLED, NO_KEYS, PUBSUB, "[channel ...]",
         "Counts each channel's subscribers on all nodes", RUNS(verb_pubsub_numsub))
+COMMAND("pubsub|shardchannels", -2, VERB_READONLY | VERB_SETTLED, NO_KEYS, PUBSUB, "[pattern]",
+        "Lists the sharded channels that have subscribers on any node",
+        RUNS(verb_pubsub_shardchannels))
+COMMAND("pubsub|shardnumsub", -2, VERB_READONLY | VERB_SETTLED, NO_KEYS, PUBSUB, "[channel ...]",
+        "Counts each sharded channel's subscribers on all nodes", RUNS(verb_pubsub_shardnumsub))
 /* a query of node/feed/channel_query.h, which goes to all nodes instead of a shard : its result */
 READ(CHANNEL_QUERY, 96, ALONE | SINCE_LEVEL(4), 0, "v", read_channel_query)
 COMMAND("punsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
@@ -539,6 +549,13 @@ COMMAND("slowlog|len", 2, 0, NO_KEYS, SERVER, "", "Returns the number of slow lo
         RUNS(verb_slowlog_len))
 COMMAND("slowlog|reset", 2, VERB_WRITE, NO_KEYS, SERVER, "", "Clears the slow log",
         RUNS(verb_slowlog_reset))
+COMMAND("spublish", 3, VERB_WRITE | VERB_FAST | VERB_QUEUED | VERB_NO_KEYSPACE, NO_KEYS, PUBSUB,
+        "channel message",
+        "Sends a message to the sharded channel's subscribers on all nodes", RUNS(verb_spublish))
+/* like PUBLISH */
+WRITE(SPUBLISH, 38, GROWS | SINCE_LEVEL(5), 0, "nvv", apply_publish)
+COMMAND("ssubscribe", -2, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
+        "channel [channel ...]", "Subscribes to sharded channels", RUNS(verb_ssubscribe))
 COMMAND("strlen", 2, VERB_READONLY | VERB_FAST, ONE_KEY, STRING, "key",
         "Returns the length of a key's value in bytes", SUBMITS(STRLEN, 0))
 /* key : bytes of its value, 0 when missing */
@@ -548,6 +565,9 @@ COMMAND("subscribe", -2, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KE
         RUNS(verb_subscribe))
 COMMAND("substr", 4, VERB_READONLY, ONE_KEY, STRING, "key start end", "Alias of GETRANGE",
         SUBMITS(GETRANGE, 0))
+COMMAND("sunsubscribe", -1, VERB_SETTLED | VERB_SUBSCRIBED | VERB_CONNECTION, NO_KEYS, PUBSUB,
+        "[channel ...]", "Unsubscribes from the given sharded channels, or from all",
+        RUNS(verb_sunsubscribe))
 COMMAND("time", 1, VERB_READONLY | VERB_FAST | VERB_QUEUED | VERB_NO_KEYSPACE, NO_KEYS, SERVER, "",
         "Returns the cluster time as Unix seconds and microseconds", SUBMITS(CLOCK, 0))
 /* array of two decimal strings: seconds and microseconds */

@@ -14,6 +14,9 @@
 #include "protocol/reason.h"
 
 enum { RETRY_FIRST_MS = 20, RETRY_MAX_MS = 2000 };
+/* A node without a leader holds a login for its whole request timeout. In its first pass over the
+ * nodes, a resuming watch waits only this long for each. */
+enum { RESUME_MS = 2000 };
 
 void watch_unref(struct ikv_watch *watch) {
     if (atomic_fetch_sub(&watch->refs, 1) == 1) {
@@ -69,13 +72,6 @@ static void end_watch(struct ikv_watch *watch, int error, const char *text) {
 
 /* --- connecting ------------------------------------------------------------------------------- */
 
-static void begin(struct ikv_watch *watch);
-
-static void fire(struct timer *timer, uint64_t now_ms) {
-    (void)now_ms;
-    begin(LIST_ENTRY(timer, struct ikv_watch, timer));
-}
-
 static void retry(struct ikv_watch *watch) {
     ikv_client *client = watch->client;
     watch->state = WATCH_IDLE;
@@ -85,20 +81,56 @@ static void retry(struct ikv_watch *watch) {
                   backoff_ms(&client->prng, watch->failures, RETRY_FIRST_MS, RETRY_MAX_MS));
 }
 
+static void try_another_node(struct ikv_watch *watch) {
+    watch->not_this = watch->connection->node;
+    let_go(watch);
+    retry(watch);
+}
+
+/* After a failure the nodes take turns. Always choosing the best other node would alternate between
+ * two nodes, which may be on the same side of a partition. */
+static struct node *next_node(const struct ikv_watch *watch) {
+    ikv_client *client = watch->client;
+    unsigned last = 0;
+    while (last < client->n_nodes && client->nodes[last] != watch->not_this) {
+        last++;
+    }
+    for (unsigned i = 1; last < client->n_nodes && i < client->n_nodes; i++) {
+        struct node *node = client->nodes[(last + i) % client->n_nodes];
+        if (node_is_usable(node)) {
+            return node;
+        }
+    }
+    return node_pick(client, watch->not_this);
+}
+
 static void begin(struct ikv_watch *watch) {
     ikv_client *client = watch->client;
     if (!client->topology.known && !client->topology.unsupported) {
         client->needs_topology_refresh = true;
     }
-    struct node *node = node_pick(client, watch->not_this);
+    struct node *node = next_node(watch);
     if (node == NULL) {
         retry(watch);
         return;
     }
     watch->state = WATCH_CONNECTING;
+    if (watch->resumes && watch->failures < client->n_nodes) {
+        wheel_arm(&client->wheel, &watch->timer, client->now_ms + RESUME_MS);
+    }
     watch->connection = connection_new_watch(node, watch);
     if (watch->connection == NULL) {
         retry(watch);
+    }
+}
+
+static void fire(struct timer *timer, uint64_t now_ms) {
+    struct ikv_watch *watch = LIST_ENTRY(timer, struct ikv_watch, timer);
+    (void)now_ms;
+    if (watch->connection != NULL) {
+        try_another_node(watch);
+    } else {
+        begin(watch);
     }
 }
 
@@ -162,6 +194,7 @@ static void on_start_reply(struct ikv_watch *watch, const ikv_value *value) {
         watch->partial_index = 0;
         watch->n_delivered = 0;
     }
+    timer_disarm(&watch->timer);
     watch->resumes = true;
     watch->state = WATCH_RUNNING;
     watch->failures = 0;
@@ -249,9 +282,7 @@ static void on_error_reply(struct ikv_watch *watch, const ikv_value *value) {
     } else if (classified.action == ERROR_FINAL) {
         end_watch(watch, classified.error, value->data);
     } else {
-        watch->not_this = watch->connection->node;
-        let_go(watch);
-        retry(watch);
+        try_another_node(watch);
     }
 }
 

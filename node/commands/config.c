@@ -1,28 +1,23 @@
-/* Settings under the names that Redis has: CONFIG. The real ones stand in the configuration file.
- */
+/* CONFIG: settings under their Redis names. notify-keyspace-events belongs to the project. The
+ * others are fixed or come from the configuration file. */
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/glob.h"
+#include "base/mem.h"
 #include "node/commands/commands.h"
 #include "node/feed/feed.h"
 #include "node/history/slow_log.h"
+#include "node/machine/notifications.h"
 #include "node/sessions/call.h"
+#include "node/sessions/limits.h"
 #include "protocol/resp.h"
 
 #define DEFAULT_QUOTA "default-quota"
 #define EVENTS "notify-keyspace-events"
 #define HTTP_URL "http-url"
 #define SLOWER_THAN "slowlog-log-slower-than"
-
-/* The flags of the events that are told: of keys (K) and of kinds (E), of commands on any key (g)
- * and on strings ($), and of expired keys (x). */
-static const char told_events[] = "g$xKE";
-/* Of the others, those that ask for nothing that could happen here: lists, evicted keys ... */
-static const char idle_events[] = "Alshzetd";
-/* New keys and missed ones, which are not told. */
-static const char silent_events[] = "nm";
 
 static const struct {
     const char *name;
@@ -37,89 +32,185 @@ static const struct {
 };
 static_assert(SLOW_KEPT == 64, "as slowlog-max-len says");
 
-static bool has_events(const struct call *call) {
-    return feed_is_on(call->session->host->port.feed);
+struct config_step {
+    struct call_step base;
+    unsigned wanted; /* GET: a bit for each of `settings`; SET: enum notification_flag */
+};
+
+static bool has_events(const struct session *session) {
+    return feed_is_on(session->host->port.feed);
 }
 
-/* Redis has microseconds there, and -1 for none. */
-static const char *slower_than(const struct call *call, char text[24]) {
-    uint64_t least_us = call->session->host->limits.slowlog_us;
-    snprintf(text, 24, "%lld", least_us > 0 ? (long long)least_us : -1);
+/* Returns ERROR_NONE if the cluster can store the flags, and ERROR_NOLEADER if that is unknown. */
+static enum error_code check_level(const struct session *session, struct error *error) {
+    return session_host_require_level(session->host, command_rules[COMMAND_SET_NOTIFICATIONS].level,
+                                      "config", error);
+}
+
+/* Both commands start by reading the project's flags, which counts toward its limits. */
+static void read_flags(struct call *call, struct config_step request) {
+    struct verb verb = *call->verb;
+    verb.flags |= VERB_READONLY;
+    if (!session_limits_admit(call, &verb)) {
+        return;
+    }
+    const struct command read =
+        call_complete(call->session, &(struct command){.kind = COMMAND_NOTIFICATIONS});
+    struct config_step *step = mem_alloc(sizeof *step);
+    *step = request;
+    step->base.blocks = true;
+    call_step_prepare(&step->base, call->session, &read, NULL, 0);
+    call_submit_step(call, &step->base);
+}
+
+static unsigned flags_of(const struct result *result) {
+    return result->kind == RESULT_INTEGER ? (unsigned)result->integer : NOTIFY_DEFAULT;
+}
+
+static const char *format_flags(unsigned flags, char text[24]) {
+    char *end = text;
+    if ((flags & NOTIFY_CLASSES) == NOTIFY_CLASSES) {
+        *end++ = 'A';
+        flags -= NOTIFY_CLASSES;
+    }
+    for (unsigned i = 0; i < sizeof NOTIFY_LETTERS - 1; i++) {
+        if ((flags >> i & 1) != 0) {
+            *end++ = NOTIFY_LETTERS[i];
+        }
+    }
+    *end = '\0';
     return text;
 }
 
-static const char *value_of(const struct call *call, unsigned setting, char text[24]) {
+static const char *value_of(const struct session_limits *limits, unsigned setting, unsigned flags,
+                            char text[24]) {
     const char *value = settings[setting].value;
     if (value != NULL) {
         return value;
     }
     if (strcmp(settings[setting].name, SLOWER_THAN) == 0) {
-        return slower_than(call, text);
-    }
-    if (strcmp(settings[setting].name, HTTP_URL) == 0) {
-        const char *url = call->session->host->limits.http_url;
-        return url != NULL ? url : "";
-    }
-    if (strcmp(settings[setting].name, DEFAULT_QUOTA) == 0) {
-        snprintf(text, 24, "%llu", (unsigned long long)call->session->host->limits.default_quota);
+        /* Redis reports microseconds, and -1 if the slow log is off. */
+        snprintf(text, 24, "%lld", limits->slowlog_us > 0 ? (long long)limits->slowlog_us : -1);
         return text;
     }
-    return has_events(call) ? told_events : "";
+    if (strcmp(settings[setting].name, HTTP_URL) == 0) {
+        return limits->http_url != NULL ? limits->http_url : "";
+    }
+    if (strcmp(settings[setting].name, DEFAULT_QUOTA) == 0) {
+        snprintf(text, 24, "%llu", (unsigned long long)limits->default_quota);
+        return text;
+    }
+    return format_flags(flags, text);
 }
 
-static bool is_wanted(const struct call *call, const char *name) {
-    for (unsigned i = 2; i < call->argc; i++) {
-        if (glob_match(call->argv[i], slice_of(name), true)) {
-            return true;
+static unsigned settings_matching(struct slice pattern) {
+    unsigned found = 0;
+    for (unsigned i = 0; i < COUNT(settings); i++) {
+        found |= (unsigned)glob_match(pattern, slice_of(settings[i].name), true) << i;
+    }
+    return found;
+}
+
+static void write_settings(const struct session *session, unsigned wanted, unsigned flags,
+                           struct buffer *out) {
+    resp_write_map(out, (size_t)__builtin_popcount(wanted), session->version);
+    for (unsigned i = 0; i < COUNT(settings); i++) {
+        if ((wanted >> i & 1) != 0) {
+            char text[24];
+            resp_write_text_field(out, settings[i].name,
+                                  value_of(&session->host->limits, i, flags, text));
         }
     }
-    return false;
+}
+
+/* The node's own settings remain available while the project's shard is not. */
+static bool finish_get(struct call_step *base, struct session *session, const struct result *result,
+                       struct buffer *out) {
+    unsigned wanted = ((struct config_step *)base)->wanted;
+    if (result->kind == RESULT_ERROR && result->code != ERROR_NOPROJECT) {
+        wanted &= ~settings_matching(slice_of(EVENTS));
+    }
+    if (wanted != 0) {
+        write_settings(session, wanted, flags_of(result), out);
+    }
+    return wanted != 0;
 }
 
 void verb_config_get(struct call *call) {
-    size_t found = 0;
-    for (unsigned i = 0; i < COUNT(settings); i++) {
-        found += is_wanted(call, settings[i].name);
+    const struct session *session = call->session;
+    unsigned events = settings_matching(slice_of(EVENTS));
+    unsigned wanted = 0;
+    struct error error;
+    for (unsigned i = 2; i < call->argc; i++) {
+        wanted |= settings_matching(call->argv[i]);
     }
-    struct buffer *out = call_reply(call);
-    resp_write_map(out, found, call_version(call));
-    for (unsigned i = 0; i < COUNT(settings); i++) {
-        if (is_wanted(call, settings[i].name)) {
-            char text[24];
-            resp_write_text_field(out, settings[i].name, value_of(call, i, text));
-        }
+    if ((wanted & events) == 0 || !has_events(session)) {
+        write_settings(session, wanted, 0, call_reply(call));
+    } else if (check_level(session, &error) == ERROR_NONE) {
+        read_flags(call, (struct config_step){.base.done = finish_get, .wanted = wanted});
+    } else if (error.code != ERROR_NOLEADER) {
+        write_settings(session, wanted, NOTIFY_DEFAULT, call_reply(call));
+    } else if (wanted != events) {
+        write_settings(session, wanted & ~events, 0, call_reply(call));
+    } else {
+        call_error(call, error_prefix(error.code), "%s", error.message);
     }
 }
 
-static bool has_flag(const char *flags, uint8_t flag) {
-    return flag != '\0' && strchr(flags, flag) != NULL;
-}
-
-static void refuse_events(struct call *call, const char *why) {
+static bool refuse_flags(struct call *call, const char *why) {
     call_error(call, "ERR", "CONFIG SET failed (possibly related to argument '" EVENTS "') - %s",
                why);
+    return false;
 }
 
-/* Who asks for events that are told anyway gets what they want. */
-static bool check_events(struct call *call, struct slice flags) {
-    for (size_t i = 0; i < flags.size; i++) {
-        if (has_flag(silent_events, flags.data[i])) {
-            refuse_events(call, "the event classes n (new key) and m (key miss) are not supported");
-            return false;
+static bool parse_flags(struct call *call, struct slice text, unsigned *flags) {
+    static const char letters[] = NOTIFY_LETTERS;
+    *flags = 0;
+    for (size_t i = 0; i < text.size; i++) {
+        const char *letter = memchr(letters, text.data[i], sizeof letters - 1);
+        if (text.data[i] == 'n' || text.data[i] == 'm') {
+            return refuse_flags(call,
+                                "the event classes n (new key) and m (key miss) are not supported");
         }
-        if (!has_flag(told_events, flags.data[i]) && !has_flag(idle_events, flags.data[i])) {
-            refuse_events(call, "Invalid event class character. Use 'Ag$lshzxeKEtd'.");
-            return false;
+        if (letter == NULL && text.data[i] != 'A') {
+            return refuse_flags(call, "Invalid event class character. Use 'Ag$lshzxeKEtd'.");
         }
+        *flags |= letter != NULL ? 1U << (letter - letters) : NOTIFY_CLASSES;
     }
-    if (flags.size > 0 && !has_events(call)) {
-        refuse_events(call, "the change feed of this node is off (feed_history = 0)");
+    return *flags == 0 || has_events(call->session) ||
+           refuse_flags(call, "the change feed of this node is off (feed_history = 0)");
+}
+
+/* Libraries set the flags whenever they start, so a request that is already satisfied needs no
+ * write. A read-only subscriber is satisfied by any setting that includes its events. */
+static bool continue_set(struct call_step *base, struct session *session,
+                         const struct result *result, struct buffer *out) {
+    unsigned wanted = ((struct config_step *)base)->wanted;
+    if (result->kind == RESULT_ERROR) {
         return false;
     }
-    return true;
+    bool may_write = session_access_may_write(&session->access);
+    if (may_write ? wanted == flags_of(result)
+                  : (wanted & NOTIFY_DEFAULT & ~flags_of(result)) == 0) {
+        resp_write_simple(out, "OK");
+        return true;
+    }
+    if (!may_write) {
+        resp_write_error(out, "NOPERM", "a read-only token cannot change " EVENTS);
+        return true;
+    }
+    const struct command write =
+        call_complete(session, &(struct command){.kind = COMMAND_SET_NOTIFICATIONS});
+    const struct slice arg = SLICE_U64(wanted);
+    call_step_prepare(base, session, &write, &arg, 1);
+    base->done = NULL;
+    base->again = true;
+    return false;
 }
 
 void verb_config_set(struct call *call) {
+    unsigned flags = 0;
+    struct error error;
     if (call->argc % 2 != 0) {
         call_syntax_error(call);
         return;
@@ -131,11 +222,17 @@ void verb_config_set(struct call *call) {
                        "file and restart the node");
             return;
         }
-        if (!check_events(call, call->argv[i + 1])) {
+        if (!parse_flags(call, call->argv[i + 1], &flags)) {
             return;
         }
     }
-    call_ok(call);
+    if (check_level(call->session, &error) == ERROR_NONE) {
+        read_flags(call, (struct config_step){.base.done = continue_set, .wanted = flags});
+    } else if (error.code == ERROR_NOLEADER) {
+        call_error(call, error_prefix(error.code), "%s", error.message);
+    } else {
+        call_ok(call); /* During an upgrade, all events are delivered, as by the older nodes. */
+    }
 }
 
 void verb_config_resetstat(struct call *call) {

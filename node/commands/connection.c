@@ -168,8 +168,11 @@ void verb_client_id(struct call *call) {
 }
 
 void verb_client_setinfo(struct call *call) {
-    if (slice_equal_nocase(call->argv[2], "LIB-NAME") ||
-        slice_equal_nocase(call->argv[2], "LIB-VER")) {
+    bool is_name = slice_equal_nocase(call->argv[2], "LIB-NAME");
+    if (is_name) {
+        call->session->is_ioredis = slice_has_prefix(call->argv[3], "ioredis");
+    }
+    if (is_name || slice_equal_nocase(call->argv[2], "LIB-VER")) {
         call_ok(call);
         return;
     }
@@ -222,15 +225,16 @@ static void describe_session(struct buffer *out, const struct session *session, 
     buffer_printf(
         out,
         "id=%llu addr=%s laddr=%s name=%s age=%llu idle=%llu flags=%s db=0 sub=%u psub=%u "
-        "multi=%d ssub=0 watch=%u ",
+        "multi=%d ssub=%u watch=%u ",
         (unsigned long long)session->id, session->peer, session->local, session->name,
         (unsigned long long)((now_ms - session->since_ms) / 1000),
         (unsigned long long)((now_ms - session->active_ms) / 1000),
         transaction->is_open           ? "x"
         : subscriptions_exist(session) ? "P"
                                        : "N",
-        subscriptions_count(session, false), subscriptions_count(session, true),
-        transaction->is_open ? (int)transaction->plan.count : -1, transaction->n_watched);
+        subscriptions_count(session, CHANNEL_PLAIN), subscriptions_count(session, CHANNEL_PATTERN),
+        transaction->is_open ? (int)transaction->plan.count : -1,
+        subscriptions_count(session, CHANNEL_SHARDED), transaction->n_watched);
     describe_memory(out, session);
     buffer_printf(out, "ops=%u cmd=%s redir=-1 resp=%d fd=-1 lib-name= lib-ver= access=%s ",
                   session->reads + session->writes,

@@ -5,14 +5,22 @@
 #include "base/mem.h"
 #include "base/number.h"
 #include "node/commands/commands.h"
+#include "node/feed/topics.h"
 #include "node/router/router.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/subscriptions.h"
 #include "protocol/resp.h"
 
-static unsigned count_all(const struct session *session) {
-    return subscriptions_count(session, false) + subscriptions_count(session, true);
+static const char *const subscribed[CHANNEL_KINDS] = {"subscribe", "psubscribe", "ssubscribe"};
+static const char *const unsubscribed[CHANNEL_KINDS] = {"unsubscribe", "punsubscribe",
+                                                        "sunsubscribe"};
+
+/* As in Redis, replies count sharded channels separately from channels and patterns. */
+static unsigned reply_count(const struct session *session, enum channel_kind kind) {
+    return kind == CHANNEL_SHARDED ? subscriptions_count(session, kind)
+                                   : subscriptions_count(session, CHANNEL_PLAIN) +
+                                         subscriptions_count(session, CHANNEL_PATTERN);
 }
 
 /* NULL stands for nil. */
@@ -35,7 +43,7 @@ static void write_change(struct session *session, struct buffer *out, const char
 struct feed_step {
     struct call_step base;
     bool is_watch;
-    bool is_pattern;
+    enum channel_kind kind;
     bool from_now;
     uint64_t index; /* of FROM */
     uint64_t since;
@@ -49,14 +57,13 @@ static void subscribe(struct session *session, const struct feed_step *step, str
     struct reader reader = reader_make(buffer_slice(&step->names));
     for (unsigned i = 0; i < step->n; i++) {
         struct slice name = reader_bytes(&reader);
-        if (!subscriptions_add(session, step->is_pattern, name, step->since, step->barrier)) {
+        if (!subscriptions_add(session, step->kind, name, step->since, step->barrier)) {
             resp_write_error(
                 out, "BUSY",
                 "the change feed discarded events while the subscription was starting; try again");
             return;
         }
-        write_change(session, out, step->is_pattern ? "psubscribe" : "subscribe", &name,
-                     count_all(session));
+        write_change(session, out, subscribed[step->kind], &name, reply_count(session, step->kind));
     }
 }
 
@@ -82,10 +89,23 @@ static void watch(struct session *session, const struct feed_step *step, struct 
     }
 }
 
+/* A client that a stale feed has disconnected may return to the same node. It resubscribes only
+ * once per connection, so an error reply would leave it without subscriptions. */
+static bool drop_if_stale(struct session *session, const struct feed_step *step) {
+    if (step->is_watch || !subscriptions_are_stale(session)) {
+        return false;
+    }
+    subscriptions_drop_stale(session);
+    return true;
+}
+
 /* Silence from a node that waits to be added would look as if nothing happened. */
 static void begin(struct session *session, const struct feed_step *step, struct buffer *out) {
+    subscriptions_end_reservation(session);
     if (!subscriptions_are_served(session)) {
-        resp_write_error(out, "STALE", ROUTER_NOT_WHOLE);
+        if (!drop_if_stale(session, step)) {
+            resp_write_error(out, "STALE", ROUTER_NOT_WHOLE);
+        }
     } else if (step->is_watch) {
         watch(session, step, out);
     } else {
@@ -121,7 +141,8 @@ static bool allowed(struct call_step *base, struct session *session, const struc
     /* A missing barrier is not an error, because clients that resubscribe by themselves after a
      * reconnect do not retry. */
     if (has_failed && (base->needs_feed || has_token(session))) {
-        return false;
+        subscriptions_end_reservation(session);
+        return result->code != ERROR_NOAUTH && drop_if_stale(session, step);
     }
     /* The leader is asked once the feed is here. A split or a move can take it away meanwhile. */
     base->again = base->needs_feed ? (has_token(session) || step->needs_barrier) &&
@@ -168,39 +189,49 @@ static void ask_or_begin(struct call *call, const struct feed_step *wanted, unsi
     mem_free(step);
 }
 
-static bool check_names(struct call *call, bool is_pattern) {
+static bool check_names(struct call *call, enum channel_kind kind) {
     size_t limit =
-        is_pattern ? LIMIT_PATTERN_SIZE : LIMIT_KEY_SIZE + sizeof SUBSCRIPTIONS_KEYSPACE - 1;
+        kind == CHANNEL_PATTERN ? LIMIT_PATTERN_SIZE : LIMIT_KEY_SIZE + sizeof FEED_KEYSPACE - 1;
     for (unsigned i = 1; i < call->argc; i++) {
         if (call->argv[i].size > limit) {
             call_error(call, "TOOBIG", "%s of %zu bytes exceeds the limit of %zu bytes",
-                       is_pattern ? "pattern" : "channel", call->argv[i].size, limit);
+                       kind == CHANNEL_PATTERN ? "pattern" : "channel", call->argv[i].size, limit);
             return false;
         }
     }
-    if (!subscriptions_fit(call->session, call->argv + 1, call->argc - 1)) {
+    if (!subscriptions_reserve(call->session, kind, call->argv + 1, call->argc - 1)) {
         call_error(call, "TOOBIG",
                    "a connection may have at most %d subscriptions with names of %d bytes in "
                    "total; it has %u, and %u more were requested",
-                   SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_BYTES, count_all(call->session),
+                   SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_BYTES,
+                   reply_count(call->session, CHANNEL_PLAIN) +
+                       reply_count(call->session, CHANNEL_SHARDED),
                    call->argc - 1);
         return false;
     }
-    return session_limits_may_subscribe(call);
+    if (!session_limits_may_subscribe(call)) {
+        subscriptions_end_reservation(call->session);
+        return false;
+    }
+    return true;
 }
 
-static void verb_subscribe_to(struct call *call, bool is_pattern) {
-    if (check_names(call, is_pattern)) {
-        ask_or_begin(call, &(struct feed_step){.is_pattern = is_pattern}, call->argc - 1);
+static void verb_subscribe_to(struct call *call, enum channel_kind kind) {
+    if (check_names(call, kind)) {
+        ask_or_begin(call, &(struct feed_step){.kind = kind}, call->argc - 1);
     }
 }
 
 void verb_subscribe(struct call *call) {
-    verb_subscribe_to(call, false);
+    verb_subscribe_to(call, CHANNEL_PLAIN);
 }
 
 void verb_psubscribe(struct call *call) {
-    verb_subscribe_to(call, true);
+    verb_subscribe_to(call, CHANNEL_PATTERN);
+}
+
+void verb_ssubscribe(struct call *call) {
+    verb_subscribe_to(call, CHANNEL_SHARDED);
 }
 
 /* WATCHKEYS prefix [FROM index] */
@@ -235,6 +266,10 @@ void verb_watchkeys(struct call *call) {
     } else if (subscriptions_is_watching(call->session)) {
         call_error(call, "ERR",
                    "WATCHKEYS is already active on this connection; send UNWATCHKEYS first");
+    } else if (subscriptions_are_stale(call->session)) {
+        call_error(call, "STALE",
+                   "this node's change feed is not receiving updates from the shard's leader; try "
+                   "another node");
     } else if (session_limits_may_subscribe(call)) {
         ask_or_begin(call, &wanted, 1);
     }
@@ -242,43 +277,47 @@ void verb_watchkeys(struct call *call) {
 
 /* --- ending ----------------------------------------------------------------------------------- */
 
-static void unsubscribe_all(struct call *call, bool is_pattern, const char *what) {
+static void unsubscribe_all(struct call *call, enum channel_kind kind, const char *what) {
     struct session *session = call->session;
     struct buffer *out = call_reply(call);
     struct slice name;
-    if (!subscriptions_any(session, is_pattern, &name)) {
-        write_change(session, out, what, NULL, count_all(session));
+    if (!subscriptions_any(session, kind, &name)) {
+        write_change(session, out, what, NULL, reply_count(session, kind));
         return;
     }
     do {
         struct buffer copy = {0};
         buffer_append_slice(&copy, name);
         name = buffer_slice(&copy);
-        subscriptions_remove(session, is_pattern, name);
-        write_change(session, out, what, &name, count_all(session));
+        subscriptions_remove(session, kind, name);
+        write_change(session, out, what, &name, reply_count(session, kind));
         buffer_free(&copy);
-    } while (subscriptions_any(session, is_pattern, &name));
+    } while (subscriptions_any(session, kind, &name));
 }
 
-static void unsubscribe(struct call *call, bool is_pattern) {
+static void unsubscribe(struct call *call, enum channel_kind kind) {
     struct session *session = call->session;
-    const char *what = is_pattern ? "punsubscribe" : "unsubscribe";
+    const char *what = unsubscribed[kind];
     if (call->argc == 1) {
-        unsubscribe_all(call, is_pattern, what);
+        unsubscribe_all(call, kind, what);
         return;
     }
     for (unsigned i = 1; i < call->argc; i++) {
-        subscriptions_remove(session, is_pattern, call->argv[i]);
-        write_change(session, call_reply(call), what, &call->argv[i], count_all(session));
+        subscriptions_remove(session, kind, call->argv[i]);
+        write_change(session, call_reply(call), what, &call->argv[i], reply_count(session, kind));
     }
 }
 
 void verb_unsubscribe(struct call *call) {
-    unsubscribe(call, false);
+    unsubscribe(call, CHANNEL_PLAIN);
 }
 
 void verb_punsubscribe(struct call *call) {
-    unsubscribe(call, true);
+    unsubscribe(call, CHANNEL_PATTERN);
+}
+
+void verb_sunsubscribe(struct call *call) {
+    unsubscribe(call, CHANNEL_SHARDED);
 }
 
 void verb_unwatchkeys(struct call *call) {

@@ -1,25 +1,35 @@
-/* PUBLISH and PUBSUB; see docs/pubsub.md. The subscription commands are in feed.c. */
+/* PUBLISH, SPUBLISH and PUBSUB; see docs/pubsub.md. The subscription commands are in feed.c. */
 #include "base/mem.h"
 #include "node/commands/commands.h"
 #include "node/feed/channel_query.h"
 #include "node/sessions/call.h"
 #include "node/sessions/publish.h"
-#include "node/sessions/subscriptions.h"
+#include "protocol/resp.h"
 
-void verb_publish(struct call *call) {
+enum { NUMSUB_CHANNELS = 1024, NUMSUB_BYTES = 256 * 1024 };
+
+static void publish(struct call *call, enum command_kind operation) {
     struct slice channel = call->argv[1];
     struct slice message = call->argv[2];
     struct result admitted = {0};
-    publish_admit(call->session->host, session_project(call->session), channel,
+    publish_admit(call->session->host, operation, session_project(call->session), channel,
                   channel.size + message.size, &admitted);
     if (admitted.kind == RESULT_ERROR) {
         call_error(call, error_prefix(admitted.code), "%.*s", (int)admitted.data.size,
                    (const char *)admitted.data.data);
     } else {
         const struct slice args[] = {SLICE_U64((uint64_t)admitted.integer), channel, message};
-        call_submit(call, &(struct command){.kind = COMMAND_PUBLISH}, args, 3);
+        call_submit(call, &(struct command){.kind = operation}, args, 3);
     }
     result_free(&admitted);
+}
+
+void verb_publish(struct call *call) {
+    publish(call, COMMAND_PUBLISH);
+}
+
+void verb_spublish(struct call *call) {
+    publish(call, COMMAND_SPUBLISH);
 }
 
 struct query_step {
@@ -71,28 +81,62 @@ static void submit_query(struct call *call, enum channel_query_kind kind) {
     call_submit_step(call, &step->base);
 }
 
-void verb_pubsub_channels(struct call *call) {
+static void list_channels(struct call *call, enum channel_query_kind kind) {
     if (call->argc > 3) {
         call_error(call, "ERR", "wrong number of arguments for '%s' command", call->verb->name);
     } else if (call->argc == 2 || call_check_pattern(call, call->argv[2])) {
-        submit_query(call, CHANNEL_QUERY_CHANNELS);
+        submit_query(call, kind);
     }
+}
+
+void verb_pubsub_channels(struct call *call) {
+    list_channels(call, CHANNEL_QUERY_CHANNELS);
+}
+
+void verb_pubsub_shardchannels(struct call *call) {
+    list_channels(call, CHANNEL_QUERY_SHARDCHANNELS);
 }
 
 void verb_pubsub_numpat(struct call *call) {
     submit_query(call, CHANNEL_QUERY_NUMPAT);
 }
 
-void verb_pubsub_numsub(struct call *call) {
+/* Users of ioredis Cluster add up the counts of all nodes. It sends READONLY to every node except
+ * the one that it considers the master, so exactly one connection reports the total, even if its
+ * slot map is outdated. Other libraries also send READONLY to the master and must get the total. */
+static bool is_counted_elsewhere(const struct session *session) {
+    return session->is_ioredis && session->has_sent_readonly;
+}
+
+static void reply_zero_counts(struct call *call) {
+    struct buffer *out = call_reply(call);
+    resp_write_array(out, 2 * (size_t)(call->argc - 2));
+    for (unsigned i = 2; i < call->argc; i++) {
+        resp_write_bulk(out, call->argv[i]);
+        resp_write_integer(out, 0);
+    }
+}
+
+static void count_subscribers(struct call *call, enum channel_query_kind kind) {
     size_t bytes = 0;
     for (unsigned i = 2; i < call->argc; i++) {
         bytes += call->argv[i].size;
     }
-    if (call->argc - 2 > SUBSCRIPTIONS_MAX || bytes > SUBSCRIPTIONS_BYTES) {
+    if (call->argc - 2 > NUMSUB_CHANNELS || bytes > NUMSUB_BYTES) {
         call_error(call, "TOOBIG",
                    "PUBSUB NUMSUB accepts at most %d channels with %d bytes in total",
-                   SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_BYTES);
-        return;
+                   NUMSUB_CHANNELS, NUMSUB_BYTES);
+    } else if (is_counted_elsewhere(call->session)) {
+        reply_zero_counts(call);
+    } else {
+        submit_query(call, kind);
     }
-    submit_query(call, CHANNEL_QUERY_NUMSUB);
+}
+
+void verb_pubsub_numsub(struct call *call) {
+    count_subscribers(call, CHANNEL_QUERY_NUMSUB);
+}
+
+void verb_pubsub_shardnumsub(struct call *call) {
+    count_subscribers(call, CHANNEL_QUERY_SHARDNUMSUB);
 }

@@ -1,8 +1,5 @@
 #include "node/feed/channel_index.h"
 
-#include <search.h>
-#include <string.h>
-
 #include "base/assert.h"
 #include "base/glob.h"
 #include "base/mem.h"
@@ -10,54 +7,45 @@
 enum { RECEIVERS_WORK = 64 << 10 };
 
 struct channel_project {
-    struct slice name;
-    void *trees[2]; /* channels and patterns */
-    struct list_node lists[2];
+    struct trie_member by_name;
+    struct trie names[CHANNEL_KINDS];
+    struct trie prefixes; /* the patterns, by their literal prefixes */
+    size_t n_channels;
 };
 
-/* Every element of a tree starts with its name. */
-static int compare_names(const void *a, const void *b) {
-    return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
+struct channel {
+    struct trie_member by_name;
+    struct trie_member by_prefix; /* patterns only */
+    struct channel_project *project;
+    unsigned subscribers;
+    enum channel_kind kind;
+};
+
+static struct channel_project *find_project(const struct channel_index *index, struct slice name) {
+    return TRIE_OWNER(trie_find(&index->projects, name), struct channel_project, by_name);
 }
 
-static void *find(void *const *tree, struct slice name) {
-    void *const *node = tfind(&name, tree, compare_names);
-    return node != NULL ? *node : NULL;
-}
-
-/* Inserts a zeroed element of `size` bytes, followed by the bytes of its name. */
-static void *insert(void **tree, size_t size, struct slice name) {
-    void *element = mem_zalloc(1, size + name.size);
-    uint8_t *copy = (uint8_t *)element + size;
-    if (name.size > 0) {
-        memcpy(copy, name.data, name.size);
-    }
-    *(struct slice *)element = slice_make(copy, name.size);
-    if (tsearch(element, tree, compare_names) == NULL) {
-        assert_fatal("out of memory for a subscription");
-    }
-    return element;
-}
-
-static void erase(void **tree, void *element) {
-    (void)tdelete(element, tree, compare_names);
-    mem_free(element);
+static struct channel *find_channel(const struct channel_project *owner, enum channel_kind kind,
+                                    struct slice name) {
+    return TRIE_OWNER(trie_find(&owner->names[kind], name), struct channel, by_name);
 }
 
 struct channel *channel_index_join(struct channel_index *index, struct slice project,
-                                   bool is_pattern, struct slice name) {
-    struct channel_project *owner = find(&index->projects, project);
+                                   enum channel_kind kind, struct slice name) {
+    struct channel_project *owner = find_project(index, project);
     if (owner == NULL) {
-        owner = insert(&index->projects, sizeof *owner, project);
-        list_init(&owner->lists[false]);
-        list_init(&owner->lists[true]);
+        owner = mem_zalloc(1, sizeof *owner);
+        trie_add(&index->projects, project, &owner->by_name);
     }
-    struct channel *channel = find(&owner->trees[is_pattern], name);
+    struct channel *channel = find_channel(owner, kind, name);
     if (channel == NULL) {
-        channel = insert(&owner->trees[is_pattern], sizeof *channel, name);
-        channel->project = owner;
-        channel->is_pattern = is_pattern;
-        list_push(&owner->lists[is_pattern], &channel->link);
+        channel = mem_alloc(sizeof *channel);
+        *channel = (struct channel){.project = owner, .kind = kind};
+        trie_add(&owner->names[kind], name, &channel->by_name);
+        if (kind == CHANNEL_PATTERN) {
+            trie_add(&owner->prefixes, glob_literal_prefix(name), &channel->by_prefix);
+        }
+        owner->n_channels++;
     }
     channel->subscribers++;
     return channel;
@@ -69,40 +57,52 @@ void channel_index_leave(struct channel_index *index, struct channel *channel) {
     if (--channel->subscribers > 0) {
         return;
     }
-    list_remove(&channel->link);
-    erase(&owner->trees[channel->is_pattern], channel);
-    if (owner->trees[false] == NULL && owner->trees[true] == NULL) {
-        erase(&index->projects, owner);
+    trie_remove(&owner->names[channel->kind], &channel->by_name);
+    if (channel->kind == CHANNEL_PATTERN) {
+        trie_remove(&owner->prefixes, &channel->by_prefix);
+    }
+    mem_free(channel);
+    if (--owner->n_channels == 0) {
+        trie_remove(&index->projects, &owner->by_name);
+        mem_free(owner);
     }
 }
 
-uint64_t channel_index_subscribers(const struct channel_index *index, struct slice project,
-                                   struct slice name) {
-    const struct channel_project *owner = find(&index->projects, project);
-    const struct channel *channel = owner != NULL ? find(&owner->trees[false], name) : NULL;
+static uint64_t count_exact(const struct channel_project *owner, enum channel_kind kind,
+                            struct slice name) {
+    const struct channel *channel = owner != NULL ? find_channel(owner, kind, name) : NULL;
     return channel != NULL ? channel->subscribers : 0;
 }
 
+uint64_t channel_index_subscribers(const struct channel_index *index, struct slice project,
+                                   enum channel_kind kind, struct slice name) {
+    return count_exact(find_project(index, project), kind, name);
+}
+
 uint64_t channel_index_receivers(const struct channel_index *index, struct slice project,
-                                 struct slice name) {
-    const struct list_node *patterns = channel_index_list(index, project, true);
-    if (patterns == NULL) {
-        return 0;
-    }
-    uint64_t count = channel_index_subscribers(index, project, name);
+                                 enum channel_kind kind, struct slice name) {
+    const struct channel_project *owner = find_project(index, project);
+    uint64_t count = count_exact(owner, kind, name);
     uint64_t work = 0;
-    LIST_EACH(const struct channel, pattern, patterns, link) {
-        count += glob_match_counted(pattern->name, name, &work) ? pattern->subscribers : 0;
-        work += CHANNEL_COMPARISON_WORK;
-        if (work > RECEIVERS_WORK) {
-            break;
+    if (owner == NULL || kind == CHANNEL_SHARDED) {
+        return count;
+    }
+    for (const struct trie_node *node = trie_longest_prefix(&owner->prefixes, name); node != NULL;
+         node = trie_shorter_prefix(node)) {
+        LIST_EACH(const struct channel, pattern, &node->members, by_prefix.link) {
+            bool matches = glob_match_counted(pattern->by_name.node->name, name, &work);
+            count += matches ? pattern->subscribers : 0;
+            work += CHANNEL_COMPARISON_WORK;
+            if (work > RECEIVERS_WORK) {
+                return count;
+            }
         }
     }
     return count;
 }
 
-const struct list_node *channel_index_list(const struct channel_index *index, struct slice project,
-                                           bool is_pattern) {
-    const struct channel_project *owner = find(&index->projects, project);
-    return owner != NULL ? &owner->lists[is_pattern] : NULL;
+const struct trie_node *channel_index_first(const struct channel_index *index, struct slice project,
+                                            enum channel_kind kind) {
+    const struct channel_project *owner = find_project(index, project);
+    return owner != NULL ? trie_first(&owner->names[kind]) : NULL;
 }

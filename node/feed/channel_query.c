@@ -29,7 +29,7 @@ static bool count_names(struct reader reader, uint32_t *count) {
 bool channel_query_decode(struct slice bytes, struct channel_query *query) {
     struct reader reader = reader_make(bytes);
     uint8_t kind = reader_u8(&reader);
-    if (kind < CHANNEL_QUERY_NUMSUB || kind > CHANNEL_QUERY_NUMPAT) {
+    if (kind < CHANNEL_QUERY_NUMSUB || kind > CHANNEL_QUERY_SHARDCHANNELS) {
         return false;
     }
     query->kind = (enum channel_query_kind)kind;
@@ -38,7 +38,7 @@ bool channel_query_decode(struct slice bytes, struct channel_query *query) {
     if (!count_names(reader, &query->n_args)) {
         return false;
     }
-    return kind == CHANNEL_QUERY_NUMSUB
+    return !channel_query_is_listing(query)
                ? query->n_args <= LIMIT_RESP_ARGS
                : query->n_args <= 1 && reader_bytes(&reader).size <= LIMIT_PATTERN_SIZE;
 }
@@ -52,12 +52,12 @@ static void set_too_big(struct channel_tally *tally) {
     buffer_put_u8(&tally->answer, ANSWER_TOO_BIG);
 }
 
-static void list_names(const struct channel_query *query, const struct list_node *channels,
+static void list_names(const struct channel_query *query, const struct trie_node *first,
                        struct channel_tally *tally) {
     struct reader args = reader_make(query->args);
     struct slice pattern = reader_bytes(&args);
     uint64_t work = 0;
-    LIST_EACH(const struct channel, channel, channels, link) {
+    for (const struct trie_node *channel = first; channel != NULL; channel = trie_next(channel)) {
         work += CHANNEL_COMPARISON_WORK;
         if (query->n_args == 0 || glob_match_counted(pattern, channel->name, &work)) {
             buffer_put_bytes(&tally->answer, channel->name);
@@ -72,21 +72,20 @@ static void list_names(const struct channel_query *query, const struct list_node
 
 struct channel_tally channel_query_answer(const struct channel_query *query,
                                           const struct channel_index *index) {
+    enum channel_kind kind = query->kind >= CHANNEL_QUERY_SHARDNUMSUB ? CHANNEL_SHARDED
+                             : query->kind == CHANNEL_QUERY_NUMPAT    ? CHANNEL_PATTERN
+                                                                      : CHANNEL_PLAIN;
     struct channel_tally tally = {.n_names = 0};
     buffer_put_u8(&tally.answer, ANSWER_COMPLETE);
-    if (query->kind == CHANNEL_QUERY_NUMSUB) {
+    if (!channel_query_is_listing(query)) {
         struct reader args = reader_make(query->args);
         for (uint32_t i = 0; i < query->n_args; i++) {
-            buffer_put_u64(&tally.answer,
-                           channel_index_subscribers(index, query->project, reader_bytes(&args)));
+            buffer_put_u64(&tally.answer, channel_index_subscribers(index, query->project, kind,
+                                                                    reader_bytes(&args)));
         }
         return tally;
     }
-    const struct list_node *channels =
-        channel_index_list(index, query->project, query->kind == CHANNEL_QUERY_NUMPAT);
-    if (channels != NULL) {
-        list_names(query, channels, &tally);
-    }
+    list_names(query, channel_index_first(index, query->project, kind), &tally);
     return tally;
 }
 
@@ -103,7 +102,7 @@ static bool add_counts(struct buffer *sums, struct slice answer) {
 
 bool channel_tally_add(struct channel_tally *tally, const struct channel_query *query,
                        struct slice answer) {
-    if (query->kind == CHANNEL_QUERY_NUMSUB) {
+    if (!channel_query_is_listing(query)) {
         return add_counts(&tally->answer, answer);
     }
     struct reader reader = reader_make(answer);
@@ -162,7 +161,7 @@ void channel_tally_result(const struct channel_tally *tally, const struct channe
                          "the project has too many subscriptions for this query: the limit is %d "
                          "names with %llu bytes in total; use PUBSUB NUMSUB",
                          LIMIT_CHANNELS_LISTED, (unsigned long long)LIMIT_CHANNELS_BYTES);
-    } else if (query->kind == CHANNEL_QUERY_NUMSUB) {
+    } else if (!channel_query_is_listing(query)) {
         struct reader args = reader_make(query->args);
         result_begin_array(result, 2 * query->n_args);
         for (uint32_t i = 0; i < query->n_args; i++) {

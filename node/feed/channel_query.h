@@ -12,7 +12,10 @@
 enum channel_query_kind {
     CHANNEL_QUERY_NUMSUB = 1,
     CHANNEL_QUERY_CHANNELS = 2,
-    CHANNEL_QUERY_NUMPAT = 3
+    CHANNEL_QUERY_NUMPAT = 3,
+    /* From feature level 5 on. The formats are those of NUMSUB and CHANNELS. */
+    CHANNEL_QUERY_SHARDNUMSUB = 4,
+    CHANNEL_QUERY_SHARDCHANNELS = 5
 };
 
 struct channel_query {
@@ -21,6 +24,11 @@ struct channel_query {
     uint32_t n_args;
     struct slice args; /* u32+ each */
 };
+
+/* Whether nodes answer with names rather than with counts. */
+static inline bool channel_query_is_listing(const struct channel_query *query) {
+    return query->kind != CHANNEL_QUERY_NUMSUB && query->kind != CHANNEL_QUERY_SHARDNUMSUB;
+}
 
 void channel_query_encode(struct buffer *out, enum channel_query_kind kind, struct slice project,
                           const struct slice *args, unsigned n_args);

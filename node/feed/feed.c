@@ -12,16 +12,18 @@ struct feed_audience {
     struct feed_project *project;
     struct list_node link; /* in shard->audiences */
     unsigned n_readers;
-    struct list_node live;   /* readers at the end of the stream */
-    struct list_node behind; /* readers */
-    struct list_node
-        touched; /* while a portion is handed out: in the list of those that got some */
+    struct list_node live;             /* readers at the end of the stream */
+    struct list_node behind;           /* readers */
+    struct trie names[FEED_SPACES];    /* interests */
+    struct trie prefixes[FEED_SPACES]; /* interests */
+    uint64_t offers; /* numbers the events, so that a reader with several matches gets each once */
 };
 
 struct feed_shard {
     struct feed_history history;
     uint64_t applied; /* what happened up to this index is in the history, or was */
     struct list_node audiences;
+    bool is_stale;
 };
 
 struct feed {
@@ -84,7 +86,6 @@ static struct feed_audience *hold_audience(struct feed_shard *shard, struct slic
         list_push(&shard->audiences, &audience->link);
         list_init(&audience->live);
         list_init(&audience->behind);
-        list_init(&audience->touched);
         project->audience = audience;
     }
     project->audience->n_readers++;
@@ -97,7 +98,6 @@ static void release_audience(struct feed_shard *shard, struct feed_audience *aud
     }
     struct feed_project *project = audience->project;
     list_remove(&audience->link);
-    list_remove(&audience->touched);
     mem_free(audience);
     project->audience = NULL;
     feed_history_settle(&shard->history, project);
@@ -106,11 +106,15 @@ static void release_audience(struct feed_shard *shard, struct feed_audience *aud
 static void set_live(struct feed_reader *reader) {
     list_move(&reader->audience->live, &reader->link);
     reader->block = NULL;
+    LIST_DRAIN(struct trie_member, member, &reader->parked, link) {
+        list_move(&member->node->members, &member->link);
+    }
 }
 
 static void set_behind(struct feed_reader *reader, struct feed_block *block,
                        const struct machine_event_cursor *at) {
     list_move(&reader->audience->behind, &reader->link);
+    list_remove(&reader->touched);
     reader->block = block;
     reader->at = *at;
 }
@@ -122,7 +126,11 @@ static void open_reader(struct feed *feed, struct feed_reader *reader, unsigned 
     reader->shard = shard;
     reader->audience = hold_audience(&feed->shards[shard], project);
     reader->after = after;
+    reader->offered = 0;
     list_init(&reader->link);
+    list_init(&reader->interests);
+    list_init(&reader->parked);
+    list_init(&reader->touched);
     set_live(reader);
 }
 
@@ -150,6 +158,10 @@ void feed_reader_close(struct feed_reader *reader) {
     if (reader->feed == NULL) {
         return;
     }
+    LIST_DRAIN(struct feed_interest, interest, &reader->interests, link) {
+        feed_interest_remove(interest);
+    }
+    list_remove(&reader->touched);
     list_remove(&reader->link);
     release_audience(shard_of(reader), reader->audience);
     reader->feed = NULL;
@@ -169,6 +181,26 @@ struct slice feed_reader_project(const struct feed_reader *reader) {
     ASSERT(reader->feed != NULL);
     const struct feed_project *project = reader->audience->project;
     return slice_make(project->name, project->name_size);
+}
+
+void feed_interest_add(struct feed_reader *reader, struct feed_interest *interest,
+                       struct feed_topic topic, bool is_prefix) {
+    struct feed_audience *audience = reader->audience;
+    if (audience == NULL || interest->reader != NULL) {
+        return;
+    }
+    interest->reader = reader;
+    interest->trie = is_prefix ? &audience->prefixes[topic.space] : &audience->names[topic.space];
+    list_push(&reader->interests, &interest->link);
+    trie_add(interest->trie, topic.name, &interest->member);
+}
+
+void feed_interest_remove(struct feed_interest *interest) {
+    if (interest->reader != NULL) {
+        trie_remove(interest->trie, &interest->member);
+        list_remove(&interest->link);
+        interest->reader = NULL;
+    }
 }
 
 static void lose(struct feed_reader *reader, enum feed_loss loss, uint64_t index) {
@@ -224,23 +256,62 @@ void feed_reader_run(struct feed_reader *reader) {
 
 /* --- what comes ------------------------------------------------------------------------------- */
 
-/* To the readers that were at the end. The event stands in `block` at `at`. */
-static void hand_out(struct feed_audience *audience, const struct machine_event *event,
-                     struct feed_block *block, const struct machine_event_cursor *at) {
-    LIST_EACH_SAFE(struct feed_reader, reader, &audience->live, link) {
-        if (event->index > reader->after && !reader->listener->on_event(reader->data, event)) {
-            set_behind(reader, block, at);
+/* An event on its way to the readers that are not behind. */
+struct offer {
+    const struct machine_event *event;
+    struct feed_block *block; /* its position in the history */
+    struct machine_event_cursor at;
+    struct list_node *touched; /* collects the readers that take it */
+};
+
+static void offer_to_reader(const struct offer *offer, struct feed_reader *reader) {
+    if (reader->offered == reader->audience->offers || offer->event->index <= reader->after) {
+        return;
+    }
+    reader->offered = reader->audience->offers;
+    if (!reader->listener->on_event(reader->data, offer->event)) {
+        set_behind(reader, offer->block, &offer->at);
+    } else if (list_empty(&reader->touched)) {
+        list_push(offer->touched, &reader->touched);
+    }
+}
+
+/* Parking keeps the readers that are behind from adding to the cost of every later event. */
+static void offer_to_interests(const struct offer *offer, struct trie_node *node) {
+    LIST_EACH_SAFE(struct feed_interest, interest, &node->members, member.link) {
+        if (feed_reader_is_behind(interest->reader)) {
+            list_move(&interest->reader->parked, &interest->member.link);
+        } else {
+            offer_to_reader(offer, interest->reader);
         }
     }
 }
 
-/* Those who got events and are at the end know everything. */
-static void settle(struct list_node *touched, uint64_t index) {
-    LIST_DRAIN(struct feed_audience, audience, touched, touched) {
-        list_remove(&audience->touched);
-        LIST_EACH(struct feed_reader, reader, &audience->live, link) {
-            reader->listener->on_settled(reader->data, index);
+static void hand_out(struct feed_audience *audience, const struct offer *offer) {
+    struct feed_topic topics[FEED_TOPICS_MAX];
+    unsigned n_topics = feed_event_topics(offer->event, topics);
+    audience->offers++;
+    if (n_topics == 0) {
+        LIST_EACH_SAFE(struct feed_reader, reader, &audience->live, link) {
+            offer_to_reader(offer, reader);
         }
+    }
+    for (const struct feed_topic *topic = topics; topic < topics + n_topics; topic++) {
+        struct trie_node *node = trie_find(&audience->names[topic->space], topic->name);
+        if (node != NULL) {
+            offer_to_interests(offer, node);
+        }
+        node = trie_longest_prefix(&audience->prefixes[topic->space], topic->name);
+        for (; node != NULL; node = trie_shorter_prefix(node)) {
+            offer_to_interests(offer, node);
+        }
+    }
+}
+
+static void settle(struct list_node *touched, uint64_t index) {
+    LIST_DRAIN(struct feed_reader, reader, touched, touched) {
+        list_remove(&reader->touched);
+        reader->listener->on_settled(reader->data, index);
     }
 }
 
@@ -312,9 +383,6 @@ static void take_in(struct feed_shard *shard, struct slice portion, uint64_t ind
             trim(shard, now_ms);
             project_at = next.project_at;
             project = feed_history_project(&shard->history, event.project);
-            if (project->audience != NULL && list_empty(&project->audience->touched)) {
-                list_push(&touched, &project->audience->touched);
-            }
         }
         if (event.kind == MACHINE_EVENT_UNKNOWN) {
             lose_project(shard, &event, now_ms);
@@ -324,7 +392,7 @@ static void take_in(struct feed_shard *shard, struct slice portion, uint64_t ind
         struct machine_event_cursor at;
         struct feed_block *block = feed_history_add(&shard->history, project, &event, now_ms, &at);
         if (project->audience != NULL) {
-            hand_out(project->audience, &event, block, &at);
+            hand_out(project->audience, &(struct offer){&event, block, at, &touched});
         }
     }
     settle(&touched, shard->applied);
@@ -427,6 +495,23 @@ void feed_restart(struct feed *feed, unsigned number, uint64_t index) {
         release_audience(shard, audience);
     }
     feed_history_restart(&shard->history, index);
+}
+
+void feed_set_stale(struct feed *feed, unsigned shard, bool is_stale) {
+    feed->shards[shard].is_stale = is_stale;
+}
+
+bool feed_is_stale(const struct feed *feed, unsigned shard) {
+    return feed_is_on(feed) && feed->shards[shard].is_stale;
+}
+
+bool feed_has_stale_readers(const struct feed *feed) {
+    for (unsigned i = 0; feed_is_on(feed) && i < feed->n_shards; i++) {
+        if (feed->shards[i].is_stale && feed_has_readers(feed, i)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 uint64_t feed_index(const struct feed *feed, unsigned shard) {

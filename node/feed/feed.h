@@ -8,6 +8,10 @@
  * history takes the readers that still need it along: on_lost. So nothing grows with a reader's
  * slowness.
  *
+ * A reader registers interests in topics, and the feed offers it only the matching events, so
+ * unrelated readers cost a write nothing. The reader must still check each event: it is offered all
+ * of them while it is behind, and also those that concern the whole project.
+ *
  * Pure. Threads: the loop thread. */
 #pragma once
 
@@ -16,7 +20,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
-#include "node/machine/events.h"
+#include "node/feed/topics.h"
 #include "protocol/slot_map.h"
 
 struct feed;
@@ -31,7 +35,8 @@ enum feed_loss {
                     * was more at once than the history holds */
 };
 
-/* What a reader is told. None of these may open or close readers, but on_lost may close its own. */
+/* What a reader is told. None of these may open or close readers or change interests, but on_lost
+ * may close its own reader. */
 struct feed_listener {
     /* Takes an event, or answers false: then the reader is behind, and this event comes again. */
     bool (*on_event)(void *data, const struct machine_event *event);
@@ -57,6 +62,18 @@ struct feed_reader {
     uint64_t after;           /* events up to this index are not wanted */
     struct feed_block *block; /* behind: where it is; NULL: at the end */
     struct machine_event_cursor at;
+    struct list_node interests;
+    struct list_node parked;  /* interests that are out of the index until the reader catches up */
+    struct list_node touched; /* in the list of readers that await on_settled */
+    uint64_t offered;         /* see feed_audience.offers */
+};
+
+/* Embedded by its owner, and zeroed before its first use. */
+struct feed_interest {
+    struct feed_reader *reader; /* NULL while it is not registered */
+    struct list_node link;      /* in reader->interests */
+    struct trie *trie;
+    struct trie_member member;
 };
 
 /* `history_bytes` for each shard, 0: the feed is off and no reader can be opened. */
@@ -90,6 +107,12 @@ bool feed_has_readers(const struct feed *feed, unsigned shard);
 /* Drops the history of a shard without readers: its feed is at index 0 again. */
 void feed_forget(struct feed *feed, unsigned shard);
 
+/* A stale feed has had no recent contact with the shard's leader, so the absence of events means
+ * nothing. Its readers stay open; their owners should send the clients to another node. */
+void feed_set_stale(struct feed *feed, unsigned shard, bool is_stale);
+bool feed_is_stale(const struct feed *feed, unsigned shard);
+bool feed_has_stale_readers(const struct feed *feed);
+
 /* Index that the feed of the shard has reached. */
 uint64_t feed_index(const struct feed *feed, unsigned shard);
 /* The project's events behind this index are in the history. */
@@ -106,10 +129,17 @@ uint64_t feed_reader_open(struct feed *feed, struct feed_reader *reader, unsigne
  * when the history does not reach back that far: the reader stays closed. It is behind at first. */
 bool feed_reader_open_from(struct feed *feed, struct feed_reader *reader, unsigned shard,
                            struct slice project, uint64_t index);
-/* Closing a closed reader is harmless. */
+/* Removes the reader's interests. Closing a closed reader is harmless. */
 void feed_reader_close(struct feed_reader *reader);
 bool feed_reader_is_open(const struct feed_reader *reader);
 bool feed_reader_is_behind(const struct feed_reader *reader);
 /* Delivers what a reader that is behind has missed, within bounds; does nothing otherwise. */
 void feed_reader_run(struct feed_reader *reader);
 struct slice feed_reader_project(const struct feed_reader *reader);
+
+/* Registers an interest in one topic, or in all topics that start with its name. Does nothing if
+ * the reader is closed or the interest is already registered. */
+void feed_interest_add(struct feed_reader *reader, struct feed_interest *interest,
+                       struct feed_topic topic, bool is_prefix);
+/* Does nothing if the interest is not registered. */
+void feed_interest_remove(struct feed_interest *interest);

@@ -3,6 +3,7 @@
 #include "base/limits.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/apply.h"
+#include "node/machine/notifications.h"
 #include "node/machine/project_name.h"
 #include "node/machine/tokens.h"
 
@@ -92,11 +93,15 @@ enum error_code apply_project_delete(const struct batch_context *batch,
                                      struct error *error) {
     struct project *project = apply_existing_project(batch, command);
     struct project *scripts = find_scripts(batch, command);
+    struct project *settings = notifications_holder(&batch->machine->projects, command->project);
     (void)error;
     result->kind = RESULT_INTEGER;
     result->integer = project != NULL;
     if (project != NULL) {
         apply_remove_project(batch, project);
+    }
+    if (settings != NULL) {
+        apply_remove_project(batch, settings);
     }
     if (scripts != NULL) {
         apply_remove_project(batch, scripts);
@@ -123,6 +128,30 @@ enum error_code apply_project_set_quota(const struct batch_context *batch,
     } else {
         apply_set_quota(batch, project, apply_next_number(&args));
     }
+    return ERROR_NONE;
+}
+
+enum error_code apply_set_notifications(const struct batch_context *batch,
+                                        const struct command *command, struct result *result,
+                                        struct error *error) {
+    (void)error;
+    if (project_is_hidden(command->project)) {
+        refuse_missing(command, result);
+        return ERROR_NONE;
+    }
+    struct reader args = reader_make(command->args);
+    struct buffer name = notifications_holder_name(command->project);
+    const struct command on_holder = {.project = buffer_slice(&name)};
+    struct batch_context uncached = *batch;
+    uncached.project = NULL;
+    struct project *holder = apply_project(batch, command, result) != NULL
+                                 ? apply_project(&uncached, &on_holder, result)
+                                 : NULL;
+    if (holder != NULL) {
+        apply_set_quota(batch, holder, apply_next_number(&args) & NOTIFY_ALL);
+        notifications_load(&batch->machine->projects, holder);
+    }
+    buffer_free(&name);
     return ERROR_NONE;
 }
 

@@ -14,7 +14,9 @@ enum error_code apply_publish(const struct batch_context *batch, const struct co
     }
     struct project *project = apply_project(batch, command, result);
     if (project != NULL) {
-        machine_event_record(batch->machine->events, project, MACHINE_EVENT_MESSAGE,
+        machine_event_record(batch->machine->events, project,
+                             command->kind == COMMAND_SPUBLISH ? MACHINE_EVENT_SHARDED_MESSAGE
+                                                               : MACHINE_EVENT_MESSAGE,
                              channel_and_message);
         result->kind = RESULT_INTEGER;
         result->integer = (int64_t)receivers;

@@ -189,6 +189,11 @@ bool command_publishes(struct slice bytes) {
                                              : command_is(bytes, COMMAND_PUBLISH);
 }
 
+bool command_publishes_sharded(struct slice bytes) {
+    return command_is(bytes, COMMAND_SCRIPT) ? transaction_has(bytes, command_publishes_sharded)
+                                             : command_is(bytes, COMMAND_SPUBLISH);
+}
+
 struct slice command_project(struct slice bytes) {
     struct reader reader = reader_make(bytes);
     unsigned kind, mode;
@@ -214,7 +219,7 @@ bool command_may_nest(enum command_kind outer, enum command_kind kind) {
     }
     if (outer == COMMAND_SCRIPT) {
         return kind == COMMAND_SET || kind == COMMAND_DELETE || kind == COMMAND_EXPIRE ||
-               kind == COMMAND_PERSIST || kind == COMMAND_PUBLISH;
+               kind == COMMAND_PERSIST || kind == COMMAND_PUBLISH || kind == COMMAND_SPUBLISH;
     }
     if (outer == COMMAND_TRANSACTION) {
         return (rule->traits & UNSTEADY) == 0;

@@ -174,6 +174,8 @@ bool command_may_grow(struct slice bytes);
 bool command_may_copy(struct slice bytes);
 /* Whether a valid encoded write is a PUBLISH, or a SCRIPT that contains one. */
 bool command_publishes(struct slice bytes);
+/* The same for SPUBLISH. */
+bool command_publishes_sharded(struct slice bytes);
 /* Whether an encoded write has to be the last one of its entry, see ATOMIC above. */
 bool command_ends_entry(struct slice bytes);
 /* Whether an encoded command is of that kind. */

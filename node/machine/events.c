@@ -5,8 +5,13 @@
 #include "base/limits.h"
 #include "node/machine/projects.h"
 
-enum { RECORD_INDEX = 0x80, RECORD_PROJECT = 0x81 };
-enum { INDEX_SIZE = 1 + 8, PROJECT_HEADER_SIZE = 1 + 2, EVENT_HEADER_SIZE = 1 + 4 };
+enum { RECORD_INDEX = 0x80, RECORD_PROJECT = 0x81, RECORD_MUTED = 0x82 };
+enum {
+    INDEX_SIZE = 1 + 8,
+    PROJECT_HEADER_SIZE = 1 + 2,
+    MUTED_SIZE = 1 + 2,
+    EVENT_HEADER_SIZE = 1 + 4
+};
 
 void machine_events_free(struct machine_events *events) {
     buffer_free(&events->bytes);
@@ -18,6 +23,13 @@ enum { FIRST_CAPACITY = 512 };
 static void put_event(struct buffer *bytes, enum machine_event_kind kind, struct slice key) {
     buffer_put_u8(bytes, (uint8_t)kind);
     buffer_put_bytes(bytes, key);
+}
+
+static void put_muted(struct buffer *bytes, uint16_t muted) {
+    if (muted != 0) {
+        buffer_put_u8(bytes, RECORD_MUTED);
+        buffer_put_u16(bytes, muted);
+    }
 }
 
 static void put_index(struct machine_events *events) {
@@ -52,7 +64,8 @@ static void lose(struct machine_events *events) {
 
 /* What the record adds at most. */
 static size_t size_of(const struct project *project, struct slice key) {
-    return INDEX_SIZE + PROJECT_HEADER_SIZE + project->name_size + EVENT_HEADER_SIZE + key.size;
+    return INDEX_SIZE + PROJECT_HEADER_SIZE + project->name_size +
+           (project->muted != 0 ? MUTED_SIZE : 0) + EVENT_HEADER_SIZE + key.size;
 }
 
 static bool fits(const struct machine_events *events, size_t size) {
@@ -89,6 +102,7 @@ static void put(struct machine_events *events, struct project *project,
     if (!same_project) {
         put_project(events, name);
     }
+    put_muted(&events->bytes, project->muted);
     events->last_at = events->bytes.size;
     put_event(&events->bytes, kind, key);
     project->events_bytes += events->bytes.size - before;
@@ -118,12 +132,14 @@ void machine_event_copy(struct buffer *bytes, const struct machine_event *event,
         buffer_put_u8(bytes, RECORD_INDEX);
         buffer_put_u64(bytes, event->index);
     }
+    put_muted(bytes, event->muted);
     put_event(bytes, event->kind, event->key);
 }
 
 bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
                         struct machine_event *event) {
     ASSERT(cursor->offset <= bytes.size);
+    uint16_t muted = 0;
     while (cursor->offset < bytes.size) {
         const uint8_t *record = bytes.data + cursor->offset;
         if (record[0] == RECORD_INDEX) {
@@ -133,6 +149,9 @@ bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
             cursor->project_size = bytes_get_u16(record + 1);
             cursor->project_at = cursor->offset + PROJECT_HEADER_SIZE;
             cursor->offset += PROJECT_HEADER_SIZE + cursor->project_size;
+        } else if (record[0] == RECORD_MUTED) {
+            muted = bytes_get_u16(record + 1);
+            cursor->offset += MUTED_SIZE;
         } else {
             uint32_t key_size = bytes_get_u32(record + 1);
             *event = (struct machine_event){
@@ -140,6 +159,7 @@ bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
                 .kind = (enum machine_event_kind)record[0],
                 .project = slice_make(bytes.data + cursor->project_at, cursor->project_size),
                 .key = slice_make(record + EVENT_HEADER_SIZE, key_size),
+                .muted = muted,
             };
             cursor->offset += EVENT_HEADER_SIZE + key_size;
             ASSERT(cursor->offset <= bytes.size);
@@ -166,6 +186,7 @@ static bool is_valid_event(uint8_t kind, struct slice key) {
     case MACHINE_EVENT_REVOKED:
         return key.size == sizeof(uint64_t);
     case MACHINE_EVENT_MESSAGE:
+    case MACHINE_EVENT_SHARDED_MESSAGE:
         return machine_message_decode(key, &channel, &message);
     default:
         return kind >= MACHINE_EVENT_SET && kind <= MACHINE_EVENT_SET_TIMED;
@@ -184,6 +205,10 @@ bool machine_events_are_sound(struct slice bytes, uint64_t last) {
         }
         if (kind == RECORD_PROJECT) {
             has_project = reader_take(&reader, reader_u16(&reader)).size <= LIMIT_PROJECT_NAME;
+            continue;
+        }
+        if (kind == RECORD_MUTED) {
+            (void)reader_u16(&reader);
             continue;
         }
         if (!is_valid_event(kind, reader_bytes(&reader)) || !has_project || index == 0 ||

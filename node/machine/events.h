@@ -7,6 +7,7 @@
  *
  *     u8   0x80, u64 index        what follows happened in that log entry
  *     u8   0x81, u16+ name        ... and to that project
+ *     u8   0x82, u16 flags        `muted` of the next event, from feature level 5 on
  *     u8   kind, u32+ key         an event
  *
  * They begin with an index and a project; an index begins when its first event does. So whole
@@ -36,7 +37,8 @@ enum machine_event_kind {
     /* MACHINE_EVENT_SET of a command that gave the key an expiry, too. */
     MACHINE_EVENT_SET_TIMED = 9,
     /* PUBLISH, from feature level 4 on. The key holds u32+ channel and u32+ message. */
-    MACHINE_EVENT_MESSAGE = 10
+    MACHINE_EVENT_MESSAGE = 10,
+    MACHINE_EVENT_SHARDED_MESSAGE = 11 /* the same for SPUBLISH, from feature level 5 on */
 };
 
 /* Where a machine records. A zeroed struct with `limit_bytes` set is empty and ready. Projects
@@ -68,7 +70,12 @@ struct machine_event {
     enum machine_event_kind kind;
     struct slice project; /* point into the bytes */
     struct slice key;
+    uint16_t muted; /* the disabled flags of node/machine/notifications.h */
 };
+
+static inline bool machine_event_is_message(const struct machine_event *event) {
+    return event->kind == MACHINE_EVENT_MESSAGE || event->kind == MACHINE_EVENT_SHARDED_MESSAGE;
+}
 
 /* Splits the key of a MACHINE_EVENT_MESSAGE. Returns false if it is malformed. */
 bool machine_message_decode(struct slice key, struct slice *channel, struct slice *message);

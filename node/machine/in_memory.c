@@ -107,7 +107,7 @@ static bool command_changes_memory_only(const struct machine *machine,
         (machine->listings.n > 0 && listings_have_project(&machine->listings, project))) {
         return false;
     }
-    if (command->kind == COMMAND_PUBLISH) {
+    if (command->kind == COMMAND_PUBLISH || command->kind == COMMAND_SPUBLISH) {
         return command->args.size <= THRESHOLD(VALUE_BYTES_MAX);
     }
     if (command->kind == COMMAND_SCRIPT) {

@@ -1,6 +1,7 @@
 /* What the state machine keeps in memory, read from the file and checked against it. */
 #include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
+#include "node/machine/notifications.h"
 #include "node/machine/project_name.h"
 #include "node/machine/tokens.h"
 
@@ -107,6 +108,7 @@ static enum error_code load_project(struct machine *machine, struct error *error
     project->used_bytes = tables_u64(tables, all, PROJECT_USED_BYTES);
     project->keys = tables_u64(tables, all, PROJECT_KEYS);
     project->digest = tables_u64(tables, all, PROJECT_DIGEST);
+    notifications_load(&machine->projects, project);
     return ERROR_NONE;
 }
 

@@ -20,12 +20,24 @@ enum { PROJECT_OF_CREDENTIALS = 0x02 };
 static inline bool project_is_of_credentials(struct slice name) {
     return name.size > 0 && name.data[0] == PROJECT_OF_CREDENTIALS;
 }
-static inline bool project_is_hidden(struct slice name) {
-    return project_is_of_scripts(name) || project_is_of_credentials(name);
+/* See node/machine/notifications.h. */
+enum { PROJECT_OF_SETTINGS = 0x03 };
+static inline bool project_is_of_settings(struct slice name) {
+    return name.size > 0 && name.data[0] == PROJECT_OF_SETTINGS;
 }
-/* Scripts are where their project is. */
+static inline bool project_is_hidden(struct slice name) {
+    return project_is_of_scripts(name) || project_is_of_credentials(name) ||
+           project_is_of_settings(name);
+}
+/* Returns the project whose scripts or settings this project holds, or else the name itself. */
+static inline struct slice project_owner(struct slice name) {
+    return project_is_of_scripts(name) || project_is_of_settings(name)
+               ? slice_make(name.data + 1, name.size - 1)
+               : name;
+}
+/* Scripts and settings are in the same shard as their owner. */
 static inline unsigned project_slot(struct slice name) {
-    return slot_of(project_is_of_scripts(name) ? slice_make(name.data + 1, name.size - 1) : name);
+    return slot_of(project_owner(name));
 }
 /* Its name; the caller frees it. */
 struct buffer project_of_scripts(struct slice project);

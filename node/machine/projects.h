@@ -60,6 +60,7 @@ struct project {
     uint64_t seed;        /* digest_seed() of the name */
     struct token *tokens; /* in order of their numbers; see tokens.h */
     unsigned n_tokens;
+    uint16_t muted; /* the disabled flags of notifications.h */
     /* Of events.h: what it has in the portion of events that begins with this index. */
     uint64_t events_from;
     size_t events_bytes;

@@ -2,6 +2,7 @@
 #include "base/limits.h"
 #include "node/machine/apply.h"
 #include "node/machine/machine_internal.h"
+#include "node/machine/notifications.h"
 #include "node/machine/project_name.h"
 
 /* In order of their numbers, which never change: a walk misses none that is there all the time. */
@@ -92,5 +93,16 @@ enum error_code read_authenticate(struct machine *machine, const struct project 
     }
     result->kind = RESULT_INTEGER;
     result->integer = token->access;
+    return ERROR_NONE;
+}
+
+enum error_code read_notifications(struct machine *machine, const struct project *project,
+                                   const struct command *command, struct result *result,
+                                   struct error *error) {
+    (void)project;
+    (void)error;
+    const struct project *holder = notifications_holder(&machine->projects, command->project);
+    result->kind = holder != NULL ? RESULT_INTEGER : RESULT_NIL;
+    result->integer = holder != NULL ? (int64_t)holder->quota : 0;
     return ERROR_NONE;
 }

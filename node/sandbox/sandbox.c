@@ -169,12 +169,14 @@ static void ask(void *data, struct slice key, struct script_row *row) {
     *row = script_row_read(&reader);
 }
 
-static void admit(struct slice channel, uint64_t size_bytes, struct result *result) {
+static void admit(enum command_kind operation, struct slice channel, uint64_t size_bytes,
+                  struct result *result) {
     struct buffer question = {0};
     /* One byte too many is enough for the node to refuse the channel. */
     channel.size = channel.size > LIMIT_KEY_SIZE ? LIMIT_KEY_SIZE + 1 : channel.size;
     script_frame_begin(&question);
-    buffer_put_u8(&question, SCRIPT_PUBLISHES);
+    buffer_put_u8(&question,
+                  operation == COMMAND_PUBLISH ? SCRIPT_PUBLISHES : SCRIPT_PUBLISHES_SHARDED);
     buffer_put_bytes(&question, channel);
     buffer_put_u64(&question, size_bytes);
     enum error_code code = result_decode(ask_node(&question), result, NULL);

@@ -31,7 +31,7 @@ struct stage {
     struct sandbox_keys keys;
     bool is_read_only;
     bool must_rerun; /* the script has read the pending version of an earlier script's write */
-    struct buffer messages; /* the arguments of each COMMAND_PUBLISH of the script */
+    struct buffer messages; /* u8 operation and the arguments, for each PUBLISH or SPUBLISH */
     unsigned n_messages;
     uint64_t published_bytes;
 
@@ -249,16 +249,18 @@ static bool scans_keyspace(const struct verb *verb) {
 }
 
 /* The message takes effect together with the script's writes, so a discarded run sends nothing. */
-static struct slice publish(struct stage *stage, struct slice channel, struct slice message) {
+static struct slice publish(struct stage *stage, enum command_kind operation, struct slice channel,
+                            struct slice message) {
     uint64_t size_bytes = stage->published_bytes + channel.size + message.size;
     struct result result = {0};
     if (stage->n_messages == LIMIT_SCRIPT_MESSAGES) {
         result_set_error(&result, ERROR_TOOBIG, "a script may publish at most %d messages",
                          LIMIT_SCRIPT_MESSAGES);
     } else {
-        stage->admit(channel, size_bytes, &result);
+        stage->admit(operation, channel, size_bytes, &result);
     }
     if (result.kind != RESULT_ERROR) {
+        buffer_put_u8(&stage->messages, (uint8_t)operation);
         buffer_put_bytes(&stage->messages, SLICE_U64((uint64_t)result.integer));
         buffer_put_bytes(&stage->messages, channel);
         buffer_put_bytes(&stage->messages, message);
@@ -325,8 +327,9 @@ struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned 
     if (refusal != NULL) {
         return refuse(stage, refusal);
     }
-    if (leaf->handler == verb_publish) {
-        return publish(stage, argv[1], argv[2]);
+    if (leaf->handler == verb_publish || leaf->handler == verb_spublish) {
+        return publish(stage, leaf->handler == verb_publish ? COMMAND_PUBLISH : COMMAND_SPUBLISH,
+                       argv[1], argv[2]);
     }
     if (machine_state(stage->machine).used_bytes > BATCH_MEMORY_MAX) {
         return refuse(stage, "the keys accessed by this script and by others in the same batch "
@@ -362,11 +365,11 @@ static void add_command(struct buffer *args, uint32_t *n_args, const struct comm
 static void add_messages(const struct stage *stage, const struct command *script,
                          struct buffer *args, uint32_t *n_args) {
     enum { WORDS = 3 };
-    const struct command command = {
-        .kind = COMMAND_PUBLISH, .project = script->project, .token = script->token};
+    struct command command = {.project = script->project, .token = script->token};
     struct reader messages = reader_make(buffer_slice(&stage->messages));
     while (messages.rest.size > 0) {
         struct slice words[WORDS];
+        command.kind = (enum command_kind)reader_u8(&messages);
         for (unsigned i = 0; i < WORDS; i++) {
             words[i] = reader_bytes(&messages);
         }

@@ -17,7 +17,8 @@ struct stage;
 typedef void (*stage_ask)(void *data, struct slice key, struct script_row *row);
 
 /* Asks the node for the result of a PUBLISH: see publish_admit(). */
-typedef void (*stage_admit)(struct slice channel, uint64_t size_bytes, struct result *result);
+typedef void (*stage_admit)(enum command_kind operation, struct slice channel, uint64_t size_bytes,
+                            struct result *result);
 
 struct stage *stage_new(stage_ask ask, stage_admit admit, void *data);
 

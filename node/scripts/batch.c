@@ -493,7 +493,8 @@ static bool validate_results(struct lane *lane, struct reader done, uint32_t cou
     for (uint32_t i = 0; i < count; i++, at = at->next) {
         struct run *run = LIST_ENTRY(at, struct run, link);
         if (at == &lane->batch || !parse_effects(run, reader_bytes(&done)) ||
-            (!lane->may_publish && command_publishes(run->effects))) {
+            (!lane->may_publish && command_publishes(run->effects)) ||
+            (!lane->may_publish_sharded && command_publishes_sharded(run->effects))) {
             return false;
         }
         mark_text_if_valid(lane, run);

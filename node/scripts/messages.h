@@ -19,6 +19,7 @@
  *   u8 'r'                             ready for batches; sent once
  *   u8 'a', u32+ key                   requests a ROW
  *   u8 'p', u32+ channel, u64 size     requests the result of a PUBLISH
+ *   u8 's', u32+ channel, u64 size     requests the result of an SPUBLISH
  *   u8 'd', u32 count, u32+ each       the effects of the first `count` scripts, as SCRIPT commands
  *   u8 'k', u32 index                  this script timed out or was killed, and the process exits
  */
@@ -79,6 +80,7 @@ enum script_answer {
     SCRIPT_READY = 'r',
     SCRIPT_ASKS = 'a',
     SCRIPT_PUBLISHES = 'p',
+    SCRIPT_PUBLISHES_SHARDED = 's',
     SCRIPT_DONE = 'd',
     SCRIPT_KILLED = 'k'
 };

@@ -477,7 +477,7 @@ static bool handle_row_request(struct lane *lane, struct slice key) {
 
 /* Nothing is published yet: the message becomes one of the script's effects. Returns false if the
  * question is malformed. */
-static bool answer_publish(struct lane *lane, struct reader *question) {
+static bool answer_publish(struct lane *lane, bool is_sharded, struct reader *question) {
     const struct scripts_options *options = &lane->scripts->options;
     struct slice channel = reader_bytes(question);
     uint64_t size_bytes = reader_u64(question);
@@ -486,8 +486,10 @@ static bool answer_publish(struct lane *lane, struct reader *question) {
     if (lane->is_fetching_row || !reader_done(question)) {
         return false;
     }
-    options->admit_message(options->data, lane_project(lane), channel, size_bytes, &result);
-    lane->may_publish = lane->may_publish || result.kind != RESULT_ERROR;
+    options->admit_message(options->data, is_sharded ? COMMAND_SPUBLISH : COMMAND_PUBLISH,
+                           lane_project(lane), channel, size_bytes, &result);
+    bool *is_allowed = is_sharded ? &lane->may_publish_sharded : &lane->may_publish;
+    *is_allowed = *is_allowed || result.kind != RESULT_ERROR;
     script_frame_begin(&frame);
     result_encode(&frame, &result);
     script_frame_end(&frame);
@@ -503,7 +505,8 @@ static bool take_frame(struct lane *lane, struct slice frame) {
     if (kind == SCRIPT_ASKS && handle_row_request(lane, reader_bytes(&reader))) {
         return false;
     }
-    if (kind == SCRIPT_PUBLISHES && answer_publish(lane, &reader)) {
+    if ((kind == SCRIPT_PUBLISHES || kind == SCRIPT_PUBLISHES_SHARDED) &&
+        answer_publish(lane, kind == SCRIPT_PUBLISHES_SHARDED, &reader)) {
         return false;
     }
     if (kind == SCRIPT_KILLED) {

@@ -27,8 +27,8 @@ struct scripts_options {
     uint64_t max_value;
     uint64_t default_quota;
     /* See publish_admit(). */
-    void (*admit_message)(void *data, struct slice project, struct slice channel,
-                          uint64_t size_bytes, struct result *result);
+    void (*admit_message)(void *data, enum command_kind operation, struct slice project,
+                          struct slice channel, uint64_t size_bytes, struct result *result);
     uint64_t (*now_ms)(void *data);
     void *data;
 };

@@ -75,9 +75,10 @@ static void make_router(struct server *server) {
     server->router = router_new(&options);
 }
 
-static void admit_message(void *data, struct slice project, struct slice channel,
-                          uint64_t size_bytes, struct result *result) {
-    publish_admit(&((struct server *)data)->sessions, project, channel, size_bytes, result);
+static void admit_message(void *data, enum command_kind operation, struct slice project,
+                          struct slice channel, uint64_t size_bytes, struct result *result) {
+    publish_admit(&((struct server *)data)->sessions, operation, project, channel, size_bytes,
+                  result);
 }
 
 static void make_scripts(struct server *server) {

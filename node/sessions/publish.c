@@ -9,12 +9,13 @@ static uint64_t size_limit(const struct feed *feed) {
     return limit < LIMIT_MESSAGE_SIZE ? limit : LIMIT_MESSAGE_SIZE;
 }
 
-void publish_admit(struct session_host *host, struct slice project, struct slice channel,
-                   uint64_t size_bytes, struct result *result) {
+void publish_admit(struct session_host *host, enum command_kind operation, struct slice project,
+                   struct slice channel, uint64_t size_bytes, struct result *result) {
     uint64_t limit = size_limit(host->port.feed);
+    bool is_sharded = operation == COMMAND_SPUBLISH;
     struct error error;
-    if (session_host_require_level(host, command_rules[COMMAND_PUBLISH].level, "publish", &error) !=
-        ERROR_NONE) {
+    if (session_host_require_level(host, command_rules[operation].level,
+                                   is_sharded ? "spublish" : "publish", &error) != ERROR_NONE) {
         result_set_error(result, error.code, "%s", error.message);
     } else if (limit == 0) {
         result_set_error(
@@ -36,6 +37,7 @@ void publish_admit(struct session_host *host, struct slice project, struct slice
                                                     : "");
     } else {
         result->kind = RESULT_INTEGER;
-        result->integer = (int64_t)channel_index_receivers(&host->channels, project, channel);
+        result->integer = (int64_t)channel_index_receivers(
+            &host->channels, project, is_sharded ? CHANNEL_SHARDED : CHANNEL_PLAIN, channel);
     }
 }

@@ -116,6 +116,7 @@ void session_set_defaults(struct session *session) {
     session->reset_ms = session_host_now_ms(session->host);
     session->redirect = session->host->limits.redirect;
     session->has_slot_map = false;
+    session->has_sent_readonly = false;
     const struct credentials *credentials = session->host->credentials;
     session_access_reset(&session->access, credentials != NULL && credentials->required);
 }

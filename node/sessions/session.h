@@ -58,9 +58,11 @@ struct session {
     uint64_t *seen;        /* see session_seen(); for so many shards: */
     unsigned n_seen;
 
-    bool redirect;     /* what only the leader can do is answered with -MOVED elsewhere */
-    bool has_slot_map; /* the client has sent CLUSTER SLOTS or CLUSTER SHARDS */
-    struct transaction transaction;               /* MULTI and WATCH */
+    bool redirect;   /* what only the leader can do is answered with -MOVED elsewhere */
+    bool is_ioredis; /* according to CLIENT SETINFO */
+    bool has_sent_readonly;
+    bool has_slot_map;              /* the client has sent CLUSTER SLOTS or CLUSTER SHARDS */
+    struct transaction transaction; /* MULTI and WATCH */
     struct incomplete_reports incomplete_reports; /* CLUSTER ARCHIVE */
 
     /* Input. */

@@ -1,70 +1,28 @@
-#include <string.h>
-
 #include "base/assert.h"
 #include "base/glob.h"
 #include "base/mem.h"
-#include "base/search.h"
 #include "node/machine/project_name.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/subscriptions_internal.h"
 
-/* --- names ------------------------------------------------------------------------------------ */
-
+/* One subscription to a channel or pattern. */
 struct name {
+    struct trie_member by_name;
+    struct trie_member by_prefix; /* patterns only */
+    /* Of a subscriber's patterns with the same literal prefix, only the first has an interest. */
+    struct feed_interest interest;
     struct channel *channel;
-    uint64_t barrier; /* see SUBSCRIPTIONS_NO_BARRIER */
+    uint64_t barrier;         /* see SUBSCRIPTIONS_NO_BARRIER */
+    struct list_node waiting; /* in subscriber->unrequested or ->requested, if it has no barrier */
 };
-
-/* The read that will provide the barrier is in flight. */
-#define BARRIER_REQUESTED (SUBSCRIPTIONS_NO_BARRIER - 1)
-
-/* Sorted by name. A zero-initialized struct is empty. */
-struct names {
-    struct name *list;
-    unsigned count;
-    unsigned capacity;
-};
-
-/* Returns NULL if the name is missing. *place is its position, or where it would be inserted. */
-static const struct name *names_find(const struct names *names, struct slice name,
-                                     unsigned *place) {
-    unsigned low = 0;
-    LOWER_BOUND(low, names->count, i, slice_compare(names->list[i].channel->name, name) < 0);
-    *place = low;
-    return low < names->count && slice_equal(names->list[low].channel->name, name)
-               ? &names->list[low]
-               : NULL;
-}
-
-static void names_insert(struct names *names, unsigned at, struct name name) {
-    ARRAY_GROW(names->list, names->count, names->capacity, 4);
-    memmove(names->list + at + 1, names->list + at, (names->count - at) * sizeof names->list[0]);
-    names->list[at] = name;
-    names->count++;
-}
-
-static void names_remove(struct names *names, unsigned at, struct channel_index *index) {
-    channel_index_leave(index, names->list[at].channel);
-    names->count--;
-    memmove(names->list + at, names->list + at + 1, (names->count - at) * sizeof names->list[0]);
-}
-
-static void names_free(struct names *names, struct channel_index *index) {
-    for (unsigned i = 0; i < names->count; i++) {
-        channel_index_leave(index, names->list[i].channel);
-    }
-    mem_free(names->list);
-}
-
-/* --- subscribers ------------------------------------------------------------------------------ */
 
 /* Projects whose subscribers go on in one call. */
 enum { RUNS_MAX = 8 };
 
-/* Memory of a name besides its bytes. */
-enum { NAME_OVERHEAD = 128 };
+/* The memory of a name apart from the tries: its struct name and struct channel. */
+enum { NAME_OVERHEAD = 224 };
 
 /* Subscriptions made in one project. */
 struct subscriber {
@@ -74,17 +32,24 @@ struct subscriber {
     uint64_t token;
     uint64_t start; /* events behind this index are told */
     struct buffer project;
-    uint64_t project_key;  /* for which it counts in host->projects, 0: none */
-    size_t kept;           /* bytes that it counts there */
-    struct names names[2]; /* channels, patterns */
-    /* An event that was told in part, since the client has enough to read: so many of its messages,
-     * and of the next one to so many names: its channel, then patterns. */
+    uint64_t project_key; /* for which it counts in host->projects, 0: none */
+    size_t kept;          /* bytes that it counts there */
+    uint64_t created_ms;
+    unsigned n_names;
+    struct trie names[CHANNEL_KINDS];
+    struct trie prefixes;          /* the patterns, by their literal prefixes */
+    struct feed_interest all_keys; /* see feed_prefix_covers_all_keys() */
+    unsigned n_broad;              /* patterns that need `all_keys` */
+    /* Where to resume an event that was delivered in part: the number of its finished messages, and
+     * the next pattern to compare if the exact channel is done. */
     unsigned told;
-    unsigned told_names;
-    bool has_messages;       /* it has received a published message */
-    bool is_throttled;       /* a large message waits for memory until the next tick */
-    bool lacks_barrier;      /* some name has SUBSCRIPTIONS_NO_BARRIER */
-    struct op *barrier_read; /* in flight, or NULL */
+    bool is_at_patterns;
+    const struct name *next_pattern;
+    bool has_messages;            /* it has received a published message */
+    bool is_throttled;            /* a large message waits for memory until the next tick */
+    struct op *barrier_read;      /* in flight, or NULL */
+    struct list_node requested;   /* names that get their barrier from that read */
+    struct list_node unrequested; /* names that need another read */
 };
 
 struct subscriptions *subscriptions_of(struct session *session) {
@@ -126,36 +91,18 @@ bool subscriptions_may_work(struct session *session) {
     return true;
 }
 
-const char *subscriptions_kind(enum machine_event_kind kind) {
-    switch (kind) {
-    case MACHINE_EVENT_SET:
-    case MACHINE_EVENT_SET_TIMED:
-        return "set";
-    case MACHINE_EVENT_DELETE:
-        return "del";
-    case MACHINE_EVENT_EXPIRED:
-        return "expired";
-    case MACHINE_EVENT_EXPIRE:
-        return "expire";
-    case MACHINE_EVENT_PERSIST:
-        return "persist";
-    case MACHINE_EVENT_CLEAR:
-        return "clear";
-    case MACHINE_EVENT_REVOKED:
-    case MACHINE_EVENT_UNKNOWN:
-    case MACHINE_EVENT_MESSAGE:
-        break;
-    }
-    assert_fatal("unknown event type %d", (int)kind);
-}
-
-static void push_message(struct session *session, const struct slice *pattern, struct slice channel,
-                         struct slice message) {
+/* `pattern` is used only for CHANNEL_PATTERN. */
+static void push_message(struct session *session, enum channel_kind kind, struct slice pattern,
+                         struct slice channel, struct slice message) {
+    /* These headers are encoded in advance because every subscriber gets a copy. */
+    static const char *const headers[CHANNEL_KINDS][2] = {
+        [CHANNEL_PLAIN] = {"*3\r\n$7\r\nmessage\r\n", ">3\r\n$7\r\nmessage\r\n"},
+        [CHANNEL_PATTERN] = {"*4\r\n$8\r\npmessage\r\n", ">4\r\n$8\r\npmessage\r\n"},
+        [CHANNEL_SHARDED] = {"*3\r\n$8\r\nsmessage\r\n", ">3\r\n$8\r\nsmessage\r\n"}};
     struct buffer *out = session_begin_push(session);
-    resp_write_push(out, pattern != NULL ? 4 : 3, session->version);
-    resp_write_bulk(out, slice_of(pattern != NULL ? "pmessage" : "message"));
-    if (pattern != NULL) {
-        resp_write_bulk(out, *pattern);
+    buffer_put_text(out, headers[kind][session->version == 3]);
+    if (kind == CHANNEL_PATTERN) {
+        resp_write_bulk(out, pattern);
     }
     resp_write_bulk(out, channel);
     resp_write_bulk(out, message);
@@ -187,43 +134,16 @@ static bool has_token(uint64_t token) {
 
 /* --- channels and patterns -------------------------------------------------------------------- */
 
-/* What an event is for subscribers: a text on a channel. */
-struct message {
-    const char *view; /* what the channel begins with */
-    struct slice rest;
-    struct slice text;
-};
-enum { MESSAGES_MAX = 4 };
-
-/* As in Redis each kind comes on the channel of the key, then the key on that of the kind, and a
- * value that comes with an expiry is two kinds. */
-static unsigned messages_of(const struct machine_event *event,
-                            struct message messages[MESSAGES_MAX]) {
-    if (event->kind == MACHINE_EVENT_MESSAGE) {
-        messages[0].view = "";
-        bool is_valid = machine_message_decode(event->key, &messages[0].rest, &messages[0].text);
-        ASSERT(is_valid);
-        return 1;
-    }
-    const enum machine_event_kind kinds[] = {event->kind, MACHINE_EVENT_EXPIRE};
-    unsigned n_kinds = event->kind == MACHINE_EVENT_SET_TIMED ? 2 : 1;
-    unsigned n = 0;
-    for (unsigned i = 0; i < n_kinds; i++) {
-        struct slice kind = slice_of(subscriptions_kind(kinds[i]));
-        messages[n++] = (struct message){SUBSCRIPTIONS_KEYSPACE, event->key, kind};
-        if (event->kind != MACHINE_EVENT_CLEAR) { /* a client would take its "" for a key */
-            messages[n++] = (struct message){SUBSCRIPTIONS_KEYEVENT, kind, event->key};
-        }
-    }
-    return n;
+static void take_charge(struct session *session, struct charge *charge, uint64_t project_key,
+                        size_t bytes) {
+    ASSERT(charge->bytes == 0);
+    *charge = (struct charge){project_key, bytes};
+    session_limits_subscribe(session, project_key, (int64_t)bytes);
 }
 
-static void release_charge(struct session *session) {
-    struct subscriptions *subscriptions = session->subscriptions;
-    session_limits_subscribe(session, subscriptions->charged_key,
-                             -(int64_t)subscriptions->charged_bytes);
-    subscriptions->charged_key = 0;
-    subscriptions->charged_bytes = 0;
+static void release_charge(struct session *session, struct charge *charge) {
+    session_limits_subscribe(session, charge->project_key, -(int64_t)charge->bytes);
+    *charge = (struct charge){0};
 }
 
 /* Every subscriber gets its own copy of a message, so the copies of a large one count toward the
@@ -233,60 +153,85 @@ static bool charge_message(struct subscriber *subscriber, size_t size) {
     if (size < SUBSCRIPTIONS_OUTPUT || subscriber->project_key == 0) {
         return true;
     }
-    release_charge(session);
+    release_charge(session, &session->subscriptions->message);
     if (!project_limits_may_subscribe(session->host->projects, subscriber->project_key)) {
         subscriber->is_throttled = true;
         session->host->subscribers_need_tick = true;
         return false;
     }
-    session->subscriptions->charged_key = subscriber->project_key;
-    session->subscriptions->charged_bytes = size;
-    session_limits_subscribe(session, subscriber->project_key, (int64_t)size);
+    take_charge(session, &session->subscriptions->message, subscriber->project_key, size);
     return true;
 }
 
-/* Compares the channel with the subscriber's channels, or with its next pattern. */
-static const struct name *next_match(const struct subscriber *subscriber, struct slice channel) {
-    if (subscriber->told_names == 0) {
-        unsigned place;
-        return names_find(&subscriber->names[false], channel, &place);
+static struct name *find_name(const struct subscriber *subscriber, enum channel_kind kind,
+                              struct slice text) {
+    return TRIE_OWNER(trie_find(&subscriber->names[kind], text), struct name, by_name);
+}
+
+static struct name *first_pattern(const struct trie_node *prefix) {
+    return TRIE_OWNER(prefix, struct name, by_prefix);
+}
+
+/* Returns the next pattern whose literal prefix is the same or shorter, or NULL. */
+static const struct name *pattern_after(const struct name *pattern) {
+    const struct trie_member *member = &pattern->by_prefix;
+    return member->link.next != &member->node->members
+               ? LIST_ENTRY(member->link.next, struct name, by_prefix.link)
+               : first_pattern(trie_shorter_prefix(member->node));
+}
+
+/* Pushes a message for one matching subscription. Returns false if it has to wait. */
+static bool deliver(struct subscriber *subscriber, const struct machine_event *event,
+                    enum channel_kind kind, const struct name *name, struct slice channel,
+                    struct slice text) {
+    bool is_published = machine_event_is_message(event);
+    if (is_published && event->index <= name->barrier) {
+        return true;
     }
-    const struct name *pattern = &subscriber->names[true].list[subscriber->told_names - 1];
-    uint64_t steps = 0;
-    bool matches = glob_match_counted(pattern->channel->name, channel, &steps);
-    count_work(subscriber->session, steps);
-    return matches ? pattern : NULL;
+    if (!subscriptions_have_room(subscriber->session) || !charge_message(subscriber, text.size)) {
+        return false;
+    }
+    push_message(subscriber->session, kind, name->by_name.node->name, channel, text);
+    count_work(subscriber->session, text.size / BYTES_PER_WORK);
+    subscriber->has_messages = subscriber->has_messages || is_published;
+    return true;
 }
 
 /* Pushes the message once for each matching subscription. Returns false if some have to wait. */
 static bool tell_message(struct subscriber *subscriber, const struct machine_event *event,
-                         const struct message *message) {
+                         const struct feed_message *message) {
     struct session *session = subscriber->session;
-    bool is_published = event->kind == MACHINE_EVENT_MESSAGE;
-    struct slice channel = message->rest;
-    if (!is_published) {
-        struct buffer *joined = &session->subscriptions->channel;
-        buffer_assign(joined, slice_of(message->view));
-        buffer_append_slice(joined, message->rest);
-        channel = buffer_slice(joined);
-    }
-    for (; subscriber->told_names <= subscriber->names[true].count; subscriber->told_names++) {
-        if (!subscriptions_have_room(session) || !subscriptions_may_work(session)) {
+    struct slice channel = feed_topic_channel(message->topic, &session->subscriptions->channel);
+    if (!subscriber->is_at_patterns) {
+        enum channel_kind kind =
+            message->topic.space == FEED_SHARDED_CHANNELS ? CHANNEL_SHARDED : CHANNEL_PLAIN;
+        const struct name *name = find_name(subscriber, kind, channel);
+        count_work(session, channel.size);
+        if (name != NULL && !deliver(subscriber, event, kind, name, channel, message->text)) {
             return false;
         }
-        const struct name *name = next_match(subscriber, channel);
-        if (name == NULL || (is_published && event->index <= name->barrier)) {
-            continue;
+        if (kind == CHANNEL_SHARDED) {
+            return true;
         }
-        if (!charge_message(subscriber, message->text.size)) {
+        subscriber->is_at_patterns = true;
+        subscriber->next_pattern =
+            first_pattern(trie_longest_prefix(&subscriber->prefixes, channel));
+    }
+    const struct name *pattern;
+    while ((pattern = subscriber->next_pattern) != NULL) {
+        uint64_t steps = 0;
+        if (!subscriptions_may_work(session)) {
             return false;
         }
-        push_message(session, name->channel->is_pattern ? &name->channel->name : NULL, channel,
-                     message->text);
-        count_work(session, message->text.size / BYTES_PER_WORK);
-        subscriber->has_messages = subscriber->has_messages || is_published;
+        bool matches = glob_match_counted(pattern->by_name.node->name, channel, &steps);
+        count_work(session, steps);
+        if (matches &&
+            !deliver(subscriber, event, CHANNEL_PATTERN, pattern, channel, message->text)) {
+            return false;
+        }
+        subscriber->next_pattern = pattern_after(pattern);
     }
-    subscriber->told_names = 0;
+    subscriber->is_at_patterns = false;
     return true;
 }
 
@@ -300,8 +245,11 @@ static bool subscriber_on_event(void *data, const struct machine_event *event) {
     if (session->closing || event->index <= subscriber->start) {
         return true;
     }
-    struct message messages[MESSAGES_MAX];
-    unsigned n = messages_of(event, messages);
+    if (!subscriptions_may_work(session)) {
+        return false;
+    }
+    struct feed_message messages[FEED_MESSAGES_MAX];
+    unsigned n = feed_event_messages(event, messages);
     for (; subscriber->told < n; subscriber->told++) {
         if (!tell_message(subscriber, event, &messages[subscriber->told])) {
             return false;
@@ -320,7 +268,8 @@ static void subscriber_on_lost(void *data, enum feed_loss loss, uint64_t index) 
     struct subscriber *subscriber = data;
     (void)index;
     subscriber->told = 0; /* another event comes next */
-    subscriber->told_names = 0;
+    subscriber->is_at_patterns = false;
+    subscriber->next_pattern = NULL;
     if (loss == FEED_TOO_SLOW) {
         session_drop(subscriber->session,
                      "the client does not read its messages fast enough: undelivered events were "
@@ -385,6 +334,9 @@ static struct subscriber *new_subscriber(struct session *session) {
     subscriber->reader.listener = &subscriber_listener;
     subscriber->reader.data = subscriber;
     subscriber->reader.may_skip = true;
+    subscriber->created_ms = session_host_now_ms(session->host);
+    list_init(&subscriber->requested);
+    list_init(&subscriber->unrequested);
     buffer_append_slice(&subscriber->project, session_project(session));
     subscriber->project_key = session->project_key;
     subscriber->token = session_access_token(&session->access);
@@ -393,7 +345,91 @@ static struct subscriber *new_subscriber(struct session *session) {
     return subscriber;
 }
 
+/* The subscriber, the channel index and the feed each store the name. The first two also store a
+ * pattern's literal prefix. */
+static size_t name_cost(enum channel_kind kind, size_t size) {
+    return NAME_OVERHEAD + (kind == CHANNEL_PATTERN ? 5 : 3) * trie_cost(size);
+}
+
+static void register_prefix(struct subscriber *subscriber, const struct trie_node *prefix) {
+    feed_interest_add(&subscriber->reader, &first_pattern(prefix)->interest,
+                      feed_channel_topic(CHANNEL_PATTERN, prefix->name), true);
+}
+
+static void index_pattern(struct subscriber *subscriber, struct name *pattern) {
+    struct slice prefix = glob_literal_prefix(pattern->by_name.node->name);
+    trie_add(&subscriber->prefixes, prefix, &pattern->by_prefix);
+    register_prefix(subscriber, pattern->by_prefix.node);
+    if (feed_prefix_covers_all_keys(prefix) && subscriber->n_broad++ == 0) {
+        feed_interest_add(&subscriber->reader, &subscriber->all_keys,
+                          (struct feed_topic){.space = FEED_KEYS}, true);
+    }
+}
+
+static void unindex_pattern(struct subscriber *subscriber, struct name *pattern) {
+    const struct trie_node *prefix = pattern->by_prefix.node;
+    bool is_shared = prefix->n_members > 1;
+    if (subscriber->next_pattern == pattern) {
+        subscriber->next_pattern = pattern_after(pattern);
+    }
+    if (feed_prefix_covers_all_keys(prefix->name) && --subscriber->n_broad == 0) {
+        feed_interest_remove(&subscriber->all_keys);
+    }
+    trie_remove(&subscriber->prefixes, &pattern->by_prefix);
+    if (is_shared) {
+        register_prefix(subscriber, prefix);
+    }
+}
+
+static void add_name(struct subscriber *subscriber, enum channel_kind kind, struct slice text,
+                     uint64_t barrier) {
+    struct session *session = subscriber->session;
+    struct name *name = mem_zalloc(1, sizeof *name);
+    name->channel = channel_index_join(&session->host->channels, buffer_slice(&subscriber->project),
+                                       kind, text);
+    name->barrier = barrier;
+    list_init(&name->waiting);
+    if (barrier == SUBSCRIPTIONS_NO_BARRIER) {
+        list_push(&subscriber->unrequested, &name->waiting);
+        session->host->subscribers_need_tick = true;
+    }
+    trie_add(&subscriber->names[kind], text, &name->by_name);
+    if (kind == CHANNEL_PATTERN) {
+        index_pattern(subscriber, name);
+    } else {
+        feed_interest_add(&subscriber->reader, &name->interest, feed_channel_topic(kind, text),
+                          false);
+    }
+    subscriber->n_names++;
+    session->subscriptions->count[kind]++;
+    session->subscriptions->bytes += text.size;
+    keep(subscriber, name_cost(kind, text.size));
+}
+
+static void remove_name(struct subscriber *subscriber, enum channel_kind kind, struct name *name) {
+    struct session *session = subscriber->session;
+    size_t size = name->by_name.node->name.size;
+    if (kind == CHANNEL_PATTERN) {
+        unindex_pattern(subscriber, name);
+    }
+    feed_interest_remove(&name->interest);
+    trie_remove(&subscriber->names[kind], &name->by_name);
+    list_remove(&name->waiting);
+    channel_index_leave(&session->host->channels, name->channel);
+    mem_free(name);
+    subscriber->n_names--;
+    session->subscriptions->count[kind]--;
+    session->subscriptions->bytes -= size;
+    let_go(subscriber, name_cost(kind, size));
+}
+
 static void free_subscriber(struct subscriber *subscriber) {
+    for (enum channel_kind kind = CHANNEL_PLAIN; kind < CHANNEL_KINDS; kind++) {
+        const struct trie_node *first;
+        while ((first = trie_first(&subscriber->names[kind])) != NULL) {
+            remove_name(subscriber, kind, TRIE_OWNER(first, struct name, by_name));
+        }
+    }
     let_go(subscriber, subscriber->kept);
     feed_reader_close(&subscriber->reader);
     list_remove(&subscriber->link);
@@ -401,22 +437,43 @@ static void free_subscriber(struct subscriber *subscriber) {
     if (subscriber->barrier_read != NULL) {
         subscriber->barrier_read->data = NULL;
     }
-    names_free(&subscriber->names[false], &subscriber->session->host->channels);
-    names_free(&subscriber->names[true], &subscriber->session->host->channels);
     mem_free(subscriber);
 }
 
-bool subscriptions_fit(const struct session *session, const struct slice *names, unsigned n) {
-    const struct subscriptions *subscriptions = session->subscriptions;
-    size_t bytes = subscriptions != NULL ? subscriptions->bytes : 0;
-    unsigned count = subscriptions_count(session, false) + subscriptions_count(session, true);
-    if (n > SUBSCRIPTIONS_MAX - count) {
+bool subscriptions_reserve(struct session *session, enum channel_kind kind,
+                           const struct slice *names, unsigned n) {
+    struct subscriptions *subscriptions = subscriptions_of(session);
+    const struct subscriber *subscriber = find_subscriber(subscriptions, session_project(session));
+    unsigned count = subscriptions->count[CHANNEL_PLAIN] + subscriptions->count[CHANNEL_PATTERN] +
+                     subscriptions->count[CHANNEL_SHARDED];
+    size_t bytes = subscriptions->bytes;
+    size_t cost = 0;
+    for (unsigned i = 0; i < n; i++) {
+        bool is_new = subscriber == NULL || find_name(subscriber, kind, names[i]) == NULL;
+        count += is_new;
+        bytes += is_new ? names[i].size : 0;
+        cost += is_new ? name_cost(kind, names[i].size) : names[i].size;
+    }
+    if (count > SUBSCRIPTIONS_MAX || bytes > SUBSCRIPTIONS_BYTES) {
         return false;
     }
-    for (unsigned i = 0; i < n; i++) {
-        bytes += names[i].size;
+    take_charge(session, &subscriptions->reservation, session->project_key, cost);
+    return true;
+}
+
+void subscriptions_end_reservation(struct session *session) {
+    if (session->subscriptions != NULL) {
+        release_charge(session, &session->subscriptions->reservation);
     }
-    return bytes <= SUBSCRIPTIONS_BYTES;
+}
+
+bool subscriptions_are_stale(const struct session *session) {
+    return feed_is_stale(session->host->port.feed, session_shard(session));
+}
+
+void subscriptions_drop_stale(struct session *session) {
+    session_drop(session, "the subscriber may miss events, because this node's change feed is not "
+                          "receiving updates from the shard's leader");
 }
 
 bool subscriptions_are_served(const struct session *session) {
@@ -439,27 +496,17 @@ bool subscriptions_need_barrier(const struct session *session, struct slice name
     return feed_is_on(session->host->port.feed) && !machine_channel_is_reserved(name);
 }
 
-static void schedule_barrier(struct subscriber *subscriber) {
-    subscriber->lacks_barrier = true;
-    subscriber->session->host->subscribers_need_tick = true;
-}
-
-static void replace_barriers(struct subscriber *subscriber, uint64_t from, uint64_t to) {
-    for (struct names *names = subscriber->names; names < subscriber->names + 2; names++) {
-        for (unsigned i = 0; i < names->count; i++) {
-            names->list[i].barrier = names->list[i].barrier == from ? to : names->list[i].barrier;
-        }
-    }
-}
-
 static void on_barrier_read(struct op *op, struct result *result) {
     struct subscriber *subscriber = op->data;
     if (subscriber != NULL) {
         subscriber->barrier_read = NULL;
         if (result->kind == RESULT_ERROR) {
-            schedule_barrier(subscriber);
-        } else {
-            replace_barriers(subscriber, BARRIER_REQUESTED, op->seen_index);
+            list_take(&subscriber->unrequested, &subscriber->requested);
+            subscriber->session->host->subscribers_need_tick = true;
+        }
+        LIST_DRAIN(struct name, name, &subscriber->requested, waiting) {
+            list_remove(&name->waiting);
+            name->barrier = op->seen_index;
         }
     }
     op_free_command(op);
@@ -479,14 +526,13 @@ static void request_barrier(struct subscriber *subscriber) {
                     .done = on_barrier_read,
                     .data = subscriber};
     command_encode(&op->command, &command, NULL, 0);
-    replace_barriers(subscriber, SUBSCRIPTIONS_NO_BARRIER, BARRIER_REQUESTED);
-    subscriber->lacks_barrier = false;
+    list_take(&subscriber->requested, &subscriber->unrequested);
     subscriber->barrier_read = op;
     session->host->port.submit(session->host->port.data, op);
 }
 
-bool subscriptions_add(struct session *session, bool is_pattern, struct slice name, uint64_t since,
-                       uint64_t barrier) {
+bool subscriptions_add(struct session *session, enum channel_kind kind, struct slice name,
+                       uint64_t since, uint64_t barrier) {
     struct subscriptions *subscriptions = subscriptions_of(session);
     struct subscriber *subscriber = find_subscriber(subscriptions, session_project(session));
     if (subscriber == NULL) {
@@ -496,60 +542,46 @@ bool subscriptions_add(struct session *session, bool is_pattern, struct slice na
             return false;
         }
     }
-    unsigned place;
-    if (names_find(&subscriber->names[is_pattern], name, &place) == NULL) {
-        struct channel *channel = channel_index_join(&session->host->channels,
-                                                     session_project(session), is_pattern, name);
-        names_insert(&subscriber->names[is_pattern], place, (struct name){channel, barrier});
-        if (barrier == SUBSCRIPTIONS_NO_BARRIER) {
-            schedule_barrier(subscriber);
-        }
-        subscriber->told_names += is_pattern && place + 1 < subscriber->told_names;
-        subscriptions->count[is_pattern]++;
-        subscriptions->bytes += name.size;
-        keep(subscriber, name.size + NAME_OVERHEAD);
+    if (find_name(subscriber, kind, name) == NULL) {
+        add_name(subscriber, kind, name, barrier);
     }
     return true;
 }
 
-void subscriptions_remove(struct session *session, bool is_pattern, struct slice name) {
+void subscriptions_remove(struct session *session, enum channel_kind kind, struct slice name) {
     struct subscriptions *subscriptions = session->subscriptions;
     if (subscriptions == NULL) {
         return;
     }
     LIST_EACH_SAFE(struct subscriber, subscriber, &subscriptions->subscribers, link) {
-        unsigned place;
-        if (names_find(&subscriber->names[is_pattern], name, &place) == NULL) {
-            continue;
+        struct name *found = find_name(subscriber, kind, name);
+        if (found != NULL) {
+            remove_name(subscriber, kind, found);
         }
-        names_remove(&subscriber->names[is_pattern], place, &session->host->channels);
-        subscriber->told_names -= is_pattern && place + 1 < subscriber->told_names;
-        subscriptions->count[is_pattern]--;
-        subscriptions->bytes -= name.size;
-        let_go(subscriber, name.size + NAME_OVERHEAD);
-        if (subscriber->names[false].count + subscriber->names[true].count == 0) {
+        if (subscriber->n_names == 0) {
             free_subscriber(subscriber);
         }
     }
 }
 
-bool subscriptions_any(const struct session *session, bool is_pattern, struct slice *name) {
+bool subscriptions_any(const struct session *session, enum channel_kind kind, struct slice *name) {
     const struct subscriptions *subscriptions = session->subscriptions;
     *name = (struct slice){0};
     if (subscriptions == NULL) {
         return false;
     }
     LIST_EACH(const struct subscriber, subscriber, &subscriptions->subscribers, link) {
-        if (subscriber->names[is_pattern].count > 0) {
-            *name = subscriber->names[is_pattern].list[0].channel->name;
+        const struct trie_node *first = trie_first(&subscriber->names[kind]);
+        if (first != NULL) {
+            *name = first->name;
             return true;
         }
     }
     return false;
 }
 
-unsigned subscriptions_count(const struct session *session, bool is_pattern) {
-    return session->subscriptions != NULL ? session->subscriptions->count[is_pattern] : 0;
+unsigned subscriptions_count(const struct session *session, enum channel_kind kind) {
+    return session->subscriptions != NULL ? session->subscriptions->count[kind] : 0;
 }
 
 /* --- the session's side ----------------------------------------------------------------------- */
@@ -603,16 +635,23 @@ void subscriptions_run(struct session *session) {
 
 void subscriptions_on_sent(struct session *session) {
     if (subscriptions_have_room(session)) {
-        release_charge(session);
+        release_charge(session, &session->subscriptions->message);
     }
 }
 
-static void tick_subscribers(struct session *session) {
+static void tick_subscribers(struct session *session, uint64_t now_ms) {
     LIST_EACH(struct subscriber, subscriber, &session->subscriptions->subscribers, link) {
-        if (subscriber->lacks_barrier && subscriber->barrier_read == NULL) {
+        /* The grace period slows down a client that keeps reconnecting to the same node. */
+        if (feed_is_stale(subscriber->reader.feed, subscriber->reader.shard) &&
+            now_ms >= subscriber->created_ms + SUBSCRIPTIONS_GRACE_MS) {
+            subscriptions_drop_stale(session);
+            return;
+        }
+        bool lacks_barrier = !list_empty(&subscriber->unrequested);
+        if (lacks_barrier && subscriber->barrier_read == NULL) {
             request_barrier(subscriber);
-        } else if (subscriber->lacks_barrier) {
-            schedule_barrier(subscriber);
+        } else if (lacks_barrier) {
+            session->host->subscribers_need_tick = true;
         }
         if (subscriber->is_throttled) {
             subscriber->is_throttled = false;
@@ -623,13 +662,13 @@ static void tick_subscribers(struct session *session) {
 
 void subscriptions_tick(struct session_host *host, uint64_t now_ms) {
     watches_tick(host, now_ms);
-    if (!host->subscribers_need_tick) {
+    if (!host->subscribers_need_tick && !feed_has_stale_readers(host->port.feed)) {
         return;
     }
     host->subscribers_need_tick = false;
     LIST_EACH(struct session, session, &host->sessions, link) {
         if (session->subscriptions != NULL && !session->closing) {
-            tick_subscribers(session);
+            tick_subscribers(session, now_ms);
         }
     }
 }
@@ -646,7 +685,8 @@ void subscriptions_free(struct session *session) {
     if (subscriptions->watch != NULL) {
         watch_free(subscriptions->watch);
     }
-    release_charge(session);
+    release_charge(session, &session->subscriptions->message);
+    subscriptions_end_reservation(session);
     buffer_free(&subscriptions->channel);
     mem_free(subscriptions);
     session->subscriptions = NULL;

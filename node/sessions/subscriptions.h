@@ -11,23 +11,18 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/bytes.h"
+#include "node/feed/channel_index.h"
 
 struct session;
 struct session_host;
 
 enum {
-    SUBSCRIPTIONS_MAX = 1024,          /* channels and patterns of a connection */
-    SUBSCRIPTIONS_BYTES = 256 * 1024,  /* of their names */
+    SUBSCRIPTIONS_MAX = 100000,        /* channels and patterns of a connection */
+    SUBSCRIPTIONS_BYTES = 32 << 20,    /* of their names */
     SUBSCRIPTIONS_OUTPUT = 128 * 1024, /* bytes of unsent output that pushes may add to */
+    SUBSCRIPTIONS_GRACE_MS = 4000,     /* a new subscriber outlasts a stale feed for this long */
     SUBSCRIPTIONS_PROGRESS_MS = 4000   /* a watch that is silent for so long tells its progress */
 };
-
-/* What channels begin with; behind it stands a key, or a kind of event. */
-#define SUBSCRIPTIONS_KEYSPACE "__keyspace@0__:"
-#define SUBSCRIPTIONS_KEYEVENT "__keyevent@0__:"
-
-/* Channels and patterns are kept apart: `is_pattern` tells them. */
 
 /* A subscription ends with the token under which it was made: once its removal is applied here no
  * event behind that is told, the connection gets -NOAUTH and is closed. So that nothing slips
@@ -39,6 +34,11 @@ uint64_t subscriptions_index(const struct session *session);
 bool subscriptions_are_served(const struct session *session);
 /* It will, behind an operation with `needs_feed`. */
 bool subscriptions_are_far(const struct session *session);
+/* See feed_is_stale(). */
+bool subscriptions_are_stale(const struct session *session);
+/* Closes the connection without a reply. Every client library then reconnects and subscribes again,
+ * whereas an error would end the subscription for good. */
+void subscriptions_drop_stale(struct session *session);
 
 /* A replica that lags, or replays its log after a restart, applies messages that a reconnecting
  * client has already received elsewhere. A subscription therefore gets only the messages after its
@@ -47,15 +47,19 @@ bool subscriptions_are_far(const struct session *session);
 #define SUBSCRIPTIONS_NO_BARRIER UINT64_MAX
 bool subscriptions_need_barrier(const struct session *session, struct slice name);
 
-/* Whether `n` more of these names fit within the bounds. */
-bool subscriptions_fit(const struct session *session, const struct slice *names, unsigned n);
+/* Charges the project for the names of a command that has yet to add them, so that concurrent
+ * commands cannot exceed its share together. Returns false, and charges nothing, if the names
+ * exceed the limits of a connection. A session has at most one reservation. */
+bool subscriptions_reserve(struct session *session, enum channel_kind kind,
+                           const struct slice *names, unsigned n);
+void subscriptions_end_reservation(struct session *session);
 /* Subscribing again is harmless. False when what happened since `since` is not known any more. */
-bool subscriptions_add(struct session *session, bool is_pattern, struct slice name, uint64_t since,
-                       uint64_t barrier);
-void subscriptions_remove(struct session *session, bool is_pattern, struct slice name);
+bool subscriptions_add(struct session *session, enum channel_kind kind, struct slice name,
+                       uint64_t since, uint64_t barrier);
+void subscriptions_remove(struct session *session, enum channel_kind kind, struct slice name);
 /* Some name; false when there is none. Valid until names are added or removed. */
-bool subscriptions_any(const struct session *session, bool is_pattern, struct slice *name);
-unsigned subscriptions_count(const struct session *session, bool is_pattern);
+bool subscriptions_any(const struct session *session, enum channel_kind kind, struct slice *name);
+unsigned subscriptions_count(const struct session *session, enum channel_kind kind);
 
 enum watch_start { WATCH_STARTED, WATCH_OFF, WATCH_GONE };
 /* Begins a watch of keys that start with `prefix`: behind *index, or from now on when `from_now`.
@@ -78,5 +82,6 @@ void subscriptions_run(struct session *session);
 void subscriptions_on_sent(struct session *session);
 /* Ends all of them. */
 void subscriptions_free(struct session *session);
-/* Reports the progress of watches, retries barriers and resumes throttled subscribers. */
+/* Reports the progress of watches, retries barriers, resumes throttled subscribers, and
+ * disconnects the clients of stale feeds. */
 void subscriptions_tick(struct session_host *host, uint64_t now_ms);

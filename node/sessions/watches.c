@@ -7,13 +7,13 @@
 #include "node/sessions/limits.h"
 #include "node/sessions/subscriptions_internal.h"
 
-static void push_watched(struct watch *watch, uint64_t index, const char *kind, struct slice key) {
+static void push_watched(struct watch *watch, uint64_t index, struct slice kind, struct slice key) {
     struct session *session = watch->session;
     struct buffer *out = session_begin_push(session);
     resp_write_push(out, 4, session->version);
     resp_write_bulk(out, slice_of("event"));
     resp_write_integer(out, (int64_t)index);
-    resp_write_bulk(out, slice_of(kind));
+    resp_write_bulk(out, kind);
     resp_write_bulk(out, key);
     session_end_push(session);
     watch->told_ms = session_host_now_ms(session->host);
@@ -25,7 +25,7 @@ static void tell_progress(struct watch *watch, uint64_t index) {
         watch->settled = index;
     }
     watch->has_news = false;
-    push_watched(watch, watch->settled, "progress", (struct slice){0});
+    push_watched(watch, watch->settled, slice_of("progress"), (struct slice){0});
 }
 
 static bool is_watched(const struct watch *watch, const struct machine_event *event) {
@@ -42,7 +42,7 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
         return true;
     }
     if (watch->session->closing || event->index <= watch->start ||
-        event->kind == MACHINE_EVENT_MESSAGE) {
+        machine_event_is_message(event)) {
         return true;
     }
     if (!subscriptions_may_work(watch->session)) {
@@ -54,7 +54,7 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
     if (!subscriptions_have_room(watch->session)) {
         return false;
     }
-    push_watched(watch, event->index, subscriptions_kind(event->kind), event->key);
+    push_watched(watch, event->index, feed_event_name(event->kind), event->key);
     watch->has_news = true;
     return true;
 }
@@ -68,8 +68,9 @@ static void watch_on_settled(void *data, uint64_t index) {
 
 /* Its memory counts for the project, or does no more. */
 static void count_watch(const struct watch *watch, int sign) {
-    session_limits_subscribe(watch->session, watch->project_key,
-                             sign * (int64_t)(sizeof *watch + watch->prefix.size));
+    session_limits_subscribe(
+        watch->session, watch->project_key,
+        sign * (int64_t)(sizeof *watch + watch->prefix.size + trie_cost(watch->prefix.size)));
 }
 
 void watch_free(struct watch *watch) {
@@ -96,7 +97,7 @@ static void watch_on_lost(void *data, enum feed_loss loss, uint64_t index) {
         return;
     }
     if (session->version == 3) {
-        push_watched(watch, index, "gone", slice_of(text));
+        push_watched(watch, index, slice_of("gone"), slice_of(text));
     } else {
         resp_write_error(session_begin_push(session), "GONE", text);
         session_end_push(session);
@@ -144,6 +145,8 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
         return WATCH_GONE;
     }
     buffer_append_slice(&watch->prefix, prefix);
+    feed_interest_add(&watch->reader, &watch->interest, (struct feed_topic){FEED_KEYS, prefix},
+                      true);
     watch->project_key = session->project_key;
     count_watch(watch, 1);
     watch->start = *index;
@@ -179,9 +182,11 @@ uint64_t subscriptions_unwatch(struct session *session) {
 void watches_tick(struct session_host *host, uint64_t now_ms) {
     LIST_EACH(struct watch, watch, &host->watches, link) {
         const struct feed_reader *reader = &watch->reader;
-        if (now_ms >= watch->told_ms + SUBSCRIPTIONS_PROGRESS_MS &&
-            subscriptions_have_room(watch->session) && !watch->session->closing &&
-            !feed_reader_is_behind(reader)) {
+        if (feed_is_stale(reader->feed, reader->shard)) {
+            subscriptions_drop_stale(watch->session);
+        } else if (now_ms >= watch->told_ms + SUBSCRIPTIONS_PROGRESS_MS &&
+                   subscriptions_have_room(watch->session) && !watch->session->closing &&
+                   !feed_reader_is_behind(reader)) {
             tell_progress(watch, feed_index(reader->feed, reader->shard));
         }
     }

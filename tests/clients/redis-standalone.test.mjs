@@ -92,6 +92,7 @@ for (const RESP of [2, 3]) {
     await subscriber.pSubscribe('__keyevent@*__:expired', (key) => seen.push(key));
     await client.set(k, 'v', { expiration: { type: 'PX', value: 1 } });
     await until(() => seen.includes(k), 'the event');
+    await client.configSet('notify-keyspace-events', 'KEA'); // Later tests use the same project.
     await subscriber.pUnsubscribe();
   });
 

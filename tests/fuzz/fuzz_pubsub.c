@@ -11,7 +11,7 @@ static void read_events(struct slice bytes) {
     struct machine_event event;
     struct slice channel, message;
     while (machine_event_next(bytes, &cursor, &event)) {
-        if (event.kind == MACHINE_EVENT_MESSAGE &&
+        if (machine_event_is_message(&event) &&
             !machine_message_decode(event.key, &channel, &message)) {
             abort();
         }
@@ -21,7 +21,8 @@ static void read_events(struct slice bytes) {
 static void run_query(const struct channel_query *query, struct slice answer) {
     struct channel_index index = {0};
     struct result result = {0};
-    struct channel *channel = channel_index_join(&index, query->project, false, slice_of("a"));
+    struct channel *channel =
+        channel_index_join(&index, query->project, CHANNEL_PLAIN, slice_of("a"));
     struct channel_tally tally = channel_query_answer(query, &index);
     (void)channel_tally_add(&tally, query, answer);
     (void)channel_tally_add(&tally, query, answer);

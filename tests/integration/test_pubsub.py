@@ -1,21 +1,29 @@
 """PUBLISH, PUBSUB and TIME on real nodes. The simulator covers lagging replicas and full disks."""
 
+import base64
 import contextlib
+import http.client
 import itertools
+import json
 import os
 import random
+import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness.case import ClusterTest, asan, big, quick
 from harness.cluster import ROOT, Options
 from harness.nodejs import NodeTest, Package
+from harness.partition import PeerProxies
 from harness.resp import ConnectionLost, ReplyError
 from harness.wait import wait_for
 from test_archive import Archiver, Archives
+from test_nodejs import build as build_addon
 from test_splits import ask_for_split
 
 MIB = 1 << 20
+EVENTS = "notify-keyspace-events"
 PUBLISH = "return redis.call('PUBLISH', ARGV[1], ARGV[2])"
 
 
@@ -104,6 +112,70 @@ class PubSubTest(ClusterTest):
         self.assertEqual([int(subscriber.read()[2]) for _ in range(21)], scripts.result() + [0])
 
     @quick
+    @asan
+    def test_sharded_channels_are_a_separate_namespace(self):
+        cluster = self.start_cluster(shards=1)
+        client = self.connect(cluster[2], ("SUBSCRIBE", "c"), ("PSUBSCRIBE", "d*"), protocol=3)
+        self.assertEqual(client.call("SSUBSCRIBE", "d"), [b"ssubscribe", b"d", 1])
+        self.assertIn(b" ssub=1 ", client.call("CLIENT", "INFO"))
+        self.assertEqual(cluster[3].call("PUBSUB", "SHARDNUMSUB", "c", "d"), [b"c", 0, b"d", 1])
+        self.assertEqual(cluster[3].call("PUBSUB", "SHARDCHANNELS"), [b"d"])
+        self.assertEqual(cluster[2].call("SPUBLISH", "c", "nobody"), 0)
+        self.assertEqual(cluster[2].call("SPUBLISH", "d", "direct"), 1)
+        cluster[1].call("EVAL", "redis.call('SPUBLISH', 'd', 'script') " + PUBLISH, 0, "d", "plain")
+        self.assertEqual(client.read(), [b"smessage", b"d", b"direct"])
+        self.assertEqual(client.read(), [b"smessage", b"d", b"script"])
+        self.assertEqual(client.read(), [b"pmessage", b"d*", b"d", b"plain"])
+        readonly, ioredis = ("READONLY",), ("CLIENT", "SETINFO", "LIB-NAME", "ioredis")
+        for count, *commands in (
+            (1, readonly), (1, ioredis), (0, readonly, ioredis),
+            (1, readonly, ioredis, ("READWRITE",)),
+        ):
+            asking = self.connect(cluster[3], *commands)
+            self.assertEqual(asking.call("PUBSUB", "NUMSUB", "c"), [b"c", count])
+        self.assertEqual(client.call("SUNSUBSCRIBE"), [b"sunsubscribe", b"d", 0])
+
+    @quick
+    @asan
+    def test_notification_flags_belong_to_the_project(self):
+        node = self.start_cluster(1, shards=1)[1]
+
+        def notifications(project, *commands):
+            subscriber = self.connect(node, ("PSUBSCRIBE", "*"), project=project)
+            writes = (("SET", "k", 1, "EX", 100), ("PUBLISH", "end", ""))
+            self.connect(node, *commands, *writes, project=project)
+            return [name.decode()[5:] for name in iter(lambda: subscriber.read()[2], b"end")]
+
+        everything = ["space@0__:k", "event@0__:set", "space@0__:k", "event@0__:expire"]
+        watcher = self.connect(node, ("WATCHKEYS", ""), project="a")
+        for flags, expected in (
+            ("", []), ("KEA", everything), ("E$", everything[1:2]),
+            ("Kg", everything[2:3]), ("A", []),
+        ):
+            self.assertEqual(notifications("a", ("CONFIG", "SET", EVENTS, flags)), expected)
+            self.assertEqual(next(e for e in iter(watcher.read, None) if e[3])[2:], [b"set", b"k"])
+        self.assertEqual(notifications("b"), everything)
+        self.assertEqual(node.call("PROJECT", "LIST")[1], [b"a", b"b"])
+        node.call("PROJECT", "DELETE", "a")
+        self.assertEqual(notifications("a"), everything)
+        self.assertEqual(node.call("CONFIG", "GET", EVENTS, project="a")[1], b"g$xKE")
+
+    def test_100000_subscriptions_fit_but_not_beyond_the_share_of_memory(self):
+        node = self.start_cluster(1, shards=1)[1]
+        client = self.connect(node)
+        names = [f"socket.io-request#/namespace-{number}#" for number in range(100000)]
+        for half in (names[:50000], names[50000:]):
+            client.send("SUBSCRIBE", *half)
+            counts = [client.read()[2] for _ in half]
+        self.assertEqual(counts[-1], 100000)
+        self.assertEqual(node.call("PUBLISH", names[77777], "m"), 1)
+        self.assertEqual(client.read(), [b"message", names[77777].encode(), b"m"])
+        refused = self.connect(node)
+        self.assert_refused("BUSY.*fair share", refused, "SUBSCRIBE", *names[:60000])
+        self.assertEqual(refused.call("SUBSCRIBE", "c")[2], 1)
+        self.connect(node, ("SUBSCRIBE", *names[:1000]), project="other")
+
+    @quick
     def test_roles(self):
         cluster = self.make_cluster(1, shards=1)
         cluster.require_authentication()
@@ -120,6 +192,10 @@ class PubSubTest(ClusterTest):
             node, ("AUTH", "probe", node.call("CREDENTIAL", "CREATE", "probe", "MONITOR"))
         )
         self.assertEqual(reader.call("PUBSUB", "NUMSUB", "c"), [b"c", 1])
+        writer.call("CONFIG", "SET", EVENTS, "Egx")
+        reader.call("CONFIG", "SET", EVENTS, "Ex")
+        self.assert_refused("NOPERM", reader, "CONFIG", "SET", EVENTS, "KEA")
+        self.assertEqual(reader.call("CONFIG", "GET", EVENTS)[1], b"gxE")
         self.assert_refused("NOPERM", monitor, "PUBSUB", "CHANNELS")
         for client in (reader, monitor):
             self.assert_refused("NOPERM", client, "PUBLISH", "c", "refused")
@@ -174,6 +250,7 @@ class RestoreTest(Archives):
     def test_point_in_time_recovery_replays_writes_but_no_messages(self):
         cluster = self.start_cluster(1, shards=1)
         place = os.path.join(cluster.directory, "archive")
+        cluster[1].call("CONFIG", "SET", EVENTS, "Ex")
         Archiver(self, cluster, place)
         self.wait_backups(place, 1)
         cluster[1].call("PUBLISH", "c", "old")
@@ -182,9 +259,10 @@ class RestoreTest(Archives):
         node = self.restore(cluster, place, "latest")
         self.assertEqual(node.call("GET", "k"), b"v")
         with node.client() as subscriber:
-            subscriber.call("SUBSCRIBE", "c")
+            subscriber.call("PSUBSCRIBE", "*")
+            node.call("SET", "k", "the restored flags disable this notification")
             node.call("PUBLISH", "c", "new")
-            self.assertEqual(subscriber.read()[2], b"new")
+            self.assertEqual(subscriber.read()[3], b"new")
 
 
 class Traffic:
@@ -309,6 +387,105 @@ class FaultsTest(ClusterTest):
         wait_for(lambda: shard() != parent, "the project to move", 60 * Options.slowdown())
 
 
+class PartitionsTest(ClusterTest):
+    """Within 10 s of a partition, every subscriber has made progress or has been disconnected."""
+
+    def request(self, node, path, **headers):
+        connection = http.client.HTTPConnection(node.host, node.http_port, timeout=10)
+        self.addCleanup(connection.close)
+        login = f"shop:{self.token}"
+        basic = base64.b64encode(login.encode()).decode()
+        headers["Authorization"] = f"Basic {basic}" if "/api/" in path else f"Bearer {login}"
+        connection.request("GET", path, headers=headers)
+        return connection.getresponse()
+
+    def subscribe(self, node):
+        """Returns an iterator for each protocol, which ends with its connection."""
+
+        def pushes(client):
+            with client, contextlib.suppress(ConnectionLost):
+                yield from iter(client.read, None)
+
+        streams = [self.request(node, path) for path in ("/subscribe/c", "/api/v1/changes")]
+        self.assertEqual([stream.status for stream in streams], [200, 200])
+        for command in (("SUBSCRIBE", "c"), ("SSUBSCRIBE", "c"), ("WATCHKEYS", "")):
+            client = node.client(credentials=("shop", self.token))
+            client.call(*command)
+            streams.append(pushes(client))
+        return streams
+
+    def start_watches(self, nodes):
+        """Runs kv.watch() over both transports, and returns the growing list of events of each."""
+        lists = [
+            ",".join(f"{node.host}:{node.port}" for node in nodes),
+            ",".join(f"http://{node.host}:{node.http_port}" for node in nodes),
+        ]
+        command = ["node", os.path.join(ROOT, "tests/pubsub/watchers.mjs"), self.token, *lists]
+        process = subprocess.Popen(command, stdout=subprocess.PIPE)
+        self.addCleanup(process.kill)
+        watches = [[] for _ in lists]
+
+        def collect():
+            with process:
+                for number, kind, key in map(json.loads, process.stdout):
+                    watches[number].append(key if kind == "change" else kind)
+
+        threading.Thread(target=collect, daemon=True).start()
+        wait_for(lambda: all(watches), "the watches to start")
+        return watches
+
+    def check_partition(self, cluster, proxies, side):
+        streams = {node: self.subscribe(node) for node in cluster.nodes}
+        watches = self.start_watches(side + cluster.others(*side))
+        keys = [f"key-{number}" for number in range(30)] + ["marker"]
+        proxies.separate(side)
+        deadline = time.monotonic() + 10
+        with cluster.others(*side)[0].client(credentials=("shop", self.token)) as writer:
+            for key in keys:
+                writer.call("SET", key, 1)
+                time.sleep(0.2)
+            writer.pipeline([("PUBLISH", "c", "marker"), ("SPUBLISH", "c", "marker")])
+        for node in cluster.nodes:
+            for stream in streams[node]:
+                has_marker = any(
+                    "marker" in str(push) or time.monotonic() > deadline for push in stream
+                )
+                self.assertEqual(has_marker, node not in side, node)
+        wait_for(lambda: all("marker" in each for each in watches), "the watches to resume")
+        self.report(f"{side} isolated: {deadline - time.monotonic():.1f} s before the deadline")
+        self.assertLess(time.monotonic(), deadline)
+        for events in watches:
+            self.assertEqual([each for each in events if each not in ("ready", "progress")], keys)
+        # An EventSource would give up after an error status.
+        resumed = self.request(side[0], "/api/v1/changes", **{"Last-Event-ID": "1"})
+        self.assertEqual(resumed.status, 200)
+        self.assertNotIn(b"event:", resumed.read())
+        proxies.separate([])
+        cluster.wait_ready()
+        login = ("shop", self.token)
+        for node in side:
+            wait_for(lambda node=node: node.call("WATCHKEYS", "", credentials=login), "the feed")
+
+    def run_partitions(self, n_nodes, n_isolated, **settings):
+        build_addon()
+        cluster = self.make_cluster(n_nodes, **settings)
+        cluster.require_authentication()
+        proxies = PeerProxies(cluster)
+        self.addCleanup(proxies.close)
+        cluster.start()[1].call("PROJECT", "CREATE", "shop")
+        self.token = cluster[1].call("PROJECT", "TOKEN", "ADD", "shop", "READWRITE").decode()
+        for first in range(0, n_nodes, n_isolated):
+            self.check_partition(cluster, proxies, cluster.nodes[first:][:n_isolated])
+
+    @big
+    def test_a_minority_of_two_nodes(self):
+        self.run_partitions(5, 2, shards=1)
+
+    @big
+    def test_each_node_of_a_cluster_with_placement(self):
+        self.run_partitions(4, 1, shards=8, replicas=3)
+
+
 class LibrariesTest(NodeTest):
     package = Package(os.path.join(ROOT, "tests/pubsub"), node_minimum=18)
 
@@ -319,3 +496,7 @@ class LibrariesTest(NodeTest):
     @big
     def test_libraries_across_nodes_a_split_and_a_leader_kill(self):
         self.run_file("libraries.test.mjs")
+
+    @big
+    def test_socket_io_adapters(self):
+        self.run_file("socket-io.test.mjs", rebalance="no")

@@ -109,11 +109,14 @@ class RecoveryTest(Recoveries):
         self.assertIn("not the current", self.confirm({"plan": "1234"}, expect=REFUSED))
         with node.client() as watcher:
             watcher.call("CONSISTENCY", "EVENTUAL")
-            watcher.call("WATCHKEYS", "")
+            watcher.send("WATCHKEYS", "")
+            reply = watcher.read(raise_errors=False)
             self.confirm(plan)
-            with self.assertRaisesRegex(ReplyError, "GONE"):
-                while True:
-                    watcher.read()
+            # The recovery ends the watch, unless the feed has become stale first.
+            with contextlib.suppress(ConnectionLost):
+                while isinstance(reply, list):
+                    reply = watcher.read(raise_errors=False)
+                self.assertIn(reply.code, ("GONE", "STALE"))
         self.confirm(plan, expect=REFUSED)
         (record,) = audit_records(node.log(), action="cluster.recover-shards", outcome="ok")
         self.assertEqual((record["target"], record["role"]), (plan["plan"], "admin"))

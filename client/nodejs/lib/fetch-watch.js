@@ -7,7 +7,7 @@ const { Failure } = require('./fetch-failure.js');
 const { backOff } = require('./fetch-nodes.js');
 const { EventType } = require('./protocol.js');
 
-const SILENCE_MS = 10000; // a node reports progress at least every 5 s
+const SILENCE_MS = 8000; // a node reports progress at least every 5 s
 const EVENT_MAX = 512 * 1024; // characters; enough for the longest key with every byte escaped
 
 const malformed = () => new Failure('PROTOCOL', 'the change stream contains an invalid event');

@@ -9,6 +9,7 @@
 
 /* Unlike NUMSUB, a listing can need far more memory and time than its request suggests. */
 enum { LISTINGS_MAX = 32, PROJECT_LISTINGS_MAX = 8 };
+enum { PROBE_MS = 500 };
 
 struct request {
     struct list_node link;    /* in census->waiting or census->finished */
@@ -24,15 +25,16 @@ struct request {
 
 struct pubsub_census {
     const struct local_node *local;
-    const struct registry *registry;
+    struct registry *registry;
     const struct channel_index *index;
     uint64_t sequence;
+    uint64_t probed_ms;
     struct list_node waiting;
     struct list_node finished;
     struct list_node listings;
 };
 
-struct pubsub_census *census_new(const struct local_node *local, const struct registry *registry,
+struct pubsub_census *census_new(const struct local_node *local, struct registry *registry,
                                  const struct channel_index *index) {
     struct pubsub_census *census = mem_alloc(sizeof *census);
     *census = (struct pubsub_census){.local = local, .registry = registry, .index = index};
@@ -64,18 +66,55 @@ static bool send_body(const struct pubsub_census *census, uint64_t to, uint8_t t
     return is_sent;
 }
 
+static uint64_t patience_ms(const struct pubsub_census *census) {
+    return census->local->config->request_timeout_ms / 2;
+}
+
+static bool is_silent(const struct pubsub_census *census, uint64_t node, uint64_t now_ms) {
+    uint64_t asked_ms = registry_get(census->registry, node)->census_asked_ms;
+    return asked_ms != 0 && now_ms >= asked_ms + patience_ms(census);
+}
+
+static bool send_query(const struct pubsub_census *census, uint64_t to, struct slice query) {
+    return send_body(census, to, PEER_MESSAGE_CENSUS, peers_boot(registry_peers(census->registry)),
+                     census->sequence, query);
+}
+
 static void ask_peers(struct pubsub_census *census, struct request *request, struct slice query) {
     const struct config *config = census->local->config;
+    uint64_t now_ms = clock_monotonic_ms();
+    unsigned level =
+        request->query.kind >= CHANNEL_QUERY_SHARDNUMSUB ? MACHINE_LEVEL_5 : MACHINE_LEVEL_4;
     request->sequence = ++census->sequence;
     for (unsigned i = 0; i < config->n_nodes && !census->local->is_closing; i++) {
         uint64_t id = config->nodes[i].id;
-        if (id != config->node_id &&
-            registry_get(census->registry, id)->handshake.level >= MACHINE_LEVEL_4 &&
-            send_body(census, id, PEER_MESSAGE_CENSUS, peers_boot(registry_peers(census->registry)),
-                      request->sequence, query)) {
+        if (id != config->node_id && registry_get(census->registry, id)->handshake.level >= level &&
+            !is_silent(census, id, now_ms) && send_query(census, id, query)) {
+            struct peer_record *peer = registry_edit(census->registry, id);
+            peer->census_asked_ms = peer->census_asked_ms != 0 ? peer->census_asked_ms : now_ms;
             request->awaited[request->n_awaited++] = id;
         }
     }
+}
+
+/* A query or its answer may have been lost. An empty query shows whether the node answers again. */
+static void probe_peers(struct pubsub_census *census) {
+    const struct config *config = census->local->config;
+    struct buffer query = {0};
+    channel_query_encode(&query, CHANNEL_QUERY_NUMSUB, (struct slice){0}, NULL, 0);
+    census->sequence++;
+    for (unsigned i = 0; i < config->n_nodes; i++) {
+        uint64_t id = config->nodes[i].id;
+        if (registry_get(census->registry, id)->census_asked_ms == 0) {
+            continue;
+        }
+        if (registry_is_connected(census->registry, id)) {
+            (void)send_query(census, id, buffer_slice(&query));
+        } else {
+            registry_edit(census->registry, id)->census_asked_ms = 0;
+        }
+    }
+    buffer_free(&query);
 }
 
 static bool admit_listing(struct pubsub_census *census, struct request *request) {
@@ -98,11 +137,11 @@ void census_submit(struct pubsub_census *census, struct op *op) {
     struct slice query = command_next_arg(&args);
     bool is_valid = channel_query_decode(query, &request->query);
     ASSERT(is_valid);
-    op->deadline_ms = clock_monotonic_ms() + config->request_timeout_ms;
+    op->deadline_ms = clock_monotonic_ms() + patience_ms(census);
     request->op = op;
     list_init(&request->listing);
     request->is_refused =
-        request->query.kind != CHANNEL_QUERY_NUMSUB && !admit_listing(census, request);
+        channel_query_is_listing(&request->query) && !admit_listing(census, request);
     if (!request->is_refused) {
         request->tally = channel_query_answer(&request->query, census->index);
         ask_peers(census, request, query);
@@ -141,6 +180,7 @@ bool census_receive(struct pubsub_census *census, uint64_t from,
         return false;
     }
     if (message->type == PEER_MESSAGE_CENSUS_REPLY) {
+        registry_edit(census->registry, from)->census_asked_ms = 0;
         return boot != peers_boot(registry_peers(census->registry)) ||
                receive_answer(census, from, sequence, body);
     }
@@ -155,9 +195,14 @@ bool census_receive(struct pubsub_census *census, uint64_t from,
 }
 
 void census_tick(struct pubsub_census *census, uint64_t now_ms) {
+    if (now_ms >= census->probed_ms + PROBE_MS) {
+        census->probed_ms = now_ms;
+        probe_peers(census);
+    }
     LIST_EACH_SAFE(struct request, request, &census->waiting, link) {
         for (unsigned i = request->n_awaited; i-- > 0;) {
             if (now_ms >= request->op->deadline_ms ||
+                is_silent(census, request->awaited[i], now_ms) ||
                 !registry_is_connected(census->registry, request->awaited[i])) {
                 stop_awaiting(census, request, i);
             }

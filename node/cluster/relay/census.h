@@ -1,6 +1,7 @@
 /* Runs PUBSUB queries. Subscriptions exist only on their clients' nodes, so a query goes to every
- * connected node. A node that disconnects, or does not answer within request_timeout_ms, is left
- * out of the result. Event loop only. */
+ * connected node. A node that disconnects, or does not answer within half of request_timeout_ms, is
+ * left out of the result. Later queries do not wait for that node until it answers again. Event
+ * loop only. */
 #pragma once
 
 #include "node/cluster/state/registry.h"
@@ -9,7 +10,7 @@
 
 struct pubsub_census;
 
-struct pubsub_census *census_new(const struct local_node *local, const struct registry *registry,
+struct pubsub_census *census_new(const struct local_node *local, struct registry *registry,
                                  const struct channel_index *index);
 /* Completes the remaining operations. Accepts NULL. */
 void census_free(struct pubsub_census *census);

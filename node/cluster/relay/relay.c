@@ -15,6 +15,9 @@ enum {
     ANSWER_BYTES = 32 << 20 /* a larger answer is replaced by a gap */
 };
 
+/* A feed becomes stale after 5 s by default, which is enough for an election with a split vote. */
+enum { STALE_MS = 3000, STALE_ELECTIONS = 4, STALE_CHECK_MS = 200 };
+
 struct feed_poll {
     uint64_t node;
     uint64_t sequence;
@@ -30,8 +33,11 @@ struct relay_shard {
     uint64_t wanted_ms;       /* when there last were subscribers */
     uint64_t sequence;        /* of the latest poll */
     uint64_t asked_ms;
-    uint64_t progress_ms; /* when the feed last advanced or was up to date */
-    unsigned skip;        /* see router_replica() */
+    uint64_t progress_ms;   /* when the feed last advanced or was up to date */
+    unsigned skip;          /* see router_replica() */
+    uint64_t checked_index; /* of the feed, at the last check_staleness() */
+    uint64_t
+        alive_ms; /* when the feed last advanced or matched a leader's commit index; 0: never */
     unsigned n_polls;
     struct feed_poll polls[LIMIT_NODES]; /* from other nodes */
 };
@@ -45,6 +51,7 @@ struct relay {
     struct router *router;
     struct feed *feed;
     unsigned n_fed; /* the subscribers of later shards are still with the parents */
+    uint64_t checked_ms;
     struct relay_shard states[LIMIT_SHARDS];
 };
 
@@ -311,11 +318,46 @@ static void update_feed(struct relay *relay, unsigned shard, uint64_t now_ms) {
     answer_due(relay, shard, now_ms);
 }
 
+/* Returns the latest commit index that a leader has reported, and when. All zero if unknown. */
+static struct group_contact leader_contact(const struct relay *relay, unsigned shard) {
+    struct group_contact contact;
+    if (locator_is_remote(relay->locator, shard)) {
+        const struct announcement *latest = locator_announcement(relay->locator, shard);
+        return (struct group_contact){.at_ms = latest->heard_ms, .commit = latest->commit};
+    }
+    return group_contact(shards_group(relay->shards, shard), &contact) ? contact
+                                                                       : (struct group_contact){0};
+}
+
+/* Contact alone is not enough: a replica with a full or stalled disk hears its leader but applies
+ * nothing. A feed that lags but advances is not stale. */
+static void check_staleness(struct relay *relay, unsigned shard, uint64_t now_ms) {
+    struct relay_shard *state = &relay->states[shard];
+    struct group_contact contact = leader_contact(relay, shard);
+    uint64_t index = feed_index(relay->feed, shard);
+    bool is_unused = is_served_elsewhere(relay, shard) && !state->is_following;
+    if (index > state->checked_index) {
+        state->alive_ms = now_ms;
+    } else if ((is_unused || index >= contact.commit) && contact.at_ms > state->alive_ms) {
+        state->alive_ms = contact.at_ms;
+    }
+    state->checked_index = index;
+    uint64_t limit_ms = STALE_MS + STALE_ELECTIONS * relay->local->config->election_ms;
+    feed_set_stale(relay->feed, shard,
+                   state->alive_ms != 0 && now_ms >= state->alive_ms + limit_ms);
+}
+
 void relay_update(struct relay *relay, uint64_t now_ms) {
+    bool is_check_due = now_ms >= relay->checked_ms + STALE_CHECK_MS;
+    relay->checked_ms = is_check_due ? now_ms : relay->checked_ms;
     hand_over_due(relay, now_ms);
     for (unsigned i = 0; i < shards_count(relay->shards) && feed_is_on(relay->feed); i++) {
         if (!is_being_created(relay, i)) {
             update_feed(relay, i, now_ms);
+        }
+        /* A stale feed accepts subscribers again as soon as possible. */
+        if (is_check_due || feed_is_stale(relay->feed, i)) {
+            check_staleness(relay, i, now_ms);
         }
     }
 }

@@ -2,6 +2,8 @@
  * subscribers here, the node long-polls the nearest replica for the events after its feed's index.
  * After a lost message or a change of replica, it simply repeats the poll.
  *
+ * The relay also decides when a feed is stale: see feed_is_stale().
+ *
  * Subscribers move to the child of a split before the feed passes the split's index. Event loop
  * only. */
 #pragma once

@@ -33,6 +33,7 @@ struct peer_record {
     struct node_info *parsed; /* caches the result of registry_report() */
     struct upgrade_timer timer; /* from the report */
     char console[STATUS_CONSOLE_SIZE];
+    uint64_t census_asked_ms;    /* since when it owes an answer to a PUBSUB query, or 0 */
     uint64_t refused_directory;  /* see struct view_node */
     struct peer_refusal refused; /* why this node refused the peer */
     struct peer_refusal refuses; /* why the peer refused this node */

@@ -170,6 +170,11 @@ SCENARIO(a_corrupt_replica_still_votes_and_forwards_requests) {
     EXPECT_OF(COLD, talk_eventual(node), "GET cold");
     run_for_ms(200);
     expect_readiness(node, true, false);
+    struct talk *subscriber = talk_to(node->id);
+    EXPECT_OF("[subscribe, c, 1]", subscriber, "SUBSCRIBE c");
+    run_for_ms(7000); /* The feed comes from another replica, and does not become stale. */
+    EXPECT_ANSWER("1", node->id, "PUBLISH c m");
+    EXPECT_NEXT("[message, c, m]", subscriber);
     EXPECT_ANSWER("1", node->id, "INCR n");
     node_kill(leader, true);
     EXPECT_ANSWER("2", node->id, "INCR n");

@@ -17,7 +17,8 @@ static struct talk *subscribe(unsigned node) {
 }
 
 SCENARIO_SEEDS(pubsub_a_lagging_replica_does_not_repeat_messages, 4) {
-    start((struct cluster_options){.n_nodes = 3});
+    /* With these timeouts, the partition ends before the feed becomes stale. */
+    start((struct cluster_options){.n_nodes = 3, .election_ms = 3000, .request_timeout_ms = 1500});
     struct node *leader = leader_of(0);
     struct node *lagging = other_node(leader->id, 0);
     struct talk *earlier = subscribe(lagging->id);
@@ -54,8 +55,9 @@ SCENARIO_SEEDS(pubsub_log_replay_does_not_repeat_messages, 2) {
 
 SCENARIO(pubsub_a_snapshot_disconnects_the_subscriber) {
     static const uint8_t value[40000];
+    /* With slow elections, the feed does not become stale before the snapshot arrives. */
     start((struct cluster_options){
-        .n_nodes = 3, .snapshot_log_bytes = 64 * KIB, .trailing_entries = 1});
+        .n_nodes = 3, .election_ms = 5000, .snapshot_log_bytes = 64 * KIB, .trailing_entries = 1});
     struct node *lagging = other_node(leader_of(0)->id, 0);
     struct talk *publisher = talk_to(leader_of(0)->id);
     struct talk *talk = subscribe(lagging->id);
@@ -68,6 +70,7 @@ SCENARIO(pubsub_a_snapshot_disconnects_the_subscriber) {
         EXPECT_NEXT("0", publisher);
         run_for_ms(100);
     }
+    EXPECT_OF("[pong, ]", talk, "PING");
     part_network(0);
     settle_cluster();
     run_for_ms(100);
@@ -90,6 +93,20 @@ SCENARIO(pubsub_counts_leave_out_unreachable_nodes) {
     EXPECT(begins(ask(1, "PUBSUB NUMPAT"), "BUSY"));
     EXPECT_ANSWER("[c, 1]", 1, "PUBSUB NUMSUB c");
     EXPECT_ANSWER("[c]", 1, "PUBSUB CHANNELS");
+}
+
+SCENARIO(pubsub_a_silent_node_delays_only_the_first_count) {
+    start((struct cluster_options){.n_nodes = 3, .request_timeout_ms = 2000});
+    (void)subscribe(3);
+    part_network(bit(cluster_node(3)));
+    uint64_t began = kernel_now();
+    for (unsigned i = 0; i < 5; i++) {
+        EXPECT_ANSWER("[c, 0]", 1, "PUBSUB NUMSUB c");
+    }
+    EXPECT(kernel_now() - began < 3 * SIM_S / 2);
+    part_network(0);
+    run_for_ms(2000);
+    EXPECT_ANSWER("[c, 1]", 1, "PUBSUB NUMSUB c");
 }
 
 SCENARIO(pubsub_a_full_disk_refuses_messages) {
@@ -143,4 +160,91 @@ SCENARIO_SEEDS(pubsub_loses_nothing_in_a_split_and_a_move, 2) {
           places_are_done());
     EXPECT(exchange_messages());
     EXPECT_ANSWER("[c, 5]", drained->id, "PUBSUB NUMSUB c");
+}
+
+/* Puts the default project into shard 1, of which two nodes have no replica. */
+static void start_placed(const char *flags) {
+    found_cluster((struct cluster_options){.n_nodes = PLACED_NODES, .replicas = 3});
+    UNTIL(places_are_done());
+    for (unsigned id = 1; id <= PLACED_NODES; id++) {
+        UNTIL(locator_level(cluster_node(id)->server->locator) == MACHINE_LEVEL_MAX);
+    }
+    EXPECT_ANSWER("OK", 1, "CONFIG SET notify-keyspace-events %s", flags);
+    EXPECT_ANSWER("1", 1, "CLUSTER ISOLATE default");
+    UNTIL(cluster_shards() > 1 && cluster_leader(1) != 0 && places_are_done());
+}
+
+static struct talk *watch(unsigned node) {
+    struct talk *talk = talk_to(node);
+    talk_send(talk, "WATCHKEYS k");
+    EXPECT(begins(talk_answer(talk), "[watchkeys"));
+    return talk;
+}
+
+static bool is_connected(struct talk *talk) {
+    const char *answer;
+    talk_send(talk, "PING");
+    do {
+        answer = talk_answer(talk);
+    } while (begins(answer, "[event"));
+    return begins(answer, "[pong");
+}
+
+/* The seeds isolate the leader, each follower, and each node without a replica. */
+SCENARIO_SEEDS(pubsub_a_partition_disconnects_only_the_isolated_node, PLACED_NODES) {
+    struct talk *watchers[PLACED_NODES];
+    unsigned isolated = scenario_seed();
+    start_placed("KEA");
+    for (unsigned i = 0; i < PLACED_NODES; i++) {
+        subscribers[i] = subscribe(i + 1);
+        watchers[i] = watch(i + 1);
+    }
+    run_for_ms(12000); /* An idle shard is not stale. */
+    EXPECT(is_connected(watchers[isolated - 1]));
+    part_network(bit(cluster_node(isolated)));
+    run_for_ms(6500);
+    for (unsigned i = 0; i < PLACED_NODES; i++) {
+        EXPECT(is_connected(subscribers[i]) == (i + 1 != isolated));
+        EXPECT(is_connected(watchers[i]) == (i + 1 != isolated));
+    }
+    EXPECT(begins(ask(isolated, "WATCHKEYS k"), "STALE"));
+    part_network(0);
+    UNTIL(begins(ask(isolated, "WATCHKEYS k"), "[watchkeys"));
+}
+
+SCENARIO(pubsub_a_replica_with_a_full_disk_disconnects_its_subscribers) {
+    static const uint8_t value[200000];
+    start((struct cluster_options){.n_nodes = 3});
+    struct node *full = other_node(leader_of(0)->id, 0);
+    struct talk *writer = talk_to(leader_of(0)->id);
+    struct talk *talk = subscribe(full->id);
+    full->host->disk->capacity = full->host->disk->used;
+    while (feed_index(full->server->feed, 0) + 3 > feed_index(leader_of(0)->server->feed, 0)) {
+        talk_send_value(writer, slice_make(value, sizeof value), "SET k");
+        EXPECT_NEXT("OK", writer);
+        run_for_ms(100);
+    }
+    run_for_ms(6500);
+    EXPECT(!is_connected(talk));
+}
+
+SCENARIO_SEEDS(pubsub_notification_flags_survive_a_split_and_restarts, 2) {
+    start_placed("Eg");
+    for (unsigned id = 1; id <= PLACED_NODES && scenario_seed() == 2; id++) {
+        node_stop(cluster_node(id));
+        UNTIL(cluster_node(id)->state == NODE_DOWN);
+        verify_and_start(cluster_node(id));
+        run_for_ms(3000);
+    }
+    for (unsigned id = 1; id <= PLACED_NODES; id++) {
+        struct talk *talk = talk_to(id);
+        run_for_ms(500);
+        EXPECT_OF("[notify-keyspace-events, gE]", talk, "CONFIG GET notify-*");
+        EXPECT_OF("[psubscribe, *, 1]", talk, "PSUBSCRIBE *");
+        EXPECT_OF("[ssubscribe, c, 1]", talk, "SSUBSCRIBE c");
+        EXPECT_ANSWER("OK", id, "SET k v EX 100");
+        EXPECT_ANSWER("1", id, "SPUBLISH c m");
+        EXPECT_NEXT("[pmessage, *, __keyevent@0__:expire, k]", talk);
+        EXPECT_NEXT("[smessage, c, m]", talk);
+    }
 }

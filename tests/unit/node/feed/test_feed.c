@@ -15,6 +15,7 @@ enum { HISTORY = 256 * 1024, TEXT = 64 * 1024, SHOWN = 20 /* characters of a key
 /* A reader that writes down what it is told. */
 struct witness {
     struct feed_reader reader;
+    struct feed_interest interest;
     unsigned patience; /* events that it takes until it refuses */
     uint64_t settled;
     unsigned lost;
@@ -84,6 +85,21 @@ static struct witness *witness_new(void) {
     return witness;
 }
 
+static const struct feed_topic all_keys = {.space = FEED_KEYS};
+
+static uint64_t witness_open(struct witness *witness, unsigned shard, struct slice project) {
+    uint64_t index = feed_reader_open(t.feed, &witness->reader, shard, project);
+    feed_interest_add(&witness->reader, &witness->interest, all_keys, true);
+    return index;
+}
+
+static bool witness_open_from(struct witness *witness, unsigned shard, struct slice project,
+                              uint64_t index) {
+    bool is_open = feed_reader_open_from(t.feed, &witness->reader, shard, project, index);
+    feed_interest_add(&witness->reader, &witness->interest, all_keys, true);
+    return is_open;
+}
+
 static void witness_free(struct witness *witness) {
     feed_reader_close(&witness->reader);
     mem_free(witness);
@@ -129,8 +145,8 @@ TEST_WITH(readers_and_history_follow_a_split, setup, teardown) {
     struct witness *all[] = {witness_new(), witness_new(), witness_new()};
     struct slot_map slots = {.n_founded = 1};
     uint16_t slot = (uint16_t)project_slot(slice_of("goes"));
-    feed_reader_open(t.feed, &all[0]->reader, 0, slice_of("goes"));
-    feed_reader_open(t.feed, &all[1]->reader, 0, slice_of("stays"));
+    witness_open(all[0], 0, slice_of("goes"));
+    witness_open(all[1], 0, slice_of("stays"));
     happen("goes", "a");
     happen("stays", "b");
     assert_true(slot_map_note(&slots, 1, (struct split){0, slot, slot, false, t.index}));
@@ -141,7 +157,7 @@ TEST_WITH(readers_and_history_follow_a_split, setup, teardown) {
     machine_events_free(&t.events);
     t.events = (struct machine_events){.limit_bytes = HISTORY};
     happen("stays", "d");
-    assert_true(feed_reader_open_from(t.feed, &all[2]->reader, 1, slice_of("goes"), 0));
+    assert_true(witness_open_from(all[2], 1, slice_of("goes"), 0));
     feed_reader_run(&all[2]->reader);
     for (unsigned i = 0; i < 3; i++) {
         expect(all[i], i == 1 ? "2:b 3:d " : "1:a 3:c ");
@@ -154,8 +170,8 @@ TEST_WITH(at_the_end, setup, teardown) {
     struct witness *w = witness_new();
     struct witness *other = witness_new();
     happen("p", "before");
-    assert_int_equal(feed_reader_open(t.feed, &w->reader, 0, slice_of("p")), 1);
-    assert_int_equal(feed_reader_open(t.feed, &other->reader, 0, slice_of("q")), 1);
+    assert_int_equal(witness_open(w, 0, slice_of("p")), 1);
+    assert_int_equal(witness_open(other, 0, slice_of("q")), 1);
     assert_true(slice_equal(feed_reader_project(&w->reader), slice_of("p")));
     happen("p", "a");
     expect(w, "2:a ");
@@ -196,7 +212,7 @@ static void carry_over(uint64_t after) {
 
 TEST_WITH(events_of_another_node_come_once, setup, teardown) {
     struct witness *w = witness_new();
-    feed_reader_open(t.feed, &w->reader, 1, slice_of("p"));
+    witness_open(w, 1, slice_of("p"));
     happen("p", "a");
     happen("q", "b");
     carry_over(0);
@@ -215,7 +231,7 @@ TEST_WITH(events_of_another_node_come_once, setup, teardown) {
 
 TEST_WITH(events_that_another_node_has_dropped_are_a_gap, setup, teardown) {
     struct witness *w = witness_new();
-    feed_reader_open(t.feed, &w->reader, 1, slice_of("noise"));
+    witness_open(w, 1, slice_of("noise"));
     happen_much(2 * HISTORY);
     carry_over(0);
     assert_true(w->lost > 0);
@@ -233,11 +249,11 @@ TEST_WITH(from_the_history, setup, teardown) {
     record("p", "c");
     record("p", "d");
     hand_over();
-    assert_false(feed_reader_open_from(t.feed, &w->reader, 0, slice_of("p"), 9));
+    assert_false(witness_open_from(w, 0, slice_of("p"), 9));
     assert_false(feed_reader_is_open(&w->reader));
     assert_int_equal(feed_oldest(t.feed, 0, slice_of("p")), 10);
 
-    assert_true(feed_reader_open_from(t.feed, &w->reader, 0, slice_of("p"), 10));
+    assert_true(witness_open_from(w, 0, slice_of("p"), 10));
     assert_true(feed_reader_is_behind(&w->reader));
     happen("p", "e"); /* not yet, since it is behind */
     expect(w, "");
@@ -249,12 +265,12 @@ TEST_WITH(from_the_history, setup, teardown) {
     expect(w, "15:f ");
     feed_reader_close(&w->reader);
 
-    assert_true(feed_reader_open_from(t.feed, &w->reader, 0, slice_of("p"), 12));
+    assert_true(witness_open_from(w, 0, slice_of("p"), 12));
     feed_reader_run(&w->reader);
     expect(w, "13:c 13:d 14:e 15:f ");
     feed_reader_close(&w->reader);
 
-    assert_true(feed_reader_open_from(t.feed, &w->reader, 0, slice_of("p"), 15));
+    assert_true(witness_open_from(w, 0, slice_of("p"), 15));
     assert_false(feed_reader_is_behind(&w->reader));
     witness_free(w);
 }
@@ -263,7 +279,7 @@ TEST_WITH(from_the_history, setup, teardown) {
 TEST_WITH(from_ahead, setup, teardown) {
     struct witness *w = witness_new();
     happen("p", "a");
-    assert_true(feed_reader_open_from(t.feed, &w->reader, 0, slice_of("p"), 3));
+    assert_true(witness_open_from(w, 0, slice_of("p"), 3));
     happen("p", "b");
     happen("p", "c");
     expect(w, "");
@@ -271,7 +287,7 @@ TEST_WITH(from_ahead, setup, teardown) {
     expect(w, "4:d ");
     feed_reader_close(&w->reader);
     /* A snapshot up to where it is has nothing that it has not seen ... */
-    assert_true(feed_reader_open_from(t.feed, &w->reader, 0, slice_of("p"), 20));
+    assert_true(witness_open_from(w, 0, slice_of("p"), 20));
     feed_restart(t.feed, 0, 20);
     assert_int_equal(w->lost, 0);
     t.index = 20;
@@ -279,7 +295,7 @@ TEST_WITH(from_ahead, setup, teardown) {
     expect(w, "21:e ");
     feed_reader_close(&w->reader);
     /* ... one that goes further has. */
-    assert_true(feed_reader_open_from(t.feed, &w->reader, 0, slice_of("p"), 30));
+    assert_true(witness_open_from(w, 0, slice_of("p"), 30));
     feed_restart(t.feed, 0, 31);
     assert_int_equal(w->lost, 1);
     assert_int_equal(w->loss, FEED_UNKNOWN);
@@ -291,8 +307,8 @@ TEST_WITH(from_ahead, setup, teardown) {
 TEST_WITH(refusals, setup, teardown) {
     struct witness *w = witness_new();
     struct witness *quick = witness_new();
-    feed_reader_open(t.feed, &w->reader, 0, slice_of("p"));
-    feed_reader_open(t.feed, &quick->reader, 0, slice_of("p"));
+    witness_open(w, 0, slice_of("p"));
+    witness_open(quick, 0, slice_of("p"));
     w->patience = 1;
     t.events.index = ++t.index;
     record("p", "a");
@@ -327,10 +343,10 @@ TEST_WITH(the_history_is_bounded, setup, teardown) {
     skipping->reader.may_skip = true;
     struct witness *both[] = {slow, skipping};
     for (unsigned i = 0; i < 2; i++) {
-        feed_reader_open(t.feed, &both[i]->reader, 0, slice_of("noise"));
+        witness_open(both[i], 0, slice_of("noise"));
         both[i]->patience = 0;
     }
-    feed_reader_open(t.feed, &live->reader, 0, slice_of("p"));
+    witness_open(live, 0, slice_of("p"));
     happen("p", "a");
     happen_much(HISTORY / 2);
     assert_int_equal(slow->lost, 0);
@@ -348,8 +364,8 @@ TEST_WITH(the_history_is_bounded, setup, teardown) {
     expect(live, "1:a ");
     assert_int_equal(live->lost, 0);
     /* What is there is whole. */
-    assert_false(feed_reader_open_from(t.feed, &slow->reader, 0, slice_of("noise"), oldest - 1));
-    assert_true(feed_reader_open_from(t.feed, &slow->reader, 0, slice_of("noise"), oldest));
+    assert_false(witness_open_from(slow, 0, slice_of("noise"), oldest - 1));
+    assert_true(witness_open_from(slow, 0, slice_of("noise"), oldest));
     slow->patience = 1;
     feed_reader_run(&slow->reader);
     assert_int_equal(strtoull(slow->text, NULL, 10), oldest + 1);
@@ -364,15 +380,15 @@ TEST_WITH(a_flood_keeps_others, setup, teardown) {
     struct witness *quiet = witness_new();
     struct witness *slow = witness_new();
     struct witness *silent = witness_new();
-    feed_reader_open(t.feed, &slow->reader, 0, slice_of("quiet"));
+    witness_open(slow, 0, slice_of("quiet"));
     slow->patience = 0;
     happen("quiet", "a");
     happen_much(2 * HISTORY);
     happen("quiet", "b");
     happen_much(4 * HISTORY);
     happen("quiet", "c");
-    assert_false(feed_reader_open_from(t.feed, &quiet->reader, 0, slice_of("noise"), 1));
-    assert_true(feed_reader_open_from(t.feed, &quiet->reader, 0, slice_of("quiet"), 1));
+    assert_false(witness_open_from(quiet, 0, slice_of("noise"), 1));
+    assert_true(witness_open_from(quiet, 0, slice_of("quiet"), 1));
     feed_reader_run(&quiet->reader);
     assert_non_null(strstr(quiet->text, ":b "));
     assert_non_null(strstr(quiet->text, ":c "));
@@ -383,7 +399,7 @@ TEST_WITH(a_flood_keeps_others, setup, teardown) {
     assert_memory_equal(slow->text, "1:a ", 4);
     assert_non_null(strstr(slow->text, ":c "));
     /* Nothing happened there, so nothing is lost. */
-    assert_true(feed_reader_open_from(t.feed, &silent->reader, 0, slice_of("silent"), 0));
+    assert_true(witness_open_from(silent, 0, slice_of("silent"), 0));
     witness_free(quiet);
     witness_free(slow);
     witness_free(silent);
@@ -395,7 +411,7 @@ TEST_WITH(old_events_go_first, setup, teardown) {
     happen("quiet", "a");
     t.now_ms += FEED_KEPT_MS;
     happen("quiet", "b");
-    assert_true(feed_reader_open_from(t.feed, &w->reader, 0, slice_of("quiet"), 0));
+    assert_true(witness_open_from(w, 0, slice_of("quiet"), 0));
     feed_reader_close(&w->reader);
     happen("other", "c");
     t.now_ms += FEED_KEPT_MS - 1;
@@ -405,7 +421,7 @@ TEST_WITH(old_events_go_first, setup, teardown) {
     happen_much(HISTORY / 8);
     assert_int_equal(feed_oldest(t.feed, 0, slice_of("quiet")), 2);
     assert_int_equal(feed_oldest(t.feed, 0, slice_of("other")), 3);
-    assert_false(feed_reader_open_from(t.feed, &w->reader, 0, slice_of("quiet"), 1));
+    assert_false(witness_open_from(w, 0, slice_of("quiet"), 1));
     witness_free(w);
 }
 
@@ -440,7 +456,7 @@ TEST_WITH(many_projects, setup, teardown) {
     unsigned kept = 0;
     for (unsigned i = 0; i < MANY; i++) {
         snprintf(name, sizeof name, "p%u", i);
-        if (feed_reader_open_from(t.feed, &w->reader, 0, slice_of(name), i)) {
+        if (witness_open_from(w, 0, slice_of(name), i)) {
             feed_reader_run(&w->reader);
             assert_int_equal(strtoull(w->text, NULL, 10), i + 1);
             w->size = 0;
@@ -465,10 +481,10 @@ TEST_WITH(gaps, setup, teardown) {
         skipping->reader.may_skip = true;
         behind->reader.may_skip = true;
         behind->patience = 0;
-        feed_reader_open(t.feed, &strict->reader, 0, slice_of("p"));
-        feed_reader_open(t.feed, &behind->reader, 0, slice_of("p"));
-        feed_reader_open(t.feed, &skipping->reader, 0, slice_of("p"));
-        feed_reader_open(t.feed, &elsewhere->reader, 1, slice_of("other"));
+        witness_open(strict, 0, slice_of("p"));
+        witness_open(behind, 0, slice_of("p"));
+        witness_open(skipping, 0, slice_of("p"));
+        witness_open(elsewhere, 1, slice_of("other"));
         happen("p", "a");
         t.index += 100;
         if (i == 0) {
@@ -508,10 +524,10 @@ TEST_WITH(gap_of_one_project, setup, teardown) {
     struct witness *other = witness_new();
     skipping->reader.may_skip = true;
     behind->patience = 0;
-    feed_reader_open(t.feed, &strict->reader, 0, slice_of("loud"));
-    feed_reader_open(t.feed, &behind->reader, 0, slice_of("loud"));
-    feed_reader_open(t.feed, &skipping->reader, 0, slice_of("loud"));
-    feed_reader_open(t.feed, &other->reader, 0, slice_of("p"));
+    witness_open(strict, 0, slice_of("loud"));
+    witness_open(behind, 0, slice_of("loud"));
+    witness_open(skipping, 0, slice_of("loud"));
+    witness_open(other, 0, slice_of("p"));
     happen("loud", "a");
     happen("p", "b");
     t.events.index = ++t.index;
@@ -549,7 +565,7 @@ TEST_WITH(no_gap, setup, teardown) {
     struct witness *w = witness_new();
     happen("p", "a");
     happen("p", "b");
-    assert_true(feed_reader_open_from(t.feed, &w->reader, 0, slice_of("p"), 0));
+    assert_true(witness_open_from(w, 0, slice_of("p"), 0));
     feed_reader_run(&w->reader);
     feed_restart(t.feed, 0, 1);
     feed_restart(t.feed, 0, 2);
@@ -568,7 +584,7 @@ TEST_WITH(runs_are_bounded, setup, teardown) {
     struct witness *w = witness_new();
     happen_much(4 * FEED_RUN_BYTES);
     happen("noise", "a");
-    assert_true(feed_reader_open_from(t.feed, &w->reader, 0, slice_of("noise"), 0));
+    assert_true(witness_open_from(w, 0, slice_of("noise"), 0));
     unsigned runs = 0;
     while (feed_reader_is_behind(&w->reader)) {
         feed_reader_run(&w->reader);
@@ -598,6 +614,7 @@ enum { MODEL_EVENTS = 20000, MODEL_READERS = 8, MODEL_PROJECTS = 3 };
 
 struct model_reader {
     struct feed_reader reader;
+    struct feed_interest interest;
     unsigned project;
     unsigned next; /* place in the list of all events that it has to see next */
     unsigned patience;
@@ -696,6 +713,7 @@ static void model_open(struct prng *prng, struct model_reader *reader) {
     } else {
         assert_true(feed_reader_open_from(t.feed, &reader->reader, 0, name, index));
     }
+    feed_interest_add(&reader->reader, &reader->interest, all_keys, true);
     while (reader->next < model.n && model.indexes[reader->next] <= index) {
         reader->next++;
     }

@@ -462,11 +462,13 @@ TEST(subscriptions_leave_room_for_others) {
         taken += strstr(reply, "subscribe") == reply + 8;
         assert_true(taken == i + 1 || strstr(reply, "-BUSY the subscriptions of") == reply);
     }
-    assert_true(taken * NAME > ALL / 4 && taken * NAME < ALL / 2);
+    assert_true(names_of("default") > ALL / 4 && names_of("default") < ALL / 2);
     assert_true(names_of("default") > taken * NAME);
-    assert_non_null(strstr(ask(greedy, "WATCHKEYS x\r\n"), "BUSY"));
     snprintf(command, sizeof command, "AUTH other x\r\nSUBSCRIBE %0*u\r\n", NAME, 0);
     assert_null(strstr(ask(other, command), "BUSY"));
+    /* Subscriptions stop short of the share, so the project exceeds it only once it shrinks. */
+    project_limits_share(t.host.projects, &(struct project_shares){.names = ALL / 2});
+    assert_non_null(strstr(ask(greedy, "WATCHKEYS x\r\n"), "BUSY"));
     /* What ends makes room. */
     assert_non_null(strstr(ask(greedy, "UNSUBSCRIBE\r\n"), "unsubscribe"));
     assert_int_equal(names_of("default"), 0);

@@ -233,14 +233,8 @@ static void assert_setting(const char *flags, const char *reply) {
     }
 }
 
-/* Clients ask for events before they subscribe. */
-TEST_WITH(setting_of_events, setup, teardown) {
-    assert_reply("CONFIG GET notify-keyspace-events\r\n",
-                 "*2 $22 notify-keyspace-events $5 g$xKE ");
-    const char *const good[] = {"", "Egx", "KEA", "g$xKE", "Ex", "KEg$lshzxetd"};
-    for (size_t i = 0; i < sizeof good / sizeof good[0]; i++) {
-        assert_setting(good[i], "+OK ");
-    }
+/* tests/conversations/pubsub.txt has the valid settings. */
+TEST_WITH(invalid_notification_flags, setup, teardown) {
     assert_setting("KEAm", "the event classes n (new key) and m (key miss) are not supported");
     assert_setting("En", "the event classes n (new key) and m (key miss) are not supported");
     assert_setting("Eq", "Invalid event class character");
@@ -249,8 +243,6 @@ TEST_WITH(setting_of_events, setup, teardown) {
     assert_reply("CONFIG SET notify-keyspace-events Ex save\r\n", "-ERR syntax error ");
     feed_text("CONFIG SET notify-keyspace-events Ex save 1\r\n");
     assert_non_null(strstr(sent(), "settings cannot be changed"));
-    assert_reply("CONFIG GET notify-keyspace-events\r\n",
-                 "*2 $22 notify-keyspace-events $5 g$xKE ");
 }
 
 TEST_WITH(resp2_while_subscribed, setup, teardown) {
@@ -511,7 +503,7 @@ TEST_WITH(an_event_in_parts, setup, teardown) {
     stars[PATTERNS] = '\0';
     feed_text("HELLO 3\r\n");
     for (unsigned i = 1; i <= PATTERNS; i++) {
-        snprintf(text, sizeof text, "PSUBSCRIBE %.*sx\r\n", (int)i, stars);
+        snprintf(text, sizeof text, "PSUBSCRIBE %.*sx\r\n", (int)(PATTERNS + 1 - i), stars);
         feed_text(text);
     }
     sent();
@@ -695,17 +687,17 @@ TEST_WITH(gap_with_a_token, setup, teardown) {
 
 TEST_WITH(bounds, setup, teardown) {
     static char line[64 * 1024];
-    size_t size = (size_t)snprintf(line, sizeof line, "SUBSCRIBE");
+    size_t size;
     for (unsigned i = 0; i < SUBSCRIPTIONS_MAX; i++) {
-        size += (size_t)snprintf(line + size, sizeof line - size, " c%u", i);
+        snprintf(line, sizeof line, "SUBSCRIBE c%u\r\n", i);
+        feed_text(line);
+        sent();
     }
-    snprintf(line + size, sizeof line - size, "\r\n");
-    feed_text(line);
-    sent();
+    assert_reply("SUBSCRIBE c0\r\n", "*3 $9 subscribe $2 c0 :100000 ");
     feed_text("PSUBSCRIBE p\r\n");
-    assert_memory_equal(sent(), "-TOOBIG a connection may have at most 1024 subscriptions", 56);
+    assert_memory_equal(sent(), "-TOOBIG a connection may have at most 100000 subscriptions", 58);
     assert_reply("UNSUBSCRIBE c0\r\nPSUBSCRIBE p\r\n",
-                 "*3 $11 unsubscribe $2 c0 :1023 *3 $10 psubscribe $1 p :1024 ");
+                 "*3 $11 unsubscribe $2 c0 :99999 *3 $10 psubscribe $1 p :100000 ");
     feed_text("RESET\r\n");
     sent();
     size = (size_t)snprintf(line, sizeof line, "PSUBSCRIBE ");
@@ -714,7 +706,7 @@ TEST_WITH(bounds, setup, teardown) {
     feed_text(line);
     assert_memory_equal(sent(), "-TOOBIG pattern of 1025 bytes", 29);
     /* Bytes of names, by a few long ones. */
-    for (unsigned i = 0; i < 10; i++) {
+    for (unsigned i = 0; i < SUBSCRIPTIONS_BYTES / 60000 + 2; i++) {
         size = (size_t)snprintf(line, sizeof line, "SUBSCRIBE %u", i);
         memset(line + size, 'x', 60000);
         snprintf(line + size + 60000, 3, "\r\n");
@@ -757,4 +749,54 @@ TEST_WITH(many_patterns_are_matched_over_several_turns, setup, teardown) {
     }
     assert_in_range(turns, 4, 20);
     assert_string_equal(sent(), "*4 $8 pmessage $3 *:7 $16 __keyspace@0__:7 $3 set ");
+}
+
+TEST_WITH(unrelated_events_cost_no_work, setup, teardown) {
+    feed_text("SUBSCRIBE ab __keyspace@0__:a __keyevent@0__:del\r\nSSUBSCRIBE ab\r\n"
+              "PSUBSCRIBE a* __keyspace@0__:abc* __keyevent@0__:p*\r\nWATCHKEYS abc\r\n");
+    sent();
+    happen(MACHINE_EVENT_SET_TIMED, "ab");
+    assert_int_equal(t.host.turn_feed_work, 0);
+    happen(MACHINE_EVENT_PERSIST, "ab");
+    assert_string_equal(sent(),
+                        "*4 $8 pmessage $17 __keyevent@0__:p* $22 __keyevent@0__:persist $2 ab ");
+}
+
+TEST_WITH(patterns_that_share_a_prefix_are_independent, setup, teardown) {
+    feed_text("PSUBSCRIBE __keyspace@0__:a? __keyspace@0__:a\\b *x *y\r\nPUNSUBSCRIBE *x\r\n");
+    sent();
+    happen(MACHINE_EVENT_SET, "y");
+    assert_string_equal(sent(), "*4 $8 pmessage $2 *y $16 __keyspace@0__:y $3 set ");
+    feed_text("PUNSUBSCRIBE *y __keyspace@0__:a?\r\n");
+    sent();
+    happen(MACHINE_EVENT_SET, "ab");
+    assert_string_equal(sent(),
+                        "*4 $8 pmessage $18 __keyspace@0__:a\\b $17 __keyspace@0__:ab $3 set ");
+}
+
+TEST_WITH(the_pattern_at_which_delivery_paused_is_removed, setup, teardown) {
+    static char key[LIMIT_KEY_SIZE + 1];
+    unsigned seen[5] = {0};
+    memset(key, 'x', LIMIT_KEY_SIZE);
+    feed_text("PSUBSCRIBE *x **x ***x ****x\r\n");
+    sent();
+    happen(MACHINE_EVENT_SET, key); /* Two copies fill the output. */
+    feed_text("PUNSUBSCRIBE ***x\r\n");
+    count_stars(sent(), seen, 5);
+    session_resume(t.session);
+    count_stars(sent(), seen, 5);
+    assert_memory_equal(seen, ((unsigned[]){0, 1, 1, 0, 1}), sizeof seen);
+}
+
+/* After an error reply, a client library would keep the connection and never subscribe again. */
+TEST_WITH(a_failed_subscribe_on_a_stale_feed_closes_the_connection, setup, teardown) {
+    struct result result = {0};
+    show_token();
+    feed_set_stale(t.feed, 0, true);
+    feed_text("SUBSCRIBE c\r\n");
+    result_set_error(&result, ERROR_NOLEADER, "no leader");
+    t.op->done(t.op, &result);
+    result_free(&result);
+    assert_string_equal(sent(), "");
+    assert_true(session_is_finished(t.session));
 }

@@ -1,0 +1,171 @@
+/* Every node stores its whole name, so adding or removing a branch relabels no other node. A node
+ * without members has at least two children. */
+#include "node/feed/trie.h"
+
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+
+struct trie_edge {
+    struct trie_node *child;
+    uint8_t byte; /* follows the parent's name in the child's name; edges are sorted by it */
+};
+
+/* Unlike LOWER_BOUND(), this search has no unpredictable branch. Every write runs it once for each
+ * level of the tree. */
+static unsigned edge_position(const struct trie_node *node, struct slice name) {
+    uint8_t byte = name.data[node->name.size];
+    unsigned at = 0;
+    unsigned n = node->n_edges;
+    for (; n > 1; n -= n / 2) {
+        at += n / 2 * (unsigned)(node->edges[at + n / 2].byte < byte);
+    }
+    return n == 0 ? 0 : at + (unsigned)(node->edges[at].byte < byte);
+}
+
+/* `name` starts with the node's name. A NULL node stands for the parent of the root. */
+static struct trie_node *child_toward(const struct trie *trie, const struct trie_node *node,
+                                      struct slice name) {
+    if (node == NULL) {
+        return trie->root;
+    }
+    if (name.size == node->name.size) {
+        return NULL;
+    }
+    unsigned at = edge_position(node, name);
+    return at < node->n_edges && node->edges[at].byte == name.data[node->name.size]
+               ? node->edges[at].child
+               : NULL;
+}
+
+/* The length of the common prefix. `name` starts with the name of the node's parent. */
+static size_t shared_size(const struct trie_node *node, struct slice name) {
+    size_t end = node->name.size < name.size ? node->name.size : name.size;
+    size_t at = node->parent != NULL ? node->parent->name.size : 0;
+    while (at < end && node->name.data[at] == name.data[at]) {
+        at++;
+    }
+    return at;
+}
+
+/* Returns the deepest node, with or without members, whose name is a prefix of `text`. */
+static struct trie_node *descend(const struct trie *trie, struct slice text) {
+    struct trie_node *node = NULL;
+    struct trie_node *child = trie->root;
+    while (child != NULL && shared_size(child, text) == child->name.size) {
+        node = child;
+        child = child_toward(trie, node, text);
+    }
+    return node;
+}
+
+/* Replaces the parent's child in that direction, if there is one. */
+static void set_child(struct trie *trie, struct trie_node *parent, struct trie_node *child) {
+    child->parent = parent;
+    if (parent == NULL) {
+        trie->root = child;
+        return;
+    }
+    unsigned at = edge_position(parent, child->name);
+    if (child_toward(trie, parent, child->name) == NULL) {
+        parent->edges = mem_realloc(parent->edges, (parent->n_edges + 1) * sizeof *parent->edges);
+        memmove(parent->edges + at + 1, parent->edges + at,
+                (parent->n_edges - at) * sizeof *parent->edges);
+        parent->n_edges++;
+    }
+    parent->edges[at] = (struct trie_edge){child, child->name.data[parent->name.size]};
+}
+
+static struct trie_node *add_node(struct trie *trie, struct trie_node *parent, struct slice name) {
+    struct trie_node *node = mem_alloc(sizeof *node + name.size);
+    if (name.size > 0) {
+        memcpy(node + 1, name.data, name.size);
+    }
+    *node = (struct trie_node){.name = {.data = (const uint8_t *)(node + 1), .size = name.size}};
+    list_init(&node->members);
+    set_child(trie, parent, node);
+    return node;
+}
+
+void trie_add(struct trie *trie, struct slice name, struct trie_member *member) {
+    struct trie_node *node = descend(trie, name);
+    struct trie_node *sibling = child_toward(trie, node, name);
+    if (sibling != NULL) {
+        node = add_node(trie, node, slice_make(name.data, shared_size(sibling, name)));
+        set_child(trie, node, sibling);
+    }
+    if (node == NULL || node->name.size < name.size) {
+        node = add_node(trie, node, name);
+    }
+    list_push(&node->members, &member->link);
+    node->n_members++;
+    member->node = node;
+}
+
+static void remove_edge(struct trie_node *node, unsigned at) {
+    node->n_edges--;
+    memmove(node->edges + at, node->edges + at + 1, (node->n_edges - at) * sizeof *node->edges);
+    node->edges = mem_realloc(node->edges, (node->n_edges + 1) * sizeof *node->edges);
+}
+
+void trie_remove(struct trie *trie, struct trie_member *member) {
+    struct trie_node *node = member->node;
+    ASSERT(node->n_members > 0);
+    list_remove(&member->link);
+    member->node = NULL;
+    node->n_members--;
+    while (node != NULL && node->n_members == 0 && node->n_edges < 2) {
+        struct trie_node *parent = node->parent;
+        if (node->n_edges == 1) {
+            set_child(trie, parent, node->edges[0].child);
+        } else if (parent != NULL) {
+            remove_edge(parent, edge_position(parent, node->name));
+        } else {
+            trie->root = NULL;
+        }
+        mem_free(node->edges);
+        mem_free(node);
+        node = parent;
+    }
+}
+
+struct trie_node *trie_find(const struct trie *trie, struct slice name) {
+    struct trie_node *node = descend(trie, name);
+    return node != NULL && node->name.size == name.size && node->n_members > 0 ? node : NULL;
+}
+
+static struct trie_node *nearest_above(struct trie_node *node) {
+    while (node != NULL && node->n_members == 0) {
+        node = node->parent;
+    }
+    return node;
+}
+
+struct trie_node *trie_longest_prefix(const struct trie *trie, struct slice text) {
+    return nearest_above(descend(trie, text));
+}
+
+struct trie_node *trie_shorter_prefix(const struct trie_node *node) {
+    return nearest_above(node->parent);
+}
+
+static struct trie_node *first_below(struct trie_node *node) {
+    while (node != NULL && node->n_members == 0) {
+        node = node->edges[0].child;
+    }
+    return node;
+}
+
+struct trie_node *trie_first(const struct trie *trie) {
+    return first_below(trie->root);
+}
+
+struct trie_node *trie_next(const struct trie_node *node) {
+    unsigned at = 0;
+    while (at == node->n_edges && node->parent != NULL) {
+        at = edge_position(node->parent, node->name) + 1;
+        node = node->parent;
+    }
+    return at < node->n_edges ? first_below(node->edges[at].child) : NULL;
+}

@@ -1,0 +1,13 @@
+// For PartitionsTest: runs kv.watch() once for each list of nodes in the arguments, and prints
+// [number of the watch, event type, key] for every event.
+import { connect } from '../../client/nodejs/lib/index.mjs';
+
+const [token, ...lists] = process.argv.slice(2);
+await Promise.all(
+  lists.map(async (list, number) => {
+    const store = await connect({ nodes: list.split(',') });
+    for await (const { type, key } of store.project('shop', { token }).watch('')) {
+      console.log(JSON.stringify([number, type, key]));
+    }
+  }),
+);
