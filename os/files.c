@@ -23,7 +23,8 @@ static _Noreturn void sync_failed(const char *path) {
 }
 
 static enum error_code sync_opened(const char *path, int flags, struct error *error) {
-    int fd = open(path, flags | O_CLOEXEC);
+    /* Without a mode, _FORTIFY_SOURCE may call __open_2(), which the simulator does not wrap. */
+    int fd = open(path, flags | O_CLOEXEC, 0);
     if (fd < 0) {
         return error_set_errno(error, errno, "cannot open %s to sync it", path);
     }
