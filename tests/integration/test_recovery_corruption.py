@@ -1,4 +1,4 @@
-"""Recovery when surviving copies are corrupt: it verifies them, and replays the logs that remain."""
+"""Recovery when surviving copies are corrupt: it verifies them, and replays the surviving logs."""
 
 import os
 import random

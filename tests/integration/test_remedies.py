@@ -251,4 +251,4 @@ class BackupRemedies(Places):
         expect_remedy(self, cluster, "archive_lagging")
         os.mkdir(self.path("all"))
         self.spawn("archive", self.configure(target=self.path("all")))
-        wait_for(lambda: not self.json("cluster", "status", expect=None)["problems"], "the archiver")
+        wait_for(lambda: not self.json("cluster", "status", expect=None)["problems"], "archiving")
