@@ -120,7 +120,7 @@ static int64_t duration_of(const struct backup_manifest *manifest) {
     }
     int64_t created_s = (int64_t)timegm(&parts);
     for (unsigned i = 0; i < manifest->n_shards; i++) {
-        int64_t elapsed_s = (int64_t)(manifest->shards[i].clock_ms / 1000) + 1 - created_s;
+        int64_t elapsed_s = (int64_t)(backup_wall_ms(&manifest->shards[i]) / 1000) + 1 - created_s;
         duration_s = elapsed_s > duration_s ? elapsed_s : duration_s;
     }
     return duration_s;

@@ -670,6 +670,22 @@ static void judge_certificates(struct judging *judging) {
     }
 }
 
+/* --- clocks ----------------------------------------------------------------------------------- */
+
+enum { CLOCK_ERROR_LARGE_S = 5 };
+
+/* This is only a warning, because slewing can take days and must not block maintenance. */
+static void judge_clocks(struct judging *judging) {
+    uint64_t error_s = 0;
+    for (unsigned i = 0; i < judging->cluster->n_nodes; i++) {
+        const struct node_info *node = &judging->cluster->nodes[i];
+        error_s = node->is_up && node->clock_error_s > error_s ? node->clock_error_s : error_s;
+    }
+    if (error_s >= CLOCK_ERROR_LARGE_S) {
+        FOUND(judging, HEALTH_GOOD, REASON_CLOCK_OFFSET, .seconds = error_s);
+    }
+}
+
 static enum health judge(const struct cluster_info *cluster, const struct health_question *question,
                          health_tell tell, void *data) {
     struct judging judging = {.cluster = cluster,
@@ -715,6 +731,7 @@ static enum health judge(const struct cluster_info *cluster, const struct health
         judge_split(&judging);
         judge_backups(&judging);
         judge_certificates(&judging);
+        judge_clocks(&judging);
     }
     return judging.health;
 }

@@ -216,6 +216,7 @@ static const struct {
     {"disk_reserve_bytes", "disk_reserve_bytes", AT(disk_reserve_bytes)},
     {"digest_mismatches", "digest_mismatches", AT(digest_mismatches)},
     {"recent_corruptions", NULL, AT(recent_corruptions)},
+    {"cluster_time_error_seconds", NULL, AT(clock_error_s)},
     {"feature_level", NULL, AT(level)},
     {"feature_level_newest", NULL, AT(level_newest)},
     {"feature_level_rises_in_ms", NULL, AT(level_rises_ms)},

@@ -92,6 +92,7 @@ struct node_info {
     uint64_t backup_proved_s, backup_newest_s, backup_next_s;
 
     uint64_t recent_corruptions;
+    uint64_t clock_error_s;
     bool disk_is_full;
     bool is_ready;
     bool can_serve;            /* It passes /readyz, although it fails the cluster-wide check. */

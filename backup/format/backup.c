@@ -47,6 +47,9 @@ static void put_shard(struct buffer *out, const struct backup_shard *shard, unsi
     put_number(out, "index", shard->index, ", ");
     put_number(out, "term", shard->term, ", ");
     put_number(out, "clock_ms", shard->clock_ms, ", ");
+    if (shard->lag_ms != 0) {
+        put_number(out, "wall_ms", backup_wall_ms(shard), ", ");
+    }
     put_number(out, "keys", shard->keys, ", ");
     put_number(out, "used_bytes", shard->used_bytes, ", ");
     put_number(out, "size", shard->size, ", ");
@@ -154,6 +157,11 @@ static bool parse_shard(struct slice object, unsigned number, struct backup_shar
         return false;
     }
     shard->level = (unsigned)level;
+    if (!get_number(object, "clock_ms", &shard->clock_ms)) {
+        return false;
+    }
+    uint64_t wall_ms = 0;
+    backup_set_wall_ms(shard, get_number(object, "wall_ms", &wall_ms) ? wall_ms : 0);
     if (get_number(object, "parts_size", &shard->parts_size) &&
         !get_text(object, "parts_sha256", shard->parts_sha256, sizeof shard->parts_sha256)) {
         return false;
@@ -162,7 +170,6 @@ static bool parse_shard(struct slice object, unsigned number, struct backup_shar
            get_text(object, "file", shard->file, sizeof shard->file) &&
            strcmp(shard->file, expected) == 0 && get_number(object, "index", &shard->index) &&
            shard->index > 0 && get_number(object, "term", &shard->term) && shard->term > 0 &&
-           get_number(object, "clock_ms", &shard->clock_ms) &&
            get_number(object, "keys", &shard->keys) &&
            get_number(object, "used_bytes", &shard->used_bytes) &&
            get_number(object, "size", &shard->size) &&

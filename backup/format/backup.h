@@ -26,6 +26,7 @@ struct backup_shard {
     uint64_t index;              /* of the last entry that is in it */
     uint64_t term;               /* of that entry */
     uint64_t clock_ms;           /* the shard's cluster time */
+    int64_t lag_ms;              /* wall time minus clock_ms */
     uint64_t keys;
     uint64_t used_bytes;
     uint64_t size;                       /* bytes of the file */
@@ -35,6 +36,16 @@ struct backup_shard {
     char parts_sha256[BACKUP_HASH_SIZE]; /* of their list; empty: there are none */
     unsigned level; /* feature level; 0 if an older release wrote or served the backup */
 };
+
+/* The wall time of the shard's last entry. */
+static inline uint64_t backup_wall_ms(const struct backup_shard *shard) {
+    return shard->clock_ms + (uint64_t)shard->lag_ms;
+}
+
+/* Call it after setting clock_ms. Older releases give no wall time, for which 0 stands. */
+static inline void backup_set_wall_ms(struct backup_shard *shard, uint64_t wall_ms) {
+    shard->lag_ms = wall_ms != 0 ? (int64_t)(wall_ms - shard->clock_ms) : 0;
+}
 
 struct backup_part {
     char file[BACKUP_FILE_SIZE];

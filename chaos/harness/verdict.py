@@ -185,13 +185,14 @@ def wait_quiet(run, cluster, timeout_s):
 def check_histories(program, histories, json_path, log_path, clock_doubts=(), walls_count=(), unsteady=None):
     """(status, {workload: verdict text}, output); status as of chaos-check: 0 fine, 1 violation, 2
     undecided."""
-    command = [program, "--json", json_path, *histories]
+    # The hosts' clocks may drift by 1,000 ppm, and cluster time slews by up to 2,000 ppm.
+    command = [program, "--clock-drift", "3000", "--json", json_path, *histories]
     for begin, end in clock_doubts:
         command += ["--clock-doubt", f"{begin}:{end}"]
     for begin, end in walls_count:
         command += ["--walls-count", f"{begin}:{end}"]
     if unsteady is not None:
-        command += ["--steady-late", "2"]
+        command += ["--steady-late", "3"]
         for begin, end in unsteady:
             command += ["--new-leader", f"{begin}:{end}"]
     try:

@@ -24,6 +24,7 @@ struct backup {
     uint64_t last_request_ms;
     struct snapshot_file *file;
     uint64_t size;
+    uint64_t wall_ms; /* of the last entry */
     struct machine_state machine;
     uint32_t *crcs; /* CRC-32C of the database, then of each part */
     struct error error;
@@ -202,6 +203,8 @@ static void on_pinned(void *data, struct job *job) {
     }
     release(backup);
     backup->machine = job->flushed;
+    int64_t lag_ms = shard_applied_lag_ms(shards_get(backup->exporter->shards, job->shard));
+    backup->wall_ms = backup->machine.clock_ms + (uint64_t)lag_ms;
     backup->file = job->snapshot_file;
     backup->size = snapshot_file_size(backup->file);
     backup->crcs = mem_zalloc(snapshot_file_parts(backup->file)->n + 1, sizeof *backup->crcs);
@@ -275,7 +278,7 @@ static void write_state(const struct backup *backup, struct buffer *out, int ver
     char digest[17];
     const struct slot_map *slots = shards_slots(backup->exporter->shards);
     bool has_splits = backup->state == BACKUP_READY && slots->n_splits > 0;
-    resp_write_map(out, 11U + has_splits, version);
+    resp_write_map(out, 12U + has_splits, version);
     resp_write_text_field(out, "state", words[backup->state]);
     resp_write_number_field(out, "size",
                             backup->file != NULL ? snapshot_file_database_size(backup->file) : 0);
@@ -290,6 +293,7 @@ static void write_state(const struct backup *backup, struct buffer *out, int ver
     snprintf(digest, sizeof digest, "%016" PRIx64, backup->machine.digest);
     resp_write_bulk(out, slice_of(digest));
     write_parts(backup, out);
+    resp_write_number_field(out, "wall_ms", backup->wall_ms);
     resp_write_number_field(out, "level", backup->machine.level);
     if (has_splits) {
         write_splits(slots, out);

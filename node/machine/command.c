@@ -6,7 +6,8 @@
 #include "base/limits.h"
 #include "node/machine/project_name.h"
 
-enum { BATCH_VERSION = 1, BATCH_TIME_AT = 1, BATCH_COUNT_AT = 1 + 8 + 8, ORIGIN_SIZE = 4 + 8 + 8 };
+enum { BATCH_VERSION = 1, BATCH_VERSION_WALL = 2, BATCH_WALL_SIZE = 8 };
+enum { BATCH_TIME_AT = 1, BATCH_COUNT_AT = 1 + 8 + 8, ORIGIN_SIZE = 4 + 8 + 8 };
 
 static_assert(COMMAND_FRAME_SIZE == 4 + ORIGIN_SIZE, "a frame is its size and its origin");
 static_assert(LIMIT_BATCH_COMMANDS <= UINT16_MAX, "the header counts commands in 16 bits");
@@ -637,6 +638,20 @@ void command_batch_set_time(struct payload *batch, uint64_t time_ms) {
     bytes_put_u64(batch->data + BATCH_TIME_AT, time_ms);
 }
 
+struct payload *command_batch_with_wall(struct slice batch, uint64_t wall_ms) {
+    ASSERT(batch.size >= COMMAND_BATCH_HEADER_SIZE && batch.data[0] == BATCH_VERSION);
+    struct payload *copy = payload_new(batch.size + BATCH_WALL_SIZE);
+    memcpy(copy->data, batch.data, batch.size);
+    copy->data[0] = BATCH_VERSION_WALL;
+    bytes_put_u64(copy->data + batch.size, wall_ms);
+    return copy;
+}
+
+size_t command_batch_size_without_wall(struct slice batch) {
+    bool has_wall = batch.size >= BATCH_WALL_SIZE && batch.data[0] == BATCH_VERSION_WALL;
+    return has_wall ? batch.size - BATCH_WALL_SIZE : batch.size;
+}
+
 /* Walks the frames, so that the later walk through the commands cannot run past the end or leave
  * bytes behind. */
 static enum error_code check_frames(struct reader frames, unsigned count, struct error *error) {
@@ -659,7 +674,8 @@ static enum error_code check_frames(struct reader frames, unsigned count, struct
 enum error_code command_batch_decode(struct slice bytes, struct command_batch *batch,
                                      struct error *error) {
     *batch = (struct command_batch){0};
-    struct reader reader = reader_make(bytes);
+    size_t size = command_batch_size_without_wall(bytes);
+    struct reader reader = reader_make(slice_make(bytes.data, size));
     unsigned version = reader_u8(&reader);
     uint64_t time_ms = reader_u64(&reader);
     uint64_t default_quota = reader_u64(&reader);
@@ -668,18 +684,20 @@ enum error_code command_batch_decode(struct slice bytes, struct command_batch *b
         return error_set(error, ERROR_CORRUPT,
                          "cannot decode a log entry: header truncated at %zu bytes", bytes.size);
     }
-    if (version != BATCH_VERSION) {
+    if (version != BATCH_VERSION && version != BATCH_VERSION_WALL) {
         return error_set(error, ERROR_CORRUPT,
                          "cannot decode a log entry: unsupported format version %u; this release "
-                         "supports version %d",
-                         version, BATCH_VERSION);
+                         "supports versions up to %d",
+                         version, BATCH_VERSION_WALL);
     }
-    if (time_ms > INT64_MAX) {
+    uint64_t wall_ms = size < bytes.size ? bytes_get_u64(bytes.data + size) : time_ms;
+    if (time_ms > INT64_MAX || wall_ms > INT64_MAX) {
         return error_set(error, ERROR_CORRUPT, "cannot decode a log entry: invalid timestamp");
     }
     enum error_code code = check_frames(reader, count, error);
     if (code == ERROR_NONE) {
-        *batch = (struct command_batch){time_ms, default_quota, count, reader};
+        *batch = (struct command_batch){time_ms, default_quota, count, reader,
+                                        (int64_t)(wall_ms - time_ms)};
     }
     return code;
 }

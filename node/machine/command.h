@@ -2,7 +2,7 @@
  *
  * A log entry of kind COMMAND is a batch:
  *
- *     u8   version (1)
+ *     u8   version (1, or 2 from feature level 5 on)
  *     u64  cluster time of the leader, milliseconds since the Unix epoch
  *     u64  default quota in bytes for projects that this batch creates
  *     u16  number of commands (0: a tick that only moves the clock)
@@ -12,6 +12,8 @@
  *       u64  origin boot number    > who waits for the result; node 0: nobody
  *       u64  origin sequence      /
  *       ...  command, see below
+ *     u64  only in version 2: wall time, for point-in-time recovery. A leader writes version 1
+ *          while wall time and cluster time agree.
  *
  * A command:
  *
@@ -215,6 +217,7 @@ struct command_batch {
     uint64_t default_quota;
     uint16_t count;
     struct reader rest;
+    int64_t lag_ms; /* wall time minus time_ms */
 };
 
 void command_batch_begin(struct buffer *out, uint64_t time_ms, uint64_t default_quota);
@@ -228,6 +231,9 @@ struct payload *command_batch_of_one(uint64_t default_quota, struct command_orig
 struct slice command_batch_next_project(struct command_batch *batch);
 /* Sets the time of a batch that nobody shares yet: it is known only when the batch is proposed. */
 void command_batch_set_time(struct payload *batch, uint64_t time_ms);
+/* Returns a copy of a finished batch that also records the wall time. */
+struct payload *command_batch_with_wall(struct slice batch, uint64_t wall_ms);
+size_t command_batch_size_without_wall(struct slice batch);
 enum error_code command_batch_decode(struct slice bytes, struct command_batch *batch,
                                      struct error *error);
 /* Decodes the next of batch->count commands. */

@@ -10,6 +10,7 @@
 #include "node/machine/machine.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
+#include "node/replica/wall_time.h"
 #include "os/clock.h"
 
 enum {
@@ -20,6 +21,7 @@ enum {
 };
 #define CACHE_ALL (256 * MIB) /* of all shards together */
 
+/* All times are wall times. described->lag_ms follows the entries as they are applied. */
 struct replayed {
     unsigned number;
     struct machine *machine; /* NULL: it is left as it is */
@@ -70,7 +72,8 @@ static enum error_code open_shard(struct replaying *all, unsigned number, struct
     enum error_code code = machine_open(&shard->machine, &options, error);
     if (code == ERROR_NONE) {
         shard->applied = machine_state(shard->machine).applied_index;
-        shard->time_ms = machine_state(shard->machine).clock_ms;
+        shard->time_ms =
+            machine_state(shard->machine).clock_ms + (uint64_t)shard->described->lag_ms;
     }
     return code;
 }
@@ -113,6 +116,7 @@ static enum error_code make_child(struct replaying *all, struct replayed *parent
         parent->is_done = true;
     }
     all->shards[child].is_unlisted = true;
+    manifest->shards[child].lag_ms = parent->described->lag_ms;
     code = machine_take_birth(path, error);
     return code == ERROR_NONE ? open_shard(all, child, error) : code;
 }
@@ -134,17 +138,24 @@ static enum error_code apply_batch(struct replaying *all, struct replayed *shard
     return code;
 }
 
-/* Cluster time of an entry; 0: it has none. */
-static enum error_code time_of(const struct archive_entry *entry, uint64_t *time_ms,
-                               struct error *error) {
+/* Advances the shard's time to that of the entry, or sets is_done if the entry is too late. */
+static enum error_code take_time(const struct replaying *all, struct replayed *shard,
+                                 const struct archive_entry *entry, struct error *error) {
     struct command_batch batch;
-    *time_ms = 0;
     if (entry->kind != ARCHIVE_COMMANDS) {
         return ERROR_NONE;
     }
     enum error_code code = command_batch_decode(entry->payload, &batch, error);
-    *time_ms = code == ERROR_NONE ? batch.time_ms : 0;
-    return code;
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    uint64_t wall_ms = batch.time_ms + (uint64_t)batch.lag_ms;
+    shard->is_done = wall_ms > all->until_ms;
+    if (!shard->is_done) {
+        shard->time_ms = wall_ms;
+        shard->described->lag_ms = batch.lag_ms;
+    }
+    return ERROR_NONE;
 }
 
 static enum error_code add_entry(struct replaying *all, struct replayed *shard,
@@ -171,7 +182,6 @@ static enum error_code apply_part(struct replaying *all, struct replayed *shard,
     uint64_t next = shard->applied + 1;
     enum error_code code = ERROR_NONE;
     while (reader.rest.size > 0 && !shard->is_done && code == ERROR_NONE) {
-        uint64_t time_ms;
         code = archive_next_entry(&reader, &entry, error);
         if (code != ERROR_NONE || entry.index < next) {
             continue;
@@ -182,12 +192,10 @@ static enum error_code apply_part(struct replaying *all, struct replayed *shard,
                              " is missing from the archive; choose an earlier time with --until",
                              next);
         }
-        code = time_of(&entry, &time_ms, error);
-        if (code == ERROR_NONE && time_ms > all->until_ms) {
-            shard->is_done = true;
+        code = take_time(all, shard, &entry, error);
+        if (shard->is_done) {
             break;
         }
-        shard->time_ms = time_ms > shard->time_ms ? time_ms : shard->time_ms;
         next++;
         code = code == ERROR_NONE ? add_entry(all, shard, &entry, error) : code;
     }
@@ -200,6 +208,12 @@ static enum error_code apply_part(struct replaying *all, struct replayed *shard,
 static uint64_t reached_ms(const struct replayed *shard) {
     uint64_t before_ms = shard->time_ms > 0 ? shard->time_ms - 1 : 0;
     return shard->covered_ms > before_ms ? shard->covered_ms : before_ms;
+}
+
+/* Converts the cluster time that a part covers. A lag may have shrunk since the last entry. */
+static uint64_t covered_by(const struct archive_part *part, const struct backup_shard *shard) {
+    int64_t lag_ms = shard->lag_ms > 0 ? shard->lag_ms - WALL_TIME_LOG_STEP_MS : shard->lag_ms;
+    return part->covered_ms != 0 ? part->covered_ms + (uint64_t)lag_ms : 0;
 }
 
 static enum error_code refuse_missing(struct replaying *all, const struct replayed *shard,
@@ -265,8 +279,9 @@ static enum error_code take_part(struct replaying *all, struct replayed *shard,
     }
     enum error_code code =
         part->last > shard->applied ? apply_part(all, shard, part, error) : ERROR_NONE;
-    if (code == ERROR_NONE && !shard->is_done && part->covered_ms > shard->covered_ms) {
-        shard->covered_ms = part->covered_ms;
+    uint64_t covered_ms = covered_by(part, shard->described);
+    if (code == ERROR_NONE && !shard->is_done && covered_ms > shard->covered_ms) {
+        shard->covered_ms = covered_ms;
     }
     return code;
 }
@@ -287,9 +302,12 @@ static enum error_code take_file(struct replaying *all, const struct archive_fil
     uint64_t covered_ms = 0;
     for (unsigned i = 0; i < file->n_shards && code == ERROR_NONE; i++) {
         const struct archive_part *part = &file->parts[i];
-        covered_ms = part->covered_ms > covered_ms ? part->covered_ms : covered_ms;
         all->shards[i].is_unlisted = false;
         code = take_part(all, &all->shards[i], part, error);
+        /* Only the lag of a replayed shard is known, but the other shards' lags are similar. */
+        unsigned known = all->only != NULL ? all->only->shard : i;
+        uint64_t own_ms = covered_by(part, &all->manifest->shards[known]);
+        covered_ms = own_ms > covered_ms ? own_ms : covered_ms;
     }
     all->covered_ms = covered_ms > all->covered_ms ? covered_ms : all->covered_ms;
     for (unsigned i = file->n_shards; i < all->manifest->n_shards; i++) {

@@ -15,7 +15,7 @@ struct replay_only {
 };
 
 /* `dir` holds the files of the backup that `manifest` describes. They are changed, and the manifest
- * with them: together they are the backup that would have been made at cluster time `until_ms`,
+ * with them: together they are the backup that would have been made at wall time `until_ms`,
  * with every write that was acknowledged before and none that was sent later. UNTIL_LATEST: all
  * that is archived. Splits up to then are carried out, and add shards. `only` NULL: all of them.
  * Says in `told` which moment each shard reached.

@@ -21,11 +21,11 @@ bool source_is_backup(const char *place) {
            (length < 0 || (size_t)length >= sizeof path || access(path, F_OK) != 0);
 }
 
-/* Of the shard that is furthest. */
+/* The wall time of the newest entry in any shard. */
 static uint64_t clock_of(const struct backup_manifest *manifest) {
     uint64_t clock_ms = 0;
     for (unsigned i = 0; i < manifest->n_shards; i++) {
-        uint64_t own_ms = manifest->shards[i].clock_ms;
+        uint64_t own_ms = backup_wall_ms(&manifest->shards[i]);
         clock_ms = own_ms > clock_ms ? own_ms : clock_ms;
     }
     return clock_ms;

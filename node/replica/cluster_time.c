@@ -36,7 +36,10 @@ static void advance_to(struct cluster_time *clock, uint64_t time_ms, uint64_t no
 
 void cluster_time_observe(struct cluster_time *clock, uint64_t time_ms, uint64_t now_ms) {
     clock->floor_ms = time_ms > clock->floor_ms ? time_ms : clock->floor_ms;
-    advance_to(clock, time_ms, now_ms);
+    /* An equal time must not end a pause of cluster_time_slew(). */
+    if (time_ms > cluster_time_estimate(clock, now_ms)) {
+        advance_to(clock, time_ms, now_ms);
+    }
 }
 
 static void fall_to(struct cluster_time *clock, uint64_t time_ms, uint64_t now_ms) {
@@ -131,5 +134,18 @@ bool cluster_time_settle(struct cluster_time *clock, unsigned n_voters, uint64_t
     }
     clock->anchored = true;
     clock->opening = false;
+    clock->slewed_mono = now_ms;
     return true;
+}
+
+void cluster_time_slew(struct cluster_time *clock, uint64_t wall_ms, uint64_t now_ms) {
+    enum { ROUNDING_MS = 2 };
+    uint64_t time_ms = cluster_time_estimate(clock, now_ms);
+    bool is_behind = wall_ms > time_ms + ROUNDING_MS;
+    bool is_ahead = time_ms > wall_ms + ROUNDING_MS;
+    if ((is_behind || is_ahead) && now_ms >= clock->slewed_mono + CLUSTER_TIME_SLEW) {
+        clock->slewed_mono = now_ms;
+        clock->base_ms = is_behind ? time_ms + 1 : time_ms;
+        clock->base_mono = is_behind ? now_ms : now_ms + 1;
+    }
 }

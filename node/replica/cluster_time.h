@@ -16,6 +16,8 @@
  * Each counts on from the time that the cluster had before (cluster_time_by_wall()), which may have
  * fallen behind the wall clocks: else the keys would pay for that at once.
  *
+ * A leader slews its clock towards wall time (wall_time.h), by skipping or repeating a millisecond.
+ *
  * Pure: monotonic and wall time are arguments. */
 #pragma once
 
@@ -26,8 +28,10 @@
 
 enum {
     CLUSTER_TIME_WAIT_MS = 200,     /* how long an opening waits for the rest of the voters */
-    CLUSTER_TIME_LEAK = 200,        /* ten times what clocks may drift from each other */
+    CLUSTER_TIME_LEAK = 200,        /* more than the drift of two clocks plus the slew */
     CLUSTER_TIME_SILENCE_MS = 1000, /* between two messages no more than this time leaks */
+    /* The slew is at most one part in this many. Clients allow for it: see lock.js. */
+    CLUSTER_TIME_SLEW = 500,
     /* More than two hours between cluster and wall is a clock that was wrong once, by a zone for
      * example: the wall clocks put it right. */
     CLUSTER_TIME_OFFSET_MAX_MS = 2 * 60 * 60 * 1000
@@ -41,9 +45,10 @@ struct cluster_time_sample {
 };
 
 struct cluster_time {
-    uint64_t base_ms;   /* cluster time ... */
-    uint64_t base_mono; /* ... at this monotonic time */
-    uint64_t floor_ms;  /* largest time in an applied batch */
+    uint64_t base_ms;     /* cluster time ... */
+    uint64_t base_mono;   /* ... at this monotonic time */
+    uint64_t floor_ms;    /* largest time in an applied batch */
+    uint64_t slewed_mono; /* when the clock was last adjusted or opened */
     bool anchored;
     bool opening;
     uint64_t opening_since_ms;
@@ -73,5 +78,7 @@ void cluster_time_open(struct cluster_time *clock, uint64_t now_ms);
 void cluster_time_sample(struct cluster_time *clock, const struct cluster_time_sample *sample);
 /* Tries to finish opening with the answers so far; true once the clock is open. */
 bool cluster_time_settle(struct cluster_time *clock, unsigned n_voters, uint64_t now_ms);
+/* Moves a leader's open clock 1 ms towards `wall_ms`, if the slew rate allows it. Called often. */
+void cluster_time_slew(struct cluster_time *clock, uint64_t wall_ms, uint64_t now_ms);
 /* No longer leader. */
 void cluster_time_abandon(struct cluster_time *clock);

@@ -126,6 +126,7 @@ void shard_take_place(struct shard *shard, const struct job *job, struct slice c
     shard_apply_after(shard, job->state.applied_index);
     shard_set_durable(shard, &job->state, config);
     shard_count_log_from(shard, job->state.applied_index);
+    shard_forget_applied_lag(shard);
     cluster_time_observe(&shard->clock, job->state.clock_ms, shard_now_of(shard));
 }
 

@@ -204,6 +204,15 @@ bool shard_is_ready(const struct shard *shard);
 uint64_t shard_lead_term(const struct shard *shard);
 /* Cluster time for the next batch. Only while shard_is_ready(). */
 uint64_t shard_time_ms(const struct shard *shard);
+/* Wall time (wall_time.h) minus cluster time. Returns 0 if the difference is negligible, if this
+ * node does not lead, and below feature level 5. */
+int64_t shard_time_lag_ms(const struct shard *shard);
+/* The same difference as of the last applied batch. If this process has applied none, the result
+ * may be too high. */
+int64_t shard_applied_lag_ms(const struct shard *shard);
+/* Writes the current time into batches that nobody shares yet, and proposes them. */
+bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned n,
+                   uint64_t *first);
 /* Makes the leader advance state.clock_ms to `time_ms`, which must not be in the future, even if no
  * client writes. SHARD_READS_MOVED follows. */
 void shard_await_clock(struct shard *shard, uint64_t time_ms);

@@ -84,6 +84,7 @@ static void apply_done(struct job *job) {
         shard->settled = last;
         if (job->batch_time_ms > 0) {
             cluster_time_observe(&shard->clock, job->batch_time_ms, now_ms);
+            shard_note_applied_lag(shard, job->batch_lag_ms);
         }
         shard_note_results(shard, job);
     } else {

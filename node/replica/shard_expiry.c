@@ -33,7 +33,7 @@ bool shard_propose_tick(struct shard *shard, uint64_t now_ms) {
     expiry->began_ms = now_ms;
     expiry->time_ms = shard_time_ms(shard);
     command_batch_begin(&batch, expiry->time_ms, LIMIT_QUOTA_DEFAULT);
-    return shard_propose_batch(shard, &batch, now_ms, &expiry->index);
+    return shard_propose_batch(shard, &batch, &expiry->index);
 }
 
 static bool clock_is_awaited(const struct shard *shard) {
@@ -68,7 +68,7 @@ static void search_done(struct job *job) {
                      log_has_space(shard->options.log);
     expiry->search_term = 0;
     if (is_usable && job->purge.size > 0) {
-        is_usable = shard_propose_batch(shard, &job->purge, now_ms, &expiry->index);
+        is_usable = shard_propose_batch(shard, &job->purge, &expiry->index);
     } else if (is_usable && clock_is_awaited(shard)) {
         is_usable = shard_propose_tick(shard, now_ms);
     }
@@ -126,8 +126,7 @@ void shard_await_clock(struct shard *shard, uint64_t time_ms) {
     shard_expire(shard, shard_now_of(shard));
 }
 
-/* Followers report only that space is low, not that they discard entries, so that has to be
- * inferred from an entry that does not commit. */
+/* A full follower may still have room for the entry, so only one that does not commit counts. */
 bool shard_clock_lacks_space(const struct shard *shard) {
     enum { COMMIT_WAIT_MS = 1000 };
     const struct shard_expiry *expiry = shard->expiry;

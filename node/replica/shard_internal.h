@@ -47,6 +47,8 @@ void shard_lead_init(struct shard *shard);
 void shard_lead_reset(struct shard *shard);
 void shard_lead_tick(struct shard *shard, uint64_t now_ms);
 void shard_lead_on_applied(struct shard *shard);
+void shard_note_applied_lag(struct shard *shard, int64_t lag_ms);
+void shard_forget_applied_lag(struct shard *shard);
 void shard_follow_role(struct shard *shard);
 void shard_take_clock(struct shard *shard, uint64_t from, const struct group_clock *clock);
 uint64_t shard_inherited_index(const struct shard *shard);
@@ -59,8 +61,7 @@ bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
 /* Whether that entry may still be applied. */
 bool shard_is_asked(const struct shard *shard, const struct shard_asked *asked);
 /* Proposes the batch with the current cluster time, and frees it. Sets *index only on success. */
-bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t now_ms,
-                         uint64_t *index);
+bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t *index);
 
 /* ---- shard_expiry.c ---- */
 

@@ -1,6 +1,12 @@
 /* Leadership: makes a new leader ready to serve, keeps cluster time, and proposes the shard's own
  * entries. A leader assigns no time before it has applied every entry of earlier leaders. */
+#include <stdlib.h>
+
 #include "node/replica/shard_internal.h"
+#include "node/replica/wall_time.h"
+
+/* Recording the wall time in a batch costs a copy, which a smaller lag does not justify. */
+enum { NEGLIGIBLE_LAG_MS = 10 };
 
 struct shard_lead {
     uint64_t term;             /* 0 unless this node leads */
@@ -9,6 +15,11 @@ struct shard_lead {
     uint64_t opening_clock_ms; /* If not 0, the leader is not ready before the clock reaches it. */
     unsigned level_asked;      /* the feature level that this node proposed last, or 0 */
     struct shard_asked level_entry;
+    struct wall_time wall;
+    uint64_t poll_at_ms;     /* when to ask for the voters' wall clocks again */
+    int64_t proposed_lag_ms; /* of the last batch that this node proposed */
+    int64_t applied_lag_ms;  /* of the last batch that it applied */
+    bool has_applied_lag;
 };
 
 void shard_lead_init(struct shard *shard) {
@@ -49,23 +60,88 @@ uint64_t shard_time_ms(const struct shard *shard) {
     return cluster_time_estimate(&shard->clock, shard_now_of(shard));
 }
 
-static uint64_t time_by_wall(const struct shard *shard) {
-    return cluster_time_by_wall(shard->options.port.wall_ms(shard->options.port.data),
-                                shard->state.wall_offset_ms);
+static uint64_t host_wall_ms(const struct shard *shard) {
+    return shard->options.port.wall_ms(shard->options.port.data);
+}
+
+static bool tracks_wall_time(const struct shard *shard) {
+    return shard->state.level >= MACHINE_LEVEL_5;
+}
+
+static int64_t lag_at(const struct shard *shard, uint64_t now_ms) {
+    if (shard->lead->term == 0 || shard->clock.opening || !tracks_wall_time(shard)) {
+        return 0;
+    }
+    int64_t lag_ms = (int64_t)(wall_time_estimate(&shard->lead->wall, now_ms) -
+                               cluster_time_estimate(&shard->clock, now_ms));
+    return llabs(lag_ms) > NEGLIGIBLE_LAG_MS ? lag_ms : 0;
+}
+
+int64_t shard_time_lag_ms(const struct shard *shard) {
+    return lag_at(shard, shard_now_of(shard));
+}
+
+void shard_note_applied_lag(struct shard *shard, int64_t lag_ms) {
+    shard->lead->applied_lag_ms = lag_ms;
+    shard->lead->has_applied_lag = true;
+}
+
+void shard_forget_applied_lag(struct shard *shard) {
+    shard->lead->applied_lag_ms = 0;
+    shard->lead->has_applied_lag = false;
+}
+
+/* The stored offset comes from a single clock, so it may only make a backup seem newer. A restore
+ * then starts from an earlier backup, whereas the opposite error would restore too much. */
+int64_t shard_applied_lag_ms(const struct shard *shard) {
+    if (shard->lead->has_applied_lag || !tracks_wall_time(shard)) {
+        return shard->lead->applied_lag_ms;
+    }
+    return shard->state.wall_offset_ms < -NEGLIGIBLE_LAG_MS ? -shard->state.wall_offset_ms : 0;
 }
 
 void shard_clock(const struct shard *shard, struct group_clock *clock) {
     clock->time_ms = shard_time_ms(shard);
-    clock->wall_ms = time_by_wall(shard);
+    uint64_t wall_ms = host_wall_ms(shard);
+    clock->wall_ms = cluster_time_by_wall(wall_ms, shard->state.wall_offset_ms);
+    clock->host_wall_ms = tracks_wall_time(shard) ? wall_ms : 0;
     clock->anchored = shard_knows_time(shard);
 }
 
-bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t now_ms,
-                         uint64_t *index) {
+static bool propose_with_wall(struct shard *shard, struct payload *const *batches, unsigned n,
+                              uint64_t now_ms, uint64_t *first) {
+    uint64_t wall_ms = wall_time_estimate(&shard->lead->wall, now_ms);
+    struct payload **copies = mem_zalloc(n, sizeof *copies);
+    for (unsigned i = 0; i < n; i++) {
+        copies[i] = command_batch_with_wall(payload_slice(batches[i]), wall_ms);
+    }
+    bool proposed = group_propose(shard->group, now_ms, copies, n, first);
+    for (unsigned i = 0; i < n; i++) {
+        payload_unref(copies[i]);
+    }
+    mem_free(copies);
+    return proposed;
+}
+
+bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned n,
+                   uint64_t *first) {
+    uint64_t now_ms = shard_now_of(shard);
+    int64_t lag_ms = lag_at(shard, now_ms);
+    for (unsigned i = 0; i < n; i++) {
+        command_batch_set_time(batches[i], cluster_time_estimate(&shard->clock, now_ms));
+    }
+    bool proposed = lag_ms != 0 ? propose_with_wall(shard, batches, n, now_ms, first)
+                                : group_propose(shard->group, now_ms, batches, n, first);
+    if (proposed) {
+        shard->lead->proposed_lag_ms = lag_ms;
+    }
+    return proposed;
+}
+
+bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t *index) {
     struct payload *payload = payload_copy(buffer_slice(batch));
     buffer_free(batch);
-    command_batch_set_time(payload, shard_time_ms(shard));
-    bool proposed = group_propose(shard->group, now_ms, &payload, 1, index);
+    bool proposed = shard_propose(shard, &payload, 1, index);
     payload_unref(payload);
     return proposed;
 }
@@ -85,7 +161,7 @@ bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
     command_batch_add(&batch, (struct command_origin){0}, buffer_slice(&command));
     buffer_free(&command);
     *asked = (struct shard_asked){.term = group_term(shard->group)};
-    return shard_propose_batch(shard, &batch, shard_now_of(shard), &asked->index);
+    return shard_propose_batch(shard, &batch, &asked->index);
 }
 
 unsigned shard_level_asked(const struct shard *shard) {
@@ -110,6 +186,51 @@ void shard_raise_level(struct shard *shard, unsigned level) {
     }
 }
 
+static void update_wall_time(struct shard *shard) {
+    uint64_t voters[LIMIT_NODES];
+    unsigned n_voters = group_voters(shard->group, voters);
+    uint64_t now_ms = shard_now_of(shard);
+    wall_time_add(&shard->lead->wall, shard->options.self, host_wall_ms(shard), 0, now_ms);
+    wall_time_update(&shard->lead->wall, voters, n_voters, now_ms);
+}
+
+static void take_wall_reading(struct shard *shard, uint64_t from, const struct group_clock *clock) {
+    struct wall_time *wall = &shard->lead->wall;
+    uint64_t now_ms = shard_now_of(shard);
+    if (!shard->clock.opening) {
+        /* The voter's cluster time in the same reply shows how old the reply can be. */
+        uint64_t time_ms = cluster_time_estimate(&shard->clock, now_ms);
+        uint64_t age_max_ms = time_ms > clock->time_ms ? time_ms - clock->time_ms : 0;
+        if (clock->anchored) {
+            wall_time_add(wall, from, clock->host_wall_ms, age_max_ms, now_ms);
+        }
+    } else if (!wall_time_has_reading(wall, from, now_ms)) {
+        /* Only the election limits the age, so the first reply is the most precise. */
+        wall_time_add(wall, from, clock->host_wall_ms, now_ms - shard->clock.opening_since_ms,
+                      now_ms);
+    }
+}
+
+static void follow_wall_time(struct shard *shard) {
+    struct shard_lead *lead = shard->lead;
+    uint64_t now_ms = shard_now_of(shard);
+    bool polls = now_ms >= lead->poll_at_ms;
+    if (polls) {
+        /* All shards poll at the same moments, so that their messages share socket writes. */
+        lead->poll_at_ms = (now_ms / WALL_TIME_POLL_MS + 1) * WALL_TIME_POLL_MS;
+        group_poll_clocks(shard->group);
+    }
+    if (polls || lead->wall.has_new_readings) {
+        update_wall_time(shard);
+    }
+    cluster_time_slew(&shard->clock, wall_time_estimate(&lead->wall, now_ms), now_ms);
+    /* Archives and the offsets that replicas store for a restart learn of the lag from entries. */
+    if (llabs(lag_at(shard, now_ms) - lead->proposed_lag_ms) >= WALL_TIME_LOG_STEP_MS &&
+        log_has_space(shard->options.log) && group_quorum_has_space(shard->group)) {
+        shard_await_clock(shard, shard_time_ms(shard));
+    }
+}
+
 /* Tries to make a new leader ready. First it applies all that it found in its log (libraft proposes
  * a barrier when some of that is not committed): by then it has seen every time that was ever
  * committed, so that its own cannot fall behind one. Then it opens its clock and tells the others
@@ -129,6 +250,9 @@ static void try_open(struct shard *shard, uint64_t now_ms) {
     if (!cluster_time_settle(&shard->clock, group_voters(shard->group, voters), now_ms)) {
         return;
     }
+    uint64_t time_ms = cluster_time_estimate(&shard->clock, now_ms);
+    wall_time_assume(&shard->lead->wall, time_ms + (uint64_t)shard->lead->applied_lag_ms, now_ms);
+    update_wall_time(shard);
     if (!shard_propose_tick(shard, now_ms)) {
         return;
     }
@@ -159,13 +283,17 @@ static void forget_opening(struct shard *shard) {
 
 static void begin_leading(struct shard *shard) {
     uint64_t now_ms = shard_now_of(shard);
+    struct group_clock clock;
+    shard_clock(shard, &clock);
     struct cluster_time_sample own = {.node = shard->options.self,
-                                      .time_ms = shard_time_ms(shard),
-                                      .wall_ms = time_by_wall(shard),
+                                      .time_ms = clock.time_ms,
+                                      .wall_ms = clock.wall_ms,
                                       .anchored = shard->clock.anchored};
     shard->lead->term = group_term(shard->group);
     shard->lead->inherited_index = group_last(shard->group);
     forget_opening(shard);
+    shard->lead->wall = (struct wall_time){0};
+    shard->lead->poll_at_ms = 0;
     cluster_time_open(&shard->clock, now_ms);
     cluster_time_sample(&shard->clock, &own);
     (void)group_read(shard->group); /* its probes bring the voters' clocks */
@@ -180,6 +308,9 @@ void shard_lead_tick(struct shard *shard, uint64_t now_ms) {
     if (shard->clock.opening && shard->lead->term != 0 &&
         group_role(shard->group) == GROUP_LEADER) {
         (void)group_read(shard->group);
+    }
+    if (tracks_wall_time(shard) && shard_has_opened(shard)) {
+        follow_wall_time(shard);
     }
 }
 
@@ -217,5 +348,8 @@ void shard_take_clock(struct shard *shard, uint64_t from, const struct group_clo
                                          .wall_ms = clock->wall_ms,
                                          .anchored = clock->anchored};
     cluster_time_sample(&shard->clock, &sample);
+    if (clock->host_wall_ms != 0) {
+        take_wall_reading(shard, from, clock);
+    }
     try_open(shard, shard_now_of(shard));
 }

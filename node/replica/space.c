@@ -54,7 +54,8 @@ static uint64_t choose(const struct space *space, const struct group *group, uns
 
 static void note_attempt(struct space *space, unsigned shard, uint64_t node, uint64_t now_ms) {
     uint64_t wait_ms = space->shards[shard].wait_ms;
-    wait_ms = wait_ms == 0 ? SPACE_RETRY_MS : 2 * wait_ms;
+    bool is_first = wait_ms == 0 || now_ms >= space->shards[shard].again_ms + SPACE_CALM_MS;
+    wait_ms = is_first ? SPACE_RETRY_MS : 2 * wait_ms;
     wait_ms = wait_ms > SPACE_RETRY_MAX_MS ? SPACE_RETRY_MAX_MS : wait_ms;
     space->shards[shard].wait_ms = wait_ms;
     space->shards[shard].again_ms = now_ms + wait_ms;
@@ -73,16 +74,14 @@ static void note_voters(struct space *space, const struct group *group, uint64_t
 
 uint64_t space_update(struct space *space, struct group *group, unsigned shard, bool low,
                       uint64_t now_ms) {
-    if (group_role(group) != GROUP_LEADER) {
-        space->shards[shard].wait_ms = 0;
-        space->shards[shard].again_ms = 0;
-        space->shards[shard].tried = 0;
-        return 0;
-    }
-    note_voters(space, group, now_ms);
+    /* The backoff outlasts the leadership, because a successor that is leaving hands it back. */
     if (!low && now_ms >= space->shards[shard].again_ms) {
         space->shards[shard].wait_ms = 0;
     }
+    if (group_role(group) != GROUP_LEADER) {
+        return 0;
+    }
+    note_voters(space, group, now_ms);
     if (!low || now_ms < space->shards[shard].again_ms || group_is_transferring(group) ||
         group_is_changing(group) || !group_quorum_has_space(group)) {
         return 0;

@@ -129,8 +129,6 @@ bool router_replica_is_whole(const struct router *router, unsigned shard);
 /* Scripts: clients' EVAL commands at their shard's leader. It runs them elsewhere, which takes as
  * long as it takes, and proposes what they did, as the same operations: so their outcome is settled
  * as that of any write. */
-#define ROUTER_NO_SCRIPTS                                                                          \
-    "scripts are available once all nodes are upgraded and the upgrade is finalized"
 bool router_has_scripts(const struct router *router, unsigned shard);
 /* Cluster time: of the shard, or where that is far, of shard 0. */
 uint64_t router_time_ms(const struct router *router, unsigned shard);

@@ -7,8 +7,6 @@ static void fail_late(struct route *route, struct list_node *late) {
         bool sent = op->state == OP_PROPOSED || op->state == OP_FORWARDED;
         if (sent && op->is_write) {
             router_fail_uncertain(router, op);
-        } else if (op->is_script && !router_knows_scripts(route)) {
-            router_fail(router, op, ERROR_GENERIC, ROUTER_NO_SCRIPTS);
         } else if (op->state == OP_PARKED && route->window_ops >= ROUTER_WINDOW_OPS) {
             router->stats.busy++;
             router_fail(router, op, ERROR_BUSY,

@@ -73,7 +73,7 @@ static void refuse(struct route *route, uint64_t node, const struct forward *for
 
 static bool refuses_growth(const struct route *route, bool grows) {
     struct router_port *port = &route->router->options.port;
-    if (!log_has_space(route->shard->options.log)) {
+    if (!log_has_space(route->shard->options.log) || group_needs_full_voter(route->shard->group)) {
         return true;
     }
     return grows &&
@@ -88,8 +88,8 @@ static bool refuses_for_space(const struct route *route, struct slice command) {
 
 static void set_no_space(struct result *result) {
     result_set_error(result, ERROR_NOSPACE,
-                     "the disk of this shard's leader or of most of its replicas is nearly full; "
-                     "nothing was written");
+                     "the disk of this shard's leader or of a replica that its quorum needs is "
+                     "nearly full; nothing was written");
 }
 
 bool lead_refuses_script(const struct route *route, struct result *result) {
@@ -236,13 +236,8 @@ bool lead_flush(struct route *route) {
     if (gathered->n_closed == 0) {
         return true;
     }
-    /* The time of proposing, not of gathering: an expiry tick may have been proposed between. */
-    for (unsigned i = 0; i < gathered->n_closed && shard_is_ready(route->shard); i++) {
-        command_batch_set_time(gathered->closed[i], shard_time_ms(route->shard));
-    }
     if (!shard_is_ready(route->shard) ||
-        !group_propose(route->shard->group, router_now(route->router), gathered->closed,
-                       gathered->n_closed, &first)) {
+        !shard_propose(route->shard, gathered->closed, gathered->n_closed, &first)) {
         take_back(route);
         return false;
     }
@@ -258,8 +253,7 @@ bool lead_propose(struct route *route, struct payload *batch, uint64_t *index) {
     if (!shard_is_ready(route->shard) || group_is_transferring(group) || !has_room(route)) {
         return false;
     }
-    command_batch_set_time(batch, shard_time_ms(route->shard));
-    if (!group_propose(group, router_now(route->router), &batch, 1, index)) {
+    if (!shard_propose(route->shard, &batch, 1, index)) {
         return false;
     }
     set_uncommitted(route, route->uncommitted_bytes + batch->size);
@@ -524,7 +518,7 @@ void lead_abandon(struct route *route) {
 
 void lead_on_applied(struct route *route, const struct job *job, uint64_t index) {
     for (unsigned i = 0; i < job->n_entries && job->entries[i].index <= index; i++) {
-        uint64_t size = job->entries[i].payload->size;
+        uint64_t size = command_batch_size_without_wall(payload_slice(job->entries[i].payload));
         /* Ticks, purges, barriers and configurations were not counted when proposed. */
         bool counted = job->entries[i].kind == MACHINE_COMMANDS &&
                        size > COMMAND_BATCH_HEADER_SIZE &&

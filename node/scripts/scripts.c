@@ -552,7 +552,9 @@ static void reject_timed_out(struct lane *lane, uint64_t now_ms) {
             return;
         }
         if (!cluster_supports_scripts(lane)) {
-            run_refuse(lane, run, ERROR_GENERIC, ROUTER_NO_SCRIPTS);
+            /* That level needs no finalization, so it follows once all nodes are connected. */
+            run_refuse(lane, run, ERROR_NOLEADER,
+                       "this shard has not reached the feature level for scripts yet; try again");
             continue;
         }
         run_refuse(lane, run, ERROR_BUSY,

@@ -400,13 +400,11 @@ static void begin_closing(struct server *server) {
 }
 
 static void transfer_leaderships(struct server *server, uint64_t now_ms) {
+    bool is_done = true;
     for (unsigned i = 0; i < shards_count(server->shards); i++) {
-        if (shards_is_leader(server->shards, i)) {
-            (void)group_transfer(shards_group(server->shards, i), now_ms, 0);
-        }
+        is_done = group_prepare_stop(shards_group(server->shards, i), now_ms) && is_done;
     }
-    if (shards_count_led(server->shards) == 0 || now_ms >= server->stop_deadline_ms ||
-        server->local.config->n_nodes == 1) {
+    if (is_done || now_ms >= server->stop_deadline_ms) {
         begin_closing(server);
     }
 }

@@ -8,7 +8,9 @@ typedef void (*reason_cb)(struct buffer *out, const struct reason *reason);
 /* Calls `put`, unless it is NULL, for each reason that concerns the whole node. Returns their
  * number. */
 static unsigned node_reasons(const struct status *status, reason_cb put, struct buffer *out) {
-    const bool applies[] = {[REASON_STARTING] = status->taken_ms == 0 || status->is_bootstrapping,
+    /* A full disk can keep a bootstrap from ending, so waiting would be the wrong advice. */
+    bool is_starting = status->taken_ms == 0 || (status->is_bootstrapping && !status->disk_is_low);
+    const bool applies[] = {[REASON_STARTING] = is_starting,
                             [REASON_STOPPING] = status->is_stopping,
                             [REASON_BOOTSTRAPPING] = status->is_joining,
                             [REASON_NOT_ADDED] = status->is_unadded,

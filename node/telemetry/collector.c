@@ -259,8 +259,12 @@ static void gather_shards(struct collector *collector, struct status *to, uint64
     }
     to->n_shards = shards_count(collector->shards);
     to->shards_young = 0;
+    to->clock_error_ms = 0;
     for (unsigned i = 0; i < to->n_shards; i++) {
         gather_shard(collector, i, now_ms);
+        int64_t lag_ms = shard_time_lag_ms(shards_get(collector->shards, i));
+        uint64_t error_ms = (uint64_t)(lag_ms < 0 ? -lag_ms : lag_ms);
+        to->clock_error_ms = error_ms > to->clock_error_ms ? error_ms : to->clock_error_ms;
         to->shards_young += is_young(&to->shards[i], now_ms);
     }
 }

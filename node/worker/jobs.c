@@ -115,6 +115,7 @@ static void note_batches(struct job *job) {
             command_batch_decode(bytes, &batch, NULL) != ERROR_NONE) {
             continue;
         }
+        job->batch_lag_ms = batch.lag_ms;
         job->batch_time_ms =
             batch.time_ms > job->batch_time_ms ? batch.time_ms : job->batch_time_ms;
         if (!machine_entry_purges(bytes)) {

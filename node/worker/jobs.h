@@ -106,6 +106,7 @@ struct job {
     uint64_t settled;         /* ... unless the entry was applied before, as the ones up to here */
     struct job_voters voters; /* the results of all other nodes are kept: see outcomes.h */
     bool is_unplaced;         /* every node has a replica, so few outcomes are needed */
+    int64_t batch_lag_ms;     /* of the last batch: see struct command_batch */
     bool knows_time;          /* the next is to be kept, see machine_set_wall_offset() */
     int64_t wall_offset_ms;
     /* JOB_APPLY out: */

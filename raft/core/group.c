@@ -152,6 +152,7 @@ static void state_changed(struct group *group) {
     if (libraft_state(&group->raft) == RAFT_CANDIDATE) {
         group->elections++;
     }
+    group->role_since_ms = group->now_ms;
     group->yield_since_ms = group->now_ms;
     group->yield_again_ms = 0;
     read_index_reset(&group->reads);
@@ -279,6 +280,16 @@ static void check_join_progress(struct group *group) {
     }
 }
 
+static int step_libraft(struct group *group, struct raft_event *event, struct raft_update *update) {
+    if (event->type == RAFT_START) {
+        return libraft_start(&group->raft, event, update);
+    }
+    if (event->type == RAFT_TIMEOUT && !group_may_campaign(group)) {
+        return libraft_step_as_non_member(&group->raft, event, update);
+    }
+    return raft_step(&group->raft, event, update);
+}
+
 void group_step(struct group *group, struct raft_event *event) {
     struct raft_update update;
     ASSERT(!group->stepping);
@@ -287,10 +298,7 @@ void group_step(struct group *group, struct raft_event *event) {
     memset(&update, 0, sizeof update);
     event->time = group->now_ms;
     event->capacity = UINT16_MAX;
-    bool elects = event->type == RAFT_START || event->type == RAFT_TIMEOUT;
-    int rv = !group_may_campaign(group) && elects
-                 ? libraft_step_as_non_member(&group->raft, event, &update)
-                 : raft_step(&group->raft, event, &update);
+    int rv = step_libraft(group, event, &update);
     if (rv != 0) {
         bool refused =
             (event->type == RAFT_SUBMIT || event->type == RAFT_TRANSFER) && rv != RAFT_NOMEM;
@@ -327,6 +335,7 @@ static bool take_clock(struct group *group, struct group_event *event) {
                 .kind = GROUP_CLOCK_TOLD, .node = peer->id, .clock = peer->clock};
             event->clock.time_ms += since_ms;
             event->clock.wall_ms += since_ms;
+            event->clock.host_wall_ms += peer->clock.host_wall_ms != 0 ? since_ms : 0;
             peer->clock_noted_ms = 0;
             return true;
         }
@@ -445,6 +454,18 @@ static void send_probes(struct group *group, bool again) {
     }
     if (read_index_check(&group->reads, voters, n, group->options.self)) {
         group->due.reads = true;
+    }
+}
+
+void group_poll_clocks(struct group *group) {
+    uint64_t voters[LIMIT_NODES];
+    struct raft_wire wire;
+    wire.kind = PEER_MESSAGE_PROBE;
+    wire.probe.round = 0; /* confirms no read */
+    for (unsigned i = 0, n = group_voters(group, voters); i < n; i++) {
+        if (voters[i] != group->options.self) {
+            group_send_wire(group, voters[i], &wire);
+        }
     }
 }
 
@@ -572,6 +593,7 @@ void group_link_up(struct group *group, uint64_t now_ms, uint64_t node) {
         /* Messages on the old link may have been lost. Heartbeats will detect any gap. */
         group_forget_peer(peer);
         peer->match_at_connect = group_match(group, node);
+        peer->stopping = false;
     }
 }
 
@@ -627,7 +649,7 @@ uint64_t group_best_successor(const struct group *group, enum group_condition wo
             votes = votes || voters[k] == peer->id;
         }
         uint64_t match = group_match(group, peer->id);
-        if (votes && peer->condition <= worst && peer->heard_ms > 0 &&
+        if (votes && !peer->stopping && peer->condition <= worst && peer->heard_ms > 0 &&
             group->now_ms < peer->heard_ms + group->options.election_ms && match > best_match) {
             best = peer->id;
             best_match = match;
@@ -692,7 +714,7 @@ bool group_transfer(struct group *group, uint64_t now_ms, uint64_t to) {
         to = group_best_successor(group, group->condition);
     }
     const struct group_peer *target = find_peer(group, to);
-    if (to == 0 || (target != NULL && target->condition > group->condition)) {
+    if (to == 0 || (target != NULL && (target->stopping || target->condition > group->condition))) {
         return false;
     }
     struct raft_event event = {.type = RAFT_TRANSFER};
@@ -700,6 +722,22 @@ bool group_transfer(struct group *group, uint64_t now_ms, uint64_t to) {
     group_step(group, &event);
     bool transferring = group_is_transferring(group);
     return transferring;
+}
+
+bool group_prepare_stop(struct group *group, uint64_t now_ms) {
+    uint64_t voters[LIMIT_NODES];
+    group->stopping = true;
+    if (group_role(group) != GROUP_LEADER) {
+        return true;
+    }
+    for (unsigned i = 0, n = group_voters(group, voters); i < n; i++) {
+        const struct group_peer *peer = find_peer(group, voters[i]);
+        if (voters[i] != group->options.self && (peer == NULL || !peer->stopping)) {
+            (void)group_transfer(group, now_ms, 0);
+            return false;
+        }
+    }
+    return true;
 }
 
 void group_cut(struct group *group, uint64_t now_ms, uint64_t index, uint64_t config_index,

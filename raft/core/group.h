@@ -33,8 +33,9 @@ enum group_role { GROUP_FOLLOWER, GROUP_CANDIDATE, GROUP_LEADER };
  * has no wall clock, and is anchored or not sent at all. */
 struct group_clock {
     uint64_t time_ms;
-    uint64_t wall_ms;    /* what the time is by the node's wall clock */
-    uint64_t age_max_ms; /* a leader's word: sent at most so long ago; UINT64_MAX: not known */
+    uint64_t wall_ms;      /* what the time is by the node's wall clock */
+    uint64_t host_wall_ms; /* that clock without any correction; 0 below feature level 5 */
+    uint64_t age_max_ms;   /* a leader's word: sent at most so long ago; UINT64_MAX: not known */
     bool anchored;
 };
 
@@ -240,10 +241,15 @@ uint64_t group_reads_confirmed(const struct group *group);
 /* Sends the probes of the next round, when reads wait for one. Called at the end of each loop
  * iteration. */
 void group_flush_reads(struct group *group, uint64_t now_ms);
+/* Asks all other voters for their clocks, which arrive as GROUP_CLOCK_TOLD. Leader only. */
+void group_poll_clocks(struct group *group);
 
 /* Hands leadership to `to`, or when 0 to the best follower among those that answer. False when that
  * is impossible now. */
 bool group_transfer(struct group *group, uint64_t now_ms, uint64_t to);
+/* Called repeatedly while the node stops. Transfers the leadership, and tells leaders not to choose
+ * this node. Returns true once it does not lead, or all other voters are stopping too. */
+bool group_prepare_stop(struct group *group, uint64_t now_ms);
 
 /* The state machine durably holds everything up to `index`: the log may be cut, but for up to
  * `trailing` entries behind it that help slow followers. `config` is the configuration at `index`.
@@ -290,8 +296,12 @@ struct group_contact {
 /* False when no leader of the current term has answered to what this node sent it yet. */
 bool group_contact(const struct group *group, struct group_contact *contact);
 bool group_is_started(const struct group *group);
-/* True unless a majority of voters, this node included, has reported a nearly full disk. */
+/* True unless a majority of voters, this node included, has reported a nearly full disk, or
+ * group_needs_full_voter() holds. */
 bool group_quorum_has_space(const struct group *group);
+/* Whether this leader has no quorum without a follower whose disk is so full that it discards
+ * entries. Such followers then use their last space, so the leader must refuse all writes. */
+bool group_needs_full_voter(const struct group *group);
 /* What the other node last said of its disk to this leader. */
 enum group_space {
     GROUP_SPACE_UNKNOWN, /* it has not answered for an election timeout, or this node does not lead

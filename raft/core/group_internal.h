@@ -61,6 +61,8 @@ struct group_peer {
     uint64_t sent_commit;      /* highest commit index conveyed to it */
     uint64_t match_at_connect; /* its match index when its link came up */
     bool disk_low;             /* as the peer last reported */
+    bool disk_full;            /* as the peer last reported */
+    bool stopping;             /* as the peer last reported */
     bool joining;              /* as the peer last reported */
     bool needs_snapshot;       /* a GROUP_SNAPSHOT_NEEDED event is pending */
     enum group_peer_role role;
@@ -113,6 +115,7 @@ struct group {
     bool joining; /* must not campaign; see group_begin_joining() */
     bool knows_present;
     bool refilling; /* must not campaign; see group_vacate() */
+    bool stopping;  /* see group_prepare_stop() */
     bool stepping;  /* raft_step() is not re-entrant */
     uint64_t now_ms;
     uint64_t heard_until_ms; /* see group_heard_until() */
@@ -139,6 +142,7 @@ struct group {
     unsigned lost_elections; /* elections lost with the shortened timeout */
     uint64_t elections;
     uint64_t started_ms;
+    uint64_t role_since_ms;
     uint64_t leader_sent_ms;   /* send time of the last APPEND, by the leader's clock */
     uint64_t leader_sent_term; /* term of that APPEND */
     uint64_t contact_ms;
@@ -173,6 +177,13 @@ static inline void group_mark_dirty(const struct group *group) {
 
 static inline bool group_may_campaign(const struct group *group) {
     return !group->joining && !group->refilling;
+}
+
+/* Counts entries of this size as written, unless the log or the disk is full. */
+static inline bool group_claim_room(const struct group *group, uint64_t bytes) {
+    const struct group_port *port = &group->options.port;
+    return log_has_space(group->options.log) &&
+           (port->claim_room == NULL || port->claim_room(port->data, bytes));
 }
 
 /* group.c */

@@ -110,7 +110,10 @@ static bool claim_room(const struct group *group, const struct raft_wire *wire,
         bytes += message->attachments[i]->size;
     }
     const struct log *log = group->options.log;
-    if (log_has_space(log) && (port->claim_room == NULL || port->claim_room(port->data, bytes))) {
+    /* The leader accepts no more writes, but it cannot serve reads after an election unless the
+     * entries that it already has commit. */
+    bool is_needed = (wire->sender_flags & RAFT_SENDER_NEEDS_FULL_VOTER) != 0;
+    if (group_claim_room(group, bytes) || (is_needed && log_has_space(log))) {
         return true;
     }
     return is_maintenance(port, wire, message) && log_has_space_for(log, bytes);
@@ -304,6 +307,8 @@ static void receive_append_result(struct group *group, struct raft_message *mess
     struct group_peer *peer = group_peer_of(group, message->server_id);
     if (peer != NULL) {
         peer->disk_low = (wire->sender_flags & RAFT_SENDER_DISK_LOW) != 0;
+        peer->disk_full = (wire->sender_flags & RAFT_SENDER_DISK_FULL) != 0;
+        peer->stopping = (wire->sender_flags & RAFT_SENDER_STOPPING) != 0;
         peer->joining = (wire->sender_flags & RAFT_SENDER_JOINING) != 0;
         peer->condition = (wire->sender_flags & RAFT_SENDER_HALTED) != 0    ? GROUP_HALTED
                           : (wire->sender_flags & RAFT_SENDER_CORRUPT) != 0 ? GROUP_CORRUPT
@@ -436,6 +441,7 @@ static void receive_probe(struct group *group, uint64_t from, const struct raft_
     answer.probe_ack.round = wire->probe.round;
     answer.probe_ack.time_ms = clock.time_ms;
     answer.probe_ack.wall_ms = clock.wall_ms;
+    answer.probe_ack.host_wall_ms = clock.host_wall_ms;
     answer.probe_ack.anchored = clock.anchored;
     group_send_wire(group, from, &answer);
 }
@@ -453,6 +459,7 @@ static void receive_probe_ack(struct group *group, uint64_t from, const struct r
     }
     struct group_clock clock = {.time_ms = wire->probe_ack.time_ms,
                                 .wall_ms = wire->probe_ack.wall_ms,
+                                .host_wall_ms = wire->probe_ack.host_wall_ms,
                                 .anchored = wire->probe_ack.anchored};
     note_clock(group, from, &clock);
 }

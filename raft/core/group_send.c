@@ -7,9 +7,16 @@
 
 enum { USUAL_HEADER_SIZE = 128 };
 
-static uint8_t sender_flags(const struct group *group) {
+static uint8_t sender_flags(const struct group *group, uint8_t kind) {
     const struct group_port *port = &group->options.port;
     unsigned flags = port->disk_low(port->data, group->options.number) ? RAFT_SENDER_DISK_LOW : 0;
+    if (kind == PEER_MESSAGE_APPEND_RESULT && !group_claim_room(group, 0)) {
+        flags |= RAFT_SENDER_DISK_FULL;
+    }
+    if (kind == PEER_MESSAGE_APPEND && group_needs_full_voter(group)) {
+        flags |= RAFT_SENDER_NEEDS_FULL_VOTER;
+    }
+    flags |= group->stopping ? RAFT_SENDER_STOPPING : 0;
     flags |= group_may_campaign(group) ? 0 : RAFT_SENDER_JOINING;
     flags |= group->refilling ? RAFT_SENDER_REFILLS : 0;
     flags |= group->options.reads_only ? RAFT_SENDER_READER : 0;
@@ -21,7 +28,7 @@ static uint8_t sender_flags(const struct group *group) {
 static bool send_encoded(struct group *group, uint64_t to, enum peer_priority priority,
                          struct raft_wire *wire, struct payload **payloads, unsigned n) {
     struct group_port *port = &group->options.port;
-    wire->sender_flags = sender_flags(group);
+    wire->sender_flags = sender_flags(group, wire->kind);
     struct buffer header = {0};
     buffer_reserve(&header, USUAL_HEADER_SIZE);
     raft_wire_encode(&header, wire);

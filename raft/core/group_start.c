@@ -99,8 +99,8 @@ static void free_entries(struct raft_entry *entries, uint64_t n) {
 
 /* libraft makes a sole voter the leader without starting a new term. But entries sent before a
  * crash may exist on a learner and be missing locally, so new entries at those indexes need a new
- * term. */
-static void open_term_of_lone_voter(struct group *group, struct log_group_state *state,
+ * term. Returns whether this node is the sole voter. */
+static bool open_term_of_lone_voter(struct group *group, struct log_group_state *state,
                                     struct slice config, uint64_t config_index,
                                     const struct raft_entry *entries) {
     for (uint64_t index = state->first; index <= state->last; index++) {
@@ -109,11 +109,13 @@ static void open_term_of_lone_voter(struct group *group, struct log_group_state 
             config = slice_make(entry->buf.base, entry->buf.len);
         }
     }
-    if (group_may_campaign(group) && group_self_votes(group, config, true)) {
-        state->term++;
-        state->voted_for = group->options.self;
-        group_write_vote(group, state->term, state->voted_for);
+    if (!group_may_campaign(group) || !group_self_votes(group, config, true)) {
+        return false;
     }
+    state->term++;
+    state->voted_for = group->options.self;
+    group_write_vote(group, state->term, state->voted_for);
+    return true;
 }
 
 enum error_code group_start(struct group *group, uint64_t now_ms, uint64_t applied_index,
@@ -158,7 +160,7 @@ enum error_code group_start(struct group *group, uint64_t now_ms, uint64_t appli
         return code;
     }
     group->refilling = !group_has_floor(group, applied_index);
-    open_term_of_lone_voter(group, &state, config, config_index, entries);
+    bool is_lone_voter = open_term_of_lone_voter(group, &state, config, config_index, entries);
     event.start.term = state.term;
     event.start.voted_for = (raft_id)state.voted_for;
     event.start.start_index = state.first;
@@ -171,6 +173,9 @@ enum error_code group_start(struct group *group, uint64_t now_ms, uint64_t appli
     group->commit_seen = applied_index;
     group_step(group, &event);
     free_entries(entries, n);
+    if (is_lone_voter && libraft_expire_election_timer(&group->raft, group->now_ms)) {
+        group_step(group, &(struct raft_event){.type = RAFT_TIMEOUT});
+    }
     group->due.role = true;
     group->due.commit = true;
     return ERROR_NONE;

@@ -147,6 +147,45 @@ bool group_is_started(const struct group *group) {
     return group->started;
 }
 
+static bool has_full_peer(const struct group *group) {
+    for (unsigned i = 0; i < group->n_peers; i++) {
+        if (group->peers[i].disk_full) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns NULL unless the node has answered this leader within the last election timeout. */
+static const struct group_peer *responsive_peer(const struct group *group, uint64_t node) {
+    for (unsigned i = 0; i < group->n_peers && group_role(group) == GROUP_LEADER; i++) {
+        const struct group_peer *peer = &group->peers[i];
+        if (peer->id == node && peer->heard_ms > 0 &&
+            group->now_ms < peer->heard_ms + group->options.election_ms) {
+            return peer;
+        }
+    }
+    return NULL;
+}
+
+bool group_needs_full_voter(const struct group *group) {
+    if (!has_full_peer(group)) {
+        return false;
+    }
+    /* A new leader cannot yet tell a slow voter from a dead one. */
+    bool is_new = group->now_ms < group->role_since_ms + group->options.election_ms;
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(group, voters);
+    unsigned full = 0;
+    unsigned silent = 0;
+    for (unsigned i = 0; i < n; i++) {
+        const struct group_peer *peer = responsive_peer(group, voters[i]);
+        full += peer != NULL && peer->disk_full;
+        silent += peer == NULL && voters[i] != group->options.self && !is_new;
+    }
+    return full > 0 && !quorum_is_reached(n - full - silent, n);
+}
+
 bool group_quorum_has_space(const struct group *group) {
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(group, voters);
@@ -157,18 +196,15 @@ bool group_quorum_has_space(const struct group *group) {
             low += group->peers[k].id == voters[i] && group->peers[k].disk_low ? 1 : 0;
         }
     }
-    return quorum_is_reached(n - low, n);
+    return quorum_is_reached(n - low, n) && !group_needs_full_voter(group);
 }
 
 enum group_space group_peer_space(const struct group *group, uint64_t node) {
-    for (unsigned i = 0; i < group->n_peers && group_role(group) == GROUP_LEADER; i++) {
-        const struct group_peer *peer = &group->peers[i];
-        if (peer->id == node && peer->heard_ms > 0 &&
-            group->now_ms < peer->heard_ms + group->options.election_ms) {
-            return peer->disk_low ? GROUP_SPACE_LOW : GROUP_SPACE_FINE;
-        }
+    const struct group_peer *peer = responsive_peer(group, node);
+    if (peer == NULL) {
+        return GROUP_SPACE_UNKNOWN;
     }
-    return GROUP_SPACE_UNKNOWN;
+    return peer->disk_low ? GROUP_SPACE_LOW : GROUP_SPACE_FINE;
 }
 
 uint64_t group_elections(const struct group *group) {

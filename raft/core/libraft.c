@@ -70,6 +70,14 @@ int libraft_step_as_non_member(struct raft *raft, struct raft_event *event,
     return rv;
 }
 
+int libraft_start(struct raft *raft, const struct raft_event *event, struct raft_update *update) {
+    struct raft_event without_term = *event;
+    without_term.start.term = 0;
+    int rv = libraft_step_as_non_member(raft, &without_term, update);
+    raft->current_term = event->start.term;
+    return rv;
+}
+
 void libraft_require_pre_vote(struct raft *raft) {
     raft->candidate_state.in_pre_vote = true;
     raft->candidate_state.disrupt_leader = false;

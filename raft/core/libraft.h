@@ -50,6 +50,9 @@ bool libraft_transfers_to(const struct raft *raft, uint64_t server);
  * startup or after a timeout. */
 int libraft_step_as_non_member(struct raft *raft, struct raft_event *event,
                                struct raft_update *update);
+/* Steps RAFT_START, always as a follower. libraft formats the range of the log into a buffer that
+ * long terms and indexes overflow. It skips that in term 0, so the term is set afterwards. */
+int libraft_start(struct raft *raft, const struct raft_event *event, struct raft_update *update);
 /* Forces a new pre-vote. libraft repeats a failed election without one, so an isolated candidate
  * would keep raising its term and depose the leader when it reconnects. */
 void libraft_require_pre_vote(struct raft *raft);

@@ -60,7 +60,10 @@ void raft_wire_encode(struct buffer *out, const struct raft_wire *wire) {
         buffer_put_u64(out, wire->probe_ack.round);
         buffer_put_u64(out, wire->probe_ack.time_ms);
         buffer_put_u64(out, wire->probe_ack.wall_ms);
-        buffer_put_u8(out, bits(wire->probe_ack.anchored, false));
+        buffer_put_u8(out, bits(wire->probe_ack.anchored, wire->probe_ack.host_wall_ms != 0));
+        if (wire->probe_ack.host_wall_ms != 0) {
+            buffer_put_u64(out, wire->probe_ack.host_wall_ms);
+        }
         return;
     }
     ASSERT(false && "unknown Raft message type");
@@ -107,8 +110,20 @@ static bool decode_bits(struct reader *reader, bool *first, bool *second) {
     return (value & ~(BIT_1 | BIT_2)) == 0;
 }
 
+static bool decode_probe_ack(struct reader *reader, struct raft_wire *wire) {
+    bool has_host_wall;
+    wire->probe_ack.round = reader_u64(reader);
+    wire->probe_ack.time_ms = reader_u64(reader);
+    wire->probe_ack.wall_ms = reader_u64(reader);
+    if (!decode_bits(reader, &wire->probe_ack.anchored, &has_host_wall)) {
+        return false;
+    }
+    wire->probe_ack.host_wall_ms = has_host_wall ? reader_u64(reader) : 0;
+    return has_host_wall == (wire->probe_ack.host_wall_ms != 0) &&
+           wire->probe_ack.host_wall_ms <= INT64_MAX;
+}
+
 static bool decode_body(struct reader *reader, struct raft_wire *wire) {
-    bool unused;
     switch ((enum raft_message_kind)wire->kind) {
     case PEER_MESSAGE_APPEND:
         return decode_append(reader, wire);
@@ -136,10 +151,7 @@ static bool decode_body(struct reader *reader, struct raft_wire *wire) {
         wire->probe.round = reader_u64(reader);
         return true;
     case PEER_MESSAGE_PROBE_ACK:
-        wire->probe_ack.round = reader_u64(reader);
-        wire->probe_ack.time_ms = reader_u64(reader);
-        wire->probe_ack.wall_ms = reader_u64(reader);
-        return decode_bits(reader, &wire->probe_ack.anchored, &unused) && !unused;
+        return decode_probe_ack(reader, wire);
     }
     return false;
 }

@@ -13,7 +13,8 @@
  *   VOTE_RESULT    u8 bits (1 granted, 2 pre-vote)
  *   TIMEOUT_NOW    u64 last index, u64 last term
  *   PROBE          u64 round: is the sender still leader of its term?
- *   PROBE_ACK      u64 round, u64 cluster time in ms, u64 wall clock in ms, u8 bits (1 anchored)
+ *   PROBE_ACK      u64 round, u64 cluster time in ms, u64 wall clock in ms, u8 bits (1 anchored,
+ *                  2 followed by u64 uncorrected wall clock in ms; from feature level 5 on)
  *
  * InstallSnapshot has no message of its own: raft/snapshot/snapshot_stream.h carries snapshots. */
 #pragma once
@@ -40,8 +41,12 @@ enum raft_sender_flags {
     RAFT_SENDER_JOINING = 2,  /* it could not stand for election: it must not become a voter yet */
     RAFT_SENDER_READER = 4,   /* nor ever: it is joining as well, which older releases know */
     RAFT_SENDER_REFILLS = 8,  /* it has given its log up, with what it had acknowledged of it */
-    RAFT_SENDER_CORRUPT = 16, /* see enum group_condition; older releases ignore these two */
-    RAFT_SENDER_HALTED = 32
+    RAFT_SENDER_CORRUPT = 16, /* see enum group_condition; older releases ignore these flags */
+    RAFT_SENDER_HALTED = 32,
+    RAFT_SENDER_STOPPING = 64, /* it must not be given the leadership */
+    /* The last bit depends on the message. */
+    RAFT_SENDER_DISK_FULL = 128,       /* APPEND_RESULT: it discards entries for lack of space */
+    RAFT_SENDER_NEEDS_FULL_VOTER = 128 /* APPEND: see group_needs_full_voter() */
 };
 
 enum { RAFT_APPEND_ENTRIES_MAX = 256 /* entries of one APPEND message */ };
@@ -95,6 +100,7 @@ struct raft_wire {
             uint64_t round;
             uint64_t time_ms;
             uint64_t wall_ms;
+            uint64_t host_wall_ms; /* 0: absent */
             bool anchored;
         } probe_ack;
     };

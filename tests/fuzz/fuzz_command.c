@@ -55,6 +55,12 @@ static void try_batch(struct slice bytes) {
             buffer_free(&encoded);
         }
     }
+    if (command_batch_size_without_wall(bytes) < bytes.size) {
+        struct payload *with_wall =
+            command_batch_with_wall(buffer_slice(&again), batch.time_ms + (uint64_t)batch.lag_ms);
+        buffer_assign(&again, payload_slice(with_wall));
+        payload_unref(with_wall);
+    }
     ASSERT(!is_good || slice_equal(buffer_slice(&again), bytes));
     buffer_free(&again);
 }

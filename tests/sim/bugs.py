@@ -553,6 +553,20 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/pipelined_writes_of_far", "node/router/router_moves.c",
         "        if (owner != op->shard) {\n",
         "        if (owner != op->shard && !op->is_write) {\n"),
+    "start-prints-long-terms": (
+        "libraft overflows a buffer when it starts with long terms and indexes",
+        "scenario/nodes_start_with_long_terms", "raft/core/libraft.c",
+        "    without_term.start.term = 0;\n", ""),
+    "space-forgets-backoff": (
+        "a full node and a leaving node pass the leadership back and forth",
+        "scenario/no_circle_of_a_full", "node/replica/space.c",
+        "    if (group_role(group) != GROUP_LEADER) {\n",
+        "    if (group_role(group) != GROUP_LEADER) {\n"
+        "        space->shards[shard].again_ms = space->shards[shard].tried = 0;\n"),
+    "slew-follows-one-clock": (
+        "cluster time follows a single wall clock that is ahead",
+        "scenario/slew_ignores", "node/replica/wall_time.c",
+        "quorum = quorum_size(n_voters)", "quorum = 1"),
     "full-follower-left": (
         "a follower without room is left behind, although the shard has become small",
         "scenario/a_full_follower_gets", "node/replica/shard.c",

@@ -103,8 +103,8 @@ void client_fail(const struct client *client, const char *what, const struct lin
 }
 
 bool reply_is_refusal(const struct line_value *reply) {
-    static const char *const prefixes[] = {
-        "NOLEADER", "BUSY", "NOSPACE", "QUOTA", "STALE", "TOOBIG", "ERR scripts are available"};
+    static const char *const prefixes[] = {"NOLEADER", "BUSY",  "NOSPACE",
+                                           "QUOTA",    "STALE", "TOOBIG"};
     for (unsigned i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
         if (line_is_error(reply, prefixes[i])) {
             cover_add("refused operations", 1);

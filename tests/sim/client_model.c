@@ -40,7 +40,8 @@ static void generation_check(struct generation *generation) {
                                           .late_ms = 5000,
                                           .late_from_ns = strict_from,
                                           .drift = clients_options()->drift,
-                                          .steady_late_ms = 1,
+                                          .steady_late_ms =
+                                              2, /* rounding, and one step of the slew */
                                           .doubts = doubts,
                                           .n_doubts = n_doubts};
     struct report report;

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "chaos/check/history.h"
+#include "node/replica/cluster_time.h"
 #include "tests/sim/client.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/disaster.h"
@@ -206,7 +207,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
         .multi_key = (double)PICK(&prng, 0, 1, 2) / 2,
         .numbering = (double)PICK(&prng, 0, 1, 2) / 2,
         .expiry = (double)PICK(&prng, 0, 1, 5) / 10,
-        .drift = plan.drift + 0.0001,
+        .drift = plan.drift + 0.0001 + 1.0 / CLUSTER_TIME_SLEW,
         .kinds = ~few_bits(&prng) | (uint64_t)1 << OP_SET | (uint64_t)1 << OP_GET};
     /* Large clusters cost more than they find. */
     if (plan.cluster.n_nodes > 3 || plan.clients.n_model > 4) {

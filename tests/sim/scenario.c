@@ -117,8 +117,7 @@ static void set_default(uint64_t *value, uint64_t usual) {
     *value = *value == 0 ? usual : *value;
 }
 
-void found_cluster(struct cluster_options options) {
-    char reason[200];
+void start_cluster(struct cluster_options options) {
     options.n_nodes = options.n_nodes == 0 ? 1 : options.n_nodes;
     options.n_founders = options.n_founders == 0 ? options.n_nodes : options.n_founders;
     options.n_shards = options.n_shards == 0 ? 1 : options.n_shards;
@@ -133,6 +132,11 @@ void found_cluster(struct cluster_options options) {
     set_default(&options.request_timeout_ms, 5000);
     set_default(&options.default_quota, 1 * GIB);
     cluster_start(&options);
+}
+
+void found_cluster(struct cluster_options options) {
+    char reason[200];
+    start_cluster(options);
     UNTIL(cluster_is_healthy(reason, sizeof reason));
 }
 

@@ -61,6 +61,8 @@ void run_for_ms(uint64_t ms);
 /* Fields that are 0 get a usual value: one node, one shard, heartbeats of 50 ms and elections
  * after 500 ms. Returns when all founders are up and every shard has a leader. */
 void found_cluster(struct cluster_options options);
+/* Like found_cluster(), but returns at once. */
+void start_cluster(struct cluster_options options);
 /* Runs until all members are up, led, and have applied the same. */
 void settle_cluster(void);
 /* Runs until a new cluster has applied the entries that enable its feature levels. */

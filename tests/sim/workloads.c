@@ -30,8 +30,7 @@ void worker_fail(const struct worker *worker, const char *what, const struct lin
 }
 
 bool worker_is_refusal(const struct line_value *value) {
-    static const char *const prefixes[] = {"NOLEADER", "BUSY",      "NOSPACE",
-                                           "STALE",    "UNCERTAIN", "ERR scripts are available"};
+    static const char *const prefixes[] = {"NOLEADER", "BUSY", "NOSPACE", "STALE", "UNCERTAIN"};
     for (unsigned i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
         if (line_is_error(value, prefixes[i])) {
             return true;

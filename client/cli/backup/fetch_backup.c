@@ -223,6 +223,7 @@ static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
         shard->index = cli_field_number(map, "index");
         shard->term = cli_field_number(map, "term");
         shard->clock_ms = cli_field_number(map, "clock_ms");
+        backup_set_wall_ms(shard, cli_field_number(map, "wall_ms"));
         shard->keys = cli_field_number(map, "keys");
         shard->used_bytes = cli_field_number(map, "used_bytes");
         shard->level = (unsigned)cli_field_number(map, "level");

@@ -42,6 +42,13 @@ function holderOf(lock) {
  */
 const giveBack = (kv, lock) => kv.atomic().check(/** @type {any} */ (lock)).delete(holderOf(lock).name).commit();
 
+/**
+ * Cluster time runs up to 0.2% fast while it slews, in steps of 1 ms. The rest of the margin covers clock drift.
+ * @param {number} sentAt
+ * @param {number} ttl
+ */
+const earliestExpiry = (sentAt, ttl) => sentAt + ttl * 0.99 - 2;
+
 class Lock {
   #kv;
   #ttl;
@@ -89,7 +96,7 @@ class Lock {
       const { ok, versions } = await (ticket === undefined ? step : step.delete(ticket)).commit(options);
       this.number = versions.get(name) ?? 0;
       if (ok) {
-        this.#ends = began + this.#ttl;
+        this.#ends = earliestExpiry(began, this.#ttl);
         this.#renewIn(this.#ttl / 3);
       } else {
         this.#untrack?.();
@@ -123,7 +130,7 @@ class Lock {
         this.#lose('its key expired, or was deleted or overwritten');
         return;
       }
-      this.#ends = began + this.#ttl;
+      this.#ends = earliestExpiry(began, this.#ttl);
       this.#renewIn(this.#ttl / 3);
     } catch (error) {
       if (now() >= this.#ends) {

@@ -122,9 +122,15 @@ unsigned locator_level(const struct locator *locator) {
 
 bool locator_level_is_unsure(const struct locator *locator) {
     unsigned level = locator_level(locator);
+    uint64_t now_ms = clock_monotonic_ms();
+    if (shards_get(locator->shards, 0)->state.level > level) {
+        return true; /* The other shards follow shard 0. */
+    }
     for (unsigned i = 0; i < locator->local->config->shards; i++) {
+        uint64_t fresh_ms = router_fresh_ms(locator->router, i);
         if (shards_get(locator->shards, i)->state.level == level &&
-            !locator_is_remote(locator, i) && router_fresh_ms(locator->router, i) > 0) {
+            !locator_is_remote(locator, i) && fresh_ms > 0 &&
+            now_ms < fresh_ms + 2 * locator->local->config->election_ms) {
             return false;
         }
     }

@@ -34,7 +34,7 @@ uint64_t locator_leading_since(const struct locator *locator, unsigned shard);
 void locator_set_leading_since(struct locator *locator, unsigned shard, uint64_t since_ms);
 /* The feature level of the local replica that is furthest behind. */
 unsigned locator_level(const struct locator *locator);
-/* Whether the real level may be higher, because a replica is new or is replaying its log. */
+/* Whether the real level may be higher, because a replica is new, stale or replaying its log. */
 bool locator_level_is_unsure(const struct locator *locator);
 
 /* Decides whether the shard is remote, and updates the router. */

@@ -125,6 +125,22 @@ bool upgrade_is_bootstrapping(const struct upgrade *upgrade) {
     return rises_ms == 0 || (rises_ms > 0 && clock_monotonic_ms() < upgrade->bootstrap_until_ms);
 }
 
+bool upgrade_is_automatic(const struct upgrade *upgrade) {
+    const struct config *config = upgrade->local->config;
+    if (upgrade->timer.known_ms != UPGRADE_FOREVER || upgrade->logged_level >= release_level()) {
+        return false;
+    }
+    for (unsigned i = 0; i < config->n_nodes; i++) {
+        uint64_t id = config->nodes[i].id;
+        const struct peer_record *peer = registry_get(upgrade->registry, id);
+        if ((peer->has_handshake && peer->handshake.level < release_level()) ||
+            (peer->report.size > 0 && peer->timer.known_ms != UPGRADE_FOREVER)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void advance_timer(struct upgrade *upgrade, uint64_t now_ms) {
     unsigned used = locator_level(upgrade->locator);
     uint64_t passed_ms = now_ms - upgrade->counted_ms;

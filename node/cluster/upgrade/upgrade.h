@@ -24,6 +24,9 @@ void upgrade_on_peer_timer(struct upgrade *upgrade, const struct upgrade_timer *
 void upgrade_on_bootstrap(struct upgrade *upgrade);
 /* Whether this node belongs to a new cluster that is about to reach the newest feature level. */
 bool upgrade_is_bootstrapping(const struct upgrade *upgrade);
+/* Whether a new cluster has yet to reach the newest feature level, and no node is known to require
+ * a finalization. Unlike the above, this also holds while nodes are down. */
+bool upgrade_is_automatic(const struct upgrade *upgrade);
 /* See upgrade_remaining_ms(). */
 int64_t upgrade_finalizes_in_ms(const struct upgrade *upgrade);
 enum error_code upgrade_command(struct upgrade *upgrade, const struct level_request *request,

@@ -206,6 +206,8 @@ SCENARIO_SEEDS(the_log_of_a_corrupt_replica_that_has_halted_is_bounded, 2) {
     found_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     struct node *node = other_node(leader->id, 0);
+    /* The limit below counts only new entries, so the node must truncate the old ones first. */
+    UNTIL(log_group_bytes(shards_log(node->server->shards), 0) < 10 * KIB);
     lose_messages(is_snapshot);
     corrupt_cold_key(node);
     EXPECT_ANSWER("26", leader->id, "APPEND cold !");

@@ -128,20 +128,29 @@ SCENARIO(expiry_continues_on_full_disks) {
     UNTIL(shard_of(leader)->state.keys == 0);
 }
 
-/* Full followers discard the DEL, and no later entry can commit before it. */
+/* The only live follower has no space for the entries that it lacks, so nothing can commit. */
 SCENARIO(expiry_that_cannot_commit_fails_only_reads_of_due_keys) {
     struct node *leader = start();
-    struct talk *reader = talk_to(other_node(leader->id, 0)->id);
+    struct node *full = other_node(leader->id, 0);
+    struct talk *reader = talk_to(full->id);
     EXPECT_OF("OK", reader, "SET live v");
     EXPECT_OF("OK", reader, "SET k v PX 5000");
-    exhaust_disks(3);
-    talk_send(talk_to(leader->id), "DEL other");
+    full->host->disk->capacity = 0;
+    UNTIL(disk_usage(full->server->disk)->is_full);
+    struct talk *writer = talk_to(leader->id);
+    for (unsigned i = 0; i < 20; i++) {
+        static const uint8_t value[250000];
+        talk_send_value(writer, slice_make(value, sizeof value), "SET large");
+        EXPECT_NEXT("OK", writer);
+    }
+    EXPECT_OF("1", writer, "DEL large");
+    node_kill(other_node(leader->id, full->id), false);
     run_for_ms(5000);
     talk_send(reader, "GET k");
     talk_send(reader, "GET live");
     EXPECT(begins(talk_answer(reader), "NOSPACE"));
     EXPECT_NEXT("v", reader);
-    fill_disks(false);
+    full->host->disk->capacity = GIB;
     UNTIL(shard_of(leader_of(0))->state.keys == 1);
     EXPECT_OF("nil", reader, "GET k");
 }

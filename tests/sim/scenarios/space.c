@@ -117,3 +117,89 @@ SCENARIO(a_node_deletes_its_reserve_to_start_on_a_full_disk) {
     disk->capacity = 8 * GIB;
     UNTIL(disk_reserve_fits(node->server->disk, 0));
 }
+
+/* --- one voter is dead and another is full ---------------------------------------------------- */
+
+static void restart(struct node *node) {
+    node_kill(node, false);
+    node_start(node);
+    run_for_ms(5000);
+}
+
+SCENARIO_SEEDS(a_dead_and_a_full_voter_refuse_writes_and_serve_reads, 3) {
+    found_cluster(three);
+    settle_levels();
+    struct node *leader = leader_of(0);
+    struct node *full = other_node(leader->id, 0);
+    EXPECT_ANSWER("OK", leader->id, "SET a 1");
+    node_kill(other_node(leader->id, full->id), false);
+    set_full(full, true);
+    run_for_ms(2000);
+    for (unsigned round = 0; round < 2; round++) {
+        EXPECT(begins(ask(leader->id, "SET a 2"), "NOSPACE"));
+        EXPECT(begins(ask(full->id, "DEL a"), "NOSPACE"));
+        restart(leader);
+        EXPECT_ANSWER("1", leader->id, "GET a");
+        EXPECT_ANSWER("1", full->id, "GET a");
+    }
+    set_full(full, false);
+    run_for_ms(2000);
+    EXPECT_ANSWER("OK", leader->id, "SET a 2");
+}
+
+/* The full voter has discarded entries, and one write is accepted before the death is noticed. */
+SCENARIO_SEEDS(a_full_voter_catches_up_once_the_quorum_needs_it, 4) {
+    found_cluster(three);
+    settle_levels();
+    struct node *leader = leader_of(0);
+    struct node *full = other_node(leader->id, 0);
+    set_full(full, true);
+    run_for_ms(2000);
+    for (unsigned i = 0; i < 20; i++) {
+        EXPECT_ANSWER("OK", leader->id, "SET a %u", i);
+    }
+    EXPECT(group_last(group_of(full, 0)) + 20 <= group_last(group_of(leader, 0)));
+    node_kill(other_node(leader->id, full->id), false);
+    if (scenario_seed() % 2 == 0) {
+        EXPECT_ANSWER("OK", leader->id, "SET b 1");
+    }
+    restart(leader);
+    EXPECT_ANSWER("19", leader->id, "GET a");
+}
+
+/* --- leadership must not travel in a circle --------------------------------------------------- */
+
+SCENARIO_SEEDS(no_circle_of_stopping_nodes, 4) {
+    found_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 8, .rebalance = true});
+    run_for_ms(10000);
+    uint64_t terms[8];
+    for (unsigned shard = 0; shard < 8; shard++) {
+        terms[shard] = group_term(group_of(leader_of(shard), shard));
+    }
+    for (unsigned id = 1; id <= 3; id++) {
+        node_stop(cluster_node(id));
+    }
+    run_for_ms(2000);
+    for (unsigned id = 1; id <= 3; id++) {
+        EXPECT(cluster_node(id)->server == NULL);
+        node_start(cluster_node(id));
+    }
+    for (unsigned shard = 0; shard < 8; shard++) {
+        struct node *leader = leader_of(shard);
+        EXPECT(group_term(group_of(leader, shard)) <= terms[shard] + 4);
+    }
+}
+
+/* Each of the two nodes has a reason to give the leadership to the other. */
+SCENARIO_SEEDS(no_circle_of_a_full_and_a_leaving_node, 6) {
+    found_cluster(three);
+    settle_levels();
+    struct node *leaving = leader_of(0);
+    struct node *full = other_node(leaving->id, 0);
+    uint64_t term = group_term(group_of(full, 0));
+    set_full(full, true);
+    run_for_ms(2000);
+    EXPECT_ANSWER("OK", full->id, "CLUSTER REMOVE %u", leaving->id);
+    UNTIL(member_presence(group_of(full, 0), leaving->id) == ABSENT);
+    EXPECT(group_term(group_of(full, 0)) <= term + 4);
+}

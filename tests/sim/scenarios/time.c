@@ -7,6 +7,7 @@
 #include "raft/core/messages.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
+#include "tests/sim/upgrades.h"
 
 #define HOUR_MS UINT64_C(3600000)
 
@@ -287,4 +288,61 @@ SCENARIO(time_leaps_while_a_node_is_away) {
     EXPECT(time_ms_of(cluster_node(3)) > before_ms + HOUR_MS);
     part_network(0);
     settle_cluster();
+}
+
+/* --- slewing ---------------------------------------------------------------------------------- */
+
+static long lag_ms_of(struct node *node) {
+    uint64_t time_ms = time_ms_of(node);
+    return (long)(wall_ms_of(node) - time_ms);
+}
+
+/* The seed selects the direction. A full restart of the idle shard must not undo the correction. */
+SCENARIO_SEEDS(slew_returns_to_corrected_wall_clocks, 2) {
+    long sign = scenario_seed() == 1 ? 1 : -1;
+    found_cluster(three);
+    settle_levels();
+    struct node *leader = leader_of(0);
+    step_walls((uint64_t)(sign * 300));
+    uint64_t previous_ms = 0;
+    for (unsigned i = 0; i < 5000; i++) {
+        run_for_ms(1);
+        uint64_t time_ms = time_ms_of(leader);
+        EXPECT(time_ms >= previous_ms);
+        previous_ms = time_ms;
+    }
+    long before_ms = sign * lag_ms_of(leader);
+    run_for_ms(50000);
+    long corrected_ms = before_ms - sign * lag_ms_of(leader);
+    EXPECT(corrected_ms >= 85 && corrected_ms <= 101);
+    run_for_ms(130000);
+    EXPECT(labs(lag_ms_of(leader)) <= 10);
+    kill_all();
+    start_all();
+    EXPECT(labs(lag_ms_of(leader_of(0))) <= 100);
+}
+
+/* The bits of the seed select the wrong clock, its direction, and whether a voter is down. */
+SCENARIO_SEEDS(slew_ignores_one_wrong_clock, 8) {
+    found_cluster(three);
+    settle_levels();
+    struct node *leader = leader_of(0);
+    struct node *follower = other_node(leader->id, 0);
+    struct node *wrong = scenario_seed() & 1 ? leader : follower;
+    UNTIL(labs(lag_ms_of(leader)) <= 5);
+    if (scenario_seed() & 4) {
+        node_kill(other_node(leader->id, follower->id), false);
+    }
+    wrong->host->wall_offset_ms += scenario_seed() & 2 ? HOUR_MS : -HOUR_MS;
+    run_for_ms(30000);
+    EXPECT(labs(lag_ms_of(wrong == leader ? follower : leader)) <= 10);
+}
+
+/* The previous release can read neither the wall clocks in probe replies nor those in entries. */
+SCENARIO(slew_waits_for_its_feature_level) {
+    upgrades_set_level(MACHINE_LEVEL_5);
+    found_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
+    step_walls(1000);
+    run_for_ms(30000);
+    EXPECT(lag_ms_of(leader_of(0)) >= 990);
 }

@@ -447,6 +447,23 @@ TEST(a_tick_is_a_batch_without_commands) {
     buffer_free(&bytes);
 }
 
+TEST(a_batch_can_record_the_wall_time) {
+    struct buffer bytes = make_batch();
+    struct command_batch plain;
+    struct command_batch batch;
+    assert_int_equal(command_batch_decode(buffer_slice(&bytes), &plain, &error), ERROR_NONE);
+    assert_int_equal(plain.lag_ms, 0);
+    struct payload *copy = command_batch_with_wall(buffer_slice(&bytes), plain.time_ms - 1);
+    assert_int_equal(command_batch_decode(payload_slice(copy), &batch, &error), ERROR_NONE);
+    assert_true(batch.lag_ms == -1 && slice_equal(batch.rest.rest, plain.rest.rest));
+    for (size_t size = 0; size < copy->size; size++) {
+        assert_int_equal(command_batch_decode(slice_make(copy->data, size), &batch, &error),
+                         ERROR_CORRUPT);
+    }
+    payload_unref(copy);
+    buffer_free(&bytes);
+}
+
 TEST(a_damaged_batch_does_not_decode) {
     struct buffer bytes = make_batch();
     struct command_batch batch;
@@ -456,7 +473,7 @@ TEST(a_damaged_batch_does_not_decode) {
                          ERROR_CORRUPT);
         mem_free(cut);
     }
-    bytes.data[0] = 2;
+    bytes.data[0] = 3;
     assert_int_equal(command_batch_decode(buffer_slice(&bytes), &batch, &error), ERROR_CORRUPT);
     bytes.data[0] = 1;
     bytes_put_u64(bytes.data + 1, UINT64_MAX);

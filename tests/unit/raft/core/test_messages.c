@@ -225,3 +225,19 @@ TEST(number_of_entries_is_bounded) {
     assert_false(raft_wire_decode(PEER_MESSAGE_APPEND, buffer_slice(&header), &decoded));
     buffer_free(&header);
 }
+
+TEST(a_probe_reply_has_the_host_clock_only_if_it_is_set) {
+    enum { RELEASED_SIZE = 8 + 1 + 3 * 8 + 1 };
+    for (uint64_t host_wall_ms = 0; host_wall_ms < 2; host_wall_ms++) {
+        struct raft_wire wire = {.kind = PEER_MESSAGE_PROBE_ACK, .term = 1};
+        struct buffer bytes = {0};
+        wire.probe_ack.host_wall_ms = host_wall_ms;
+        raft_wire_encode(&bytes, &wire);
+        assert_int_equal(bytes.size, RELEASED_SIZE + 8 * host_wall_ms);
+        wire.probe_ack.host_wall_ms = 99;
+        assert_true(raft_wire_decode(wire.kind, buffer_slice(&bytes), &wire));
+        assert_int_equal(wire.probe_ack.host_wall_ms, host_wall_ms);
+        assert_false(raft_wire_decode(wire.kind, slice_make(bytes.data, bytes.size - 1), &wire));
+        buffer_free(&bytes);
+    }
+}
