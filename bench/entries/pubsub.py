@@ -58,6 +58,7 @@ def connect(
 
 
 def write_cost_us(node: Node, command: tuple[str, ...]) -> float:
+    assert node.process is not None
     before = cpu_us(node.process.pid)
     redis_benchmark(node.port, 20, IDLE, WRITES, "-P", "16", *command)
     return (cpu_us(node.process.pid) - before) / WRITES
@@ -96,6 +97,7 @@ def deliver(port: int, pid: int, sockets: list[socket.socket], batch: int) -> tu
 
 def measure_delivery(directory: str, leader: Node, rounds: int) -> float:
     """Returns the worst ratio."""
+    assert leader.process is not None
     ratios = []
     with contextlib.ExitStack() as stack:
         redis, (redis_port,) = Processes(directory), free_ports(1)
