@@ -1,5 +1,5 @@
-/* Which slot a project lives in: CRC16 (XMODEM: polynomial 0x1021, start 0) modulo 16384, the same
- * hash as in the Redis Cluster specification. */
+/* Maps a project to its slot with the hash of the Redis Cluster specification: CRC16 (XMODEM:
+ * polynomial 0x1021, initial value 0) modulo 16384. */
 #pragma once
 
 #include "base/bytes.h"
@@ -9,5 +9,6 @@ enum { SLOT_COUNT = 16384 };
 uint16_t slot_crc16(struct slice bytes);
 unsigned slot_of(struct slice project);
 
-/* Shards own contiguous ranges of slots, equal but for one slot. */
+/* Returns the slot's shard before any split. Shards own contiguous ranges whose sizes differ by at
+ * most one. */
 unsigned slot_shard(unsigned slot, unsigned n_shards);

@@ -1,63 +1,62 @@
-/* Which shard has a slot, in a cluster whose shards may have split.
+/* Maps slots to shards, taking splits into account.
  *
- * The shards of the founding own equal ranges (slot_shard()). A split gives a range of its parent's
- * slots to a new shard, its child, which gets the next number. Splits happen one after the other
- * and are never undone, so what somebody knows of them is a beginning of what is true, and two such
- * lists are joined by taking the longer.
+ * The initial shards own equal ranges (slot_shard()). A split moves a range of the parent's slots
+ * to a child, which gets the next shard number. Splits happen one at a time and are never undone.
+ * Every known list of splits is therefore a prefix of the true list, and merging two lists means
+ * taking the longer.
  *
- * Encoded: u16 shards of the founding, then of each split: u16 parent, u16 first slot, u16 last
- * slot, u8 settled, u64 index. Pure. */
+ * The encoding is the u16 number of initial shards, followed for each split by u16 parent, u16
+ * first slot, u16 last slot, u8 settled and u64 index. */
 #pragma once
 
 #include "protocol/slot.h"
 
 struct split {
     uint16_t parent;
-    uint16_t first; /* those of these slots that the parent has go to the child */
+    uint16_t first; /* the parent's slots in [first, last] move to the child */
     uint16_t last;
-    bool is_settled; /* a majority of the child's voters has its state; only the last may lack that
-                      */
-    uint64_t index;  /* of the parent's entry that split it; 0: it is only planned */
+    /* A quorum of the child's voters has its state; false only for the last split. */
+    bool is_settled;
+    uint64_t index; /* index of the split in the parent's log, or 0 if only planned */
 };
 
-/* Zeroed but for n_founded, nothing has split. */
+/* For a map without splits, set n_founded to the initial shard count and zero the rest. */
 struct slot_map {
     unsigned n_founded;
     unsigned n_splits;
-    struct split *splits; /* that of shard n_founded first */
-    uint16_t *owners;     /* by slot; NULL: see slot_map_index() */
+    struct split *splits; /* splits[i] creates shard n_founded + i */
+    uint16_t *owners;     /* each slot's shard; NULL until slot_map_index() */
 };
 
 void slot_map_free(struct slot_map *map);
 
-/* Shards that exist: without one that is only planned. */
+/* Returns the number of shards, excluding the child of a planned split. */
 unsigned slot_map_shards(const struct slot_map *map);
 unsigned slot_map_owner(const struct slot_map *map, unsigned slot);
-/* Makes that take constant time, until the map changes. */
+/* Builds a table that makes slot_map_owner() take constant time until the map changes. */
 void slot_map_index(struct slot_map *map);
-/* The shard's slots from `first` to `last`. */
+/* Counts the shard's slots in [first, last]. */
 unsigned slot_map_count(const struct slot_map *map, unsigned shard, unsigned first, unsigned last);
-/* The slot from which on the shard has half of its own. */
+/* Returns the slot at which the upper half of the shard's slots begins. */
 unsigned slot_map_middle(const struct slot_map *map, unsigned shard);
 
-/* The one that made this shard or is to; NULL: none. */
+/* Returns the completed or planned split that creates `child`, or NULL. */
 const struct split *slot_map_split(const struct slot_map *map, unsigned child);
-/* The last one while it is not settled, else NULL. Its child is slot_map_newest(). */
+/* Returns the last split if it is not settled, or NULL. Its child is slot_map_newest(). */
 const struct split *slot_map_open_split(const struct slot_map *map);
 unsigned slot_map_newest(const struct slot_map *map);
-/* The shard of the founding that this one came from, or is. */
+/* Returns the initial shard from which `shard` descends, which may be `shard` itself. */
 unsigned slot_map_founder(const struct slot_map *map, unsigned shard);
-/* It came from a split, or gave slots away in one. */
+/* Returns true if the shard is the parent or child of an executed split. */
 bool slot_map_has_split(const struct slot_map *map, unsigned shard);
 
-/* Grows with everything that is learnt: three for a settled split. */
+/* Returns the map's version. Each split adds three steps: planned, executed and settled. */
 unsigned slot_map_steps(const struct slot_map *map);
-/* Adds a split, or what has become of one. False: it does not follow what is known, or tells
- * nothing new. */
+/* Adds a split or advances its state. Returns false if it is out of sequence or already known. */
 bool slot_map_note(struct slot_map *map, unsigned child, struct split split);
-/* The same for all that the other knows. */
+/* Merges the splits of `other` into `map`. Returns true if the map changed. */
 bool slot_map_join(struct slot_map *map, const struct slot_map *other);
 
 void slot_map_encode(const struct slot_map *map, struct buffer *out);
-/* False: it cannot be one, and nothing is to be freed. */
+/* Returns false if the encoding is invalid, and then leaves nothing to free. */
 bool slot_map_decode(struct slice bytes, struct slot_map *map);

@@ -1,23 +1,24 @@
-/* Who a data directory belongs to, and which incarnations of its peers it has met.
+/* The identity of a data directory, and the known incarnations of its peers.
  *
- * A node that lost its disk may have promised its vote, or held the only second copy of an
- * acknowledged write. It must not come back under its old identity with an empty disk. Hence a data
- * directory has a random incarnation; peers remember it and refuse another one under the same node
- * id.
+ * A node that lost its disk may have cast a vote or stored a required copy of an acknowledged
+ * write, so it must not rejoin empty under its old identity. Each data directory therefore has a
+ * random ID, called its incarnation. Peers remember it and refuse any other incarnation with the
+ * same node ID.
  *
- * Files, all little-endian, each replaced as a whole and closed by a CRC-32C of what is before:
+ * The binary files are little-endian, are replaced atomically, and end with a CRC-32C of their
+ * contents:
  *
  *   identity  "IKVIDENT"  version u32  shards u32  node id u64  incarnation u64
  *             cluster name: size u32, bytes  cluster id u64  standing u8
- *             of a joining replica: arrived, a u64 for each 64 shards
- *             of each shard that has a floor: shard u32  index u64  term u64          CRC-32C u32
+ *             if joining: the `arrived` bitmap, one u64 per 64 shards
+ *             for each shard with a floor: shard u32  index u64  term u64          CRC-32C u32
  *   boot      "IKVBOOT\n" version u32  incarnation u64  boot u64   CRC-32C u32
  *   peers     "IKVPEERS"  version u32  incarnation u64  count u32
  *             count times (node id u64, incarnation u64)          CRC-32C u32
  *   lock      locked with flock() by the process that uses the directory; holds its pid as text
  *
- * Everything here blocks and is meant for the start of a node, except known_peers_set(), which is
- * called when a peer is met for the first time or was replaced. */
+ * These functions block, so they are meant for startup and for rare events, such as the first
+ * contact with a new or replaced peer. */
 #pragma once
 
 #include <stdbool.h>
@@ -30,9 +31,9 @@
 enum { IDENTITY_CLUSTER_MAX = 128 };
 
 enum identity_standing {
-    IDENTITY_MEMBER,   /* came to a cluster that was there, or was restored */
-    IDENTITY_FOUNDER,  /* wrote, or is to write, the first entry of each shard's log */
-    IDENTITY_JOINING,  /* comes to one, and may still hold what was decided before it came */
+    IDENTITY_MEMBER,   /* joined an existing cluster, or was restored */
+    IDENTITY_FOUNDER,  /* an initial member, which writes each shard's first log entry */
+    IDENTITY_JOINING,  /* still joining; its logs may predate its membership */
     IDENTITY_RESTORING /* holds a backup; the cluster id is provisional until the first start */
 };
 
@@ -40,55 +41,52 @@ struct identity {
     char cluster[IDENTITY_CLUSTER_MAX + 1];
     uint64_t node_id;
     uint64_t incarnation;
-    /* Tells clusters of the same name apart, such as one that was restored from a backup and what
-     * is left of the one before. 0: the node belongs to none yet. */
+    /* Distinguishes clusters with the same name, such as a restored cluster and the surviving nodes
+     * of the original. It is 0 until the node joins a cluster. */
     uint64_t cluster_id;
     enum identity_standing standing;
-    struct shard_set arrived; /* of a joining replica: their present is known */
-    /* Of shards that it has given up: see group_vacate(). */
+    struct shard_set arrived; /* while joining, the shards whose current membership is known */
+    /* The last log position of each replica that this node has discarded; see group_vacate(). */
     struct log_position floors[LIMIT_SHARDS];
     unsigned n_shards;
-    uint64_t boot; /* completed starts so far, see identity_boot(); 0: the node never ran */
+    uint64_t boot; /* number of completed starts; see identity_boot() */
 };
 
-/* Takes the directory for this process, creating it when it is missing. ERROR_LOCKED names the pid
- * of the holder. The lock lasts until *fd is closed or the process ends. */
+/* Locks the directory, creating it if necessary. ERROR_LOCKED reports the holder's pid. The lock is
+ * held until *fd is closed or the process exits. */
 enum error_code identity_lock(const char *dir, int *fd, struct error *error);
 
-/* Reads the identity of `dir`, or gives a new one to a directory that is missing or holds nothing
- * (but the lock). ERROR_MISMATCH when it belongs to another cluster or node or has another number
- * of shards; ERROR_CORRUPT when it is damaged, or missing while there is data; ERROR_VERSION when a
- * newer program wrote it. */
+/* Reads the identity of `dir`, or creates one if the directory has no data. Fails with
+ * ERROR_MISMATCH if the cluster, node or shard count differs. Fails with ERROR_CORRUPT if the file
+ * is corrupt, or is missing although there is data, and with ERROR_VERSION if a newer release wrote
+ * it. */
 enum error_code identity_open(const char *dir, const char *cluster, uint64_t node_id,
                               unsigned n_shards, struct identity *identity, struct error *error);
 
-/* Reads the identity of a directory that has one, without changing anything. ERROR_INVALID: there
- * is none. */
+/* Reads the identity without modifying the directory. Fails with ERROR_INVALID if there is none. */
 enum error_code identity_read(const char *dir, struct identity *identity, struct error *error);
 
-/* The directory belongs to this cluster, as what it says, from now on; durable when it returns
- * ERROR_NONE, else nothing has changed. */
+/* Durably sets the cluster ID and membership state. On error, `identity` is unchanged. */
 enum error_code identity_join(const char *dir, struct identity *identity, uint64_t cluster_id,
                               enum identity_standing standing, struct error *error);
 
-/* A joining replica knows the present of these shards; of all of them: it is a member. Durable when
- * it returns ERROR_NONE, else nothing has changed. */
+/* Durably records that a joining node knows the current membership of `shards`. The node becomes
+ * IDENTITY_MEMBER once this holds for all shards. On error, `identity` is unchanged. */
 enum error_code identity_arrive(const char *dir, struct identity *identity,
                                 const struct shard_set *shards, struct error *error);
 
-/* The shard's replica is about to be emptied. Durable when it returns ERROR_NONE, else nothing has
- * changed. */
+/* Durably records the last log position of a replica that is about to be discarded. On error,
+ * `identity` is unchanged. */
 enum error_code identity_set_floor(const char *dir, struct identity *identity, unsigned shard,
                                    struct log_position floor, struct error *error);
 
-/* Increments the boot counter durably and stores the new value, which no earlier start had, in
- * identity->boot. Call it after log_open(): `boot > 0` then means that the log exists, which is
- * what log_options.must_exist is to be set to at the next start. */
+/* Durably increments identity->boot. Call it after log_open(), so that `boot > 0` implies that the
+ * log exists and can be used as log_options.must_exist at the next start. */
 enum error_code identity_boot(const char *dir, struct identity *identity, struct error *error);
 
 struct known_peers {
     char *dir;
-    uint64_t incarnation; /* of our own directory */
+    uint64_t incarnation; /* this node's own incarnation */
     unsigned n;
     struct {
         uint64_t node_id;
@@ -96,19 +94,19 @@ struct known_peers {
     } known[LIMIT_NODES * 4];
 };
 
-/* Reads the peers that `dir` knows; none when there is no such file. On failure nothing needs to be
- * freed. ERROR_CORRUPT, ERROR_VERSION, ERROR_MISMATCH (the file of another directory). */
+/* Loads the known peers. A missing file yields an empty list. Fails with ERROR_CORRUPT,
+ * ERROR_VERSION or ERROR_MISMATCH (the file belongs to another directory), and then leaves nothing
+ * to free. */
 enum error_code known_peers_load(const char *dir, const struct identity *identity,
                                  struct known_peers *peers, struct error *error);
 void known_peers_free(struct known_peers *peers);
-/* False when the peer was never met. */
+/* Returns false if the peer is unknown. */
 bool known_peers_get(const struct known_peers *peers, uint64_t node_id, uint64_t *incarnation);
-/* Remembers a peer, in place of what was known about it; durable when it returns ERROR_NONE, else
- * `peers` is unchanged (and the file holds one or the other). ERROR_TOOBIG when more peers were met
- * than a cluster can have had. */
+/* Durably adds or replaces a peer's incarnation. On error, `peers` is unchanged, and the file has
+ * either the old or the new list. Fails with ERROR_TOOBIG if the list is full. */
 enum error_code known_peers_set(struct known_peers *peers, uint64_t node_id, uint64_t incarnation,
                                 struct error *error);
-/* Forgets all of them, in the file. */
+/* Durably clears the list of known peers. */
 enum error_code known_peers_forget_all(struct known_peers *peers, struct error *error);
 /* Forgets a peer that was removed from the cluster. Durable when it returns ERROR_NONE. */
 enum error_code known_peers_forget(struct known_peers *peers, uint64_t node_id,

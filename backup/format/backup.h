@@ -1,8 +1,10 @@
-/* What a backup is: a directory with one SQLite file per shard and `backup.json`, which is written
- * last and says what has to be there. Made by `invoke-kv backup`, taken by `invoke-kvd restore`.
+/* The backup format, which `invoke-kv backup` writes and `invoke-kvd restore` reads. A backup is a
+ * directory with one SQLite file per shard. Its manifest, `backup.json`, lists the files and is
+ * written last.
  *
- * In format 2 a shard's file may be its small database, beside the files with its rows as a node
- * has them, its *parts*. `shard-N.db.parts` has a line for each: name, bytes, salt and SHA-256.
+ * Since format 2, a shard may consist of a small database plus its SSTables and blob files, which
+ * are called parts. `shard-N.db.parts` has one line per part, with its name, size, salt and
+ * SHA-256.
  *
  * A partial backup lacks the shards that were unavailable. Its manifest has format 3 and is named
  * `partial.json`, so earlier releases treat the directory as an unfinished backup. */
@@ -23,17 +25,18 @@ enum { BACKUP_PARTS_MAX = 1 << 16, BACKUP_PARTS_TEXT_MAX = BACKUP_PARTS_MAX * 19
 
 struct backup_shard {
     char file[BACKUP_FILE_SIZE]; /* within the directory */
-    uint64_t index;              /* of the last entry that is in it */
-    uint64_t term;               /* of that entry */
+    uint64_t index;              /* index of the last applied entry */
+    uint64_t term;               /* term of that entry */
     uint64_t clock_ms;           /* the shard's cluster time */
     int64_t lag_ms;              /* wall time minus clock_ms */
     uint64_t keys;
     uint64_t used_bytes;
-    uint64_t size;                       /* bytes of the file */
-    char digest[17];                     /* of the state, hexadecimal */
-    char sha256[BACKUP_HASH_SIZE];       /* of the file, hexadecimal */
-    uint64_t parts_size;                 /* bytes of all parts */
-    char parts_sha256[BACKUP_HASH_SIZE]; /* of their list; empty: there are none */
+    uint64_t size;                 /* bytes of the file */
+    char digest[17];               /* of the state, hexadecimal */
+    char sha256[BACKUP_HASH_SIZE]; /* of the file, hexadecimal */
+    uint64_t parts_size;           /* bytes of all parts */
+    /* Hash of the parts list, or empty if there are no parts. */
+    char parts_sha256[BACKUP_HASH_SIZE];
     unsigned level; /* feature level; 0 if an older release wrote or served the backup */
 };
 
@@ -50,7 +53,7 @@ static inline void backup_set_wall_ms(struct backup_shard *shard, uint64_t wall_
 struct backup_part {
     char file[BACKUP_FILE_SIZE];
     uint64_t size;
-    char salt[17]; /* hexadecimal: two parts with the same are the same file */
+    char salt[17]; /* hexadecimal; uniquely identifies the file */
     char sha256[BACKUP_HASH_SIZE];
 };
 
@@ -74,10 +77,10 @@ struct backup_manifest {
     struct backup_shard shards[LIMIT_SHARDS];
 };
 
-/* What is known of a backup that was restored and recounted. */
+/* The result of verifying a backup with a test restore. */
 struct backup_proof {
     uint64_t proved_s;    /* Unix time */
-    uint64_t duration_ms; /* from its begin until then */
+    uint64_t duration_ms; /* from the start of the backup to its verification */
     uint64_t size;        /* bytes of the databases */
 };
 
@@ -104,7 +107,7 @@ bool backup_is_partial(const char *dir);
 enum error_code backup_read_manifest(const char *dir, struct backup_manifest *manifest,
                                      struct error *error);
 
-/* Of all files of all shards. */
+/* Returns the total size of all shards' files. */
 uint64_t backup_bytes(const struct backup_manifest *manifest);
 
 void backup_write_proof(const struct backup_proof *proof, struct buffer *out);
@@ -113,26 +116,29 @@ bool backup_parse_proof(struct slice text, struct backup_proof *proof);
 /* SHA-256 and size of a file; blocks. */
 enum error_code backup_hash_file(const char *path, char sha256[BACKUP_HASH_SIZE], uint64_t *size,
                                  struct error *error);
-/* Compares a shard's files with the manifest; blocks. ERROR_CORRUPT names what differs. */
+/* Verifies the sizes and hashes of a shard's files. Blocks. ERROR_CORRUPT names the file that
+ * differs. */
 enum error_code backup_check_file(const char *dir, const struct backup_shard *shard,
                                   struct error *error);
 
 /* --- backup_parts.c --- */
 
 bool backup_has_parts(const struct backup_shard *shard);
-/* Of the list. */
+/* Formats the file name of the shard's parts list. */
 void backup_parts_name(const struct backup_shard *shard, char name[BACKUP_FILE_SIZE]);
-/* Adds one that is called like the shard's file with this behind it, and has nothing else yet.
- * NULL: no part is called so, or they are too many. */
+/* Adds a zeroed part whose name is the shard's file name plus `suffix`. Returns NULL if the suffix
+ * is invalid or the list is full. */
 struct backup_part *backup_parts_add(struct backup_parts *parts, const struct backup_shard *shard,
                                      struct slice suffix);
 void backup_parts_free(struct backup_parts *parts);
-/* Appends the list, of one part at least, and has `shard` describe it. */
+/* Appends the encoded list, which must not be empty, and sets parts_size and parts_sha256 in
+ * `shard`. */
 void backup_write_parts(const struct backup_parts *parts, struct backup_shard *shard,
                         struct buffer *out);
-/* ERROR_CORRUPT unless it is the list that `shard` describes. On error there are no parts. */
+/* Parses a parts list. Fails with ERROR_CORRUPT and an empty list if it is malformed or does not
+ * match the hash in `shard`. */
 enum error_code backup_parse_parts(struct slice text, const struct backup_shard *shard,
                                    struct backup_parts *parts, struct error *error);
-/* The same from the directory; none where the shard has none. */
+/* Reads and parses the shard's parts list in `dir`. A shard without parts yields an empty list. */
 enum error_code backup_read_parts(const char *dir, const struct backup_shard *shard,
                                   struct backup_parts *parts, struct error *error);

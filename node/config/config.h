@@ -1,11 +1,10 @@
-/* Configuration of a node: a file of `key = value` lines with '#' comments, and `--set key=value`
- * overrides from the command line.
+/* A node's configuration. In increasing precedence, it comes from a file of `key = value` lines
+ * with '#' comments, environment variables, and `--set key=value` options. keys.def defines the
+ * keys.
  *
- * Variables of the environment stand between the two.
- *
- * Sizes are bytes and take KiB, MiB or GiB; times are milliseconds and take ms or s. Every error
- * names the file and line (or the override), the key, the value and what is allowed there.
- * keys.def has all keys. */
+ * Sizes are in bytes, with an optional unit of KiB, MiB or GiB. Times are in milliseconds, with an
+ * optional unit of ms or s. Errors name the source location, the key, the value and the allowed
+ * values. */
 #pragma once
 
 #include <stdbool.h>
@@ -47,11 +46,11 @@ bool config_parse_ip(struct slice text, char ip[CONFIG_IP_SIZE]);
 /* `ip` must be canonical. */
 bool config_ips_contain(const struct config_ips *ips, const char *ip);
 
-/* Whether a node takes part in majorities. A reader waits to be added to a cluster that is there,
- * holds copies of all shards, and answers reads that may be a little old. */
+/* Whether a node counts toward quorums. A read replica joins an existing cluster, stores all
+ * shards, and serves reads that may be slightly stale. */
 enum config_role { CONFIG_ROLE_VOTER, CONFIG_ROLE_READER };
 
-/* A member of the cluster as the others reach it. */
+/* A cluster member and its advertised addresses. */
 struct config_node {
     uint32_t id;
     struct config_address client;
@@ -59,14 +58,14 @@ struct config_node {
     enum config_role role;
 };
 
-/* Whether clients must show a token or a credential. */
+/* Whether clients must authenticate. */
 enum config_auth { CONFIG_AUTH_OFF, CONFIG_AUTH_REQUIRED };
 
-/* Whether a port speaks TLS; CONFIG_TLS_OPTIONAL takes plaintext as well. For client certificates
- * it is whether they have to show one. */
+/* The TLS mode of a port. CONFIG_TLS_OPTIONAL also accepts plaintext. For tls_clients, it
+ * determines whether clients must present a certificate. */
 enum config_tls { CONFIG_TLS_OFF, CONFIG_TLS_OPTIONAL, CONFIG_TLS_REQUIRED };
 
-/* When a changed value counts. A cluster keeps for ever what it was founded with. */
+/* When a changed value takes effect. AT_FOUNDING values are fixed at bootstrap. */
 enum config_counts { AT_START, AT_RELOAD, AT_FOUNDING };
 
 /* CONFIG_KEY_max_value and the like, in the order of keys.def. */
@@ -79,7 +78,7 @@ enum config_key {
 
 /* The field of each kind of key. Sizes are bytes, times milliseconds. */
 #define CONFIG_FIELD_NAME(name) char name[CONFIG_NAME_SIZE];
-#define CONFIG_FIELD_PATH(name) char name[CONFIG_PATH_SIZE]; /* empty: none */
+#define CONFIG_FIELD_PATH(name) char name[CONFIG_PATH_SIZE]; /* empty if not set */
 #define CONFIG_FIELD_ADDRESS(name) struct config_address name;
 #define CONFIG_FIELD_URL(name) struct config_url name;
 #define CONFIG_FIELD_IPS(name) struct config_ips name;
@@ -92,7 +91,8 @@ enum config_key {
 #define CONFIG_FIELD_TLS(name) enum config_tls name;
 #define CONFIG_FIELD_LEVEL(name) enum say_level name;
 #define CONFIG_FIELD_ROLE(name) enum config_role name;
-/* `nodes`, in the order of the file; `node` is only the name of their place. */
+/* The `node` key is stored in the array `nodes`, in file order. The member `node` exists only for
+ * offsetof(). */
 #define CONFIG_FIELD_NODES(name)                                                                   \
     union {                                                                                        \
         char name;                                                                                 \
@@ -119,40 +119,40 @@ void config_init(struct config *config);
  * clients on 7101, peers on 7201, HTTP on 7301. ERROR_TOOBIG when the path is too long. */
 enum error_code config_default_single(struct config *config, const char *dir, struct error *error);
 
-/* Reads a file over the defaults. `path` must outlive the config. The caller goes on with
- * overrides, then config_finish(). */
+/* Initializes the defaults and reads the file. `path` must outlive the config. The caller then
+ * applies any overrides and calls config_finish(). */
 enum error_code config_load(struct config *config, const char *path, struct error *error);
 
-/* The same from memory; `name` stands for the file in messages. */
+/* Parses a configuration from memory. Errors use `name` as the file name. */
 enum error_code config_parse(struct config *config, const char *name, struct slice text,
                              struct error *error);
 
-/* Applies the variables INVOKE_KVD_KEY of `environment`, as in environ(7): they count before the
- * file, INVOKE_KVD_NODE in the place of all its `node` lines. Empty ones count as missing. */
+/* Applies the INVOKE_KVD_KEY variables in `environment`, an array like environ(7). They override
+ * the file, and INVOKE_KVD_NODE replaces all its `node` lines. Empty variables are ignored. */
 enum error_code config_set_environment(struct config *config, char *const *environment,
                                        struct error *error);
 
 /* Applies one `key=value` override. `node` lines are added to those of the file. */
 enum error_code config_set(struct config *config, const char *assignment, struct error *error);
 
-/* Checks what concerns several keys and derives the addresses that were left out. Pure. */
+/* Validates constraints between keys and derives omitted addresses. Does no I/O. */
 enum error_code config_finish(struct config *config, struct error *error);
 
 /* Checks that data_dir is a directory this process may write, or can be created in an existing
  * parent directory. */
 enum error_code config_check_data_dir(const struct config *config, struct error *error);
 
-/* Warns of names to listen on that lead to loopback. Debian's installer writes `127.0.1.1 HOST`
- * into /etc/hosts: a node that is told to listen on HOST can be reached from its own host only, and
- * the others just see that their connections are refused. Where to listen instead is for the
- * operator to say: an address that nobody named is not opened. Asks the resolver, as listening
- * does. */
+/* Warns if a listen host name resolves to loopback. Debian's installer adds `127.0.1.1 HOST` to
+ * /etc/hosts, so a node that listens on HOST is unreachable, and its peers see only refused
+ * connections. This is only a warning, because the node must not open an address that the operator
+ * did not configure. Calls the resolver. */
 void config_warn_of_names(const struct config *config);
 
-/* A name of a cluster or a zone, into CONFIG_NAME_SIZE bytes; false: it is none. */
+/* Copies a cluster or zone name into `field`, which has CONFIG_NAME_SIZE bytes. Returns false if it
+ * is invalid. */
 bool config_parse_name(struct slice value, char *field);
 
-/* Of that role, by the `node` lines. */
+/* Counts the `node` lines with this role. */
 unsigned config_count_nodes(const struct config *config, enum config_role role);
 /* The node of that id, or NULL. */
 const struct config_node *config_find_node(const struct config *config, uint32_t id);
@@ -160,13 +160,13 @@ const struct config_node *config_find_node(const struct config *config, uint32_t
 /* True for 127.0.0.0/8, for ::1 in any form, and for the name localhost. */
 bool config_is_loopback(const struct config_address *address);
 
-/* Appends "HOST:PORT", with brackets around an IPv6 address. `size` should be CONFIG_HOST_SIZE + 8.
- */
+/* Formats "HOST:PORT", with brackets around an IPv6 address. `size` should be CONFIG_HOST_SIZE +
+ * 8. */
 void config_format_address(const struct config_address *address, char *text, size_t size);
 
 const char *config_key_name(enum config_key key);
 /* One line per key: name, range, default, purpose. For --help-config and the manual page. */
 void config_describe(struct buffer *out);
-/* Appends the names, with commas, of keys whose values in `fresh` differ and count at that time. */
+/* Appends a comma-separated list of the keys that differ in `fresh` and take effect at `counts`. */
 void config_write_changes(const struct config *config, const struct config *fresh,
                           enum config_counts counts, struct buffer *names);

@@ -1,4 +1,4 @@
-/* Reads the files with which the clients' port and the links between nodes speak TLS. */
+/* Loads the TLS certificates and keys for client and peer connections. */
 #pragma once
 
 #include "base/error.h"
@@ -7,14 +7,14 @@
 
 enum { TLS_EXPIRY_WARNING_S = 14 * 24 * 3600 };
 
-/* NULL where the configuration has TLS off. */
+/* A field is NULL if TLS is disabled for those connections. */
 struct tls_files {
     struct tls_keys *clients;
     struct tls_keys *peers;
 };
 
-/* Reads and checks everything; the caller frees it. On error nothing is left, and the message names
- * the keys, the files and what is wrong. Reads files, so it blocks for a moment. */
+/* Reads and validates all files, blocking briefly. On success, the caller must call
+ * tls_files_free(). Errors name the configuration keys and files. */
 enum error_code tls_files_load(struct tls_files *files, const struct config *config,
                                struct error *error);
 void tls_files_free(struct tls_files *files);

@@ -20,13 +20,13 @@
 
 enum say_level { SAY_ERROR = 0, SAY_WARN = 1, SAY_INFO = 2, SAY_DEBUG = 3 };
 
-/* Bytes of a line; what is longer is cut, the line feed stays. */
+/* The maximum line size. Longer lines are truncated but keep their newline. */
 enum { SAY_LINE_SIZE = 4096 };
 
 /* Lines above `level` are dropped. Default: SAY_INFO. */
 void say_set_level(enum say_level level);
 enum say_level say_level(void);
-/* Where lines go; default 2 (stderr). The descriptor stays the caller's. */
+/* Sets the output descriptor, which defaults to stderr. The caller keeps ownership of it. */
 void say_set_descriptor(int fd);
 /* Prefixes each line with its syslog priority if the descriptor leads to the systemd journal. */
 void say_detect_journal(void);
@@ -35,9 +35,9 @@ void say_detect_journal(void);
 void say(enum say_level level, const char *event, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Formats one line, with its line feed, as of `unix_ms`; returns its size. For tests and for those
- * who write elsewhere. Supports the conversions d i u x X c s p f g and %, with flags, width,
- * precision and the length modifiers hh h l ll z j t. `size` must be at least 64. */
+/* Formats one line with the timestamp `unix_ms` and a newline, without writing it, and returns its
+ * size. Supports the conversions d i u x X c s p f g and %, with flags, width, precision and the
+ * length modifiers hh h l ll z j t. `size` must be at least 64. */
 size_t say_format(char *line, size_t size, uint64_t unix_ms, enum say_level level,
                   const char *event, const char *format, ...) __attribute__((format(printf, 6, 7)));
 

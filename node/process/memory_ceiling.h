@@ -1,11 +1,11 @@
-/* How near a node's memory is to its ceiling (max_memory), and what it takes no more.
+/* Decides which requests to reject as memory usage approaches max_memory.
  *
- * What counts is the process's resident size, which leaves nothing out: caches, SQLite, TLS,
- * replication, what malloc holds and does not use. It is read now and then; what the node counts
- * by itself (requests, replies, queues) tells how much came since. Work is refused before the
- * ceiling, so that what was taken already has room to end, and again only when there is some.
+ * Usage is the process's resident size, which includes caches, SQLite, TLS, replication and
+ * malloc's free lists. It is measured periodically. In between, growth is estimated from the node's
+ * own accounting of requests, replies and queues. Requests are rejected before the limit is
+ * reached, so that admitted work can finish, and are accepted again at a lower threshold.
  *
- * Pure. Threads: the loop thread. */
+ * This module does no I/O. Event loop only. */
 #pragma once
 
 #include <stdbool.h>
@@ -14,22 +14,23 @@
 enum memory_level {
     MEMORY_ENOUGH,
     MEMORY_NO_WRITES, /* writes are refused */
-    MEMORY_NO_DATA    /* reads of keys as well; what is about the node is still answered */
+    MEMORY_NO_DATA    /* key reads are refused too; status commands still work */
 };
 
 struct memory_ceiling {
-    uint64_t max; /* bytes, 0: no ceiling */
+    uint64_t max; /* limit in bytes, or 0 for none */
     uint64_t resident;
-    uint64_t counted; /* at the time when that was read */
+    uint64_t counted; /* accounted bytes when `resident` was measured */
     enum memory_level level;
 };
 
 void memory_ceiling_init(struct memory_ceiling *ceiling, uint64_t max);
-/* The resident size was read anew. `expected`: what was taken already will need so much more. */
+/* Records a new measurement. `expected` is the additional memory that admitted requests will
+ * need. */
 void memory_ceiling_measure(struct memory_ceiling *ceiling, uint64_t resident, uint64_t counted,
                             uint64_t expected);
-/* The level, given what is counted now. */
+/* Updates and returns the level for the currently accounted bytes. */
 enum memory_level memory_ceiling_level(struct memory_ceiling *ceiling, uint64_t counted,
                                        uint64_t expected);
-/* What the process uses by now, as far as is known. */
+/* Returns the estimated current memory usage. */
 uint64_t memory_ceiling_used(const struct memory_ceiling *ceiling, uint64_t counted);

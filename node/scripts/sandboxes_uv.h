@@ -1,49 +1,49 @@
-/* The processes that run scripts: children of this node, started when the first script comes. Each
- * runs one batch at a time. node/scripts/messages.h has what is said to them. */
+/* The pool of child processes that run scripts. Each starts on demand and runs one batch at a time.
+ * node/scripts/messages.h describes their protocol. */
 #pragma once
 
 #include <stdbool.h>
 
 #include "base/bytes.h"
 
-/* What the server is started with to be one. */
+/* The command-line argument that makes the server binary run as a sandbox. */
 #define SANDBOX_ARGUMENT "--run-scripts"
 
 struct uv_loop_s;
 struct sandboxes;
 
 enum sandbox_event_kind {
-    SANDBOX_SAYS,   /* a frame has come, without its size */
-    SANDBOX_DIED,   /* its batch had no effect */
-    SANDBOX_MISSING /* the same: no such process can begin here */
+    SANDBOX_SAYS,   /* a frame arrived; its size prefix is removed */
+    SANDBOX_DIED,   /* the process exited, so the batch had no effect */
+    SANDBOX_MISSING /* the process could not be started */
 };
 
 struct sandbox_event {
     enum sandbox_event_kind kind;
     void *work;
-    struct buffer frame; /* owned by who took the event */
+    struct buffer frame; /* the caller of sandboxes_take() frees it */
 };
 
-/* How this program was started, to start it again. First thing in main(). */
+/* Records how to re-execute this program. Call it at the start of main(). */
 void sandboxes_note_program(int argc, char **argv);
 
 struct sandboxes *sandboxes_new(struct uv_loop_s *loop);
-/* Ends the processes; frees itself once the loop has seen that. */
+/* Kills the processes. The pool frees itself when libuv has closed their handles. */
 void sandboxes_close(struct sandboxes *sandboxes);
 
-/* How many batches could begin now. */
+/* Returns the number of available sandboxes. */
 unsigned sandboxes_free(const struct sandboxes *sandboxes);
-/* Gives a frame with a batch to a free one, rather to one that served `affinity` last. Moves the
- * frame. `work` names the batch in events until the answer to it, or its end, has been taken. */
+/* Sends a BATCH frame to an available sandbox, preferably one that last served `affinity`. Takes
+ * ownership of the frame. `work` identifies the batch in events and calls until sandboxes_end(). */
 void sandboxes_begin(struct sandboxes *sandboxes, unsigned affinity, void *work,
                      struct buffer *frame);
-/* Answers a question of the batch. Moves the frame. */
+/* Replies to a request from the batch's sandbox. Takes ownership of the frame. */
 void sandboxes_tell(struct sandboxes *sandboxes, void *work, struct buffer *frame);
-/* The answer to the batch was taken: its sandbox is free. */
+/* Makes the batch's sandbox available again and discards its remaining events. */
 void sandboxes_end(struct sandboxes *sandboxes, void *work);
-/* Whether its process has started, and can be asked to end. */
+/* Returns true once the batch's process is ready, and thus able to handle SIGTERM. */
 bool sandboxes_has_begun(const struct sandboxes *sandboxes, const void *work);
-/* Asks it to end its present script; `hard`: ends the process. */
+/* Stops the running script with SIGTERM, or kills the process with SIGKILL if `hard` is set. */
 void sandboxes_kill(struct sandboxes *sandboxes, void *work, bool hard);
-/* What has happened, in order; false: nothing more. */
+/* Takes the oldest event. Returns false if there is none. */
 bool sandboxes_take(struct sandboxes *sandboxes, struct sandbox_event *event);

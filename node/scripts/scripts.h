@@ -1,19 +1,18 @@
-/* Scripts of clients (EVAL and its like), between the router and the processes that run them.
+/* Schedules client scripts (EVAL and related commands) between the router and the sandboxes.
  *
- * The leader of a project's shard runs them, one behind the other and as many as wait in one go:
- * first the keys that they name are read from this node's replica, then a sandbox runs them, and
- * what they did becomes one log entry of SCRIPT commands. Each watches the versions of the keys
- * that it saw. Where one has changed meanwhile, that script and those behind it have no effect and
- * run again. A project has one batch under way, so that a later one sees what the earlier one did.
+ * The shard's leader runs each project's scripts in order and in batches. It reads the declared
+ * keys from its replica, runs the batch in a sandbox, and proposes the effects as one log entry of
+ * SCRIPT commands. Each command checks the versions of the keys that its script read. If one has
+ * changed, that script and the rest of the batch have no effect and are retried. A project runs one
+ * batch at a time, so that each batch sees the writes of the previous one.
  *
- * Scripts that may not write (EVAL_RO) run at the node that their client is connected to, on values
- * that are read as the connection wants its reads.
+ * Read-only scripts (EVAL_RO) run on the gateway node, with the connection's read consistency.
  *
- * Texts are kept by their SHA-1 in a project beside the client's, see
- * node/machine/project_name.h, and so on every replica. When they reach their bound, all are
- * forgotten and the next is the first: clients send the text again when they hear NOSCRIPT.
+ * Script sources are stored by SHA-1 in a companion project (node/machine/project_name.h), and are
+ * therefore replicated. When they reach their size limit, all are discarded. Clients resend a
+ * source after NOSCRIPT.
  *
- * Nobody is called back: scripts_run() looks at what has happened. Threads: loop thread only. */
+ * scripts_run() polls for progress. Event loop only. */
 #pragma once
 
 #include "node/router/router.h"
@@ -34,10 +33,11 @@ struct scripts_options {
 };
 
 struct scripts *scripts_new(const struct scripts_options *options);
-/* Answers what is left with -NOLEADER. */
+/* Fails the remaining requests with -NOLEADER. */
 void scripts_free(struct scripts *scripts);
 
-/* Takes an EVAL_RO command until its `done`. */
+/* Runs an EVAL_RO command. `op` must stay valid until its `done` callback. */
 void scripts_submit(struct scripts *scripts, struct op *op);
-/* At the end of each iteration of the loop, after what was applied and before what is proposed. */
+/* Advances all scripts. Call it at the end of each loop iteration, after applying entries and
+ * before proposing new ones. */
 void scripts_run(struct scripts *scripts);

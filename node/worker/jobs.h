@@ -1,8 +1,7 @@
-/* Work for the state machine threads. A shard's jobs run one after another, in the order of
- * submission, always on the same thread, but for those that are said to run beside the others;
- * `done` runs on the loop thread.
+/* Jobs for the state machine threads. A shard's jobs run one at a time in submission order, except
+ * those marked as concurrent, which run in libuv's thread pool. `done` runs on the event loop.
  *
- * Shared state passes by message: whoever submits a job leaves it alone until `done`. */
+ * The submitter must not access a job until its `done` callback. */
 #pragma once
 
 #include "base/limits.h"
@@ -14,26 +13,26 @@
 #include "node/worker/snapshot_file.h"
 
 enum job_kind {
-    JOB_APPLY,       /* committed entries to the state machine */
-    JOB_READ,        /* read commands */
+    JOB_APPLY,       /* applies committed entries */
+    JOB_READ,        /* executes read commands */
     JOB_PLAN_PURGE,  /* see machine_plan_purge() */
-    JOB_BEGIN_FLUSH, /* the three parts of a flush, see machine_begin_flush(); ... */
-    JOB_WRITE_FLUSH, /* ... this one beside other jobs */
+    JOB_BEGIN_FLUSH, /* first of the three flush steps; see machine_begin_flush() */
+    JOB_WRITE_FLUSH, /* concurrent */
     JOB_END_FLUSH,
-    JOB_COMPACT,       /* a step of what files need, beside other jobs: see machine_compact() */
-    JOB_SAVE_MANIFEST, /* makes its outcome count */
-    JOB_PIN,           /* holds the state of the last flush, ... */
-    JOB_EXPORT,        /* ... and makes a snapshot of it, beside other jobs */
-    JOB_TOP,           /* the projects that use most: a step of the walk, see machine_top_step() */
+    JOB_COMPACT,       /* one step of machine_compact(); concurrent */
+    JOB_SAVE_MANIFEST, /* makes the result of a compaction durable */
+    JOB_PIN,           /* pins the state of the last flush */
+    JOB_EXPORT,        /* creates a snapshot of the pinned state; concurrent */
+    JOB_TOP,           /* one step of the search for the largest projects */
     JOB_REBASE,        /* completes a restore: see machine_rebase() */
-    JOB_VERIFY,        /* unpacks and checks a received one before Raft hears of it, likewise */
-    JOB_INSTALL,       /* replaces the state by it, in order but in libuv's pool */
-    JOB_VACATE,        /* ... or by an empty one, ... */
-    JOB_BIRTH,         /* ... or by the one that a split has made */
+    JOB_VERIFY,        /* unpacks and checks a received snapshot; concurrent */
+    JOB_INSTALL,       /* installs a snapshot; ordered, but runs in libuv's pool */
+    JOB_VACATE,        /* replaces the state with an empty one */
+    JOB_BIRTH,         /* opens the child state that a split created */
     JOB_DISCARD,       /* removes a corrupt state to make room for its replacement */
-    JOB_SCRUB,         /* see machine_scrub(); runs beside other jobs */
-    JOB_OPEN_SPARES,   /* copies file metadata for it, beside other jobs */
-    JOB_MAKE_CHILD     /* makes it: see machine_make_child() */
+    JOB_SCRUB,         /* see machine_scrub(); concurrent */
+    JOB_OPEN_SPARES,   /* copies file metadata for the child of a split; concurrent */
+    JOB_MAKE_CHILD     /* creates the child's state; see machine_make_child() */
 };
 
 struct job_entry {
@@ -43,7 +42,7 @@ struct job_entry {
     struct payload *payload; /* owned by the job */
 };
 
-/* A result that somebody waits for. */
+/* The result of an applied command that this node must deliver or retain. */
 struct job_result {
     uint64_t index; /* of the log entry */
     uint64_t term;
@@ -52,13 +51,13 @@ struct job_result {
     struct slice project; /* in the payload of the entry */
     uint64_t work_us;     /* see struct work_meter */
     bool copies;          /* see command_may_copy() */
-    bool is_awaited;      /* by a client of this node, or from this node as the leader */
+    bool is_awaited;      /* this node replies, as the gateway or as the leader */
     bool is_kept;         /* see job.voters */
 };
 
-/* Those of a shard's voters that fit. */
+/* The node IDs of a shard's voters, up to LIMIT_VOTERS. */
 struct job_voters {
-    uint32_t ids[LIMIT_VOTERS]; /* 0 behind the last */
+    uint32_t ids[LIMIT_VOTERS]; /* unused elements are 0 */
 };
 
 static inline bool job_voters_have(const struct job_voters *voters, uint32_t node) {
@@ -94,51 +93,53 @@ struct job {
     void (*done)(struct job *job);
     void *data;
 
-    /* JOB_APPLY and JOB_READ count their work here. Their thread sets the callback. */
+    /* JOB_APPLY and JOB_READ measure their work here. The worker thread sets the yield callback. */
     struct machine_work work;
 
     /* JOB_APPLY in; JOB_MAKE_CHILD has one entry: */
     struct job_entry *entries;
     unsigned n_entries;
-    uint32_t self;            /* results of this node's own commands are wanted ... */
-    uint64_t boot;            /* ... of this boot, and ... */
-    uint64_t answer_term;     /* ... of others' commands in entries of this term; 0: none ... */
-    uint64_t settled;         /* ... unless the entry was applied before, as the ones up to here */
-    struct job_voters voters; /* the results of all other nodes are kept: see outcomes.h */
-    bool is_unplaced;         /* every node has a replica, so few outcomes are needed */
-    int64_t batch_lag_ms;     /* of the last batch: see struct command_batch */
-    bool knows_time;          /* the next is to be kept, see machine_set_wall_offset() */
+    uint32_t self;        /* this node's ID; results of its own commands are returned */
+    uint64_t boot;        /* restricts those results to the current boot */
+    uint64_t answer_term; /* also return other nodes' results from this term, unless 0 */
+    uint64_t settled;     /* entries up to this index are replays and return no results */
+    /* Results are retained for gateways not in this set; see outcomes.h. */
+    struct job_voters voters;
+    bool is_unplaced;     /* every node has a replica, so few outcomes are needed */
+    int64_t batch_lag_ms; /* of the last batch: see struct command_batch */
+    bool knows_time;      /* wall_offset_ms is valid; see machine_set_wall_offset() */
     int64_t wall_offset_ms;
     /* JOB_APPLY out: */
     struct job_result *results;
     unsigned n_results;
     unsigned results_capacity;
     uint64_t batch_time_ms;       /* largest time among the batches */
-    struct slice project;         /* of the first command, in the payload of its entry */
-    bool several_projects;        /* there are commands of others as well */
-    struct job_digest digest;     /* index 0: none */
-    struct machine_events events; /* in: its limit, 0: not wanted */
+    struct slice project;         /* the first command's project; points into its entry */
+    bool several_projects;        /* the commands belong to more than one project */
+    struct job_digest digest;     /* its index is 0 if no digest was taken */
+    struct machine_events events; /* set limit_bytes to record events */
 
     /* JOB_READ in and out; a leader also sets `answer_term`: */
     struct job_read *reads;
     unsigned n_reads;
     unsigned reads_capacity;
     uint64_t time_ms;    /* in: see machine_set_read_time() */
-    uint64_t read_index; /* in: the least that must be applied; ... */
-    unsigned n_done;     /* out: so many of the reads were carried out */
-    bool behind;         /* out: ... it was not, for lack of space: nothing was read */
+    uint64_t read_index; /* in: minimum applied index */
+    unsigned n_done;     /* out: number of reads executed */
+    bool behind;         /* out: read_index is not applied, for lack of disk space */
 
     /* JOB_PLAN_PURGE in, with `time_ms`, and out. */
     bool restarts;
     struct buffer purge;
 
-    /* JOB_END_FLUSH in: how writing it ended. */
+    /* JOB_END_FLUSH in: whether JOB_WRITE_FLUSH succeeded. */
     bool is_written;
 
-    /* JOB_WRITE_FLUSH in: for so long it may go slowly. */
+    /* JOB_WRITE_FLUSH in: how long the flush may be throttled. */
     uint64_t throttle_ms;
 
-    /* JOB_COMPACT in: there is time for more, and its pace; out: there was something to do. */
+    /* JOB_COMPACT in: whether to do optional work, and the rate limit. Out: whether any work was
+     * done. */
     bool is_idle;
     uint64_t bytes_per_s;
     bool did;
@@ -157,8 +158,8 @@ struct job {
     /* JOB_TOP in and out; owned by the job. */
     struct machine_top *top;
 
-    /* JOB_VERIFY, JOB_INSTALL, JOB_MAKE_CHILD in: path of the file; JOB_VACATE out: what the names
-     * of files begin with that are to be removed. Owned by the job. */
+    /* JOB_VERIFY, JOB_INSTALL, JOB_MAKE_CHILD in: the file's path. JOB_VACATE out: the path prefix
+     * of the files to remove. Owned by the job. */
     char *path;
 
     /* JOB_OPEN_SPARES out, JOB_BIRTH in; owned by the job. */
@@ -167,8 +168,8 @@ struct job {
     /* JOB_PIN out, JOB_EXPORT in: owned by the job. */
     struct machine_export *export;
     /* JOB_EXPORT in: */
-    uint64_t snapshot_number; /* one of its own since the start; also of JOB_VACATE */
-    uint64_t room_bytes;      /* that it may take of the disk */
+    uint64_t snapshot_number; /* unique within this process; also used by JOB_VACATE */
+    uint64_t room_bytes;      /* disk space that the snapshot may use */
     bool wants_old_form;
     /* JOB_EXPORT out; owned by the job. */
     struct snapshot_file *snapshot_file;
@@ -182,8 +183,8 @@ struct job {
     struct machine_state state; /* of the machine after the job; JOB_VERIFY: of the staged file */
     struct buffer splits;       /* machine_slots(), encoded, when the job has changed them */
     struct machine_room room;   /* JOB_END_FLUSH, JOB_SAVE_MANIFEST, JOB_INSTALL, JOB_PIN */
-    /* JOB_END_FLUSH: the state that is durable by now; JOB_PIN, JOB_EXPORT: what the snapshot has;
-     * with its configuration, which JOB_BIRTH tells too. */
+    /* The durable state after JOB_END_FLUSH, or the snapshot's state for JOB_PIN and JOB_EXPORT.
+     * `config` is its Raft configuration, which JOB_BIRTH also returns. */
     struct machine_state flushed;
     struct buffer config;
 };
@@ -192,20 +193,19 @@ struct job *job_new(enum job_kind kind, unsigned shard, void (*done)(struct job 
 /* Frees the job with everything that it owns. */
 void job_free(struct job *job);
 
-/* Adds a read that must see the entry `index`. Before the job is submitted only. */
+/* Adds a read that must see the entry `index`. The job must not have been submitted yet. */
 void job_add_read(struct job *job, struct slice command, uint64_t index, void *data);
-/* The submitter of a read under way waits no longer: the job takes over the command's memory. On
- * the loop thread; a state machine thread may be at work on the job. */
+/* Abandons a submitted read. The job takes ownership of `command`, which a worker thread may still
+ * be reading. Event loop only. */
 void job_read_abandon(struct job_read *read, struct buffer *command);
 
-/* It runs in libuv's pool, beside the shard's other jobs. */
+/* Returns true if the job runs in libuv's thread pool, concurrently with the shard's other jobs. */
 bool job_runs_beside(enum job_kind kind);
 
-/* Runs a job against the shard's machine: what a state machine thread does, and what a test without
- * threads may do as well. *machine is replaced by JOB_INSTALL. */
+/* Runs a job synchronously on the shard's state machine. JOB_INSTALL replaces *machine. */
 void job_run(struct job *job, struct machine **machine, const struct machine_options *options);
 
-/* Whether the job works on a machine that has halted. */
+/* Returns true if the job replaces the whole state, and can therefore run on a halted machine. */
 bool job_replaces_state(enum job_kind kind);
 
 /* Describes what a job has done, after job_run(). */

@@ -8,15 +8,16 @@
 struct uv_loop_s;
 struct workers;
 
-/* Opens the machines (`n_shards` options; paths and names must outlive the workers) and starts
- * `n_threads` threads. With `wanted`, only these: any other is made for its first job, and
- * JOB_VACATE leaves neither a machine nor files. On error *workers is NULL and everything is closed
- * again. */
+/* Opens `n_shards` state machines and starts `n_threads` threads. The strings in `options` must
+ * outlive the workers. If `wanted` is not NULL, only those shards are opened: others are created at
+ * their first job, and JOB_VACATE leaves neither a machine nor files. On error, *workers is NULL
+ * and nothing stays open. */
 enum error_code workers_open(struct workers **workers, struct uv_loop_s *loop, unsigned n_threads,
                              const struct machine_options *options, unsigned n_shards,
                              const struct shard_set *wanted, struct error *error);
 
-/* One more, for a shard that a split makes. Unless it `opens`, it is made for its first job. */
+/* Adds a shard that a split created. Unless `opens` is set, its machine is created at its first
+ * job. */
 enum error_code workers_add(struct workers *workers, const struct machine_options *options,
                             bool opens, struct error *error);
 
@@ -33,22 +34,22 @@ const struct slot_map *workers_initial_slots(const struct workers *workers,
                                              unsigned shard); /* or NULL */
 struct machine_room workers_initial_room(const struct workers *workers, unsigned shard);
 
-/* Takes a job over. It begins with the next workers_flush(); one that runs beside the others, with
- * the next turn of libuv's pool. */
+/* Queues a job until the next workers_flush(). Concurrent jobs go to libuv's thread pool without
+ * waiting for that call. */
 void workers_submit(struct workers *workers, struct job *job);
 
-/* Begins what was submitted. If it may, it runs little jobs of a shard whose thread has nothing to
- * do for it here and now, with their `done`: waking a thread costs more than their work. So it does
- * while the thread waits for the disk, also with those that it sent there before. The others go to
- * the thread. */
+/* Starts the submitted jobs. If `may_run_here` is set, small jobs of an idle shard run inline,
+ * including their `done` callbacks, because waking a thread costs more than the work. The same
+ * applies while the shard's thread waits for the disk, even to jobs already queued for that
+ * thread. */
 void workers_flush(struct workers *workers, bool may_run_here);
-/* Something was submitted since then. */
+/* Returns true if jobs are waiting for workers_flush(). */
 bool workers_have_waiting(const struct workers *workers);
 
-/* Somebody waits for a flush: those that were submitted go at full speed. */
+/* Stops throttling the submitted flushes, because an operation is waiting for one. */
 void workers_hurry(struct workers *workers);
 
-/* Has the threads look for what their machines do not need, once they have nothing else to do. */
+/* Asks the threads to release unneeded memory when they are idle. */
 void workers_tidy(struct workers *workers);
 
 /* Lets the threads finish their jobs, closes the machines; `closed` runs on the loop after the last

@@ -1,19 +1,14 @@
-/* One Raft group of this node: drives libraft's raft_step() and carries out what it asks for.
+/* One Raft group on this node. It drives libraft's raft_step() and executes the resulting effects.
  *
- * Events (messages, finished disk writes, time, proposals) go in; each one is a raft_step() whose
- * effects are executed in one place, group_execute() in group.c, in this order: term and vote to
- * the log, entries to the log, messages to the peers. Messages wait until every term and vote
- * queued before them is durable.
+ * Each input (a message, a completed disk write, a timeout or a proposal) becomes one raft_step().
+ * group_execute() then writes the term and vote, writes entries, and sends messages, in that order.
+ * A message is held until all earlier term and vote writes are durable.
  *
- * The group knows nothing of keys and values: entries are opaque payloads. It does no I/O of its
- * own: the log is raft/log/log.h, everything else goes through `struct group_port`.
+ * Entries are opaque payloads. The group does I/O only through raft/log/log.h and `struct
+ * group_port`. Instead of running callbacks, it queues events for group_take(). Event loop only.
  *
- * Sources: Ongaro's Raft dissertation; the event and update model of libraft 0.22. What bites when
- * driving it is written down in docs/replication.md.
- *
- * The group calls nobody back: what happened waits until its owner takes it, see group_take().
- *
- * Threads: loop thread only. */
+ * The design follows Ongaro's Raft dissertation and the event model of libraft 0.22.
+ * docs/replication.md lists libraft's pitfalls. */
 #pragma once
 
 #include <stdbool.h>
@@ -29,13 +24,13 @@ struct group;
 
 enum group_role { GROUP_FOLLOWER, GROUP_CANDIDATE, GROUP_LEADER };
 
-/* A replica's view of cluster time: see node/replica/cluster_time.h. A leader's word in an append
- * has no wall clock, and is anchored or not sent at all. */
+/* A replica's view of cluster time; see node/replica/cluster_time.h. A leader's APPEND carries no
+ * wall clock, and carries the cluster time only if it is anchored. */
 struct group_clock {
     uint64_t time_ms;
-    uint64_t wall_ms;      /* what the time is by the node's wall clock */
+    uint64_t wall_ms;      /* the time according to the node's wall clock */
     uint64_t host_wall_ms; /* that clock without any correction; 0 below feature level 5 */
-    uint64_t age_max_ms;   /* a leader's word: sent at most so long ago; UINT64_MAX: not known */
+    uint64_t age_max_ms;   /* upper bound on the age of a leader's time, or UINT64_MAX */
     bool anchored;
 };
 
@@ -47,26 +42,27 @@ struct group_port {
     /* Like peers_queued_bytes() and peers_bulk_queued(). */
     uint64_t (*queued_bytes)(void *data, uint64_t to);
     uint64_t (*bulk_queued)(void *data, uint64_t to, uint16_t group);
-    /* This node's disk has no room for the group. */
+    /* Returns true if this node lacks disk space for the group. */
     bool (*disk_low)(void *data, unsigned group);
-    /* Counts entries of so many bytes as written. False: the disk has hardly room for what this
-     * node has accepted already. May be NULL. */
+    /* Reserves disk space for `bytes` of entries. Returns false if the remaining space is needed
+     * for entries that were already accepted. May be NULL. */
     bool (*claim_room)(void *data, uint64_t bytes);
     /* Whether an entry only removes expired data, so that a full disk accepts it. May be NULL. */
     bool (*is_purge)(struct slice entry);
-    /* This replica's cluster time, for the answer to a probe and for a leader's appends. */
+    /* Reports this replica's cluster time, for probe replies and a leader's appends. */
     void (*clock)(void *data, unsigned group, struct group_clock *clock);
 };
 
-/* What happened to a group and concerns others. */
+/* Events for the group's owner. */
 enum group_event_kind {
-    GROUP_ROLE_CHANGED, /* role, leader or term */
-    GROUP_INSTALLED,    /* group_install() finished: the log goes on behind the snapshot */
-    GROUP_COMMITTED,    /* the commit index moved */
-    GROUP_CLOCK_TOLD, /* `node`, a voter in this leader's term or the leader itself, told `clock` */
+    GROUP_ROLE_CHANGED,    /* the role, leader or term changed */
+    GROUP_INSTALLED,       /* group_install() has finished */
+    GROUP_COMMITTED,       /* the commit index moved */
+    GROUP_CLOCK_TOLD,      /* `node`, a voter or the leader of this term, reported `clock` */
     GROUP_READS_CONFIRMED, /* see group_reads_confirmed() */
-    GROUP_SNAPSHOT_NEEDED  /* `node`, a follower, needs entries that the log no longer has. Repeated
-                              while that is so; ignore it while a snapshot is on its way */
+    /* Follower `node` needs truncated entries. The event repeats, so ignore it while a snapshot is
+     * being sent. */
+    GROUP_SNAPSHOT_NEEDED
 };
 
 struct group_event {
@@ -81,19 +77,19 @@ struct group_options {
     struct log *log;
     unsigned heartbeat_ms;
     unsigned election_ms;
-    /* The group did not begin with a log that all voters have: so a replica that never had anything
-     * may be a voter, and answers candidates. They know its data directory. */
+    /* Lets an empty replica vote. Set it if the group's voters did not all start with a log, so
+     * that an empty replica may be a voter. Candidates have verified its data directory. */
     bool votes_blank;
-    bool reads_only;           /* this node is a reader: see enum group_peer_role */
+    bool reads_only;           /* this node is a read replica; see enum group_peer_role */
     struct log_position floor; /* see group_vacate() */
-    uint64_t seed;             /* of the election timers' randomness */
+    uint64_t seed;             /* seeds the randomized election timeouts */
     struct group_port port;
-    /* It adds itself when anything happens to it. Until then, or until the time that group_tick()
-     * has named, there is nothing to take, to flush or to tick. */
+    /* The group adds its number to this set on any activity. Other groups need no group_take(),
+     * group_flush_reads() or group_tick() until the time that group_tick() returned. */
     struct shard_set *stirred;
 };
 
-/* A server of a configuration. */
+/* A member in a Raft configuration. */
 struct group_server {
     uint64_t id;
     const char *address; /* "host:port" of its peer address */
@@ -101,55 +97,60 @@ struct group_server {
 };
 
 struct group *group_new(const struct group_options *options);
-/* Frees the group. The log must be closed before: its completions refer to the group. */
+/* Frees the group. Close the log first, because its completions refer to the group. */
 void group_free(struct group *group);
 
-/* Encoded configuration as it stands in CHANGE entries and in the state machine. */
+/* Encodes a configuration as it is stored in CHANGE entries and in the state machine. */
 struct payload *group_encode_config(const struct group_server *servers, unsigned n);
 /* False when the bytes are not a configuration. */
 bool group_config_is_valid(struct slice config);
 
-/* What it says behind a server's id, for mem_free(); NULL: that is none of it. */
+/* Returns a copy of the address of server `id`, which the caller frees with mem_free(). Returns
+ * NULL if the configuration is invalid or has no such server. */
 char *group_config_address(struct slice config, uint64_t id);
 
 /* True when the log holds nothing for this group: it was never part of a cluster. */
 bool group_is_blank(const struct group *group);
-/* Writes the first entry, the cluster's initial configuration, which must be the same on every
- * node. For a blank group, before group_start(). `request` completes when it is durable. */
+/* Writes the initial configuration, which must be identical on every node, as the first entry of a
+ * blank group. Call it before group_start(). `request` completes when the entry is durable. */
 void group_bootstrap(struct group *group, struct payload *config, struct log_request *request);
 
-/* This data directory comes, with nothing, to a shard that others have: before group_start(). What
- * it copies may name it as a voter, even as the only one, since an earlier node had its number.
- * That was for the earlier one to stand for election by: a joining replica does not stand, and
- * leaders do not make it a voter. It knows the present once it holds an entry that was committed in
- * the term of a leader it hears: that leader counts this directory, so all configurations that
- * meant the earlier one lie before its term. When that is noted durably, group_arrive() makes it a
- * member like others. */
+/* Marks an empty replica as joining an existing shard. Call it before group_start().
+ *
+ * The log that it copies may list its node ID as a voter, even as the only one, because an earlier
+ * node had that ID. A joining replica therefore does not campaign, and leaders do not promote it.
+ * Its configuration is known to be current once it has a committed entry from the term of a leader
+ * that it hears from. That leader has accepted this data directory, so all configurations that
+ * meant the earlier node precede its term. After recording this durably, the caller ends the
+ * joining state with group_arrive(). */
 void group_begin_joining(struct group *group);
 bool group_is_joining(const struct group *group);
-/* A joining replica that is ready for group_arrive(). */
+/* Returns true if a joining replica is ready for group_arrive(). */
 bool group_knows_present(const struct group *group);
 void group_arrive(struct group *group);
-/* As a node last told this leader. */
+/* Returns whether `node` was joining in its last reply to this leader. */
 bool group_peer_is_joining(const struct group *group, uint64_t node);
 
-/* A reader copies the log and nothing else: whatever configurations say, it neither votes nor
- * stands for election nor confirms that somebody leads. It is joining for ever, so that no leader
- * makes it a voter. */
+/* A read replica only copies the log. Regardless of the configuration, it never votes, campaigns or
+ * confirms leadership. It always reports that it is joining, so that no leader promotes it. */
 enum group_peer_role { GROUP_PEER_UNKNOWN, GROUP_PEER_VOTES, GROUP_PEER_READS };
-/* As a node last told this leader; unknown: nothing in this process's life. */
+/* Returns the role that `node` last reported, or GROUP_PEER_UNKNOWN if it has not replied to this
+ * process. */
 enum group_peer_role group_peer_role(const struct group *group, uint64_t node);
 
-/* A replica whose node is no member any more gives its log up. Others may still go by an old
- * configuration in which it votes, and those who committed entries with it count on it to refuse a
- * candidate that lacks them. So it keeps term and vote, and a *floor*: a committed entry that is no
- * older than the end of that log. Until its log has that entry again it is *refilling*: it votes
- * for no candidate whose log ends before the floor, does not stand, and is not made a voter.
+/* Discards the log of a replica that is no longer a member.
  *
- * The floor must be durable before, and be in the options at each later start. The group is not
- * started from here on; `request` completes when the log is empty on the disk. */
+ * Other nodes may still use an old configuration in which it votes, and safety requires it to
+ * reject candidates that lack entries which it helped to commit. It therefore keeps its term, its
+ * vote and a *floor*: a committed position at or after the end of the discarded log. It never votes
+ * for a candidate whose log ends before the floor. Until its own log reaches the floor again, it is
+ * *refilling*, and neither campaigns nor is promoted.
+ *
+ * The caller must persist the floor first, and pass it in the options at every later start. The
+ * group returns to the unstarted state. `request` completes when the empty log is durable. */
 void group_vacate(struct group *group, struct log_position floor, struct log_request *request);
-/* Nothing is under way, and that is such an entry. */
+/* Returns true if this replica does not lead, has no log I/O in flight, and `floor` is recent
+ * enough. */
 bool group_may_vacate(const struct group *group, struct log_position floor);
 bool group_is_refilling(const struct group *group);
 /* Returns the group to its state before group_start(), and leaves the log unchanged. Returns false
@@ -182,59 +183,62 @@ struct group_leadership {
 /* Also works for a halted replica whose group could not be started, from the leader's messages. */
 struct group_leadership group_leadership(const struct group *group, uint64_t now_ms);
 
-/* Starts from the log and from what the state machine has applied (index 0: nothing). Where the
- * state machine is ahead of the log (a snapshot was installed and the log's reset was lost in a
- * crash, or entries were applied that were not on this disk yet), the log is reset. ERROR_CORRUPT
- * when the two do not fit together. */
+/* Starts the group from its log and the state machine's applied index, which is 0 for an empty
+ * state. Resets the log if the state machine is ahead of it. That happens if a crash lost the reset
+ * after a snapshot, or if entries were applied before they were durable locally. Fails with
+ * ERROR_CORRUPT if the log and the state machine are inconsistent. */
 enum error_code group_start(struct group *group, uint64_t now_ms, uint64_t applied_index,
                             uint64_t applied_term, uint64_t config_index, struct slice config,
                             struct error *error);
 
-/* Everything that had arrived by then was handed over. Others are silent only when that tells so: a
- * heartbeat may wait in a socket while this node is busy. Never called: group_tick()'s time. */
+/* Declares that all messages that arrived by `ms` have been delivered. Peer timeouts use this time,
+ * because a heartbeat may be waiting in a socket while this node is busy. If it is never called,
+ * they use the time of group_tick(). */
 void group_heard_until(struct group *group, uint64_t ms);
 
-/* Takes the next event; false when there is none. At the end of each loop iteration. */
+/* Takes the next event, or returns false. Call it at the end of each loop iteration. */
 bool group_take(struct group *group, uint64_t now_ms, struct group_event *event);
 
-/* Time passed; returns when to call again (monotonic ms): at once when there are events to take. */
+/* Handles timeouts. Returns the monotonic time of the next call, which is `now_ms` if events are
+ * pending. */
 uint64_t group_tick(struct group *group, uint64_t now_ms);
 
-/* A peer message of one of the kinds in raft/core/messages.h arrived. Takes over the attachments'
- * references. A malformed message is dropped and false is returned. */
+/* Handles a message from raft/core/messages.h and takes ownership of its attachments. Returns false
+ * if it is malformed. */
 bool group_receive(struct group *group, uint64_t now_ms, uint64_t from,
                    struct peer_message *message);
 
-/* The link to or from `node` came up, so that what was lost before can be sent again. */
+/* Reports a new link to or from `node`, so that lost messages are sent again. */
 void group_link_up(struct group *group, uint64_t now_ms, uint64_t node);
 
-/* `node` is known to be gone (its process ended): when it led, an election starts at once rather
- * than after the election timeout. Safe in any case: pre-vote asks the others first. */
+/* Reports that the process of `node` has exited. If it was the leader, the election timeout is
+ * shortened. A false report is harmless because of pre-vote. */
 void group_peer_gone(struct group *group, uint64_t now_ms, uint64_t node);
 
-/* The group is new, and so are the other replicas in a moment: this one asks them at once, and
- * again and again for a while, until somebody leads. */
+/* Campaigns immediately in a new group whose other replicas are about to start. Retries for two
+ * election timeouts, or until there is a leader. */
 void group_stand_first(struct group *group, uint64_t now_ms);
 
-/* Proposes command entries; takes own references. False when this node does not lead or is handing
- * leadership over: nothing was proposed. Otherwise *first is the index of the first one. */
+/* Proposes command entries, takes references to the payloads, and sets *first to the first index.
+ * Returns false and proposes nothing if this node is not the leader or is transferring
+ * leadership. */
 bool group_propose(struct group *group, uint64_t now_ms, struct payload *const *payloads,
                    unsigned n, uint64_t *first);
 
-/* Proposes a new configuration; it may differ from the present one by a single server. False when
- * this node does not lead, or when an earlier change or every entry of its term is not committed
- * yet: try again later. A leader does not take itself out: it hands its leadership over first. */
+/* Proposes a configuration that differs from the current one by at most one server. Returns false
+ * if this node is not the leader, another change is uncommitted, or no entry of its term is
+ * committed yet. A leader cannot remove itself, and must transfer leadership first. */
 bool group_change(struct group *group, uint64_t now_ms, struct payload *config);
-/* Servers of the present configuration; the addresses are valid until the next call that may change
- * it. Returns their number. */
+/* Lists the servers of the current configuration and returns their number. The addresses are valid
+ * until the next call that may change the configuration. */
 unsigned group_servers(const struct group *group, struct group_server servers[LIMIT_NODES]);
 /* True while a change of the configuration is not committed yet. */
 bool group_is_changing(const struct group *group);
 
-/* A linearizable read arrives at this leader: returns the round to wait for. The read
- * may be answered from group_commit() as of now, provided that an entry of this leader's term, or
- * all that it found in its log when it was elected, is committed by then. When role or term change
- * the read must be dropped: rounds of a later term prove nothing about it. */
+/* Registers a linearizable read on the leader, and returns the probe round that must be confirmed
+ * first. The read may use the current group_commit(), provided that an entry of this term, or the
+ * whole log that the leader had when elected, is committed by then. If the role or term changes,
+ * the caller must drop the read, because rounds of a later term do not validate it. */
 uint64_t group_read(struct group *group);
 /* Newest confirmed round. */
 uint64_t group_reads_confirmed(const struct group *group);
@@ -244,21 +248,20 @@ void group_flush_reads(struct group *group, uint64_t now_ms);
 /* Asks all other voters for their clocks, which arrive as GROUP_CLOCK_TOLD. Leader only. */
 void group_poll_clocks(struct group *group);
 
-/* Hands leadership to `to`, or when 0 to the best follower among those that answer. False when that
- * is impossible now. */
+/* Transfers leadership to `to`, or to the best responsive follower if `to` is 0. Returns false if a
+ * transfer cannot start now. */
 bool group_transfer(struct group *group, uint64_t now_ms, uint64_t to);
 /* Called repeatedly while the node stops. Transfers the leadership, and tells leaders not to choose
  * this node. Returns true once it does not lead, or all other voters are stopping too. */
 bool group_prepare_stop(struct group *group, uint64_t now_ms);
 
-/* The state machine durably holds everything up to `index`: the log may be cut, but for up to
- * `trailing` entries behind it that help slow followers. `config` is the configuration at `index`.
- */
+/* Truncates the log once the state machine is durable up to `index`. Keeps up to `trailing` of
+ * those entries for slow followers. `config` is the configuration at `index`. */
 void group_cut(struct group *group, uint64_t now_ms, uint64_t index, uint64_t config_index,
                struct slice config, unsigned trailing);
 
-/* A received snapshot is ready to replace the state machine. False: it is not wanted (any more).
- * True: replace the state machine, then call group_install(); until then no entries arrive. */
+/* Offers a received snapshot to Raft, and returns false if it is not needed. Otherwise the caller
+ * must replace the state machine and call group_install(). No entries are accepted in between. */
 bool group_offer_snapshot(struct group *group, uint64_t now_ms, uint64_t from,
                           const struct snapshot_info *info);
 void group_install(struct group *group);
@@ -283,17 +286,17 @@ uint64_t group_match(const struct group *group, uint64_t node);
 bool group_is_caught_up(const struct group *group, uint64_t node, uint64_t now_ms);
 /* Whether this leader and the voters that are caught up form a quorum. */
 bool group_quorum_is_caught_up(const struct group *group, uint64_t now_ms);
-/* Index up to which all followers hold this leader's log that have answered within some election
- * timeouts; UINT64_MAX: none is known to lack anything, or this node does not lead. */
+/* Returns the lowest match index among followers that have replied recently. Returns UINT64_MAX if
+ * there is none or this node is not the leader. */
 uint64_t group_held_by_followers(const struct group *group);
 /* Whether this follower has heard from no leader for two election timeouts. */
 bool group_leader_is_silent(const struct group *group, uint64_t now_ms);
-/* What a replica knows of how new its state is. */
+/* A bound on a replica's staleness. */
 struct group_contact {
-    uint64_t at_ms;  /* a leader of the current term led then; or, as leader, a majority answered */
+    uint64_t at_ms;  /* the latest time at which the current leader is known to have had a quorum */
     uint64_t commit; /* the commit index at that time, or a later one */
 };
-/* False when no leader of the current term has answered to what this node sent it yet. */
+/* Returns false if no round trip has confirmed the current term's leader yet. */
 bool group_contact(const struct group *group, struct group_contact *contact);
 bool group_is_started(const struct group *group);
 /* True unless a majority of voters, this node included, has reported a nearly full disk, or
@@ -302,7 +305,7 @@ bool group_quorum_has_space(const struct group *group);
 /* Whether this leader has no quorum without a follower whose disk is so full that it discards
  * entries. Such followers then use their last space, so the leader must refuse all writes. */
 bool group_needs_full_voter(const struct group *group);
-/* What the other node last said of its disk to this leader. */
+/* The disk state that a follower last reported to this leader. */
 enum group_space {
     GROUP_SPACE_UNKNOWN, /* it has not answered for an election timeout, or this node does not lead
                           */

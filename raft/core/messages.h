@@ -1,4 +1,4 @@
-/* Raft's messages between nodes, as the header of a peer message. Pure.
+/* The encoding of Raft messages as peer message headers.
  *
  * Every header starts with
  *     u64  sender's term
@@ -6,9 +6,9 @@
  * and goes on with the fields of its type, all little-endian:
  *
  *   APPEND         u64 prev index, u64 prev term, u64 leader commit,
- *                  u64 leader's cluster time in ms or 0, u16 n,
+ *                  u64 leader's cluster time in ms or 0, u64 sent_ms, u64 heard_ms, u16 n,
  *                  n times { u64 term, u8 kind }; the entries' payloads are the attachments
- *   APPEND_RESULT  u64 rejected index or 0, u64 last index
+ *   APPEND_RESULT  u64 rejected index or 0, u64 last index, u64 sent_ms, u64 heard_ms
  *   VOTE           u64 candidate, u64 last index, u64 last term, u8 bits (1 disrupt, 2 pre-vote)
  *   VOTE_RESULT    u8 bits (1 granted, 2 pre-vote)
  *   TIMEOUT_NOW    u64 last index, u64 last term
@@ -38,9 +38,9 @@ enum raft_message_kind {
 
 enum raft_sender_flags {
     RAFT_SENDER_DISK_LOW = 1, /* the sender refuses new entries: its disk is nearly full */
-    RAFT_SENDER_JOINING = 2,  /* it could not stand for election: it must not become a voter yet */
-    RAFT_SENDER_READER = 4,   /* nor ever: it is joining as well, which older releases know */
-    RAFT_SENDER_REFILLS = 8,  /* it has given its log up, with what it had acknowledged of it */
+    RAFT_SENDER_JOINING = 2,  /* it cannot campaign, so it must not be promoted yet */
+    RAFT_SENDER_READER = 4,   /* a read replica; also sets JOINING for older releases */
+    RAFT_SENDER_REFILLS = 8,  /* it discarded its log, including acknowledged entries */
     RAFT_SENDER_CORRUPT = 16, /* see enum group_condition; older releases ignore these flags */
     RAFT_SENDER_HALTED = 32,
     RAFT_SENDER_STOPPING = 64, /* it must not be given the leadership */
@@ -108,7 +108,6 @@ struct raft_wire {
 
 void raft_wire_encode(struct buffer *out, const struct raft_wire *wire);
 
-/* False when the header is not exactly one well-formed message of this kind: a kind that is not
- * known, a wrong length, a term or index of 0 where none can be, an unknown entry kind, indexes
- * that would overflow. */
+/* Returns false for an unknown message or entry kind, a wrong length, an invalid term or index, or
+ * an index that could overflow. */
 bool raft_wire_decode(uint8_t kind, struct slice header, struct raft_wire *wire);

@@ -1,13 +1,14 @@
-/* The replicated log of one node: one append-only, segmented log shared by all its Raft groups, so
- * that one fdatasync commits the pending entries, terms and votes of every group (group commit).
+/* The Raft log of one node. All Raft groups share one append-only, segmented log, so that a single
+ * fdatasync persists the pending entries, terms and votes of every group (group commit).
  *
- * Threads: every function is called on the loop thread unless said otherwise. One log thread writes
- * and syncs; completions are delivered on the loop thread, in the order of the requests.
- * A failed write or sync is fatal (assert_fatal): after it nobody knows what is on disk. The one
- * exception is lack of space, which is found while preparing the next segment, before anything is
- * promised: see log_has_space().
+ * Call all functions on the event loop. A dedicated log thread writes and syncs, and completions
+ * run on the event loop in request order.
  *
- * Formats are drawn in raft/log/log_format.h, recovery is explained in docs/storage.md. */
+ * A failed write or sync is fatal, because the state of the disk is unknown afterwards. A full disk
+ * is the exception: it is detected while the next segment is prepared, before anything has been
+ * acknowledged. See log_has_space().
+ *
+ * raft/log/log_format.h describes the format, and docs/storage.md explains recovery. */
 #pragma once
 
 #include <stdbool.h>
@@ -23,12 +24,12 @@ struct log;
 
 struct log_options {
     const char *dir;       /* directory of the segments; created when missing */
-    unsigned n_groups;     /* of the founding, numbered from 0; see log_add_groups() */
+    unsigned n_groups;     /* group count at bootstrap; see log_add_groups() */
     uint64_t segment_size; /* bytes, at least LIMIT_SEGMENT_SIZE_MIN, rounded up to 4 KiB */
     uint64_t cache_size;   /* bytes of recent entries kept in memory, all groups together */
     uint64_t identity;     /* random incarnation of the data directory, stamped into segments */
-    /* This node has had a log: its absence is ERROR_CORRUPT. A node that forgot its votes and
-     * entries must not take part under its old identity. */
+    /* Set if this node has had a log before. A missing log is then ERROR_CORRUPT, because a node
+     * that lost its votes and entries must not participate under its old identity. */
     bool must_exist;
 };
 
@@ -44,19 +45,20 @@ struct log_entry {
     struct payload *payload; /* never NULL, may have size 0 */
 };
 
-/* An entry of a group's log; index 0: none. */
+/* Identifies an entry in a group's log. Index 0 means no entry. */
 struct log_position {
     uint64_t index;
     uint64_t term;
 };
 
-/* As elections compare the ends of logs. */
+/* Orders positions as Raft elections do: by term, then by index. */
 static inline bool log_position_is_before(struct log_position a, struct log_position b) {
     return a.term != b.term ? a.term < b.term : a.index < b.index;
 }
 
-/* What recovery found for a group. first == last + 1 when the group has no entries; then `first -
- * 1` and `base_term` are where its log was cut or reset (0 and 0 when it never had any). */
+/* A group's persistent Raft state. If the group has no entries, first == last + 1. `first - 1` and
+ * `base_term` then identify where its log was truncated or reset, and both are 0 for a new
+ * group. */
 struct log_group_state {
     uint64_t term;      /* current term */
     uint64_t voted_for; /* node id voted for in `term`, or 0 */
@@ -72,37 +74,38 @@ struct log_request {
     struct log_request *next; /* for the log's own use */
 };
 
-/* Opens or creates the log and replays it. A torn tail (a bad record in the last, unsynced batch)
- * is cut off; a bad record with later batches behind it is ERROR_CORRUPT and names segment and
- * offset; segments of another data directory are ERROR_MISMATCH. On error *log is NULL. `loop`
- * receives the completions. */
+/* Opens or creates the log and replays it. A torn tail (an invalid record in the last, unsynced
+ * batch) is discarded. An invalid record followed by later batches is ERROR_CORRUPT, reported with
+ * its segment and offset. Segments of another data directory are ERROR_MISMATCH. On error, *log is
+ * NULL. Completions run on `loop`. */
 enum error_code log_open(struct log **log, struct uv_loop_s *loop,
                          const struct log_options *options, struct error *error);
 
-/* Starts closing: writes what is pending, seals the tail, stops the thread; `closed` runs on the
- * loop after the last completion, and the log is freed after it returns. */
+/* Writes the pending requests, seals the tail and stops the log thread. `closed` runs on the event
+ * loop after the last completion, and the log is freed when it returns. */
 void log_close(struct log *log, void (*closed)(void *data), void *data);
 
-/* There are so many groups from now on, at least. A new one is empty, and nothing is written for
- * it. */
+/* Raises the number of groups to at least `n_groups`. New groups are empty, and adding them writes
+ * nothing to disk. */
 void log_add_groups(struct log *log, unsigned n_groups);
-/* With those that were added and have anything on the disk. */
+/* Returns the number of groups. After a restart, this includes added groups that have records on
+ * disk. */
 unsigned log_groups(const struct log *log);
 
 struct log_group_state log_state(const struct log *log, unsigned group);
 
-/* What the group's entries take on the disk. */
+/* Returns the disk space used by the group's entries. */
 uint64_t log_group_bytes(const struct log *log, unsigned group);
 
-/* Term and kind of a retained entry; false when the log does not hold `index`. The term of
- * `first - 1` is answered as well when it is known (with *kind set to 0). */
+/* Looks up an entry's term and kind. Returns false if the log does not contain `index`. Also
+ * returns the term of entry `first - 1` if it is known, with *kind set to 0. */
 bool log_lookup(const struct log *log, unsigned group, uint64_t index, uint64_t *term,
                 enum log_entry_kind *kind);
 
-/* Queues `n` entries for `group` from `first` on. When `first` <= last, the entries from `first` on
- * are replaced (that is how Raft truncates a conflicting suffix). `first` may not leave a gap.
- * Takes its own references to the payloads. `request` (may be NULL) completes when the entries and
- * all that was queued before them are durable. The entries can be looked up and read at once. */
+/* Queues `n` entries for `group`, starting at index `first`, which must not leave a gap. Existing
+ * entries at or after `first` are replaced, which is how Raft discards a conflicting suffix. The
+ * log takes its own references to the payloads, and the entries are readable immediately. The
+ * optional `request` completes when they and all earlier requests are durable. */
 void log_append(struct log *log, unsigned group, uint64_t first, const struct log_entry *entries,
                 unsigned n, struct log_request *request);
 
@@ -110,67 +113,71 @@ void log_append(struct log *log, unsigned group, uint64_t first, const struct lo
 void log_set_vote(struct log *log, unsigned group, uint64_t term, uint64_t voted_for,
                   struct log_request *request);
 
-/* After a snapshot was installed: forgets every entry of the group; its log goes on after `index`,
- * whose entry had `term`. With 0 and 0 it begins anew; term and vote stay. */
+/* Discards all entries of the group after a snapshot installation. The log continues after the
+ * entry (`index`, `term`), or from the beginning if both are 0. The current term and vote are
+ * kept. */
 void log_reset(struct log *log, unsigned group, uint64_t index, uint64_t term,
                struct log_request *request);
 
-/* Entries up to `index` (included) are not needed any more. Durable in its own time: after a crash
- * a cut may be forgotten, never the entries behind it. Segments that no group needs are removed or
+/* Truncates the group's log up to and including `index`. The truncation is persisted lazily, so a
+ * crash may undo it, but later entries are never lost. Segments that no group needs are removed or
  * recycled. */
 void log_cut(struct log *log, unsigned group, uint64_t index);
 
-/* Delivers the completions that have come in, at the end of a loop iteration: what follows from
- * them leaves with it. */
+/* Runs the available completions. Called at the end of a loop iteration, so that the messages they
+ * produce are sent in the same iteration. */
 void log_collect(struct log *log);
 
-/* Hands pending requests to the log thread. Called once at the end of each loop iteration, so that
- * everything of that iteration shares one sync; while a sync is under way more may gather. */
+/* Submits the pending requests to the log thread. Called once at the end of each loop iteration, so
+ * that they share one sync. Requests of several iterations accumulate while a sync is in
+ * progress. */
 void log_kick(struct log *log);
 
-/* A cached entry with its own payload reference, or false. Never reads the disk. Entries of kind
- * LOG_ENTRY_CHANGE are always cached. */
+/* Returns a cached entry with a new payload reference, or false on a cache miss. Never reads the
+ * disk. LOG_ENTRY_CHANGE entries are always cached. */
 bool log_cached(const struct log *log, unsigned group, uint64_t index, struct log_entry *entry);
 
-/* Entries of `group` from `index` on will soon be read. As long as that does not double the cache
- * many times over (LOG_AHEAD_SIZE) they stay in it: else a few large values that are written at the
- * same time would each be read back from the disk to be applied and sent. */
+/* log_expect() declares that the entries of `group` at and after `index` will be read soon. They
+ * stay cached until the cache exceeds its size by LOG_AHEAD_SIZE. Otherwise a few large concurrent
+ * writes would evict each other and be read back from disk to be applied and replicated. */
 #define LOG_AHEAD_SIZE (112 * MIB)
 void log_expect(struct log *log, unsigned group, uint64_t index);
 
-/* Reads entries [first, first + n) in the background, at most `max_bytes` of payload but at least
- * one entry. `done` runs on the loop: on success `n` entries (it takes over their references; the
- * array itself is freed after it returns), on failure error code with n == 0: ERROR_CORRUPT for
- * damaged records, ERROR_INVALID when the range was truncated, reset or cut in the meantime. */
+/* Reads entries [first, first + n) in the background. The result has at most `max_bytes` of
+ * payload, but at least one entry. `done` runs on the event loop and takes ownership of the payload
+ * references; the array is freed when it returns. On failure, `n` is 0. ERROR_CORRUPT reports a
+ * corrupt record, and ERROR_INVALID a range that was overwritten, reset or truncated during the
+ * read. */
 typedef void (*log_read_done)(void *data, enum error_code code, uint64_t first,
                               struct log_entry *entries, unsigned n);
 void log_read(struct log *log, unsigned group, uint64_t first, unsigned n, uint64_t max_bytes,
               log_read_done done, void *data);
 
-/* False while the disk has no room for the next segment: the caller refuses new entries, terms and
- * votes still fit into a reserve. Turns true by itself when space returns (retried every second).
- * What was accepted before that was known waits for space, for a minute, then the process ends. */
+/* Returns false while the disk has no space for the next segment. The caller must then reject new
+ * entries; terms and votes still fit into a reserve. The log retries the allocation every second.
+ * Requests that were already accepted wait up to a minute for space, after which the process
+ * exits. */
 bool log_has_space(const struct log *log);
-/* Whether small entries of this size fit even so. They may use the space that log_has_space() keeps
- * for one large value, but not the reserve for terms and votes. */
+/* Returns true if `bytes` of small entries fit, even if log_has_space() is false. They may use the
+ * space reserved for one large value, but not the reserve for terms and votes. */
 bool log_has_space_for(const struct log *log, uint64_t bytes);
 
-/* While the disk is nearly full the log keeps no file for later but the next one, and moves what
- * few entries keep an old segment out of it as soon as it can. */
+/* Declares that the disk is nearly full. The log then keeps only one spare file, and relocates the
+ * remaining entries of mostly unused segments as early as possible. */
 void log_set_short_of_room(struct log *log, bool is_short);
 
 /* Declares that some group cannot truncate its entries for a long time. The log then relocates them
  * even out of full segments, so that they do not retain all later segments. */
 void log_set_stalled(struct log *log, bool is_stalled);
 
-/* Entries of `group` whose bytes lie in the oldest segment keep it from being removed. Returns true
- * and the group whose cut would free the oldest segment when the log holds more than
- * `max_segments` segments, so that the caller can cut that group's log. */
+/* Returns true if the log has more than `max_segments` segments and live entries prevent the
+ * removal of the oldest. *group is set to the group with the most entries there, whose log the
+ * caller should truncate. */
 bool log_pinned_by(const struct log *log, unsigned max_segments, unsigned *group);
 
 struct log_stats {
     uint64_t segments;     /* segment files in use */
-    uint64_t bytes;        /* of those */
+    uint64_t bytes;        /* total size of the segments in use */
     uint64_t cache_bytes;  /* payload bytes in the cache */
     uint64_t syncs;        /* fdatasync calls so far */
     uint64_t batches;      /* batches written */

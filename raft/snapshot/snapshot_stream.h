@@ -1,16 +1,16 @@
-/* Sends a file to a peer in checksummed chunks and receives one: how a shard's database reaches a
- * follower that fell behind the log.
+/* Transfers snapshots in checksummed chunks, for followers that cannot catch up from the log.
  *
- * Flow control: the receiver acknowledges what it has written; at most SNAPSHOT_WINDOW chunks are
- * unacknowledged, so memory is bounded on both sides. File I/O runs on libuv's thread pool. Chunks
- * travel on PEER_PRIORITY_BULK. The receiver stages the bytes in a file of its own, syncs it and
- * checks the whole file's checksum before it reports completion. Either side may give up at any
- * time; a dropped message, a lost link or silence longer than SNAPSHOT_STALL_MS ends the stream
- * with an error on both sides, and the staged file is removed. The next attempt starts anew.
+ * The receiver acknowledges the bytes that it has written. At most SNAPSHOT_WINDOW chunks are
+ * unacknowledged, which bounds memory on both sides. Chunks use PEER_PRIORITY_BULK, and file I/O
+ * runs in libuv's thread pool. The receiver writes to a staging file, and verifies and syncs it
+ * before reporting success.
  *
- * Threads: loop thread only. Callbacks run from the loop, never inside a function of this header,
- * except on_offer, which runs inside snapshot_streams_receive(). Every callback may call any
- * function of this header. Messages and checksums are drawn in raft/snapshot/snapshot_message.h. */
+ * Either side may abort at any time. A dropped message, a lost link or SNAPSHOT_STALL_MS without a
+ * message fails the stream on both sides and removes the staging file. Transfers cannot be resumed.
+ *
+ * Event loop only. on_offer may run inside snapshot_streams_receive(); other callbacks never run
+ * inside a function of this header. Callbacks may call any of these functions.
+ * raft/snapshot/snapshot_message.h describes the messages. */
 #pragma once
 
 #include "raft/transport/peers.h"
@@ -22,40 +22,40 @@ enum { PEER_MESSAGE_SNAPSHOT_FIRST = 32, PEER_MESSAGE_SNAPSHOT_LAST = 39 };
 
 struct snapshot_streams;
 
-/* What a snapshot is: travels with the first message. */
+/* Snapshot metadata, which is sent in the OFFER message. */
 struct snapshot_info {
     uint64_t leader_term; /* the sender's term, or 0 if the sender does not lead */
     uint64_t index;       /* last log index that the file contains */
     uint64_t term;        /* its term */
     uint64_t config_index;
     struct slice config; /* encoded Raft configuration */
-    uint64_t size;       /* of the file, bytes */
+    uint64_t size;       /* file size in bytes */
 };
 
-/* The bytes of a file that is to be sent, which do not change meanwhile. */
+/* Supplies the data to send, which must not change during the transfer. */
 struct snapshot_source {
     void *data;
-    /* Blocks: on the thread pool, one call at a time. Pieces are SNAPSHOT_CHUNK long but for the
-     * last. */
+    /* A blocking read. It runs in the thread pool, one call at a time. Every read except the last
+     * has SNAPSHOT_CHUNK bytes. */
     enum error_code (*read)(void *data, uint64_t offset, uint8_t *bytes, size_t size,
                             struct error *error);
     void (*close)(void *data); /* on the loop, before on_sent */
-    uint64_t bytes_per_s;      /* at most, and SNAPSHOT_CHUNK or more; 0: as fast as it goes */
+    uint64_t bytes_per_s;      /* rate limit of at least SNAPSHOT_CHUNK, or 0 for none */
 };
 
 struct snapshot_callbacks {
     void *data;
-    /* A peer offers a snapshot. At most one per group is received at a time; a newer offer of the
-     * same node, or of a leader of a higher term, ends the older one first. Fill `path` (of
-     * `path_size` bytes) with where to stage it and return true, or return false to decline. */
+    /* A peer offers a snapshot. To accept it, write the staging file's name to `path` and return
+     * true. Each group receives one snapshot at a time. A newer offer from the same node, or from a
+     * leader with a higher term, aborts the current transfer first. */
     bool (*on_offer)(void *data, uint64_t from, uint16_t group, const struct snapshot_info *info,
                      char *path, size_t path_size);
-    /* A file arrived whole, checked and synced; it now belongs to the callee. */
+    /* The file is complete, verified and synced. The callee now owns it. */
     void (*on_received)(void *data, uint64_t from, uint16_t group, const struct snapshot_info *info,
                         const char *path);
-    /* Receiving ended without success; the staged file is gone. */
+    /* An incoming transfer failed, and its staging file was removed. */
     void (*on_failed)(void *data, uint64_t from, uint16_t group, const char *reason);
-    /* A stream of ours ended: the peer has received and checked everything, or not. */
+    /* An outgoing transfer ended. ERROR_NONE means that the peer has verified the whole file. */
     void (*on_sent)(void *data, uint64_t to, uint16_t group, enum error_code code,
                     const char *reason);
 };
@@ -69,27 +69,26 @@ struct snapshot_progress {
 
 struct snapshot_streams *snapshot_streams_new(struct uv_loop_s *loop, struct peers *peers,
                                               const struct snapshot_callbacks *callbacks);
-/* Ends all streams without a further callback and removes what is staged; `closed` runs on the loop
- * when no file operation is left. `peers` is not used any more. */
+/* Aborts all streams without running their callbacks, removes staging files, and stops using
+ * `peers`. `closed` runs on the event loop after the last file operation. */
 void snapshot_streams_close(struct snapshot_streams *streams, void (*closed)(void *data),
                             void *data);
 
-/* Starts sending info->size bytes of `source`, which it takes over; info is copied. One stream per
- * (peer, group): false, and nothing taken over, when one is running already, which it does until
- * on_sent was called. The end, good or bad, is reported once through on_sent: ERROR_NOSPACE when
- * the peer's disk is full, ERROR_BUSY when it declined, ERROR_IO when the link was lost or the peer
- * fell silent. */
+/* Starts sending info->size bytes. Takes ownership of `source` and copies `info`. Returns false
+ * without taking ownership if an earlier stream for this peer and group has not reached on_sent
+ * yet. Otherwise on_sent runs exactly once. Its code is ERROR_NOSPACE if the peer's disk is full,
+ * ERROR_BUSY if the peer declined, and ERROR_IO after a lost link or a timeout. */
 bool snapshot_streams_send(struct snapshot_streams *streams, uint64_t to, uint16_t group,
                            const struct snapshot_source *source, const struct snapshot_info *info);
-/* Ends a running stream of ours with ERROR_STALE, for example because leadership was lost. */
+/* Aborts an outgoing stream with ERROR_STALE, for example after losing leadership. */
 void snapshot_streams_cancel(struct snapshot_streams *streams, uint64_t to, uint16_t group);
 
-/* A message of this layer's types arrived; takes over its attachments. */
+/* Handles a snapshot message and takes ownership of its attachments. */
 void snapshot_streams_receive(struct snapshot_streams *streams, uint64_t from,
                               struct peer_message *message);
-/* The incoming or outgoing link of a peer went down: its streams end. */
+/* Fails all streams with `node`. Call it when either link to that peer goes down. */
 void snapshot_streams_link_lost(struct snapshot_streams *streams, uint64_t node);
 
-/* Of all streams of the group together. */
+/* Returns the combined progress of the group's streams. */
 struct snapshot_progress snapshot_streams_progress(const struct snapshot_streams *streams,
                                                    uint16_t group);

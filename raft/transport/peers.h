@@ -1,30 +1,29 @@
-/* Links between the nodes of a cluster: framed, checksummed, authenticated by identity, bounded.
+/* Connections (links) between the nodes of a cluster, with framing, checksums, identity checks and
+ * bounded queues.
  *
- * Every node dials every other node; a connection carries messages one way only, from the dialer to
- * the acceptor. So a pair of nodes has two connections, and losing one direction is visible as
- * such.
+ * Every node dials every other node, and a link carries messages only from the dialer to the
+ * acceptor. Each pair of nodes thus has two links, and a one-way failure is detectable.
  *
- * Handshake: the dialer sends HELLO (protocol version, cluster name, its node id, incarnation and
- * boot number, link epoch, the node id it wants to reach); the acceptor answers WELCOME (its own
- * identity) or REFUSED with a reason in words, and closes. Either side refuses a wrong cluster,
- * node id, version, or an incarnation that `check_peer` does not accept. When a newer link of the
- * same node is welcomed, an older one is closed first: after on_link_in() reported epoch e, nothing
- * sent over an earlier epoch of that node is delivered any more.
+ * Handshake: the dialer sends HELLO with its protocol version, cluster name, node ID, incarnation,
+ * boot number, link epoch and the ID of the target node. The acceptor replies with WELCOME and its
+ * own identity, or sends REFUSED with a reason and closes the link. Both sides reject a wrong
+ * cluster, node ID or version, and any incarnation that `check_peer` rejects. A new link replaces
+ * the same node's older link: once on_link_in() has reported an epoch, no message of an earlier
+ * epoch is delivered.
  *
- * TLS: with keys, both ends show certificates, and each checks that the other's is the one of the
- * node that it is or wants to reach. Unless it is required, plaintext is accepted as well, and
- * dialed when a handshake over TLS failed.
+ * TLS: both sides present certificates and verify that the peer's certificate matches its node ID.
+ * If TLS is optional, a node also accepts plaintext, and dials in plaintext after a failed TLS
+ * handshake.
  *
- * Priorities: a message is cut into fragments, and fragments of different queues interleave, so
- * that megabytes on PEER_PRIORITY_BULK cannot hold up a heartbeat on PEER_PRIORITY_URGENT. Order is
- * kept within a priority, not between queues. Formats are drawn in raft/transport/wire.h.
+ * Priorities: messages are split into fragments, and fragments of different priorities are
+ * interleaved, so that bulk data cannot delay a heartbeat. Order is preserved only within a
+ * priority. raft/transport/wire.h describes the formats.
  *
- * Losses: a message that peers_send() accepted may still be lost with the connection; Raft and the
- * layers above cope. Nothing is delivered twice, and nothing damaged is delivered: a frame that
- * fails its checks closes the connection.
+ * Delivery: a message that peers_send() accepted is delivered at most once, and may be lost with
+ * its link. A corrupt frame closes the link and is never delivered.
  *
- * Threads: loop thread only. Callbacks run from libuv's callbacks, never inside peers_send(),
- * peers_flush() or peers_close(); each of these may be called from within a callback. */
+ * Event loop only. Callbacks never run inside peers_send(), peers_flush() or peers_close(), and may
+ * call those functions. */
 #pragma once
 
 #include <stdbool.h>
@@ -47,20 +46,22 @@ enum peer_priority {
 
 enum {
     PEER_HEADER_MAX = 1 << 20,  /* bytes of a message's header */
-    PEER_ATTACHMENTS_MAX = 4096 /* payloads behind it, each at most LIMIT_ENTRY_SIZE */
+    PEER_ATTACHMENTS_MAX = 4096 /* payloads per message, each at most LIMIT_ENTRY_SIZE */
 };
 
-/* All attachments of one message together, bytes: the largest entry and some company. */
+/* The limit on the total size of a message's attachments: the largest entry plus some smaller
+ * ones. */
 #define PEER_ATTACHMENTS_SIZE_MAX (LIMIT_ENTRY_SIZE + 16 * MIB)
 
-/* What urgent messages may queue beyond peers_options.queue_bytes, so that a queue full of bulk
- * does not silence heartbeats. */
+/* Urgent messages may exceed peers_options.queue_bytes by this much, so that bulk data cannot block
+ * heartbeats. */
 #define PEER_URGENT_RESERVE (1 * MIB)
 
 enum peers_log_level { PEERS_LOG_INFO = 0, PEERS_LOG_WARNING = 1 };
 
-/* A message: a small header and payloads that travel without being copied on the sending side and
- * are received into payloads of their own. `type` and `group` are the user's. */
+/* A message consists of a small header and attached payloads. The sender references the payloads
+ * instead of copying them, and the receiver allocates one for each. The caller defines `type` and
+ * `group`. */
 struct peer_message {
     uint8_t type;
     uint16_t group;
@@ -75,15 +76,15 @@ static inline void peer_message_release(const struct peer_message *message) {
     }
 }
 
-enum { PEER_RELEASE_SIZE = 32 }; /* bytes of a release's name, and NUL */
+enum { PEER_RELEASE_SIZE = 32 }; /* size of a release name, including the NUL */
 
-/* Who a node says that it is, beside its id. */
+/* The identity that a node presents in a handshake, in addition to its node ID. */
 struct peer_identity {
-    uint64_t incarnation;            /* of its data directory */
-    uint64_t cluster_id;             /* of the cluster it belongs to, 0: none yet */
+    uint64_t incarnation;            /* identifies the node's data directory */
+    uint64_t cluster_id;             /* 0 until the node has joined a cluster */
     uint32_t level;                  /* highest feature level that its release understands */
-    char release[PEER_RELEASE_SIZE]; /* for people */
-    bool named;        /* the members that the node knows include it under this incarnation */
+    char release[PEER_RELEASE_SIZE]; /* for display only */
+    bool named;        /* the node's own member list includes it with this incarnation */
     bool is_restoring; /* cluster_id is provisional, until peers_set_cluster_id() */
 };
 
@@ -95,28 +96,29 @@ struct peer_address {
 
 struct peers_callbacks {
     void *data;
-    /* A message arrived from node `from`. Header and array are valid during the call; the callee
-     * takes over the attachments' references. */
+    /* Delivers a message from node `from`. The header and the attachment array are valid only
+     * during the call. The callee takes ownership of the attachment references. */
     void (*on_message)(void *data, uint64_t from, struct peer_message *message);
-    /* The outgoing link to `node` is up (then `epoch` is larger than ever before, also across
-     * restarts of this process) or went down. */
+    /* The outgoing link to `node` came up or went down. Each new link has a higher `epoch` than all
+     * earlier ones, even across restarts. */
     void (*on_link_out)(void *data, uint64_t node, bool up, uint64_t epoch);
     /* The incoming link from `node` is up or went down. */
     void (*on_link_in)(void *data, uint64_t node, bool up, uint64_t epoch);
-    /* A dial to `node` ended with "connection refused" or its link was reset or closed by the other
-     * side: nobody listens there, a hint that the process is gone. */
+    /* `node` refused, reset or closed a TCP connection, which suggests that its process has
+     * exited. */
     void (*on_gone)(void *data, uint64_t node);
-    /* Whether this is `node`: the right incarnation and cluster; a first contact is remembered
-     * durably before true is returned. On false the error's message tells both sides' logs why. */
+    /* Returns true if `identity` has the right incarnation and cluster for `node`. A first contact
+     * must be persisted before returning true. On rejection, both nodes log the error message. */
     bool (*check_peer)(void *data, uint64_t node, const struct peer_identity *identity,
                        struct error *error);
-    /* The same for a node that is not configured; it only changes the reason. May be NULL. */
+    /* Like check_peer, for a node that is not in the configuration. Such a node is always refused,
+     * so this only selects the reason. May be NULL. */
     bool (*check_stranger)(void *data, uint64_t node, uint64_t incarnation, struct error *error);
-    /* The other side refused this node, with its reason (wrong cluster, wiped disk ...). Called at
-     * most once per dial. */
+    /* The peer refused this node's handshake, for example because of a wrong cluster or a wiped
+     * disk. Called at most once per dial. */
     void (*on_refused)(void *data, uint64_t node, const char *reason);
-    /* What no other callback tells: failed dials, unidentified links, damaged bytes. Lines that
-     * outsiders can provoke are limited to one per second. May be NULL. */
+    /* Logs failed dials, unidentified links and corrupt data. Messages that any remote host can
+     * trigger are limited to one per second. May be NULL. */
     void (*log)(void *data, enum peers_log_level level, const char *text);
 };
 
@@ -128,10 +130,11 @@ struct peers_options {
     struct peer_address listen;
     const struct peer_address *nodes; /* all nodes but self */
     unsigned n_nodes;
-    uint64_t queue_bytes;      /* most that may wait per peer; see peers_send() */
-    unsigned reconnect_min_ms; /* back-off with jitter between dials: first and longest pause */
+    uint64_t queue_bytes;      /* send queue limit per peer; see peers_send() */
+    unsigned reconnect_min_ms; /* initial delay between dials, before backoff and jitter */
     unsigned reconnect_max_ms;
-    /* Loaded with peer_uri; NULL: no TLS. The caller keeps them until peers_set_tls(). */
+    /* Keys loaded with peer_uri, or NULL to disable TLS. They must stay valid until peers_set_tls()
+     * replaces them. */
     const struct tls_keys *tls;
     bool tls_required;
     struct peers_callbacks callbacks;
@@ -142,41 +145,39 @@ struct peers_options {
 enum error_code peers_open(struct peers **peers, struct uv_loop_s *loop,
                            const struct peers_options *options, struct error *error);
 
-/* New links use these keys from now on; those that are up keep theirs. Only where there were keys
- * before. */
+/* Replaces the TLS keys for new links. Established links are unaffected. TLS must already be
+ * enabled. */
 void peers_set_tls(struct peers *peers, const struct tls_keys *keys);
 
-/* From now on this node says that it belongs to this cluster; links that are up stay. */
+/* Sets the cluster ID for future handshakes. Established links are unaffected. */
 void peers_set_cluster_id(struct peers *peers, uint64_t cluster_id);
 
-/* The same for peer_identity.named. */
+/* Sets peer_identity.named for future handshakes. */
 void peers_set_named(struct peers *peers, bool named);
 
-/* These are the other nodes from now on: links to those that are missing, or have another address,
- * end without a word to the user except on_link_out() and on_link_in(); new ones are dialed. At
- * most LIMIT_NODES - 1. Not from within a callback. */
+/* Replaces the peer list, which has at most LIMIT_NODES - 1 nodes, and dials the new ones. Links to
+ * nodes that were removed or changed their address are closed, which triggers only on_link_out()
+ * and on_link_in(). Must not be called from a callback. */
 void peers_set_nodes(struct peers *peers, const struct peer_address *nodes, unsigned n_nodes);
 
-/* Closes everything; no other callback runs any more, then `closed` runs on the loop, after which
- * the memory is gone. */
+/* Closes all links and frees `peers`. No further callback runs except `closed`. */
 void peers_close(struct peers *peers, void (*closed)(void *data), void *data);
 
-/* Queues a message; takes own references to the attachments, copies the header. False when the link
- * is down or its queue full: the message is dropped, nothing else happens. A priority on which
- * nothing waits takes one message of any size, so that a message larger than queue_bytes can pass.
- * A message beyond the bounds above is a bug of the caller and fails an assertion. Written to the
- * socket at the end of the loop iteration (peers_flush), many messages in one system call. */
+/* Queues a message until peers_flush(). Copies the header and takes references to the attachments.
+ * Returns false and drops the message if the link is down or its queue is full. An empty priority
+ * queue always accepts a message, even one larger than queue_bytes. A message that exceeds the
+ * limits above fails an assertion. */
 bool peers_send(struct peers *peers, uint64_t to, enum peer_priority priority,
                 const struct peer_message *message);
 
-/* Writes what is queued. Called once at the end of each loop iteration. */
+/* Writes the queued messages in batches. Called once at the end of each loop iteration. */
 void peers_flush(struct peers *peers);
 
-/* State for routing, INFO and tests. */
+/* Returns true if the outgoing link to `node` is established. */
 bool peers_is_up(const struct peers *peers, uint64_t node);
 /* Whether the node's own connection to this node is up. */
 bool peers_has_incoming(struct peers *peers, uint64_t node);
-/* More has arrived than the last loop iteration read. */
+/* Returns true if the last loop iteration may have left received data unread. */
 bool peers_have_unread(const struct peers *peers);
 uint64_t peers_epoch(const struct peers *peers, uint64_t node); /* of the outgoing link, or 0 */
 uint64_t peers_boot(const struct peers *peers);                 /* as given to peers_open() */
