@@ -1,8 +1,8 @@
-/* Assertions that stay on in release builds.
+/* Assertions that stay enabled in release builds.
  *
- * ASSERT() is for what the code itself promises; bad input and failed I/O are errors, never
- * assertions. A failed assertion prints where, the recent events noted with assert_note() and
- * then aborts: a stopped replica is recoverable, a wrong one is not. */
+ * Use ASSERT() only for the code's own invariants; bad input and failed I/O are ordinary errors. A
+ * failed assertion prints its location and the recent assert_note() events, and then aborts,
+ * because a stopped replica can recover but an inconsistent one cannot. */
 #pragma once
 
 #include <stdbool.h>
@@ -16,14 +16,14 @@
 _Noreturn void assert_failed(const char *expression, const char *file, int line,
                              const char *function);
 
-/* Prints `message` like a failed assertion does and aborts: for conditions such as a failed fsync
- * after which the process must not go on. */
+/* Prints a message and aborts like a failed assertion. Use it when continuing would be unsafe, for
+ * example after a failed fsync. */
 _Noreturn void assert_fatal(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
-/* True once one of the two above has printed its backtrace: a handler of SIGABRT need not. Safe in
- * signal handlers. */
+/* Returns true if an assertion has already printed a backtrace, so that the SIGABRT handler can
+ * skip its own. Async-signal-safe. */
 bool assert_has_explained(void);
 
-/* Notes one event in a small per-thread ring that a failing assertion prints. `what` must be a
- * string literal; a and b are any numbers that help a reader. Costs a few nanoseconds. */
+/* Records an event in a small per-thread ring buffer that a failed assertion prints. `what` must be
+ * a string literal, and `a` and `b` are arbitrary diagnostic values. Takes a few nanoseconds. */
 void assert_note(const char *what, uint64_t a, uint64_t b);

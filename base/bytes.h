@@ -11,13 +11,13 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
-/* A view of bytes owned by somebody else. `data` may be NULL only when size is 0. */
+/* Points to bytes that it does not own. `data` may be NULL only if `size` is 0. */
 struct slice {
     const uint8_t *data;
     size_t size;
 };
 
-/* Slice of a NUL-terminated string, without the NUL. */
+/* Returns a slice of a string, excluding its NUL. */
 struct slice slice_of(const char *text);
 static inline struct slice slice_make(const void *data, size_t size) {
     ASSERT(data != NULL || size == 0);
@@ -26,7 +26,7 @@ static inline struct slice slice_make(const void *data, size_t size) {
 bool slice_equal(struct slice a, struct slice b);
 /* ASCII case-insensitive comparison with a string literal. */
 bool slice_equal_nocase(struct slice a, const char *text);
-/* memcmp order, shorter first when one is a prefix of the other. */
+/* Compares like memcmp(). A prefix sorts before the longer slice. */
 int slice_compare(struct slice a, struct slice b);
 bool slice_has_prefix(struct slice text, const char *prefix);
 bool slice_contains(struct slice text, const char *part);
@@ -51,10 +51,10 @@ struct buffer {
     size_t capacity;
 };
 
-/* What buffer_reserve() does when there is too little room. */
+/* The slow path of buffer_reserve(). */
 void buffer_grow(struct buffer *buffer, size_t extra);
-/* Makes room for `extra` more bytes. Aborts the process when memory is exhausted: bounds elsewhere
- * keep that from being reachable by a client. */
+/* Reserves space for `extra` more bytes, and aborts if out of memory. Limits elsewhere prevent
+ * clients from causing that. */
 static inline void buffer_reserve(struct buffer *buffer, size_t extra) {
     ASSERT(buffer->size <= buffer->capacity);
     if (extra > buffer->capacity - buffer->size) {
@@ -104,7 +104,7 @@ static inline struct slice buffer_slice(const struct buffer *buffer) {
     return slice_make(buffer->data, buffer->size);
 }
 
-/* Fixed-width numbers at any alignment. */
+/* These read and write little-endian integers at any alignment. */
 static inline void bytes_put_u16(void *at, uint16_t value) {
     uint8_t *p = at;
     p[0] = (uint8_t)value;
@@ -161,7 +161,7 @@ static inline void buffer_put_u64(struct buffer *buffer, uint64_t value) {
     bytes_put_u64(buffer->data + buffer->size, value);
     buffer->size += sizeof value;
 }
-/* u32 length followed by the bytes. */
+/* Appends a u32 length followed by the bytes. */
 static inline void buffer_put_bytes(struct buffer *buffer, struct slice slice) {
     ASSERT(slice.size <= UINT32_MAX);
     buffer_put_u32(buffer, (uint32_t)slice.size);
@@ -178,7 +178,7 @@ struct reader {
 static inline struct reader reader_make(struct slice slice) {
     return (struct reader){.rest = slice, .failed = false};
 }
-/* `size` bytes that point into the slice being read. */
+/* Consumes `size` bytes and returns them without copying. */
 static inline struct slice reader_take(struct reader *reader, size_t size) {
     if (reader->failed || size > reader->rest.size) {
         reader->failed = true;
@@ -207,12 +207,12 @@ static inline uint64_t reader_u64(struct reader *reader) {
     struct slice bytes = reader_take(reader, sizeof(uint64_t));
     return reader->failed ? 0 : bytes_get_u64(bytes.data);
 }
-/* u32 length followed by the bytes. */
+/* Reads a u32 length followed by that many bytes. */
 static inline struct slice reader_bytes(struct reader *reader) {
     uint32_t size = reader_u32(reader);
     return reader_take(reader, size);
 }
-/* True when nothing failed and nothing is left. */
+/* Returns true if every read succeeded and the input is fully consumed. */
 static inline bool reader_done(const struct reader *reader) {
     return !reader->failed && reader->rest.size == 0;
 }

@@ -3,11 +3,12 @@
 
 #include "base/bytes.h"
 
-/* Checksum of `size` bytes, continuing from `crc` (0 to start). Uses the CPU's instruction where
- * there is one. */
+/* Extends the checksum `crc`, which starts at 0, by `size` bytes. Uses the CPU's CRC instruction if
+ * available. */
 uint32_t crc32c(uint32_t crc, const void *data, size_t size);
 
-/* The same by table, for tests of the fast path and for CPUs without the instruction. */
+/* The table-driven implementation, for CPUs without that instruction and for testing the fast
+ * path. */
 uint32_t crc32c_table(uint32_t crc, const void *data, size_t size);
 
 /* Also covers a file's salt and an item's number, so that intact bytes in the wrong place fail. */

@@ -1,12 +1,13 @@
-/* One list of error kinds for the whole project, and errors that carry a message.
+/* The project's error codes, and errors with messages.
  *
- * A function that can fail returns an `enum error_code` (0 is success) and, where the reason helps
- * a human, fills a `struct error` that gains context on its way up. */
+ * A function that can fail returns an `enum error_code`, where 0 is success. If a message is
+ * useful, it also fills a `struct error`, to which its callers add context. */
 #pragma once
 
 #include <stddef.h>
 
-/* X(symbol, number, RESP prefix, description). Numbers are stable: they travel between nodes. */
+/* X(symbol, number, RESP prefix, description). Nodes exchange the numbers, so they must not
+ * change. */
 #define ERROR_LIST(X)                                                                              \
     X(ERROR_NONE, 0, "OK", "success")                                                              \
     X(ERROR_GENERIC, 1, "ERR", "request refused")                                                  \
@@ -42,19 +43,19 @@ enum error_code {
 
 enum { ERROR_MESSAGE_SIZE = 512 };
 
-/* An error with its message. The message is always NUL-terminated and cut when it is too long. */
+/* The message is always NUL-terminated, and is truncated if it is too long. */
 struct error {
     enum error_code code;
     char message[ERROR_MESSAGE_SIZE];
 };
 
-/* Description of a code, never NULL. */
+/* Returns a description of the code. Never returns NULL. */
 const char *error_describe(enum error_code code);
 
-/* Prefix that a RESP error of this code starts with, such as "NOSPACE". */
+/* Returns the code's RESP error prefix, such as "NOSPACE". */
 const char *error_prefix(enum error_code code);
 
-/* True when `code` is one of the list. For numbers that arrive from outside. */
+/* Returns true if `code` is in ERROR_LIST. Use it to validate untrusted numbers. */
 int error_is_known(int code);
 
 /* Sets code and message, and returns the code so that callers can `return error_set(...)`.
@@ -62,11 +63,11 @@ int error_is_known(int code);
 enum error_code error_set(struct error *error, enum error_code code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Like error_set() but appends ": " and the text of errno `errnum`; ENOSPC and EDQUOT become
- * ERROR_NOSPACE, ENOMEM becomes ERROR_NOMEM, whatever else becomes ERROR_IO. */
+/* Like error_set(), but appends ": " and the description of `errnum`. The code is ERROR_NOSPACE for
+ * ENOSPC and EDQUOT, ERROR_NOMEM for ENOMEM, and ERROR_IO otherwise. */
 enum error_code error_set_errno(struct error *error, int errnum, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Puts "prefix: " before the message that is already there. Returns the unchanged code. */
+/* Prepends the formatted text and ": " to the message. Returns the unchanged code. */
 enum error_code error_wrap(struct error *error, const char *format, ...)
     __attribute__((format(printf, 2, 3)));

@@ -1,8 +1,9 @@
-/* How much one of many may hold of something that they share: as large a part of what is free as is
- * free of the whole. One alone comes to 38 %, and the more is taken the less each may add, so that
- * hundreds would have to join to leave nothing. Who holds nothing is not refused before that.
+/* Limits how much of a shared resource one consumer may hold. Its fair share is free * free /
+ * limit, so a single consumer can reach 38% of the limit. Shares shrink as usage grows, and
+ * exhausting the resource takes hundreds of consumers. Until then, a consumer that holds nothing is
+ * always admitted.
  *
- * The answer follows from the counts alone, so that it can be part of a replicated state. */
+ * The result depends only on the arguments, so the replicated state machine can use it. */
 #pragma once
 
 #include <stdbool.h>
@@ -10,7 +11,7 @@
 
 #include "base/assert.h"
 
-/* What one may hold of `limit` while all together hold `used`. */
+/* Returns the fair share of one consumer when the total usage is `used`. */
 static inline uint64_t fair_share(uint64_t limit, uint64_t used) {
     ASSERT(limit > 0);
     uint64_t free = used < limit ? limit - used : 0;
@@ -21,13 +22,13 @@ static inline uint64_t fair_share(uint64_t limit, uint64_t used) {
     return ((free >> shift) * (free >> shift) / (limit >> shift)) << shift;
 }
 
-/* Whether one that holds `own` of it may take more. */
+/* Returns true if a consumer that holds `own` may take more. */
 static inline bool fair_share_allows(uint64_t limit, uint64_t used, uint64_t own) {
     return used < limit && own <= fair_share(limit, used);
 }
 
-/* The same for what is given back in moments: an eighth of it is shared, and the rest is for
- * whoever comes. */
+/* A variant for resources that are held only briefly. Fair shares apply only to the last eighth of
+ * the limit, and the rest is first come, first served. */
 static inline bool fair_share_allows_briefly(uint64_t limit, uint64_t used, uint64_t own) {
     return used < limit - limit / 8 || fair_share_allows(limit, used, own);
 }

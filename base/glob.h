@@ -1,5 +1,5 @@
-/* Glob patterns as Redis has them: * ? [abc] [^a-z] and \ before a character that means itself.
- * Pure. Time is at most pattern bytes times text bytes: no pattern makes it blow up. */
+/* Redis-style glob patterns: *, ?, [abc], [^a-z] and backslash escapes. Matching takes O(pattern
+ * size * text size) time at worst, and is never exponential. */
 #pragma once
 
 #include <stdbool.h>

@@ -46,7 +46,7 @@ static inline void list_move(struct list_node *list, struct list_node *node) {
     list_remove(node);
     list_push(list, node);
 }
-/* Moves all nodes of another list behind those of this one. */
+/* Moves all nodes of `from` to the end of `list`. */
 static inline void list_take(struct list_node *list, struct list_node *from) {
     if (!list_empty(from)) {
         from->next->prev = list->prev;
@@ -56,7 +56,7 @@ static inline void list_take(struct list_node *list, struct list_node *from) {
         list_init(from);
     }
 }
-/* First node, or NULL. */
+/* Returns the first node, or NULL if the list is empty. */
 static inline struct list_node *list_first(const struct list_node *list) {
     return list_empty(list) ? NULL : list->next;
 }

@@ -1,14 +1,14 @@
-/* Allocation that cannot fail for the caller.
+/* Allocation functions that never return NULL.
  *
- * Sizes that depend on input are bounded before they get here, so an exhausted heap means that the
- * machine itself is out of memory: the process stops with a message and restarts from its log. */
+ * Callers limit every size that depends on input, so a failure means that the machine is out of
+ * memory. The process then aborts with a message, and recovers from its log after a restart. */
 #pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
 
 void *mem_alloc(size_t size);
-/* `count * size` zeroed bytes; aborts on overflow. */
+/* Allocates `count * size` zeroed bytes. Aborts on overflow. */
 void *mem_zalloc(size_t count, size_t size);
 void *mem_realloc(void *pointer, size_t size);
 /* Ensures that an array of `count` elements has space for one more, by doubling its capacity. */
@@ -22,14 +22,13 @@ void *mem_realloc(void *pointer, size_t size);
 char *mem_strdup(const char *text);
 void *mem_dup(const void *data, size_t size);
 void mem_free(void *pointer);
-/* Stops the process: there is no memory for so many bytes. */
+/* Reports that `size` bytes could not be allocated, and aborts. */
 _Noreturn void mem_exhausted(size_t size);
 
-/* From now on blocks of MEM_LARGE bytes and more are kept for a while when they are freed: the
- * kernel takes ten times as long to provide a large value's pages as it takes to copy it into them.
- * Before other threads start, and only where malloc is the C library's and somebody calls
- * mem_trim(). */
+/* Enables a cache of freed blocks of at least MEM_LARGE bytes, because faulting in new pages takes
+ * ten times as long as copying a value into them. Call it before starting other threads, and only
+ * in a program that uses the C library's malloc() and calls mem_trim() regularly. */
 void mem_keep_large(void);
-/* Gives back those that nobody wanted during the last MEM_IDLE_TRIMS calls, or all of them. */
+/* mem_trim() frees the cached blocks that were unused for MEM_IDLE_TRIMS calls, or all of them. */
 enum { MEM_LARGE = 1 << 20, MEM_IDLE_TRIMS = 20 };
 void mem_trim(bool all);

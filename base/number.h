@@ -1,4 +1,5 @@
-/* Numbers as clients write them, read strictly: the whole text must be one. Pure. */
+/* Strict number parsing, and hexadecimal and percent encoding. Unless noted otherwise, the entire
+ * text must be a number. */
 #pragma once
 
 #include <stdbool.h>
@@ -6,10 +7,10 @@
 
 #include "base/bytes.h"
 
-/* Decimal integer as Redis reads it: no blanks, plus signs or leading zeros. */
+/* Parses a decimal integer like Redis, which rejects whitespace, plus signs and leading zeros. */
 bool number_parse_integer(struct slice text, int64_t *number);
 
-/* The same for a number from `least` to `most`. On failure, `number` is unchanged. */
+/* Parses an integer from `least` to `most`. On failure, `number` is unchanged. */
 bool number_parse_range(struct slice text, uint64_t least, uint64_t most, uint64_t *number);
 /* Parses the decimal digits at the start of `text`, and advances past them. Leading zeros are
  * allowed. Returns false if there are no digits or the number overflows. */
@@ -19,11 +20,11 @@ bool number_take_digits(struct slice *text, uint64_t *number);
  * past it. */
 bool number_parse_next(struct slice *list, uint64_t *number);
 
-/* Floating-point number as strtold() reads it, in fewer than 5 KiB, without blanks in front;
- * not one that is too large, too small or NaN. Infinities pass. */
+/* Parses a floating-point number with strtold(). Rejects leading whitespace, text of 5 KiB or more,
+ * overflow, underflow and NaN, but accepts infinities. */
 bool number_parse_float(struct slice text, long double *number);
 
-/* What a hexadecimal digit of either case stands for; -1: it is none. */
+/* Returns the value of a hexadecimal digit in either case, or -1 for any other byte. */
 int number_hex_digit(uint8_t c);
 /* Returns the byte that two hexadecimal digits at offset `at` denote, or -1 if there are not two.
  */

@@ -17,19 +17,19 @@ struct payload {
     uint8_t memory[];
 };
 
-/* Payloads of PAYLOAD_LARGE bytes and more have PAYLOAD_ROOM in front of them, so that a large
- * value need not be copied to get the head of a command, nor that the head of a log entry. */
+/* Payloads of at least PAYLOAD_LARGE bytes have PAYLOAD_ROOM bytes of headroom, so that command and
+ * log entry headers can be prepended without copying a large value. */
 enum { PAYLOAD_LARGE = 64 * 1024, PAYLOAD_ROOM = 1024 };
 
-/* One reference, `size` uninitialised bytes that the creator fills before sharing it. */
+/* Allocates `size` uninitialized bytes with one reference. Fill them before sharing the payload. */
 struct payload *payload_new(size_t size);
 struct payload *payload_copy(struct slice slice);
 struct payload *payload_ref(struct payload *payload);
-/* Drops a reference and frees with the last one; NULL is ignored. */
+/* Drops a reference, and frees the payload if it was the last. NULL is ignored. */
 void payload_unref(struct payload *payload);
-/* Makes the `n` bytes in front part of the payload, for the caller to fill. False, and nothing has
- * changed, when somebody else holds it too or there is no room. */
+/* Extends the payload by `n` bytes at the front, which the caller fills. Returns false and changes
+ * nothing if the payload is shared or has too little headroom. */
 bool payload_widen(struct payload *payload, size_t n);
 struct slice payload_slice(const struct payload *payload);
-/* Whether these bytes are the whole payload, not a copy of it; false for NULL. */
+/* Returns true if `bytes` has the payload's address and size. Returns false for a NULL payload. */
 bool payload_is(const struct payload *payload, struct slice bytes);

@@ -1,5 +1,5 @@
-/* Small deterministic random numbers (xoshiro256** seeded by splitmix64, Blackman and Vigna).
- * Not for secrets: those come from the operating system. */
+/* A deterministic pseudorandom number generator: xoshiro256** seeded by splitmix64, by Blackman and
+ * Vigna. Secrets must use the operating system's generator instead. */
 #pragma once
 
 #include <stdint.h>
@@ -10,5 +10,5 @@ struct prng {
 
 void prng_seed(struct prng *prng, uint64_t seed);
 uint64_t prng_next(struct prng *prng);
-/* Uniform in [0, bound); bound must be positive. */
+/* Returns a uniformly distributed number in [0, bound). `bound` must be positive. */
 uint64_t prng_below(struct prng *prng, uint64_t bound);

@@ -1,51 +1,50 @@
-/* Text of settings as people save it: lines `key = value`, read alike by server and command line.
+/* Parses the `key = value` configuration files of the server and the CLI.
  *
- * The text may be UTF-8 or UTF-16, with or without a byte order mark, with lines that end as on any
- * system. A comment starts at a # that begins the line or follows a blank. A value may stand in ""
- * or
- * '', and is then taken as it stands, a # included; there are no escapes. What could mean two
- * things is refused. */
+ * A file may be UTF-8 or UTF-16, with an optional byte order mark, and with LF, CRLF or CR line
+ * endings. A # starts a comment at the beginning of a line or after whitespace. A value in single
+ * or double quotes is taken literally, including any #, and has no escapes. Ambiguous input is
+ * rejected. */
 #pragma once
 
 #include "base/bytes.h"
 #include "base/error.h"
 
-/* The text of a file in UTF-8, without a mark; appended to `out`. */
+/* Converts a file's contents to UTF-8 without a byte order mark, and appends them to `out`. */
 enum error_code settings_text_decode(struct slice file, struct buffer *out, struct error *error);
 
-/* Where reading is; starts as {.rest = text}. */
+/* The parser's position. Initialize with {.rest = text}. */
 struct settings_text {
     struct slice rest;
-    unsigned line; /* of what settings_text_next() gave or refused */
+    unsigned line; /* line number of the last assignment or error */
 };
 
 struct assignment {
-    struct slice key; /* size 0 at the end of the text */
+    struct slice key; /* empty at the end of the input */
     struct slice value;
 };
 
-/* The next assignment. The slices are parts of the text. */
+/* Parses the next assignment. Its slices point into the input. */
 enum error_code settings_text_next(struct settings_text *text, struct assignment *assignment,
                                    struct error *error);
 
-/* Gives every assignment of a file to `take`, until one is refused. The error names file and line;
- * the text, which may hold secrets, is wiped. */
+/* Calls `take` for each assignment until a call fails. Errors name the file and line. The decoded
+ * text is wiped afterwards, because it may contain secrets. */
 typedef enum error_code (*settings_text_take)(void *data, const struct assignment *assignment,
                                               struct error *error);
 enum error_code settings_text_each(const char *name, struct slice file, settings_text_take take,
                                    void *data, struct error *error);
 
-/* Whether a key is this name: capitals do not matter, and - is _. */
+/* Compares a key with `name`, ignoring case and treating '-' as '_'. */
 bool settings_text_is_key(struct slice key, const char *name);
 
-/* The secret of a file that holds one and nothing else: printable ASCII without blanks. It is a
- * part of `decoded`, which the caller wipes; size 0: there is none. */
+/* Extracts the secret from a file that contains only one word of printable ASCII, or returns an
+ * empty slice. The result points into `decoded`, which the caller must wipe. */
 struct slice settings_text_secret(struct slice file, struct buffer *decoded);
 
 bool settings_text_is_blank(uint8_t c);
-/* Without blanks around it, no-break spaces among them. */
+/* Removes leading and trailing whitespace, including no-break spaces. */
 struct slice settings_text_trim(struct slice text);
 
-/* What a variable of the environment says. Whoever passes files of variables on may have left a CR
- * behind the value, and quotes around it: both are taken off. */
+/* Removes surrounding whitespace and quotes from the value of an environment variable. Tools that
+ * load environment files may leave quotes or a trailing CR in it. */
 struct slice settings_text_variable(const char *text);

@@ -1,5 +1,5 @@
-/* Some shards, by their numbers: those that have work of a kind. The event loop visits these alone,
- * so that a request costs the same however many others the node has. */
+/* A bit set of shard numbers. The event loop uses these sets to visit only the shards that have
+ * work, so the cost of a request does not depend on the number of shards. */
 #pragma once
 
 #include <assert.h>
@@ -14,8 +14,8 @@ static_assert(LIMIT_SHARDS % 64 == 0 && SHARD_SET_WORDS < 64, "`used` has a bit 
 
 /* A zeroed struct is empty. */
 struct shard_set {
-    uint64_t used;                   /* a bit for each word that is not 0 */
-    uint64_t words[SHARD_SET_WORDS]; /* bit k of word i: shard 64 i + k */
+    uint64_t used;                   /* bit i is set if words[i] is nonzero */
+    uint64_t words[SHARD_SET_WORDS]; /* bit k of words[i] represents shard 64 * i + k */
 };
 
 static inline void shard_set_put_word(struct shard_set *set, unsigned i, uint64_t word) {
@@ -52,7 +52,7 @@ static inline unsigned shard_set_count(const struct shard_set *set) {
     return n;
 }
 
-/* Shards 0 to n - 1. */
+/* Returns the set of shards 0 to n - 1. */
 static inline struct shard_set shard_set_all(unsigned n) {
     struct shard_set set = {0};
     for (unsigned i = 0; i < n; i++) {
@@ -61,7 +61,7 @@ static inline struct shard_set shard_set_all(unsigned n) {
     return set;
 }
 
-/* The first one at or behind `from`; LIMIT_SHARDS: none. */
+/* Returns the lowest shard in the set that is at least `from`, or LIMIT_SHARDS if there is none. */
 static inline unsigned shard_set_next(const struct shard_set *set, unsigned from) {
     unsigned i = from / 64;
     uint64_t used = set->used >> i;
@@ -79,7 +79,7 @@ static inline unsigned shard_set_next(const struct shard_set *set, unsigned from
     return 64 * i + (unsigned)__builtin_ctzll(set->words[i]);
 }
 
-/* In the order of their numbers. The set may change meanwhile. */
+/* Visits the shards in ascending order. The loop body may modify the set. */
 #define SHARD_SET_EACH(shard, set)                                                                 \
     for (unsigned shard = shard_set_next(set, 0); (shard) < LIMIT_SHARDS;                          \
          (shard) = shard_set_next(set, (shard) + 1))

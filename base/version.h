@@ -1,7 +1,7 @@
-/* Which sources this was built from, for people. */
+/* The human-readable version of this build. */
 #pragma once
 
-/* "0.1.20261222001445", where programs that are installed bring a version.c of their own: the one
- * that CMake writes takes the place of this library's, which says "0.1.0" in all commits. So tests
- * and the simulator are not built anew after each. */
+/* Returns a version such as "0.1.20261222001445" in installed programs, which link a version.c that
+ * CMake generates. Tests and the simulator use this library's constant "0.1.0", so that they need
+ * no rebuild after each commit. */
 const char *version_name(void);
