@@ -1,8 +1,9 @@
-/* What the columns of a table are, by their names. Pure.
+/* Identifies the columns of a table by name.
  *
- * key and value are needed, ttl_ms may be there. Keyv's own tables call the key id, and may have
- * its namespace beside it. Others are left out, but for one that looks like an expiry: it is
- * refused, since nobody knows its unit, and keys that should end would live for ever. */
+ * `key` and `value` are required, and `ttl_ms` is optional. Keyv's tables call the key `id` and may
+ * have a namespace column. Other columns are ignored, unless one looks like an expiry time. Such a
+ * column is rejected, because its unit is unknown and ignoring it would make expiring keys
+ * permanent. */
 #pragma once
 
 #include <stdint.h>
@@ -14,10 +15,10 @@ enum column {
     COLUMN_KEY,
     COLUMN_VALUE,
     COLUMN_TTL,
-    COLUMN_NAMESPACE, /* of Keyv, ... */
-    COLUMN_EXPIRES,   /* ... whose values say the same */
-    COLUMN_ENCODING,  /* of Deno KV, whose key and value are k and v, ... */
-    COLUMN_ENDS,      /* ... and the moment at which they expire */
+    COLUMN_NAMESPACE, /* Keyv */
+    COLUMN_EXPIRES,   /* Keyv; duplicates the expiry time inside the value */
+    COLUMN_ENCODING,  /* Deno KV, whose key and value columns are k and v */
+    COLUMN_ENDS,      /* Deno KV's expiry time */
     COLUMNS
 };
 
@@ -25,24 +26,24 @@ enum { COLUMNS_REASON = 256 };
 
 /* A zeroed struct is empty. */
 struct columns {
-    size_t places[COLUMNS]; /* ROW_CELLS: there is none */
-    size_t width;           /* up to the last one that has a name */
+    size_t places[COLUMNS]; /* column positions; ROW_CELLS if absent */
+    size_t width;           /* number of columns up to the last named one */
     int64_t ttl_unit_ms;
     struct key_set others; /* names of columns that are left out */
-    struct buffer ttl;     /* what ttl_ms is called here, if it is called otherwise */
+    struct buffer ttl;     /* the name of the TTL column, unless it is ttl_ms */
 };
 
-/* Columns up to the last one that is not blank: spreadsheets write more. */
+/* Counts the columns without the trailing blank ones that spreadsheets write. */
 size_t columns_width(const struct row *row);
-/* The column of this name; ROW_CELLS: there is none. */
+/* Returns the position of the named column, or ROW_CELLS if there is none. */
 size_t columns_place_of(const struct row *row, const char *name);
-/* Whether a row can only be the names of columns. */
+/* Whether the row is certainly a header. */
 bool columns_are_names(const struct row *row);
-/* Whether a row has a name of one of both, which may be chance. */
+/* Whether the row contains the name of the key or value column, possibly by coincidence. */
 bool columns_may_be_names(const struct row *row);
-/* Key and value, in this order. */
+/* Uses the first column as the key and the second as the value. */
 void columns_take_order(struct columns *columns, size_t width);
-/* False: they are refused, for this reason. */
+/* Reads a header row. Returns false and fills `reason` if it is rejected. */
 bool columns_take_names(struct columns *columns, const struct row *row,
                         char reason[COLUMNS_REASON]);
 void columns_free(struct columns *columns);

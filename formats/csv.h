@@ -1,14 +1,13 @@
-/* Rows of CSV, RFC 4180: cells that hold a separator, a quote or a line's end stand in quotes.
- * Pure. */
+/* Reads and writes CSV (RFC 4180). Cells that contain a separator, quote or newline are quoted. */
 #pragma once
 
 #include "formats/row.h"
 
-/* The separator that the first row shows: a comma, semicolon, tab or |. 0: none, or several could
- * be meant. */
+/* Detects the separator from the first row: a comma, semicolon, tab or |. Returns 0 if there is
+ * none or it is ambiguous. */
 char csv_separator(struct slice text);
 
-/* The row at the beginning; *used: its bytes, line's end included. */
+/* Parses the first row. *used is its size, including the line ending. */
 enum row_status csv_read(struct slice text, bool is_whole, char separator, struct row *row,
                          size_t *used);
 

@@ -1,10 +1,10 @@
-/* Keys and values of Deno KV as they find room here: a key's parts with colons between them, and a
- * value as JSON. What JSON has no word for becomes what is closest to it, as JSON.stringify() does
- * where that keeps it: dates and bytes (as base64) texts, maps and sets arrays, large integers
- * numbers. Bytes that are a whole value stay what they are.
+/* Converts Deno KV entries. Key parts are joined with colons, and values become JSON. Types that
+ * JSON lacks use the closest equivalent, following JSON.stringify() where it preserves the data:
+ * dates and bytes (as base64) become strings, maps and sets become arrays, and big integers become
+ * numbers. A value that consists only of bytes is stored unchanged.
  *
- * Two sources: JSON as @deno/kv-utils and kv-toolbox export it, or as JSON.stringify() makes it of
- * an entry; and rows of the SQLite file that Deno and denokv keep. Pure. */
+ * The input is either JSON from @deno/kv-utils, kv-toolbox or JSON.stringify(), or rows of the
+ * SQLite file of Deno or denokv. */
 #pragma once
 
 #include <stdbool.h>
@@ -19,17 +19,18 @@ enum deno_members { DENO_MEMBERS_UNKNOWN, DENO_MEMBERS_TYPED, DENO_MEMBERS_PLAIN
 
 struct deno {
     enum deno_members members; /* the caller carries it from one entry to the next */
-    struct buffer *out;        /* what is converted is appended */
-    bool is_changed;           /* the value holds what JSON has no word for */
-    const char *reason;        /* why it cannot be converted, for people; static */
+    struct buffer *out;        /* the output is appended here */
+    bool is_changed;           /* the value contained a type that JSON lacks */
+    const char *reason;        /* static error message if the conversion fails */
     void (*yield)(void);       /* optional; called before each nested value */
 };
 
-/* An array of parts. *is_typed: they are objects with their types, and so is the value. */
+/* Converts an array of key parts. *is_typed says that the parts, and thus the value, are objects
+ * with a type field. */
 bool deno_key_of_json(struct deno *deno, struct slice parts, bool *is_typed);
-/* {"type": "string", "value": "x"} */
+/* Converts a typed value such as {"type": "string", "value": "x"}. */
 bool deno_value_of_json(struct deno *deno, struct slice typed);
 
-/* The columns k and v; `encoding` is that of v_encoding. */
+/* These convert the columns k and v. `encoding` is the column v_encoding. */
 bool deno_key_of_row(struct deno *deno, struct slice packed);
 bool deno_value_of_row(struct deno *deno, struct slice value, int64_t encoding);

@@ -9,7 +9,7 @@
 
 enum { ENTRIES_LABEL_BYTES = 48, ENTRIES_LABEL_SIZE = 96 };
 
-/* For messages: a key in quotes, cut and escaped. Returns `text`. */
+/* Quotes, truncates and escapes a key for use in a message. Returns `text`. */
 const char *entries_label(struct slice key, char text[ENTRIES_LABEL_SIZE]);
 
 /* If the text starts like a response of etcd or of the HTTP API, whose top-level members are not
@@ -22,9 +22,9 @@ const char *entries_response_advice(struct slice text);
 bool wrangler_is(struct slice text);
 /* Whether a text ends with the line that wrangler prints after its JSON. */
 bool wrangler_has_trailer(struct slice text);
-/* Whether a member holds the entries, which then come one by one. */
+/* Returns true if the member contains the entries, which wrangler_next_inner() then returns. */
 bool wrangler_open_inner(struct entries *entries, const struct entry *member);
 bool wrangler_next_inner(struct entries *entries, struct entry *entry);
-/* Makes the value out of its JSON: a text, null for none (*found false), or {"value": either}. The
- * reason when it is something else. */
+/* Decodes the entry's JSON value: a string, null (*found is false), or either of them inside
+ * {"value": ...}. Returns NULL, or an error message for anything else. */
 const char *wrangler_take_value(struct entries *entries, struct entry *entry, bool *found);

@@ -1,9 +1,10 @@
-/* Entries that Keyv wrote into another store, as the Node.js package's adapter looks for them.
+/* Converts entries that Keyv wrote to another store into the layout that the Node.js adapter
+ * expects.
  *
- * Keyv writes {"value":...,"expires":...} under NAMESPACE:KEY. With namespaces as prefixes the
- * adapter has the same names in one project; with namespaces as projects each has bare keys in its
- * own. The texts stay as they are, but for createKeyv() and the functions' kv, which have bare
- * values. Pure. */
+ * Keyv writes {"value":...,"expires":...} under NAMESPACE:KEY. With namespaces as prefixes, the
+ * adapter uses the same names in one project. With namespaces as projects, each project has
+ * unprefixed keys. Values are unchanged, except for createKeyv() and the functions' kv, which store
+ * them without the wrapper. */
 #pragma once
 
 #include "formats/entries.h"
@@ -26,15 +27,15 @@ enum keyv_result {
     KEYV_BAD      /* not what Keyv writes */
 };
 
-/* Changes key, value and ttl_ms to what is to be stored, valid until the next call. `now_ms`: Unix
- * time. */
+/* Converts the entry's key, value and ttl_ms. The result is valid until the next call. `now_ms` is
+ * a Unix time. */
 enum keyv_result keyv_convert(struct keyv *keyv, struct entry *entry, int64_t now_ms);
 /* The namespace of an entry: its namespace column, or else the key up to the first colon. Empty if
  * the entry has neither. */
 struct slice keyv_namespace(const struct entry *entry);
-/* The key alone; false: of another namespace. */
+/* Converts only the key. Returns false if it belongs to another namespace. */
 bool keyv_convert_name(struct keyv *keyv, struct slice *key);
-/* The name that Keyv gives to what @keyv/redis calls NAMESPACE::KEY, or by its older releases
- * sets:namespace:NAMESPACE:KEY. */
+/* Converts a key of @keyv/redis, NAMESPACE::KEY or in older releases sets:namespace:NAMESPACE:KEY,
+ * to Keyv's own name for it. */
 void keyv_from_redis(struct keyv *keyv, struct slice *key);
 void keyv_free(struct keyv *keyv);

@@ -1,4 +1,4 @@
-/* A row of a table, as readers of CSV, PostgreSQL's text and SQL find it. Pure. */
+/* A table row, as the CSV, COPY and SQL parsers return it. */
 #pragma once
 
 #include <stdbool.h>
@@ -9,12 +9,12 @@ enum { ROW_CELLS = 32 };
 
 /* A zeroed struct is empty. */
 struct row {
-    struct buffer text; /* of all cells, one behind the other */
+    struct buffer text; /* all cells, concatenated */
     size_t ends[ROW_CELLS];
     bool is_null[ROW_CELLS];
-    bool is_quoted[ROW_CELLS]; /* CSV: blanks around it belong to it */
+    bool is_quoted[ROW_CELLS]; /* CSV: leading and trailing spaces are significant */
     size_t count;
-    const char *reason; /* why ROW_BAD, for people; static */
+    const char *reason; /* static error message for ROW_BAD */
 };
 
 enum row_status {
@@ -25,10 +25,9 @@ enum row_status {
 };
 
 void row_clear(struct row *row);
-/* Ends the cell whose text was appended to row->text; false: there are too many. */
+/* Ends the cell whose text was appended to row->text. Returns false if there are too many. */
 bool row_end_cell(struct row *row, bool is_null);
-/* The same cells. */
 void row_copy(struct row *to, const struct row *from);
-/* Size 0 behind the last one. */
+/* Returns an empty slice if `i` is past the last cell. */
 struct slice row_cell(const struct row *row, size_t i);
 void row_free(struct row *row);

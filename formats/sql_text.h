@@ -1,66 +1,66 @@
-/* Blanks, words, names and texts of SQL, as dumps of PostgreSQL, SQLite and MySQL have them.
+/* A tokenizer for the SQL dumps of PostgreSQL, SQLite and MySQL.
  *
- * A backslash within '' is itself, but for MySQL it stands before what would be misread. Who wrote
- * a dump shows by its comments, its settings, or the first text that makes sense one way only; else
- * a text with a backslash is refused. Pure. */
+ * A backslash in a string starts an escape in MySQL, and is literal elsewhere. The dialect is
+ * detected from comments, settings, or the first string that is valid in only one dialect. While it
+ * is unknown, a string with a backslash is rejected. */
 #pragma once
 
 #include "formats/row.h"
 
 enum sql_strings {
     SQL_STRINGS_UNKNOWN,
-    SQL_STRINGS_PLAIN,  /* a backslash is one */
+    SQL_STRINGS_PLAIN,  /* a backslash is literal */
     SQL_STRINGS_ESCAPED /* a backslash begins an escape */
 };
 
-/* What holds from one statement to the next. A zeroed struct knows nothing. */
+/* The dialect and other state that persists between statements. Zero means unknown. */
 struct sql_writer {
     enum sql_strings strings;
     bool has_backticks;     /* around names, as MySQL has them */
-    bool is_plain_else;     /* of a text that does not tell: plain, rather than refused */
-    struct buffer database; /* that USE or \connect named last */
+    bool is_plain_else;     /* treat an ambiguous string as plain instead of rejecting it */
+    struct buffer database; /* from the latest USE or \connect */
 };
 
-/* What --format says: mysql, or sql for any other. */
+/* Sets the dialect from --format: "mysql", or "sql" for any other. */
 void sql_writer_name(struct sql_writer *writer, const char *format);
 
 struct sql_text {
     struct slice text;
     size_t at;
     bool is_whole;
-    const char *reason; /* of ROW_BAD */
+    const char *reason; /* the error message for ROW_BAD */
     struct sql_writer *writer;
-    bool is_between;       /* statements, where \connect counts */
-    bool is_behind_insert; /* the word that was passed last is INSERT or REPLACE */
-    size_t insert_at;      /* behind an INSERT INTO in the statement that was passed; 0: none */
+    bool is_between;       /* between statements, where \connect takes effect */
+    bool is_behind_insert; /* the previous word was INSERT or REPLACE */
+    size_t insert_at;      /* offset after an INSERT INTO in the skipped statement, or 0 */
 };
 
-/* ROW_BAD for this reason. */
+/* Records the reason and returns ROW_BAD. */
 enum row_status sql_bad(struct sql_text *text, const char *reason);
-/* ROW_MORE, or ROW_BAD where nothing follows. */
+/* Returns ROW_MORE, or ROW_BAD at the end of the input. */
 enum row_status sql_at_end(struct sql_text *text);
 
-/* The byte so far ahead, -1 behind the end. */
+/* Returns the byte at offset `ahead` from the position, or -1 past the end. */
 int sql_peek(const struct sql_text *text, size_t ahead);
 bool sql_is_word(int c);
-/* Passes blanks, comments and psql's commands; learns from them who wrote the dump. */
+/* Skips white space, comments and psql commands, and uses them to detect the dialect. */
 void sql_skip_space(struct sql_text *text);
-/* Passes blanks, and the word or sign if it is this one. A word at the end may go on: false. */
+/* These skip white space and consume the word or symbol if it matches. A word at the end of the
+ * buffer does not match, because it may be incomplete. */
 bool sql_take_word(struct sql_text *text, const char *word);
 bool sql_take_sign(struct sql_text *text, char sign);
 
-/* Append what they pass: a name, in quotes or not; a text in '', with E before it or not, or in ""
- * as MySQL may have it. */
+/* These consume a token and append its contents to `out`. A name may be quoted. A string has the
+ * form '...', E'...' or, in MySQL, "...". */
 enum row_status sql_take_name(struct sql_text *text, struct buffer *out);
 enum row_status sql_take_string(struct sql_text *text, struct buffer *out);
 
-/* Passes a word, a name, a text or a sign, which must be there. BEGIN and CASE add to *depth, END
- * takes away. */
+/* Skips one token, which must exist. BEGIN and CASE increment *depth, and END decrements it. */
 enum row_status sql_pass_token(struct sql_text *text, unsigned *depth);
-/* Passes a statement with the ; that ends it: ROW_NONE. `has_body`: what stands between BEGIN and
- * END belongs to it. */
+/* Skips a statement and its semicolon, and returns ROW_NONE. With `has_body`, the statement
+ * includes everything between BEGIN and END. */
 enum row_status sql_pass_statement(struct sql_text *text, bool has_body);
-/* The same for one that holds no INSERT of its own: another one in it lost the ; before it. */
+/* Skips a statement that cannot contain an INSERT, so that one indicates a missing semicolon. */
 enum row_status sql_pass_simple(struct sql_text *text);
-/* What the settings in a statement say of texts. */
+/* Updates the string dialect from the settings in a statement. */
 void sql_learn(struct sql_writer *writer, struct slice statement);

@@ -1,7 +1,7 @@
-/* Keys and values out of a table: CSV, PostgreSQL's text, or a dump of SQL.
+/* Reads keys and values from a table in CSV, PostgreSQL's COPY format or an SQL dump.
  *
- * Its columns are key and value, in this order or as their names say (formats/columns.h). What
- * could be meant otherwise, such as a title above the table, is refused. */
+ * The columns are key and value, in this order unless a header names them (formats/columns.h).
+ * Ambiguous input, such as a title above the table, is rejected. */
 #pragma once
 
 #include <stdint.h>
@@ -19,21 +19,22 @@ struct table {
     char separator;   /* of CSV; 0: not known yet */
     struct sql_dump sql;
     struct row row;
-    size_t used; /* bytes of the row that was told last */
+    size_t used; /* size of the row that was returned last */
     bool has_begun;
-    bool has_names; /* of its columns */
+    bool has_names; /* the column names are known */
     struct columns columns;
-    struct buffer key; /* put together */
+    struct buffer key; /* holds a key that was assembled from parts */
     struct buffer value;
-    int64_t expires_ms; /* of the row: Unix time, 0: not said */
-    bool is_converted;  /* its value held what JSON has no word for */
+    int64_t expires_ms; /* the row's expiry as a Unix time, or 0 if not given */
+    bool is_converted;  /* the row's value contained a type that JSON lacks */
 };
 
-/* What a text whose beginning this is could be. TABLE_CSV and TABLE_COPY only when the first row
- * leaves no doubt: it has the names, or values of Keyv. */
+/* Guesses the format from the start of the input. Returns TABLE_CSV or TABLE_COPY only if the first
+ * row is unambiguous: a header, or a row with a Keyv value. */
 enum table_form table_detect(struct slice text, bool is_whole);
 
-/* The next row, valid until the next call; *found false: the end. `ttl_ms` 0: none. */
+/* Reads the next row, which is valid until the next call. *found is false at the end. *ttl_ms is 0
+ * if the key does not expire. */
 enum error_code table_next(struct table *table, struct window *window, struct slice *key,
                            struct slice *value, int64_t *ttl_ms, bool *found, struct error *error);
 void table_free(struct table *table);

@@ -1,5 +1,5 @@
-/* The part of a text that a reader looks at: it grows until a whole entry is there. Pure but for
- * the function that feeds it. */
+/* The input buffer of a parser. It reads from a callback, and grows until it holds a whole
+ * entry. */
 #pragma once
 
 #include <stdbool.h>
@@ -9,7 +9,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 
-/* Reads up to `size` bytes: how many, 0 at the end, negative on failure. */
+/* Reads up to `size` bytes. Returns the count, 0 at the end, or a negative value on failure. */
 typedef ssize_t (*window_read)(void *data, void *buffer, size_t size);
 
 /* Whether reading can continue after an error. */
@@ -25,10 +25,10 @@ struct window {
     void *data;
     /* Optional. Readers call it during slow conversions, so that an event loop can run. */
     void (*yield)(void);
-    size_t text_max;     /* most bytes that are not passed */
-    struct buffer bytes; /* read and not passed */
-    size_t at;           /* how many of them are passed */
-    bool ended;          /* the source */
+    size_t text_max;     /* limit on unconsumed bytes */
+    struct buffer bytes; /* buffered input */
+    size_t at;           /* offset of the first unconsumed byte */
+    bool ended;          /* the source has no more data */
     uint64_t passed;     /* bytes of the source before `bytes` */
     uint64_t line;       /* at `at`, from 1 */
 };
@@ -36,11 +36,12 @@ struct window {
 void window_init(struct window *window, size_t text_max, window_read read, void *data);
 void window_free(struct window *window);
 
-/* What is not passed yet. Valid until window_more(). */
+/* Returns the unconsumed input, which is valid until window_more(). */
 struct slice window_rest(const struct window *window);
 void window_pass(struct window *window, size_t size);
-/* Reads on. ERROR_IO: the source failed; ERROR_TOOBIG: an entry is longer than `text_max`. */
+/* Reads more input. Returns ERROR_IO if reading fails, and ERROR_TOOBIG if an entry exceeds
+ * `text_max`. */
 enum error_code window_more(struct window *window, struct error *error);
 
-/* An error of what stands at the window's place. */
+/* Reports invalid input at the current position. */
 enum error_code window_refuse(const struct window *window, const char *reason, struct error *error);

@@ -15,11 +15,11 @@ enum { CLI_FAILURE_SIZE = 512 };
 enum exit_code {
     EXIT_OK = 0,
     EXIT_NO = 1,           /* not found, condition not true, cluster degraded */
-    EXIT_USAGE = 2,        /* the command line or the settings */
-    EXIT_REFUSED = 3,      /* the server said no */
+    EXIT_USAGE = 2,        /* invalid command line or settings */
+    EXIT_REFUSED = 3,      /* the server rejected the request */
     EXIT_UNREACHABLE = 4,  /* no answer: nothing was done */
-    EXIT_UNKNOWN = 5,      /* no answer to a write: nobody knows whether it was done */
-    EXIT_LOCAL = 6,        /* a file, or what stands in it, or the output */
+    EXIT_UNKNOWN = 5,      /* no answer to a write: its outcome is unknown */
+    EXIT_LOCAL = 6,        /* a local file, its contents or the output caused an error */
     EXIT_INTERRUPTED = 130 /* SIGINT */
 };
 
@@ -34,28 +34,27 @@ struct cli {
     ikv_project *project;
     struct buffer out; /* what cli_flush() writes */
     bool out_failed;
-    /* The first message of cli_fail() is also kept here, CLI_FAILURE_SIZE bytes; NULL: it is not.
-     */
+    /* An optional buffer of CLI_FAILURE_SIZE bytes for the first message of cli_fail(). */
     char *failure;
 };
 
-/* Set by SIGINT and SIGTERM after cli_catch_signals(): long commands stop at the next good place.
- */
+/* Set by SIGINT and SIGTERM after cli_catch_signals(). Long commands stop at the next safe
+ * point. */
 extern volatile sig_atomic_t cli_interrupted;
 void cli_catch_signals(void);
 
-/* Makes client and project. Nothing is sent. */
+/* Creates the client and project handles without sending anything. */
 int cli_connect(struct cli *cli);
 void cli_close(struct cli *cli);
-/* Goes on as another configuration file says, or as it says now. After a failure, which is printed,
- * everything is as it was before. */
+/* Reconnects with the settings of another or a changed configuration file. On failure, prints the
+ * error and keeps the previous state. */
 int cli_reconnect(struct cli *cli, const char *config);
 
 /* Prints "invoke-kv: ..." (or a JSON object with --json) to standard error; returns `code`. */
 int cli_fail(const struct cli *cli, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* The same for an error of the library, with what to do about it. `reply` may be NULL; `what` says
- * what was tried, or is NULL. */
+/* Like cli_fail() for a client library error, and adds advice. `what` names the attempted
+ * operation. `reply` and `what` may be NULL. */
 int cli_fail_reply(const struct cli *cli, int error, const ikv_reply *reply, const char *what);
 /* Returns the reason code of an error reply. `reply` may be NULL. */
 enum reason_code cli_reason(const ikv_reply *reply);
@@ -64,14 +63,14 @@ int cli_exit_code(int error);
 /* A note to standard error, unless --quiet. */
 void cli_note(const struct cli *cli, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-/* Runs a command on the project. On success returns 0, and *reply is the caller's; else the exit
- * code, with the error printed. `reply` may be NULL. */
+/* Runs a command on the project. Returns 0, or prints the error and returns an exit code. On
+ * success the caller owns *reply. `reply` may be NULL. */
 int cli_call(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply);
 /* The same for a command that any node answers. */
 int cli_call_node(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply);
 
-/* Standard output goes through a buffer. cli_flush() returns 0 or, with a message, EXIT_LOCAL; a
- * reader that went away (EPIPE) is no reason for a message. */
+/* Standard output is buffered. cli_flush() returns 0, or EXIT_LOCAL after printing the error. It
+ * prints nothing for a closed pipe (EPIPE). */
 void cli_put(struct cli *cli, const void *data, size_t size);
 void cli_print(struct cli *cli, const char *format, ...) __attribute__((format(printf, 2, 3)));
 int cli_flush(struct cli *cli);
@@ -79,8 +78,7 @@ int cli_flush(struct cli *cli);
 /* Ends a line that json_open() began in cli->out. */
 void cli_json_close(struct cli *cli);
 
-/* Bytes for a terminal: what is not printable is escaped as in C; for a file or a pipe as they are.
- */
+/* Writes bytes to the output. On a terminal, unprintable bytes are escaped as in C. */
 void cli_put_readable(struct cli *cli, struct slice bytes);
 bool cli_is_terminal(void);
 
@@ -96,5 +94,5 @@ uint64_t cli_field_number(const ikv_value *map, const char *name);
 /* The text is empty if the field is missing, and the copy also if it does not fit. */
 struct slice cli_field_text(const ikv_value *map, const char *name);
 void cli_field_copy(const ikv_value *map, const char *name, char *to, size_t size);
-/* An integer, or a string that is one. */
+/* Accepts an integer or a string that contains one. */
 bool cli_number(const ikv_value *value, int64_t *number);

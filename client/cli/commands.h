@@ -1,5 +1,5 @@
-/* The table of commands: what --help, the manual page and the shells' completion are made from, and
- * what the command line is read by. */
+/* The command table, which drives command-line parsing, --help, the manual page and shell
+ * completion. */
 #pragma once
 
 #include <stdbool.h>
@@ -21,9 +21,8 @@ struct command;
 
 struct arguments {
     const struct command *command; /* NULL if another command is the caller: no option is set */
-    const char
-        *options[COMMAND_OPTIONS_MAX]; /* in the table's order; "" for a flag, NULL: not there */
-    char **words;                      /* behind the command's name */
+    const char *options[COMMAND_OPTIONS_MAX]; /* in table order; "" for a flag, NULL if absent */
+    char **words;                             /* the arguments after the command's name */
     int n_words;
 };
 
@@ -31,10 +30,10 @@ struct command {
     const char *name;      /* one to three words */
     const char *arguments; /* as in "KEY [VALUE]"; "" for none */
     const char *summary;   /* one line */
-    const char *text;      /* more of it, with blank lines between paragraphs */
+    const char *text;      /* the full description, with blank lines between paragraphs */
     int min_words;
     int max_words; /* -1: any number */
-    /* NULL: help.c prints it from the table, without a cluster. */
+    /* NULL for commands that help.c answers from this table, without a cluster. */
     int (*run)(struct cli *cli, const struct arguments *arguments);
     const char *choices; /* words that the first argument can be, or "@file", or NULL */
     struct option options[COMMAND_OPTIONS_MAX];
@@ -51,7 +50,7 @@ int argument_within(struct cli *cli, const struct arguments *arguments, int64_t 
 
 extern const struct command command_table[];
 extern const size_t command_count;
-/* Options that every command takes, behind those of SETTING_LIST. */
+/* Options that every command accepts, listed after those of SETTING_LIST. */
 extern const struct option common_options[];
 extern const struct option setting_options[];
 
@@ -62,7 +61,7 @@ struct exit_meaning {
 };
 extern const struct exit_meaning exit_meanings[];
 
-/* What the command line says. */
+/* The parsed command line. */
 struct invocation {
     const struct command *command; /* NULL: none was named */
     struct arguments arguments;
@@ -75,22 +74,21 @@ struct invocation {
  * whose words are moved to the front. Returns 0, or an exit code with the reason printed. */
 int command_line_read(struct cli *cli, int argc, char **argv, struct invocation *invocation);
 
-/* Help of a command; without one, of all. */
+/* Prints the help of a command, or the overview if `command` is NULL. */
 void help_print(struct cli *cli, const struct command *command);
-/* The manual page, or the completion for a shell: the commands without `run`. */
+/* Prints the manual page or a shell completion script, for the commands without `run`. */
 int page_print(struct cli *cli, const struct arguments *arguments);
 
 /* command_keys.c: keys on the command line. */
 
-/* The bytes that a word stands for: itself, or with --key-base64 what it decodes to. Appended to
- * *out, which they point into: a caller with several keys gives each a buffer. 0, or EXIT_USAGE
- * with a message. `may_be_empty`: it is a prefix. */
+/* Appends the key in `word` to *out, decoded if --key-base64 is set. Each key needs its own buffer.
+ * Set `may_be_empty` for a prefix. Returns 0, or EXIT_USAGE after printing the error. */
 int key_read(const struct cli *cli, const struct arguments *arguments, const char *word,
              bool may_be_empty, struct buffer *out);
 
 ikv_bytes key_bytes(const struct buffer *buffer);
 
-/* command_plan.c: the node's `state` in an answer to CLUSTER PLAN; empty: it is not there. */
+/* command_plan.c: returns the node's `state` in a CLUSTER PLAN reply, or an empty slice. */
 struct slice plan_state_of(const ikv_value *plan, uint64_t id);
 
 /* command_*.c */

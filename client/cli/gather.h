@@ -1,29 +1,31 @@
-/* Asks a cluster how it is. */
+/* Collects the status of a cluster. */
 #pragma once
 
 #include "client/cli/cli.h"
 #include "protocol/node_info.h"
 
-/* Fills *cluster: what each node says itself where it can be reached from here, else what it told
- * the others lately. 0, or an exit code with the reason printed; cluster_free() in any case. */
+/* Fills *cluster with each node's own report or, for an unreachable node, its latest report to its
+ * peers. Returns 0, or prints the error and returns an exit code. Call cluster_free() in either
+ * case. */
 int cluster_gather(struct cli *cli, struct cluster_info *cluster);
 /* Sets the name, the number of shards and the nodes' IDs and addresses from a reply to CLUSTER
  * TOPOLOGY. Returns false if the reply is invalid. Call cluster_free() in either case. */
 bool cluster_parse_topology(struct cluster_info *cluster, const ikv_value *map);
 
-/* Shard 0's leader does not have it: it was removed and still runs, or is not added yet. */
+/* Whether shard 0's leader does not list the node, because it was removed or is not added yet. */
 bool cluster_is_outsider(const struct cluster_info *cluster, const struct node_info *node);
-/* It can be given a command, and will learn what comes of it. */
+/* Whether the node can accept a command and will learn its outcome. */
 bool cluster_takes_part(const struct cluster_info *cluster, const struct node_info *node);
 
 /* What a shard's configuration says about a node. */
 enum membership {
     MEMBERSHIP_NONE,
-    MEMBERSHIP_STANDBY, /* it does not hold all data yet */
-    MEMBERSHIP_COPY,    /* of shard 0 in a placed cluster, without a vote */
+    MEMBERSHIP_STANDBY, /* a learner that is still catching up */
+    MEMBERSHIP_COPY,    /* a non-voting replica of shard 0 in a cluster with placement */
     MEMBERSHIP_READER,
     MEMBERSHIP_VOTER
 };
-/* As the shard's leader sees it; false when it has none, or its configuration is changing. */
+/* Gets the node's membership according to the shard's leader. Returns false if there is no leader
+ * or the configuration is changing. */
 bool cluster_membership(const struct cluster_info *cluster, unsigned shard, uint64_t id,
                         enum membership *state);

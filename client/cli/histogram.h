@@ -1,5 +1,5 @@
-/* Counts times in buckets that are 1/64 of their power of two wide: percentiles are exact to 1.6 %,
- * whatever their size, in 30 KiB. Pure. */
+/* A latency histogram with 64 buckets per power of two. It takes 30 KiB, and its percentiles are
+ * accurate to 1.6% at any magnitude. */
 #pragma once
 
 #include <stdint.h>
@@ -15,7 +15,6 @@ struct histogram {
 };
 
 void histogram_add(struct histogram *histogram, uint64_t value);
-/* The least value that `share` (0 to 1) of the values do not exceed, but for the bucket's width; 0
- * without values. */
+/* Returns the quantile `share` (0 to 1) to within one bucket, or 0 if the histogram is empty. */
 uint64_t histogram_percentile(const struct histogram *histogram, double share);
 uint64_t histogram_mean(const struct histogram *histogram);

@@ -1,5 +1,5 @@
-/* The entries of a file or of standard input, in whatever form and encoding, as import stores them.
- */
+/* Reads the entries to import from a file or standard input, in any supported format and
+ * encoding. */
 #pragma once
 
 #include "client/cli/commands.h"
@@ -23,26 +23,27 @@ struct import_file {
     struct buffer namespace; /* holds that name */
     uint64_t n_refused;      /* rows that were reported without ending the import */
     int refused_code;        /* the exit code of the first one */
-    uint64_t n_expired;      /* entries of Keyv that were over ... */
-    uint64_t n_foreign;      /* ... or of another namespace */
+    uint64_t n_expired;      /* entries skipped because they had expired */
+    uint64_t n_foreign;      /* entries skipped because they belong to another Keyv namespace */
 };
 
-/* Opens what the command line names: its first word, or standard input, with the options that say
- * how to read it. 0, or an exit code with the reason printed; import_file_close() in any case. */
+/* Opens the file in the first argument, or standard input, with the format options of the command
+ * line. Returns 0, or prints the error and returns an exit code. Call import_file_close() in either
+ * case. */
 int import_file_open(struct import_file *file, struct cli *cli, const struct arguments *arguments);
 void import_file_close(struct import_file *file);
 
-/* The next entry, valid until the next call. The same results. */
+/* Reads the next entry, which is valid until the next call. Returns 0 or an exit code. */
 int import_file_next(struct import_file *file, struct entry *entry, bool *found);
-/* Bytes of the file that are passed. */
+/* Returns the number of file bytes consumed. */
 uint64_t import_file_passed(const struct import_file *file);
 /* Reports a row that cannot be imported. Returns 0 if the import continues, otherwise `code`. */
 int import_file_refuse(struct import_file *file, int code, uint64_t line, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
-/* Tells what was left out on purpose. */
+/* Prints notes about the data that was deliberately skipped. */
 void import_file_tell(const struct import_file *file);
-/* The columns of it as a member of the object in cli->out, if there are any. */
+/* Adds the skipped columns, if any, to the JSON object in cli->out. */
 void import_file_put(const struct import_file *file, struct cli *cli);
 
-/* --keyv: 0, or EXIT_USAGE with a message. */
+/* Parses --keyv. Returns 0, or EXIT_USAGE after printing the error. */
 int keyv_choose(struct keyv *keyv, const struct cli *cli, const struct arguments *arguments);

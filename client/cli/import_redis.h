@@ -10,10 +10,10 @@
 int import_redis(struct cli *cli, const struct arguments *arguments, const char *url,
                  bool replaces);
 
-/* Adds the SET to a transaction; an error of the library's. */
+/* Adds a SET of the entry to the transaction. Returns a client library error code. */
 int write_entry(ikv_transaction *transaction, const struct entry *entry);
 
-/* Keys that an import from a server cannot take, by the reason, with the first names. */
+/* The keys that an import from a server skipped, grouped by reason. */
 
 /* A zeroed struct is empty. Names beyond LEFT_OUT_MEMORY are not kept: the count is then a lower
  * bound. */
@@ -24,8 +24,8 @@ struct left_out {
 
 void left_out_add(struct left_out *left_out, enum redis_kind kind, struct slice key);
 uint64_t left_out_count(const struct left_out *left_out);
-/* A note for each reason. */
+/* Prints a note for each reason. */
 void left_out_tell(const struct left_out *left_out, const struct cli *cli);
-/* The same as a member "left_out" of the object in cli->out. */
+/* Adds the skipped keys to the JSON object in cli->out, as the member "left_out". */
 void left_out_put(const struct left_out *left_out, struct cli *cli);
 void left_out_free(struct left_out *left_out);

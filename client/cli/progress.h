@@ -1,5 +1,5 @@
-/* Tells how far a long command is, on standard error: on a terminal a bar that is drawn anew, with
- * rate and time left; otherwise a line every few seconds. */
+/* Reports the progress of a long command on standard error. A terminal shows a bar with the rate
+ * and remaining time. Other outputs get a line every few seconds. */
 #pragma once
 
 #include <stdbool.h>
@@ -15,25 +15,25 @@ struct progress {
     const char *verb; /* "exported" */
     const char *noun; /* "keys" */
     uint64_t started_ns;
-    uint64_t next_ns; /* when to tell again */
+    uint64_t next_ns; /* time of the next report */
 };
 
-/* What there is to tell. Quantities are of `done` and `total` alike; total 0: not known. */
+/* `done` and `total` use the same unit. `total` is 0 if it is unknown. */
 struct progress_state {
     uint64_t done;
     uint64_t total;
-    uint64_t count; /* of the noun */
+    uint64_t count; /* number of items, which `noun` names */
     uint64_t bytes;
 };
 
-/* `when`: auto, always, never or NULL. 0, or EXIT_USAGE with a message. */
+/* `when` is auto, always, never or NULL. Returns 0, or EXIT_USAGE after printing the error. */
 int progress_start(struct progress *progress, const struct cli *cli, const char *when,
                    const char *verb, const char *noun);
-/* Cheap: does nothing most of the time. */
+/* Reports only when a report is due, so frequent calls are cheap. */
 void progress_tell(struct progress *progress, const struct progress_state *state);
-/* The last line; with `failed` none, since an error tells more, and takes the place of a bar. */
+/* Prints the final line, unless the command has `failed`: its error then replaces the bar. */
 void progress_end(struct progress *progress, const struct progress_state *state, bool failed);
 
-/* One line without its end, at most PROGRESS_LINE bytes with the NUL. Pure. */
+/* Formats one line without a newline, in at most PROGRESS_LINE bytes including the NUL. */
 void progress_format(char *line, const struct progress *progress,
                      const struct progress_state *state, uint64_t elapsed_ms);

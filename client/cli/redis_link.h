@@ -1,5 +1,5 @@
-/* A connection to a Redis server that keys are copied from: commands in RESP2, one behind the
- * other, and their replies in order. Everything blocks, for LINK_SILENCE_S at most. */
+/* A pipelined RESP2 connection to the Redis server from which keys are imported. Calls block, and
+ * time out after LINK_SILENCE_S without progress. */
 #pragma once
 
 #include <stdbool.h>
@@ -23,23 +23,23 @@ struct redis_link {
     struct buffer out; /* commands that are not sent yet */
 };
 
-/* Connects and logs in, with certificates checked against the system's authorities, or those that
- * SSL_CERT_FILE names. */
+/* Connects and authenticates. Certificates are verified against the system's CAs, or those in
+ * SSL_CERT_FILE. */
 enum error_code redis_link_open(struct redis_link *link, const struct redis_url *url,
                                 struct error *error);
 void redis_link_close(struct redis_link *link);
 
-/* Adds a command to those that leave with the next wait for a reply. */
+/* Queues a command. The queue is sent when the caller next waits for a reply. */
 void redis_link_add(struct redis_link *link, size_t argc, const struct slice *argv);
-/* The same for words without blanks in one text. */
+/* Queues a command that is given as space-separated arguments. */
 void redis_link_add_text(struct redis_link *link, const char *words);
 
-/* The next reply, for the caller to free with freeReplyObject(). An error that the server answers
- * is a reply like others. */
+/* Reads the next reply, which the caller frees with freeReplyObject(). An error reply from the
+ * server is returned like any other reply. */
 enum error_code redis_link_reply(struct redis_link *link, redisReply **reply, struct error *error);
-/* The same, but waits for at most `wait_ms`, or until a signal comes; *reply NULL: nothing came. */
+/* Like redis_link_reply(), but sets *reply to NULL after `wait_ms` or when a signal arrives. */
 enum error_code redis_link_poll(struct redis_link *link, int wait_ms, redisReply **reply,
                                 struct error *error);
-/* Sends one command and expects no error; the message tells what the server said. */
+/* Runs one command. An error reply becomes an error that includes the server's message. */
 enum error_code redis_link_call(struct redis_link *link, const char *words, redisReply **reply,
                                 struct error *error);

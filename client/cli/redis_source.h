@@ -1,10 +1,9 @@
-/* The keys of a running Redis, Valkey or KeyDB: all of them, and which ones change meanwhile.
+/* Scans the keys of a running Redis, Valkey or KeyDB, and tracks which of them change.
  *
- * Changes come from the server's invalidation messages for client-side caches (CLIENT TRACKING in
- * broadcast mode), which need no configuration and tell the name of every key that is written,
- * expires or is evicted. They arrive on a connection of their own, and say nothing of values: a
- * name that came is read anew. Whoever reads all keys behind redis_source_follow(), and every
- * changed key after its name came, ends up with what the server has. */
+ * Changes come from the invalidation messages for client-side caches (CLIENT TRACKING in broadcast
+ * mode). These need no server configuration, and name every key that is written, expires or is
+ * evicted. They arrive on a separate connection and carry no values. A caller that scans all keys
+ * after redis_source_follow(), and rereads each reported key, ends up with the server's state. */
 #pragma once
 
 #include <stdbool.h>
@@ -18,11 +17,11 @@ enum { SOURCE_PORTION = 1000 };
 
 struct redis_source {
     struct redis_link data;
-    struct redis_link feed; /* open while changes are told */
-    struct slice pattern;   /* of keys; size 0: all */
+    struct redis_link feed; /* open while changes are tracked */
+    struct slice pattern;   /* selects keys; empty selects all */
     struct buffer cursor;   /* of the scan */
-    struct key_set changed; /* told, and not taken by the caller yet */
-    bool was_emptied;       /* FLUSHALL or FLUSHDB: no names came */
+    struct key_set changed; /* reported keys that the caller has not taken yet */
+    bool was_emptied;       /* by FLUSHALL or FLUSHDB, which report no key names */
     uint64_t n_pongs;
 };
 
@@ -38,7 +37,7 @@ enum redis_kind {
     REDIS_OTHER,
     REDIS_BAD_KEY,   /* empty, or longer than LIMIT_KEY_SIZE */
     REDIS_BAD_VALUE, /* longer than a server takes */
-    REDIS_NOT_KEYV,  /* expected, and the value is something else */
+    REDIS_NOT_KEYV,  /* a Keyv value was expected, but this is not one */
     REDIS_KINDS
 };
 
@@ -55,28 +54,28 @@ void redis_source_close(struct redis_source *source);
 enum error_code redis_source_count(struct redis_source *source, uint64_t *count,
                                    struct error *error);
 
-/* What one should know of the server: NULL, or a text for people. */
+/* Returns a warning about the server for the user, or NULL. */
 const char *redis_source_warning(struct redis_source *source);
 
-/* From here on changes are told. ERROR_GENERIC: the server cannot, or must not. */
+/* Starts tracking changes. Returns ERROR_GENERIC if the server does not support or permit it. */
 enum error_code redis_source_follow(struct redis_source *source, const struct redis_url *url,
                                     struct error *error);
-/* Notes names that came; waits for the first of them for `wait_ms` at most. */
+/* Adds reported keys to `changed`. Waits up to `wait_ms` for the first one. */
 enum error_code redis_source_listen(struct redis_source *source, int wait_ms, struct error *error);
-/* Changes are told as long as the connection for data is the same: this fails when it is gone. Also
- * keeps it, since servers close connections that say nothing. */
+/* Fails if the data connection is lost, which also ends change tracking. Serves as a keepalive too,
+ * because servers close idle connections. */
 enum error_code redis_source_ping(struct redis_source *source, struct error *error);
-/* Notes the names of all that was written before this call. */
+/* Waits until `changed` includes every key that was written before this call. */
 enum error_code redis_source_settle(struct redis_source *source, struct error *error);
 
-/* The next keys, an array that the caller frees. *is_last: there are no more. */
+/* Returns the next keys as an array that the caller frees. *is_last marks the end of the scan. */
 enum error_code redis_source_scan(struct redis_source *source, redisReply **keys, bool *is_last,
                                   struct error *error);
 /* Fills kind and size of up to SOURCE_PORTION items. */
 enum error_code redis_source_measure(struct redis_source *source, struct redis_item *items,
                                      size_t count, struct error *error);
-/* Reads values and expiries of those that are strings; some may be missing by now. What they hold
- * is freed by redis_items_free(), also after an error. */
+/* Reads the values and TTLs of the string items, some of which may have been deleted since. Call
+ * redis_items_free() afterwards, even on error. */
 enum error_code redis_source_read(struct redis_source *source, struct redis_item *items,
                                   size_t count, struct error *error);
 void redis_items_free(struct redis_item *items, size_t count);

@@ -1,4 +1,4 @@
-/* Where a Redis server is that keys are copied from. Pure. */
+/* Parses the URL of the Redis server from which keys are imported. */
 #pragma once
 
 #include <stdbool.h>

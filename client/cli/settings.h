@@ -1,5 +1,5 @@
-/* Where the cluster is and who asks: from options, INVOKE_KV_* variables and a configuration file,
- * in this order of precedence. Parsing is pure; reading the file is not. */
+/* The cluster's address and the client's credentials. They come from options, INVOKE_KV_* variables
+ * and a configuration file, in this order of precedence. */
 #pragma once
 
 #include <stdbool.h>
@@ -45,7 +45,7 @@ enum setting {
 
 enum settings_origin {
     FROM_NOWHERE,      /* not set */
-    FROM_EARLIER_FILE, /* than the one that is read now, see settings_inherit() */
+    FROM_EARLIER_FILE, /* a previously read file: see settings_inherit() */
     FROM_FILE,
     FROM_ENVIRONMENT,
     FROM_OPTION
@@ -58,11 +58,11 @@ struct settings {
     bool has_host_file; /* its values are not inherited: another file may name another cluster */
 };
 
-/* What follows from the settings, checked. The texts belong to the settings, but for `token` and
- * `secret`, which are owned. */
+/* The validated settings. This struct owns `token` and `secret`, and borrows the other strings from
+ * struct settings. */
 struct connection_settings {
     const char *seeds;
-    const char *project; /* NULL: what the seeds say */
+    const char *project; /* NULL uses the project in the seed URLs */
     char *token;
     const char *user;
     char *secret;
@@ -73,33 +73,33 @@ struct connection_settings {
 
 void settings_free(struct settings *settings);
 
-/* Sets one, unless something of a higher precedence did. The value is copied. */
+/* Stores a copy of the value, unless a source with higher precedence has set it. */
 void settings_set(struct settings *settings, enum setting setting, const char *value,
                   enum settings_origin origin);
 
 /* Reads a file as base/settings_text.h describes it. The message names `name` and the line. */
 enum error_code settings_parse(struct settings *settings, const char *name, struct slice file,
                                struct error *error);
-/* `path` NULL: $XDG_CONFIG_HOME/invoke-kv.conf or ~/.config/invoke-kv.conf, or, for root,
- * /etc/invoke-kv/client.conf. None of them has to exist.
- * *others_can_read: it holds a token, and others than its owner can read it. */
+/* If `path` is NULL, reads $XDG_CONFIG_HOME/invoke-kv.conf or ~/.config/invoke-kv.conf, or, for
+ * root, /etc/invoke-kv/client.conf. None of them has to exist. Sets *others_can_read if the file
+ * contains a token and is readable by other users. */
 enum error_code settings_read_file(struct settings *settings, const char *path,
                                    bool *others_can_read, struct error *error);
-/* Makes of zeroed settings a copy of others, to which another file, or a changed one, is then
- * added: it counts more than the file that `from` was read from. */
+/* Copies `from` into zeroed settings. A file that is read afterwards takes precedence over the file
+ * that `from` was read from. */
 void settings_inherit(struct settings *settings, const struct settings *from);
 /* `get` is getenv(), or a test's. */
 void settings_read_environment(struct settings *settings, char *(*get)(const char *name));
-/* One variable, for mem_free(); NULL: it is not set, or empty. */
+/* Returns a copy of the variable, or NULL if it is unset or empty. Free it with mem_free(). */
 char *settings_read_variable(char *(*get)(const char *name), const char *name);
-/* Refuses a variable that is a setting's but for one letter: it was mistyped. Others that begin
- * like these may be somebody else's. */
+/* Rejects a variable that differs from a setting's name by one letter, as a typo. Other variables
+ * with the same prefix may belong to other programs. */
 enum error_code settings_check_environment(char *const *environment, struct error *error);
-/* The other way round, for a program that this process becomes: others can see a command line, and
- * a node's URL may hold a secret. */
+/* Exports the settings to the environment before an exec. A command line is visible to other users,
+ * and a node's URL may contain a secret. */
 void settings_write_environment(const struct settings *settings);
 
-/* Checks all and reads the files with secrets. */
+/* Validates the settings and reads the secret files. */
 enum error_code settings_resolve(const struct settings *settings, struct connection_settings *out,
                                  struct error *error);
 void connection_settings_free(struct connection_settings *settings);

@@ -9,15 +9,15 @@ enum { UNITS_TEXT_SIZE = 32 };
 /* Longest duration: 100 years. What is longer would overflow somewhere, and is a mistake. */
 #define UNITS_DURATION_MAX_MS ((int64_t)100 * 365 * 24 * 60 * 60 * 1000)
 
-/* A whole number with a unit, ms, s, m, h or d, or several in a row: 250ms, 5m, 1h30m. A number
- * without a unit is refused, since nobody knows what it means; 0 as well. */
+/* Parses one or more integers with the units ms, s, m, h or d, such as 250ms or 1h30m. Rejects
+ * zero, and a number without a unit, which would be ambiguous. */
 bool units_parse_duration(const char *text, int64_t *ms);
 
 /* Bytes: a number without a unit, or with B, KiB, MiB, GiB, TiB, KB, MB, GB, TB; letters of either
  * case, K, M, G, T alone are powers of 1024. */
 bool units_parse_size(const char *text, uint64_t *bytes);
 
-/* Decimal, of the given range. */
+/* Parses a decimal number between `min` and `max`. */
 bool units_parse_number(const char *text, int64_t min, int64_t max, int64_t *number);
 
 /* Each writes a NUL-terminated text of at most UNITS_TEXT_SIZE bytes and returns it. */

@@ -1,8 +1,8 @@
-/* Walks through a project's keys in the order of their bytes, each once.
+/* Iterates over a project's keys in byte order.
  *
- * The server answers keys in their order, and begins anew when it has lost the place after a change
- * of leaders; what comes up to the last key told is skipped then. So a key that is there all the
- * time comes exactly once, in memory for one portion of keys. */
+ * The server returns sorted keys, but restarts if it loses the position after a leader change. The
+ * walk then skips the keys up to the last one that it returned. A key that exists throughout is
+ * thus returned exactly once, and only one page of keys is held in memory. */
 #pragma once
 
 #include "client/cli/cli.h"
@@ -11,12 +11,13 @@ struct walk {
     struct slice prefix;
     uint64_t cursor;
     bool has_last;
-    struct buffer last; /* the last key told */
+    struct buffer last; /* the last key returned */
     bool is_done;
 };
 
-/* Calls `each` for the keys of the next portion, which may be none. Stops with its code when that
- * is not 0. The key is valid during the call. Returns 0 or, with a message, an exit code. */
+/* Calls `each` for the keys of the next page, which may be empty. The key is valid during the call.
+ * A nonzero result of `each` stops the walk and is returned. Otherwise returns 0, or prints the
+ * error and returns an exit code. */
 int walk_next(struct cli *cli, struct walk *walk, int (*each)(void *data, struct slice key),
               void *data);
 void walk_free(struct walk *walk);

@@ -1,25 +1,24 @@
-/* File descriptors: how many a configuration needs, and the limit of the process.
+/* Matches the process's file descriptor limit to the configuration.
  *
- * A process without free descriptors cannot start a segment of its log, which ends it, so clients
- * must never get the last ones: the limit is made to fit max_connections, or the other way round.
- */
+ * A node that has no descriptor for a new log segment must exit, so clients must never get the last
+ * ones. Either the limit is raised to fit max_connections, or max_connections is lowered. */
 #pragma once
 
 #include <stdint.h>
 
 #include "node/config/config.h"
 
-/* What everything else than connections of clients may have open at once. */
+/* Returns the number of descriptors needed for everything except client connections. */
 uint64_t descriptors_reserve(const struct config *config);
 
-/* Raises the soft limit of the process to the hard one, and that too where it is too low and the
- * process may. When it stays too low: a max_connections that the file names is ERROR_INVALID
- * and the message tells what to do; its default is lowered to what fits, with a line in the log. */
+/* Raises the soft limit to the hard limit, and the hard limit too if necessary and permitted. If
+ * the limit is still too low, an explicit max_connections causes ERROR_INVALID with advice, while
+ * the default is lowered to fit and logged. */
 enum error_code descriptors_provide(struct config *config, struct error *error);
 
 /* The limit of the file cache on a node with this many replicas: what descriptors_provide() has not
  * set aside for anything else. */
 unsigned descriptors_for_file_cache(unsigned n_replicas);
 
-/* For tools, which may have all shards open: as many as the process may have. */
+/* Raises the limit as far as allowed, for tools that may open all shards. */
 void descriptors_raise(void);

@@ -1,6 +1,6 @@
-/* Who may do what, as the replicated state knows it: the one place where tokens are checked, for
- * every write when it is applied and for every read when it is carried out. So a revoked token or a
- * deleted project stops what comes behind it in the log, on whatever node and connection. */
+/* Access control against the replicated state. Tokens are checked only here, when a write is
+ * applied or a read is executed. Revoking a token or deleting a project therefore blocks every
+ * command that follows in the log, on all nodes and connections. */
 #pragma once
 
 #include <stdbool.h>

@@ -1,4 +1,4 @@
-/* What the files of the state machine share; nobody else includes this. */
+/* Declarations that are private to the state machine. */
 #pragma once
 
 #include <stdbool.h>
@@ -15,10 +15,10 @@
 #include "node/machine/tables.h"
 #include "node/machine/token_table.h"
 
-/* What a flush holds: the state as of the entry that was the newest when it began. */
+/* The state that a flush writes, captured when it began. */
 struct flush {
     struct machine_state state;
-    uint64_t replay_us; /* of the machine, as they were there */
+    uint64_t replay_us; /* this and `bytes` are the machine's counters at that time */
     uint64_t bytes;
 };
 
@@ -58,13 +58,13 @@ struct listings {
 
 struct machine {
     unsigned shard;
-    struct slot_map slots; /* without splits it tells nothing */
+    struct slot_map slots; /* meaningful only after a split */
     struct tables tables;
     struct lsm *lsm;
     struct projects projects;
     struct ownership *ownership;
-    struct row_share share; /* memory that rows may take between two calls, ... */
-    uint64_t rows_limit;    /* ... and where they are held to it: see machine_hold_to_limit() */
+    struct row_share share; /* memory that rows may use between calls */
+    uint64_t rows_limit;    /* the enforced limit: see machine_hold_to_limit() */
     struct once once;
     struct tokens tokens;
     struct expiry expiry;
@@ -74,11 +74,11 @@ struct machine {
     bool only_reads; /* nothing on disk changes */
     bool is_in_memory;
     bool is_flushing;
-    bool is_busy;                 /* somebody writes the tables: see ownership.h */
-    struct flush flush;           /* the one under way */
-    struct machine_state flushed; /* of the last one */
+    bool is_busy;                 /* the tables are being written: see ownership.h */
+    struct flush flush;           /* the running flush */
+    struct machine_state flushed; /* as of the last finished flush */
     struct buffer flushed_config;
-    struct buffer flush_config; /* of the one under way */
+    struct buffer flush_config; /* as of the running flush */
     uint64_t replay_us;         /* see machine_apply() */
     uint64_t unflushed_bytes;   /* of entries since the last flush */
     struct buffer config;
@@ -89,7 +89,7 @@ struct machine {
     struct walk_step walks;
     struct listings listings;
     struct machine_work *work;     /* see machine_count_work() */
-    struct machine_events *events; /* NULL: nobody wants to know */
+    struct machine_events *events; /* NULL if events are not recorded */
 
     struct file_cache *files;      /* see machine_options */
     struct lsm_snapshot *pinned;   /* keeps the files of machine_export_open() from being deleted */
@@ -99,9 +99,9 @@ struct machine {
 
 /* machine.c */
 
-/* Without files, for those who open them. */
+/* Allocates a machine. The caller opens its files. */
 struct machine *machine_new(const struct machine_options *options);
-/* machine_open() without a look for a received database. */
+/* Like machine_open(), but does not check for a received snapshot. */
 enum error_code machine_open_file(struct machine **machine, const struct machine_options *options,
                                   struct error *error);
 enum error_code machine_open_rows(struct machine *machine, const struct machine_options *options,
@@ -110,12 +110,12 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
  * export's files, and must be closed before the shard's own machine. It is NULL on error. */
 enum error_code machine_export_open(struct machine_export *export, struct machine **machine,
                                     struct error *error);
-/* What machine_replace() was kept from doing, by a crash. */
+/* Completes a machine_replace() that a crash interrupted. */
 enum error_code machine_finish_replacement(const struct machine_options *options,
                                            struct error *error);
 
-/* replay_us grows by this with each entry and each row that it looks at, with so many bytes of
- * values, and with each row that was as in files and changes, be it stored there or new. */
+/* The cost model of replay_us: per entry, per row lookup, per value byte, and for the first change
+ * to a stored or a new row since the last flush. */
 enum {
     REPLAY_ENTRY_US = 2,
     REPLAY_LOOK_US = 1,
@@ -124,14 +124,14 @@ enum {
     REPLAY_NEW_US = 2
 };
 
-/* A flush without compactions; none is under way. */
+/* Flushes without compacting. No other flush may be running. */
 enum error_code machine_flush_at_once(struct machine *machine, struct error *error);
-/* The same with what compactions have done, unless all is flushed. */
+/* Flushes and saves the results of compactions, unless everything is flushed. */
 enum error_code machine_flush_all(struct machine *machine, struct error *error);
-/* machine_flush() of changes that no entry has made. */
+/* Like machine_flush(), for changes that were not made by a log entry. */
 enum error_code machine_flush_anyway(struct machine *machine, struct error *error);
 
-/* Of all changed rows. */
+/* Returns the replay cost of changing all unflushed rows. */
 uint64_t machine_change_us(const struct machine *machine);
 
 /* Counts work toward the current job. Other shards may run before this returns. */
@@ -147,24 +147,23 @@ static inline void machine_note_work(struct machine *machine, uint64_t us, uint6
     }
 }
 
-/* Lets rows go that files have, as far as they take too much. */
+/* Evicts cached rows while the rows exceed their memory limit. */
 void machine_hold_to_limit(struct machine *machine);
-/* The same between commands, while the processor still has near what goes and what takes its room.
- */
+/* Evicts between commands, so that the freed memory is reused while it is in the CPU cache. */
 void machine_make_room(struct machine *machine);
-/* After files have come and gone: notes what their filters take, and what the next ones may. */
+/* Updates the Bloom filters' memory usage and limit after the set of files has changed. */
 void machine_share_filters(struct machine *machine);
 
 /* old_form.c */
 
-/* Has the database at options->path, which no connection has open, become one of today's form. Its
- * rows stay where they are: compactions replace them in time. A crash leaves the old database or
- * the new one, whole. */
+/* Converts the closed legacy database at options->path to the current format. Its rows stay in
+ * place until compactions replace them. A crash leaves either the complete old database or the
+ * complete new one. */
 enum error_code old_form_convert(const struct machine_options *options, struct error *error);
 /* Implements lsm_options.verify_legacy for the machine `data`. */
 enum error_code old_form_verify_step(void *data, struct legacy_step step, bool *is_done,
                                      struct error *error);
-/* Loads a machine that only reads such a file, whose tables are open. */
+/* Loads a read-only machine from a legacy file whose tables are already open. */
 enum error_code old_form_load(struct machine *machine, const char *path, struct error *error);
 
 /* recount.c */
@@ -187,17 +186,17 @@ enum error_code machine_load(struct machine *machine, struct error *error);
 enum error_code machine_check_identity(struct machine *machine,
                                        const struct machine_options *options, struct error *error);
 
-/* child.c: behind loading. A child that has yet to flush applies its split. */
+/* child.c: called after loading. A child shard that has never flushed applies its SPLIT entry. */
 
 enum error_code child_apply_birth(struct machine *machine, struct error *error);
 
 /* splits.c */
 
 enum error_code splits_load(struct machine *machine, struct error *error);
-/* True, with the result filled, when the command's project is another shard's by now. */
+/* Returns true and fills the result if the command's project has moved to another shard. */
 bool splits_refuse(const struct machine *machine, const struct command *command,
                    struct result *result);
-/* An entry SPLIT with this list has an effect here. */
+/* Whether a SPLIT entry with this list would take effect on this shard. */
 bool splits_is_due(const struct machine *machine, const struct slot_map *told);
 /* Adopts the cluster's list unless the machine knows more, and drops other shards' projects. */
 void splits_catch_up(struct machine *machine, const struct slot_map *known);
@@ -208,11 +207,11 @@ void splits_catch_up(struct machine *machine, const struct slot_map *known);
  * being applied, the lookup purges it. */
 enum error_code row_find(struct machine *machine, const struct project *project, struct slice key,
                          struct row *row, struct error *error);
-/* The same, and puts the value, checked against its hash, into the empty buffer `value`. */
+/* Like row_find(), and also copies the value, verified by its hash, into the empty `value`. */
 enum error_code row_get(struct machine *machine, const struct project *project, struct slice key,
                         struct row *row, struct buffer *value, struct error *error);
-/* Writes the key in place of `old`, which row_find() returned, and keeps the counts. `event` is
- * what happened: MACHINE_EVENT_SET or _SET_TIMED. */
+/* Replaces `old`, which row_find() returned, and updates the totals. `event` is MACHINE_EVENT_SET
+ * or MACHINE_EVENT_SET_TIMED. */
 enum error_code row_put(struct machine *machine, struct project *project, struct slice key,
                         const struct row *old, struct slice value, uint64_t expires_at_ms,
                         uint64_t version, enum machine_event_kind event, struct error *error);
@@ -227,7 +226,7 @@ enum error_code row_remove(struct machine *machine, struct project *project, str
 enum error_code row_purge(struct machine *machine, struct project *project, struct slice key,
                           uint64_t until_ms, struct error *error);
 
-/* ahead.c: the next commands, and their rows near the processor. */
+/* ahead.c: decodes upcoming commands and prefetches their rows. */
 
 enum { AHEAD_MAX = 32 };
 struct ahead {
@@ -236,10 +235,10 @@ struct ahead {
     struct command commands[AHEAD_MAX];
 };
 
-/* Decodes the next commands of the batch and takes them from its count. */
+/* Decodes the next commands of the batch and subtracts them from its count. */
 enum error_code ahead_next(const struct machine *machine, struct command_batch *batch,
                            bool may_wait, struct ahead *ahead, struct error *error);
-/* For up to AHEAD_MAX commands that are carried out next. `may_wait`: for the disk. */
+/* Prefetches the rows of up to AHEAD_MAX commands. `may_wait` allows blocking disk reads. */
 void ahead_fetch(const struct machine *machine, const struct command *commands, unsigned n,
                  bool may_wait);
 
@@ -293,17 +292,17 @@ void listings_free(struct listings *listings);
  * glob_match_counted(). */
 enum { READ_MATCH_STEPS = 4 << 20 };
 
-/* Carries out a read; see below. */
+/* Executes a read command with one of the handlers below. */
 enum error_code read_command(struct machine *machine, const struct command *command,
                              struct result *result, struct error *error);
 
-/* The shard's clock, as far as it is known to have moved. */
+/* Returns the later of the shard's clock and the read time. */
 uint64_t read_now_ms(const struct machine *machine);
-/* Milliseconds, -1: for ever, -2: there is no such key. */
+/* Returns the TTL in milliseconds, -1 if the key never expires, or -2 if it is missing. */
 int64_t read_time_left(const struct machine *machine, const struct row *row);
 
-/* All reads. The result is filled; the return value is an error only when the file could not be
- * read. */
+/* Declares the handler of each read command. A handler fills the result, and returns an error only
+ * if a file could not be read. */
 #define READ(name, number, traits, flags, args, function)                                          \
     enum error_code function(struct machine *machine, const struct project *project,               \
                              const struct command *command, struct result *result,                 \
@@ -312,7 +311,7 @@ int64_t read_time_left(const struct machine *machine, const struct row *row);
 
 /* expiry.c */
 
-/* Of two times, where 0 stands for never. */
+/* Returns the earlier of two times, where 0 means never. */
 static inline uint64_t expiry_earlier(uint64_t a_ms, uint64_t b_ms) {
     return a_ms == 0 || (b_ms != 0 && b_ms < a_ms) ? b_ms : a_ms;
 }
@@ -347,10 +346,10 @@ void expiry_save(struct machine *machine);
 /* Returns ERROR_CORRUPT. */
 enum error_code expiry_index_is_corrupt(const struct machine *machine, struct error *error);
 
-/* once.c: sessions of exactly-once writes. */
+/* once.c: idempotency sessions. */
 
-/* Removes sessions that have expired at `now_ms`, within the bounds of one step. *left_ms is the
- * expiry of the first that has expired and stays, 0 when none does. */
+/* Removes a bounded number of sessions that have expired at `now_ms`. Sets *left_ms to the expiry
+ * time of the first expired session that remains, or to 0. */
 void once_purge(struct machine *machine, uint64_t now_ms, uint64_t *left_ms);
 /* Ends every session. */
 void once_close_sessions(struct machine *machine);
@@ -362,24 +361,24 @@ void once_take_tombstones(struct machine *machine, const struct machine *from);
 
 /* once_rows.c: sessions in the tables. */
 
-/* Reads all of them into `once`, which may hold others before. */
+/* Loads all stored sessions into `once`, which need not be empty. */
 enum error_code once_load(struct machine *machine, struct once *once, struct error *error);
-/* Notes what has changed for the next flush. */
+/* Queues the changed sessions for the next flush. */
 void once_save(struct machine *machine);
 /* Counts the sessions in the shard's digest, after entries were applied. */
 void once_settle(struct machine *machine);
-/* Keeps an encoded result under a number that has none. */
+/* Stores an encoded result for a sequence number that has none yet. */
 void once_keep(struct machine *machine, struct once_session *session, uint64_t sequence,
                struct slice encoded);
 /* Appends the encoded result to the empty buffer, checked against its hash. */
 enum error_code once_recall(struct machine *machine, const struct once_session *session,
                             uint64_t sequence, const struct once_result *kept,
                             struct buffer *encoded, struct error *error);
-/* Raises session->low and removes what is kept below it. */
+/* Raises session->low and removes the results below it. */
 void once_forget(struct machine *machine, struct once_session *session, uint64_t low);
-/* Removes the session and all that it keeps. */
+/* Removes the session and its results. */
 void once_remove(struct machine *machine, struct once_session *session);
-/* Results that stand in a database of the old form become rows. */
+/* Converts the large results of a legacy database to rows. */
 void once_adopt_large(struct machine *machine);
-/* Counts everything again from the tables; *large is how many results are rows. */
+/* Recounts the sessions from the tables. *large is the number of results stored as rows. */
 enum error_code once_recount(struct machine *machine, uint64_t *large, struct error *error);

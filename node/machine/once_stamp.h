@@ -1,12 +1,11 @@
-/* Sessions that are opened in a shard that has split.
+/* The IDs of idempotency sessions that are opened in a shard that has split.
  *
- * A client may have one session for all shards that came from one of the founding, and opens it in
- * one of them. So its id tells the others until when they may take it up: the time at which it
- * would expire unused. None of them forgets it before that, so none takes it up twice.
+ * A client may use one session for all shards that descend from the same initial shard, but opens
+ * it in only one of them. The ID tells the others until when they may adopt the session: the time
+ * at which it would expire if unused. No shard forgets the session before then, so none adopts it
+ * twice.
  *
- *     8 random bytes, u32 that time in seconds, u16 its lifetime in 2 seconds, u16 a check
- *
- * Pure. */
+ *     8 random bytes, u32 that time in seconds, u16 TTL in units of 2 seconds, u16 checksum */
 #pragma once
 
 #include "base/crc32c.h"
@@ -15,7 +14,7 @@
 enum { ONCE_STAMP_TIME = 8, ONCE_STAMP_TTL = 12, ONCE_STAMP_CHECK = 14, ONCE_STAMP_UNIT_MS = 2000 };
 
 struct once_stamp {
-    uint64_t until_ms; /* 0: the id has none */
+    uint64_t until_ms; /* 0 if the ID has no stamp */
     uint64_t ttl_ms;
 };
 

@@ -1,12 +1,12 @@
-/* Sessions of exactly-once writes: what a shard remembers of the writes that its clients numbered.
+/* Idempotency sessions, which record the results of a shard's idempotent writes.
  *
- * All sessions are in memory. A session keeps the results of its writes by number, in chunks of
- * ONCE_CHUNK numbers; a chunk is a row of the database and is written back once per transaction,
- * however many of its results are new. Results above ONCE_APART_MAX bytes stand in the table
- * `large`; memory then holds their place only.
+ * All sessions are in memory. A session stores its results by sequence number, in chunks of
+ * ONCE_CHUNK. A chunk is one database row and is written once per transaction, however many of its
+ * results are new. Results above ONCE_APART_MAX bytes are stored separately, and the chunk holds
+ * only a reference.
  *
- * once_table.c is the memory alone. It keeps the counts and the sum of the digests; what is in the
- * file is the business of once_rows.c, what commands mean that of once.c. */
+ * once_table.c manages the memory, the totals and the digest. once_rows.c handles storage, and
+ * once.c implements the commands. */
 #pragma once
 
 #include <stdbool.h>
@@ -17,15 +17,16 @@
 #include "base/list.h"
 #include "node/machine/command.h"
 
-/* Who opened the sessions of a shard, and what these take together: projects share the bounds.
+/* Projects share the shard's session limits, so each session is charged to a payer: the project
+ * that opened it.
  *
- * A payer is known by its name, not by its project: a session may come before the first key of its
- * project, and stays when that is deleted. */
+ * A payer is identified by name, because a session can be opened before its project exists and can
+ * outlive it. */
 
 struct once_use {
     uint64_t sessions;
-    uint64_t memory; /* bytes that their results take there */
-    uint64_t disk;   /* bytes of results that stand in the table `large` */
+    uint64_t memory; /* bytes of results in memory */
+    uint64_t disk;   /* bytes of large results */
 };
 
 struct once_payer {
@@ -39,28 +40,27 @@ struct once_payer {
 /* A zeroed struct is valid and empty. */
 struct once_payers {
     struct once_payer **buckets;
-    struct once_use use; /* of all */
+    struct once_use use; /* the total of all payers */
 };
 
 void once_payers_free(struct once_payers *payers);
-/* What the sessions of that name take. */
+/* Returns the resources that the named payer's sessions use. */
 struct once_use once_payers_use(const struct once_payers *payers, struct slice name);
-/* The payer of one more session, which takes so much already. */
+/* Charges another session and its current usage to the named payer, which it returns. */
 struct once_payer *once_payers_join(struct once_payers *payers, struct slice name, uint64_t memory,
                                     uint64_t disk);
-/* A session of the payer, which takes nothing any more, goes; the last one takes the payer along.
- */
+/* Removes a session whose usage is already zero. The payer is freed with its last session. */
 void once_payers_leave(struct once_payers *payers, struct once_payer *payer);
-/* Sessions of the payer take so many bytes more, or less. */
+/* Adjusts the payer's usage by signed byte counts. */
 void once_payers_count(struct once_payers *payers, struct once_payer *payer, int64_t memory,
                        int64_t disk);
 
 enum {
-    ONCE_CHUNK = 128,        /* numbers of a chunk */
-    ONCE_HERE_MAX = 16,      /* bytes of an encoded result that fits into its place: most do */
-    ONCE_APART_MAX = 256,    /* bytes of one that stands in the chunk's row */
-    ONCE_CHUNK_BYTES = 4096, /* what a chunk counts for in the bounds */
-    /* What stood before feature level 2 has no payer, and takes nothing from those that do. */
+    ONCE_CHUNK = 128,        /* sequence numbers per chunk */
+    ONCE_HERE_MAX = 16,      /* the largest result that is stored inline, as most are */
+    ONCE_APART_MAX = 256,    /* the largest result that is stored in the chunk's row */
+    ONCE_CHUNK_BYTES = 4096, /* the size at which a chunk counts toward the limits */
+    /* Sessions from before feature level 2 have no payer, and have a separate allowance. */
     ONCE_SESSIONS_MAX = LIMIT_ONCE_SESSIONS + LIMIT_ONCE_SESSIONS_LEVEL_1
 };
 
@@ -70,14 +70,14 @@ struct once_result {
     union {
         uint8_t here[ONCE_HERE_MAX]; /* up to ONCE_HERE_MAX bytes */
         uint8_t *apart;              /* up to ONCE_APART_MAX; owned */
-        uint64_t large;              /* beyond: row of the table `large` */
+        uint64_t large;              /* larger results: the number of their row */
     } at;
 };
 
 struct once_chunk {
-    uint64_t row;    /* in the database; 0: not there yet */
+    uint64_t row;    /* database row ID, or 0 if not stored yet */
     uint64_t number; /* holds the sequences from number * ONCE_CHUNK on */
-    unsigned count;  /* results; a chunk without any does not exist */
+    unsigned count;  /* number of results; empty chunks are removed */
     bool is_changed;
     struct once_result results[ONCE_CHUNK];
 };
@@ -86,23 +86,23 @@ struct once_session {
     struct once_session *next_in_bucket;
     struct list_node changed_link; /* in once->changed */
     bool is_changed;               /* the session's own row, not only its chunks */
-    uint64_t row;                  /* in the database; 0: not there yet */
+    uint64_t row;                  /* database row ID, or 0 if not stored yet */
     uint64_t seed;                 /* hash of the id */
     uint64_t ttl_ms;
     uint64_t expires_at_ms;
     uint64_t low;               /* results of lower sequences are forgotten; 1 or more */
     struct once_payer *payer;   /* NULL: opened at feature level 1 and not used since */
-    uint64_t bytes;             /* that count for its bound ... */
-    uint64_t large_bytes;       /* ... those of results in `large` */
-    uint64_t n_large;           /* results there */
-    size_t heap_at;             /* place in the heap, counted from 1 */
+    uint64_t bytes;             /* the size that counts toward the session's limit */
+    uint64_t large_bytes;       /* the part of `bytes` in large results */
+    uint64_t n_large;           /* number of large results */
+    size_t heap_at;             /* one-based position in the heap */
     struct once_chunk **chunks; /* by number */
     unsigned n_chunks;
     unsigned capacity;
     uint8_t id[COMMAND_SESSION_SIZE];
 };
 
-/* A zeroed struct is an empty table that can be freed; to be filled it wants once_init(). */
+/* A zeroed struct is empty and can be freed. Call once_init() before adding sessions. */
 struct once {
     struct once_session **buckets;
     struct once_session **heap; /* least (expires_at_ms, id) first */
@@ -110,11 +110,11 @@ struct once {
     size_t heap_capacity;
     struct once_payers payers;
     struct list_node changed; /* of sessions to write back */
-    uint64_t last_row;        /* numbers in the tables, ... */
-    uint64_t last_large;      /* ... and of rows with large results */
+    uint64_t last_row;        /* the last database row ID that was assigned */
+    uint64_t last_large;      /* the last number assigned to a large result */
     uint64_t bytes;           /* of all sessions */
     uint64_t digest;
-    uint64_t settled_digest; /* the part of machine_state.digest that stands for them */
+    uint64_t settled_digest; /* the sessions' current contribution to machine_state.digest */
 };
 
 void once_init(struct once *once);
@@ -125,23 +125,23 @@ struct once_session *once_find(const struct once *once, struct slice id);
 /* Adds a session that is not there yet. */
 struct once_session *once_add(struct once *once, struct slice id, uint64_t ttl_ms,
                               uint64_t expires_at_ms, uint64_t low);
-/* The session, which has no payer yet, and what it keeps count for this one. */
+/* Charges a session that has no payer yet, and its results, to `payer`. */
 void once_charge(struct once *once, struct once_session *session, struct slice payer);
 /* Drops a session without chunks. */
 void once_drop(struct once *once, struct once_session *session);
-/* Sets what changes in a session, and marks it changed. */
+/* Updates the session's mutable fields and marks it as changed. */
 void once_set(struct once *once, struct once_session *session, uint64_t expires_at_ms,
               uint64_t low);
 /* The session with the least (expires_at_ms, id); NULL when there is none. */
 struct once_session *once_first(const struct once *once);
-/* When that expires, 0 when there is none. */
+/* Returns the earliest expiry time of any session, or 0 if there is none. */
 uint64_t once_next_expiry(const struct once *once);
 /* Puts the session on the list of those to write back. */
 void once_mark(struct once *once, struct once_session *session);
 
 /* NULL when there is none. */
 struct once_chunk *once_find_chunk(const struct once_session *session, uint64_t number);
-/* The chunk of that number, made when it is missing. */
+/* Returns the chunk with this number, and creates it if necessary. */
 struct once_chunk *once_make_chunk(struct once *once, struct once_session *session,
                                    uint64_t number);
 /* Drops a chunk without results. */
@@ -150,11 +150,11 @@ void once_drop_chunk(struct once *once, struct once_session *session, struct onc
 /* NULL when nothing is kept under that sequence. */
 const struct once_result *once_find_result(const struct once_session *session, uint64_t sequence);
 uint64_t once_hash(const struct once_session *session, uint64_t sequence, struct slice encoded);
-/* Fills a free place. `large` is the row of a result above ONCE_APART_MAX, whose bytes are not
- * needed then: `encoded.data` may be NULL. */
+/* Stores a result in an empty slot. For a result above ONCE_APART_MAX, `large` is its row and
+ * `encoded.data` may be NULL. */
 void once_put(struct once *once, struct once_session *session, struct once_chunk *chunk,
               unsigned place, uint64_t hash, struct slice encoded, uint64_t large);
-/* Empties a place. */
+/* Removes the result in slot `place`. */
 void once_clear(struct once *once, struct once_session *session, struct once_chunk *chunk,
                 unsigned place);
 bool once_is_large(const struct once_result *result);

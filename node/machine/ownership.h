@@ -1,6 +1,6 @@
-/* Who may use a machine. It belongs to a thread, which may wait for the disk; the event loop
- * borrows it for what takes less time than waking that thread. While the thread flushes it uses
- * nothing but the database: the loop then goes on with what needs memory alone, so that clients do
+/* Coordinates access to a machine. The machine belongs to a worker thread, which may block on the
+ * disk. The event loop borrows it for work that is quicker than waking the worker. During a flush
+ * the worker uses only the database, so the loop can continue with in-memory work and clients do
  * not wait for the disk. */
 #pragma once
 
@@ -10,31 +10,32 @@
 struct ownership {
     pthread_mutex_t mutex;
     pthread_cond_t returned;
-    void (*on_part)(void *data); /* tells the loop, which may wait for nothing else */
+    void (*on_part)(void *data); /* wakes the loop, which may have no other event to wait for */
     void *data;
     /* Under the mutex: */
-    bool is_tidying; /* the thread uses the machine, and has no job for it */
-    bool is_apart;   /* the thread uses the database alone */
+    bool is_tidying; /* the worker is using the machine outside a job */
+    bool is_apart;   /* the worker is using only the database */
     bool is_lent;
 };
 
 void ownership_init(struct ownership *ownership, void (*on_part)(void *data), void *data);
 void ownership_destroy(struct ownership *ownership);
 
-/* By the thread. ownership_part() and ownership_join() take NULL, too: then nobody borrows the
- * machine. */
+/* The worker calls the next four functions. ownership_part() and ownership_join() accept NULL for a
+ * machine that is never borrowed. */
 
-/* Before and after it uses the machine without a job. */
+/* These calls enclose any use of the machine outside a job. */
 void ownership_tidy(struct ownership *ownership);
 void ownership_end_tidying(struct ownership *ownership);
-/* From here on it uses the database alone, ... */
+/* Declares that the worker now uses only the database. */
 void ownership_part(struct ownership *ownership);
-/* ... and all of the machine again. Waits for the loop, which does not take long. */
+/* Reclaims the whole machine. May wait briefly for the event loop to return it. */
 void ownership_join(struct ownership *ownership);
 
-/* By the loop, which tells whether the thread has a job for the machine. False: not now. */
+/* Called by the event loop. `has_job` says whether the worker has a job for the machine. Returns
+ * false if the machine is unavailable. */
 bool ownership_borrow(struct ownership *ownership, bool has_job);
 void ownership_return(struct ownership *ownership);
 
-/* By who uses the machine: whether that is the loop. Takes NULL, too. */
+/* Tells the machine's current user whether it is the event loop. Accepts NULL. */
 bool ownership_is_lent(struct ownership *ownership);

@@ -1,11 +1,11 @@
-/* Where SQLite has its memory from. Its page caches take and give back blocks of one size by the
- * thousand, above all for large values: these come from pool.h, behind a lock that the event loop
+/* SQLite's memory allocator. Page caches allocate and free thousands of equally sized blocks,
+ * especially for large values. These blocks come from pool.h, under a lock that the event loop
  * never waits for. */
 #pragma once
 
 #include <stddef.h>
 
-/* Before anything else uses SQLite. */
+/* Must be called before any other use of SQLite. */
 void page_memory_install(void);
-/* What the chunks take, whether in use or not. */
+/* Returns the size of the pool's chunks, including unused blocks. */
 size_t page_memory_bytes(void);

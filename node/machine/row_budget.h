@@ -1,8 +1,9 @@
-/* Memory for rows, or for filters, that the machines of a node share. Each has a part of its own,
- * and may take what the others leave of theirs: mostly a few shards are in use, or one. Who wants
- * more than its part gets as much as any other that does.
+/* A memory budget for rows or Bloom filters that the machines of a node share. Each machine has its
+ * own allowance and may borrow what the others leave unused, because usually only a few shards are
+ * busy. Machines that need more than their allowance get equal shares.
  *
- * Threads: row_share_*() on the thread that has the machine, row_budget_is_contested() on any. */
+ * row_share_*() run on the thread that holds the machine. row_budget_is_contested() is
+ * thread-safe. */
 #pragma once
 
 #include <stdatomic.h>
@@ -11,23 +12,23 @@
 
 struct row_budget {
     atomic_uint_least64_t total_bytes;
-    atomic_uint
-        n_machines; /* where their own parts would be more than all, each has as much; 0: never */
+    atomic_uint n_machines; /* unless 0, caps each allowance at an equal share of the total */
     atomic_uint_least64_t taken_bytes; /* by all machines */
-    atomic_uint n_wanting;             /* machines that use up their own part, or more */
+    atomic_uint n_wanting;             /* machines that use their whole allowance or more */
 };
 
-/* What one machine takes of it. */
+/* One machine's share of the budget. */
 struct row_share {
-    struct row_budget *budget; /* NULL: it has its own part and no more */
+    struct row_budget *budget; /* NULL limits the machine to `own_bytes` */
     uint64_t own_bytes;
-    uint64_t taken_bytes; /* as noted last */
+    uint64_t taken_bytes; /* as of the last row_share_note() */
     bool is_wanting;      /* it counts in n_wanting */
 };
 
-/* The machine's rows take so much by now. */
+/* Records the machine's current usage. */
 void row_share_note(struct row_share *share, uint64_t bytes);
-/* What they may take. */
+/* Returns how many bytes the machine may use. */
 uint64_t row_share_limit(const struct row_share *share);
-/* Some take what others want: also machines that are not in use should look at their limits. */
+/* Whether some machines hold memory that others need. Even idle machines should then check their
+ * limits. */
 bool row_budget_is_contested(const struct row_budget *budget);

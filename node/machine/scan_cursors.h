@@ -1,12 +1,10 @@
-/* Where SCANs stand: which place among a project's keys a cursor means. A memory aid that no
- * replica needs to share: a cursor that is not found here is found again by its hash
- * (docs/commands.md, "SCAN").
+/* Maps SCAN cursors to positions among a project's keys. This cache is not replicated: the position
+ * of an unknown cursor is recovered from its hash (docs/commands.md, "SCAN").
  *
- * A place is a string that keys are compared with: the scan goes on with the first key that is not
- * before it. Places of a project share what they have in common, so that long keys cost little
- * memory. One project has SCAN_SHARE_BYTES at most. When that is full its oldest cursors go, first
- * those that were used, since their scans stand behind others by now. When the table is, those of
- * the project go that scanned longest ago. */
+ * A position (`place`) is a string, and the scan resumes at the first key that is not less than it.
+ * A project's positions share their common parts, so long keys need little memory. A project that
+ * exceeds SCAN_SHARE_BYTES loses its oldest cursors, starting with used ones, whose scans have
+ * moved on. A full table evicts the cursors of the project that scanned least recently. */
 #pragma once
 
 #include <stdbool.h>
@@ -31,11 +29,11 @@ struct scan_owner {
 
 void scan_cursors_free(struct scan_cursors *cursors);
 
-/* Remembers the place of a cursor. `is_found`: false while the cursor is still being looked for,
- * and no key before `place` has its hash. Of two places found for the same cursor the first in
- * order stays: going on from there repeats keys, but misses none. */
+/* Stores the position of a cursor. If `is_found` is false, the search for the cursor is unfinished
+ * and no key before `place` has its hash. If two positions are found for one cursor, the smaller is
+ * kept: resuming there may repeat keys, but misses none. */
 void scan_cursors_put(struct scan_cursors *cursors, struct scan_owner owner, uint64_t cursor,
                       struct slice place, bool is_found);
-/* Appends the place to the empty buffer; false when the cursor is not known. */
+/* Copies the position into the empty buffer. Returns false if the cursor is unknown. */
 bool scan_cursors_find(struct scan_cursors *cursors, struct scan_owner owner, uint64_t cursor,
                        struct buffer *place, bool *is_found);

@@ -1,12 +1,12 @@
-/* The small tables of a shard: all that it holds besides rows, and the list of their files
+/* The metadata database of a shard. It holds all state except the rows, and the manifest
  * (node/lsm/manifest/manifest.c).
  *
- * What entries change stands in memory. They note what is to be written, and a flush carries that
- * out: so applying an entry never waits for this file, and after a COMMIT that failed the next one
- * has all of it.
+ * Entries change the state in memory and queue SQL statements, which the next flush executes.
+ * Applying an entry therefore never waits for this file, and the statements of a failed COMMIT are
+ * retried by the next flush.
  *
- * Databases of earlier releases, and what is exported, have the same tables, and their rows in a
- * table `kv` beside them: see old_form.c. */
+ * Databases of earlier releases and exports have the same tables, plus a table `kv` with the rows:
+ * see old_form.c. */
 #pragma once
 
 #include "node/lsm/file/database.h"
@@ -74,52 +74,52 @@ struct tables {
     sqlite3_stmt *statements[STATEMENT_COUNT];
     struct checksum_transaction transaction;
     bool is_old_form;
-    unsigned level;                                    /* when it was opened */
-    struct tables_value values[TABLES_PARAMETERS_MAX]; /* for the next statement that is noted */
+    unsigned level;                                    /* feature level when opened */
+    struct tables_value values[TABLES_PARAMETERS_MAX]; /* parameters of the next queued statement */
     unsigned n_values;
-    struct buffer noted;  /* statements that the next flush carries out, ... */
-    struct buffer frozen; /* ... and those of the flush under way */
+    struct buffer noted;  /* statements queued for the next flush */
+    struct buffer frozen; /* statements of the running flush */
 };
 
 struct tables_options {
     const char *path;
-    const char *cluster; /* a new database is of this one */
+    const char *cluster; /* the cluster name for a new database */
     unsigned shard;
     unsigned level_max; /* highest feature level that it may have */
     bool is_in_memory;
 };
 
-/* Opens the database, or creates it. On error nothing is left open. ERROR_LOCKED: another
- * connection has it; ERROR_CORRUPT: not one of ours; ERROR_VERSION: format of another release. */
+/* Opens or creates the database. An error leaves nothing open. Returns ERROR_LOCKED if another
+ * connection holds it, ERROR_CORRUPT if it is not a valid shard database, and ERROR_VERSION if its
+ * format is unsupported. */
 enum error_code tables_open(struct tables *tables, const struct tables_options *options,
                             struct error *error);
-/* A database of either form that nobody changes and that has no WAL. */
+/* Opens an immutable database of either format. It must have no WAL. */
 enum error_code tables_open_to_read(struct tables *tables, const char *path, unsigned level_max,
                                     struct error *error);
-/* Has the file alone hold everything, as closing does, which cannot tell that there was no room.
- * Another process that reads it keeps it from that: then there is a WAL afterwards. */
+/* Checkpoints the WAL into the database file. Closing does that too, but cannot report a full disk.
+ * The WAL remains if another process is reading the database. */
 enum error_code tables_empty_wal(const struct tables *tables, struct error *error);
 /* Harmless on a zeroed struct. */
 void tables_close(struct tables *tables);
 /* Verifies the checksum, the format and the pages of tables->database, as opening does. */
 enum error_code tables_verify(struct tables *tables, unsigned level_max, struct error *error);
 
-/* Says what the parameters of the next statement are, in their order. Bytes must live until it is
- * noted. */
+/* These append a parameter for the next statement. Bytes must stay valid until tables_note(). */
 void tables_u64_is(struct tables *tables, uint64_t value);
 void tables_bytes_are(struct tables *tables, struct slice bytes);
-/* Has the next flush carry out the statement. */
+/* Queues the statement for the next flush. */
 void tables_note(struct tables *tables, enum statement statement);
 
-/* A flush: carries out what was noted up to tables_freeze(), in a transaction to which others may
- * add until tables_end_transaction(). After an error, tables_take_back(). */
+/* A flush executes the statements queued before tables_freeze(). Other modules may add to its
+ * transaction until tables_end_transaction(). Call tables_take_back() after an error. */
 void tables_freeze(struct tables *tables);
 enum error_code tables_write(struct tables *tables, struct error *error);
 enum error_code tables_end_transaction(struct tables *tables, struct error *error);
 void tables_take_back(struct tables *tables);
 
-/* One step of a statement that reads: *has_row is false at the end, and it is reset then and on
- * error. */
+/* Fetches the next row of a query. *has_row is false at the end. The statement is reset at the end
+ * and on error. */
 enum error_code tables_step(struct tables *tables, enum statement statement, bool *has_row,
                             struct error *error);
 void tables_reset(struct tables *tables, enum statement statement);
@@ -127,14 +127,13 @@ void tables_reset(struct tables *tables, enum statement statement);
 uint64_t tables_u64(const struct tables *tables, enum statement statement, int column);
 struct slice tables_bytes(const struct tables *tables, enum statement statement, int column);
 
-/* The schema of all but the rows, and what makes a file one of ours. */
+/* Creates the metadata schema and marks the file as a shard database. */
 enum error_code tables_create(const struct database *database, const char *cluster, unsigned shard,
                               struct error *error);
-/* Copies all rows of the small tables between databases that have them. */
+/* Copies the contents of the metadata tables, which must exist in both databases. */
 enum error_code tables_copy(const struct database *from, const struct database *to,
                             struct error *error);
-/* Makes a file of the database as its open transaction sees it; not synced. */
+/* Copies the database, as its open transaction sees it, to a file. Does not sync the file. */
 enum error_code tables_copy_whole(const struct database *from, const char *path,
                                   struct error *error);
-/* Of the write-ahead log's file. */
 uint64_t tables_wal_bytes(const struct tables *tables);

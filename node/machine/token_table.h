@@ -1,4 +1,4 @@
-/* Tokens of projects in memory; what they are is told in node/machine/tokens.h. Pure. */
+/* The in-memory table of project tokens (see node/machine/tokens.h). It performs no I/O. */
 #pragma once
 
 #include <stddef.h>
@@ -29,7 +29,7 @@ struct token {
     uint8_t hash[COMMAND_HASH_SIZE]; /* token_hash() of salt and secret's digest */
 };
 
-/* When a token expires, if it is still there then. */
+/* An entry of the expiry heap. The token may have been removed since. */
 struct token_expiry {
     uint64_t at_ms;
     uint64_t project;
@@ -39,10 +39,10 @@ struct token_expiry {
 /* A zeroed struct is a valid, empty table. */
 struct tokens {
     uint64_t digest;           /* sum over all tokens of the shard */
-    struct token_expiry *heap; /* earliest first; also of tokens that are gone */
+    struct token_expiry *heap; /* earliest first; may include removed tokens */
     size_t heap_count;
     size_t heap_capacity;
-    size_t n_expiring; /* tokens that are there and expire */
+    size_t n_expiring; /* existing tokens that have an expiry time */
 };
 
 void tokens_free(struct tokens *tokens);
@@ -60,7 +60,7 @@ bool token_access_is_valid(struct slice project, uint64_t access);
 /* What a token adds to the shard's digest; `seed` is its project's. */
 uint64_t token_digest(uint64_t seed, const struct token *token);
 
-/* Place of the token among the project's, or where it would be. */
+/* Returns the token's position in the project's array, or its insertion point. */
 size_t token_place(const struct project *project, uint64_t id);
 /* NULL when the project is NULL or has no such token. Valid until a token is added or removed. */
 const struct token *token_find(const struct project *project, uint64_t id);

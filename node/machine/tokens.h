@@ -1,10 +1,10 @@
-/* Tokens of projects: what a client shows to work in a project. Each is known by a number and kept
- * as a salted hash; the secret itself is known to its holder only.
+/* Project tokens, which clients present to access a project. A token has a numeric ID and is stored
+ * as a salted hash, so only its holder knows the secret.
  *
- * All are in memory with their project, at most LIMIT_PROJECT_TOKENS each, and written through to
- * the table `tokens`. Expiry is a replicated event like that of keys: a token that has expired by
- * the shard's clock is removed by the next batch, and the leader's tick comes when one falls due.
- * If many expire at once, some stay for a few more batches, so users must check the expiry. */
+ * Each project holds up to LIMIT_PROJECT_TOKENS in memory, and they are also stored in the table
+ * `tokens`. Expiry is replicated, as for keys: the next batch removes a token that has expired by
+ * the shard's clock, and the leader proposes a tick when one is due. If many expire at once, some
+ * remain for a few more batches, so callers must check the expiry time. */
 #pragma once
 
 #include "base/error.h"
@@ -16,16 +16,16 @@ struct machine;
 void token_add(struct machine *machine, struct project *project, const struct token *token);
 /* The token must be there. */
 void token_remove(struct machine *machine, struct project *project, uint64_t id);
-/* All of the project's. */
 void token_remove_all(struct machine *machine, struct project *project);
 
-/* Reads all from the file; the projects must be there. */
+/* Loads all tokens from the database. The projects must already be loaded. */
 enum error_code tokens_load(struct machine *machine, struct error *error);
-/* Removes what has expired at `now_ms`, MACHINE_PURGE_STEP tokens at most. *left_ms is the expiry
- * of the first that has expired and stays, 0 when none does. */
+/* Removes up to MACHINE_PURGE_STEP tokens that have expired at `now_ms`. Sets *left_ms to the
+ * expiry time of the first expired token that remains, or to 0. */
 void tokens_purge(struct machine *machine, uint64_t now_ms, uint64_t *left_ms);
-/* Of the first token to expire, 0 when none does. */
+/* Returns the earliest expiry time of any token, or 0 if none expires. */
 uint64_t tokens_next_expiry(struct machine *machine);
-/* Compares the table with the memory; *next_expiry_ms is that of the table. */
+/* Compares the stored tokens with those in memory. *next_expiry_ms is the earliest stored
+ * expiry. */
 enum error_code tokens_recount(struct machine *machine, uint64_t *next_expiry_ms,
                                struct error *error);

@@ -1,4 +1,4 @@
-/* The projects that use most, for metrics. */
+/* Finds the largest projects, for metrics. */
 #pragma once
 
 #include <stdbool.h>
@@ -22,21 +22,21 @@ struct machine_top_entry {
     uint8_t name[LIMIT_PROJECT_NAME];
 };
 
-/* A walk through the projects of a shard. Zeroed but for shard and bound it begins. */
+/* A scan of a shard's projects. To start one, set `shard` and `most` and zero the rest. */
 struct machine_top {
-    unsigned shard;      /* goes into the entries */
+    unsigned shard;      /* copied into the entries */
     unsigned most;       /* entries wanted, at most MACHINE_TOP_MAX */
-    unsigned n;          /* entries, in no order */
-    unsigned least;      /* the one that uses least */
+    unsigned n;          /* number of entries, which are unsorted */
+    unsigned least;      /* index of the smallest entry */
     uint64_t after;      /* id of the last project that was looked at */
-    uint64_t projects;   /* looked at */
-    uint64_t near_quota; /* of these, so many use nine tenths of their quota or more */
+    uint64_t projects;   /* number of projects scanned */
+    uint64_t near_quota; /* scanned projects that use at least 90% of their quota */
     bool done;
     struct machine_top_entry entries[MACHINE_TOP_MAX];
 };
 
-/* Looks at the next MACHINE_TOP_STEP projects. What changes during a walk may be counted as it was
- * or as it is. */
+/* Scans the next MACHINE_TOP_STEP projects. A project that changes during the scan may be counted
+ * in its old or its new state. */
 void machine_top_step(const struct machine *machine, struct machine_top *top);
-/* Puts an entry into the list if it belongs there. */
+/* Adds the entry if it is among the largest. */
 void machine_top_add(struct machine_top *top, const struct machine_top_entry *entry);

@@ -1,12 +1,12 @@
-/* What a WAL held when its process ended may be in memory only: after a failed sync the kernel
- * takes for written what never reached the disk, and a later sync claims success. So it is written
- * again before anybody relies on it, as the log does when it goes on behind a database that is
+/* The WAL of an earlier process may exist only in the page cache: after a failed sync, the kernel
+ * marks unwritten pages as clean, and a later sync reports success. The WAL is therefore rewritten
+ * before anything relies on it, as the Raft log does when it continues after a database that is
  * ahead of it.
  *
- * The format of a WAL is part of SQLite's file format (sqlite.org/fileformat2.html, section 4). */
+ * The WAL format is part of SQLite's file format (sqlite.org/fileformat2.html, section 4). */
 #pragma once
 
-/* Writes the header and frames of the newest generation in the WAL of the database at `path` again,
- * in place and with the same bytes, so that being cut short does no harm, and syncs them. Nothing
- * happens without a WAL. No connection may have the database open. SQLite's result code. */
+/* Rewrites and syncs the header and the newest generation of frames in the WAL of the database at
+ * `path`. The same bytes are written in place, so an interruption is harmless. Does nothing without
+ * a WAL. The database must be closed. Returns an SQLite result code. */
 int wal_rewrite(const char *path);

@@ -1,23 +1,24 @@
-/* Which shard of a backup has a slot. The databases tell, each by its list of splits: whoever wrote
- * the manifest may have known nothing of those. */
+/* Maps slots to the shards of a backup. The mapping comes from each database's list of splits,
+ * because the manifest's writer may not have known about splits. */
 #pragma once
 
 #include "backup/format/backup.h"
 #include "protocol/slot.h"
 
 struct layout {
-    bool knows_splits; /* some database does: it is of no use to a cluster that is founded anew */
+    bool knows_splits; /* a database lists splits, so a new cluster cannot use it unchanged */
     uint16_t owners[SLOT_COUNT];
 };
 
 /* Returns the highest shard that the backup contains. */
 unsigned layout_last_shard(const struct backup_manifest *manifest);
 
-/* From the databases in `dir`. ERROR_CORRUPT: a slot is there twice, or not at all. */
+/* Reads the layout from the databases in `dir`. Returns ERROR_CORRUPT if a slot has two owners or
+ * none. */
 enum error_code layout_read(const char *dir, const struct backup_manifest *manifest,
                             struct layout *layout, struct error *error);
-/* The same from two of them: the last one, which knows of all splits that made the others, and
- * `shard`, which knows of those that it has gone through. What it says of that shard is certain.
- * In a partial backup, the owner of a slot may be a missing shard. */
+/* Reads the layout from only two databases: the last shard, which knows the splits that created all
+ * others, and `shard`, which knows its own. The result is exact for `shard`. In a partial backup,
+ * the owner of a slot may be a missing shard. */
 enum error_code layout_read_for(const char *dir, const struct backup_manifest *manifest,
                                 unsigned shard, struct layout *layout, struct error *error);

@@ -1,18 +1,18 @@
-/* Tools that root runs leave a data directory to the user of its node. */
+/* Keeps the data directory owned by the node's user when root runs a tool. */
 #pragma once
 
 #include <stdbool.h>
 #include <sys/types.h>
 
 struct owner {
-    bool is_other; /* this process is root, and the directory is for somebody else */
+    bool is_other; /* this process is root, and the directory belongs to another user */
     uid_t user;
     gid_t group;
 };
 
-/* Who owns the directory; while there is none, the package's user, if there is one. */
+/* Returns the directory's owner. For a missing directory, that is the package's user, if any. */
 struct owner owner_of(const char *dir);
 
-/* Gives the owner what root has made in the directory, or made of it. False: not all of it, with
- * the reason printed. */
+/* Transfers the directory and the files that root created in it to the owner. Prints the error and
+ * returns false if any of them fails. */
 bool owner_give(const struct owner *owner, const char *dir);

@@ -1,18 +1,18 @@
-/* A backup for a cluster with other shards: another number of them, or none that came from splits.
- */
+/* Converts a backup for a cluster that has a different number of shards, or no splits. */
 #pragma once
 
 #include "backup/format/backup.h"
 #include "base/shard_set.h"
 #include "node/offline/layout.h"
 
-/* The shards of a backup that have slots of these among `n_to`. */
+/* Returns the backup's shards that hold slots of `shards` in a cluster of `n_to` shards. */
 struct shard_set reshard_sources(struct shard_set shards, unsigned n_to,
                                  const struct layout *layout);
 
-/* Makes the directory `to`, and in it these of `n_shards` shards from the backup in `from`, with
- * their files as a node has them. `manifest` then tells their file, entry and keys. Every node gets
- * the same state. backups_drop_fetched() removes the directory, also after an error. */
+/* Creates the directory `to`, and builds `shards` (out of `n_shards`) there from the backup in
+ * `from`, in the node's file format. Updates their file, log index and key count in `manifest`.
+ * Every node computes the same state. Remove the directory with backups_drop_fetched(), even after
+ * an error. */
 enum error_code reshard(const char *from, struct backup_manifest *manifest,
                         const struct layout *layout, const char *to, struct shard_set shards,
                         unsigned n_shards, struct error *error);

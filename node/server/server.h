@@ -8,17 +8,16 @@ struct uv_loop_s;
 struct server;
 
 /* Opens the data directory, replays the log, starts listening and joins the cluster. `config` must
- * outlive the server. On error *server is NULL and what was opened stays open: the caller has to
- * end the process, with _Exit(), as nothing was promised to anybody yet. */
+ * outlive the server. On error *server is NULL and nothing is cleaned up. The caller must then call
+ * _Exit(), which is safe because nothing has been acknowledged yet. */
 enum error_code server_open(struct server **server, struct uv_loop_s *loop, struct config *config,
                             struct error *error);
 
-/* Reads the certificates again, for new connections; when one is bad, all old ones stay in use and
- * the log tells why. Takes over the `node` lines of `fresh`, unless one is missing whose node is
- * still a member, and what it says of placement. Nothing else of the configuration is read again.
- */
+/* Reloads the certificates for new connections. If one is invalid, logs the reason and keeps all
+ * old ones. Also applies the placement settings of `fresh`, and its `node` lines unless they omit a
+ * current member. No other setting is reloaded. */
 void server_reload(struct server *server, const struct config *fresh);
 
-/* Stops gracefully: hands leaderships over, answers what is under way, closes. The loop ends when
- * that is done, and the server is freed. A second call does nothing. */
+/* Shuts down gracefully: transfers leaderships, answers the requests in flight, and frees the
+ * server, after which the loop ends. A second call does nothing. */
 void server_stop(struct server *server);

@@ -1,5 +1,5 @@
-/* The backup that an archive begins with. Entries are of use behind a backup only, so a new
- * archive, and one with a gap, gets a new one at once, whatever the schedule says. */
+/* The base backup of an archive. Archived entries are useful only after a backup, so a new archive
+ * or a gap triggers a backup immediately, regardless of the schedule. */
 #pragma once
 
 #include <sys/types.h>
@@ -10,13 +10,13 @@
 #include "client/cli/cli.h"
 
 struct archive_base {
-    bool is_there; /* nothing to do before the next gap */
-    pid_t child;   /* makes one, 0: none does */
+    bool is_there; /* a base backup exists, so none is needed until the next gap */
+    pid_t child;   /* the process that is making the backup, or 0 */
     uint64_t look_after_ms;
 };
 
-/* Begins a backup if the newest one that the place has ends before what is archived without a gap.
- * Does not wait for it: to be called now and then. */
+/* Starts a backup if the newest one in the target ends before the contiguous part of the archive.
+ * Does not wait for it. Call this periodically. */
 void archive_base_look(struct archive_base *base, struct cli *cli, struct store *store,
                        const char *place, const char *cluster, const struct archive_file *archived,
                        const struct source_state *state, uint64_t now_ms);

@@ -1,6 +1,6 @@
-/* Where `invoke-kv archive` gets committed entries from: any node that has the shard, since they
- * are the same everywhere. Nodes also keep what an archiver last reported, so that others know
- * whether one is at work. */
+/* Fetches committed entries for `invoke-kv archive`. They are identical on all replicas, so any
+ * node with the shard can supply them. Nodes also keep the latest archiver report, so that other
+ * archivers can see whether one is active. */
 #pragma once
 
 #include "backup/format/backup.h"
@@ -16,29 +16,30 @@ enum {
 struct source {
     struct cli *cli;
     unsigned n_nodes;
-    unsigned at;     /* the node that is asked first: to begin with the one that is named first */
-    bool has_chosen; /* ... which was looked for */
+    unsigned at;     /* the preferred node, initially the first seed */
+    bool has_chosen; /* the first seed has been looked up */
     char nodes[LIMIT_NODES][SOURCE_ADDRESS_SIZE];
     uint64_t node_ids[LIMIT_NODES];
     char failure[SOURCE_FAILURE_SIZE]; /* of the newest call that returned false */
 };
 
 struct source_shard {
-    unsigned node;       /* who tells this, and is read from */
-    uint64_t first;      /* entry of the node's log */
-    uint64_t commit;     /* last entry that it knows to be committed; 0: none, or no shard */
-    uint64_t covered_ms; /* what was acknowledged before this cluster time is among them; 0: ? */
-    uint64_t age_ms;     /* for so long others may have committed more */
-    unsigned parent;     /* of one that came from a split, ... */
-    uint64_t split;      /* ... and the entry there, behind which its own begin; else 0 */
+    unsigned node;   /* the node that reported this, and that entries are read from */
+    uint64_t first;  /* the first index in the node's log */
+    uint64_t commit; /* the node's commit index; 0 if it has none or lacks the shard */
+    /* `commit` covers all writes acknowledged before this cluster time; 0 if unknown. */
+    uint64_t covered_ms;
+    uint64_t age_ms; /* how stale `commit` may be */
+    unsigned parent; /* the parent, if a split created this shard */
+    uint64_t split;  /* index of that split, after which the shard's own entries begin, or 0 */
 };
 
 struct source_state {
     char cluster[BACKUP_NAME_SIZE];
     uint64_t cluster_id;
-    uint64_t writer;     /* who reported last, 0: nobody */
-    uint64_t silence_ms; /* since then */
-    uint64_t place;      /* where the archive is, see place_number(); 0: not known */
+    uint64_t writer;     /* the archiver that reported last, or 0 */
+    uint64_t silence_ms; /* time since that report */
+    uint64_t place;      /* the archive's place_number(), or 0 if unknown */
     bool checks_reports; /* the node rejects reports that omit a shard */
     unsigned n_shards;
     struct source_shard shards[LIMIT_SHARDS];
@@ -49,26 +50,27 @@ bool source_find_nodes(struct source *source);
 /* The list of nodes is cached, so it can lack recently added ones. Returns true if `node` confirms
  * that the list has every node that it knows. */
 bool source_confirm_nodes(struct source *source, unsigned node);
-/* Of the node that is asked first; if that fails, of the quickest, which takes its place. */
+/* Gets the state from the preferred node. If that fails, the first node to answer becomes
+ * preferred. */
 bool source_ask(struct source *source, struct source_state *state);
-/* Takes from other nodes what they tell of shards that are missing or old in `state`, or whose
- * entry next[shard] is gone: of each the best that there is. `next` NULL: any entries will do. The
- * node `without` is not asked, and nobody is waited for once all shards are found. Returns false if
- * a node that did not answer might have been a better source. */
+/* Finds the best other node for each shard that is missing or stale in `state`, or whose entry
+ * next[shard] was truncated. If `next` is NULL, any entries will do. Skips the node `without`, and
+ * stops waiting once all shards are found. Returns false if a node that did not answer might have
+ * been a better source. */
 bool source_complete(struct source *source, const uint64_t *next, unsigned without,
                      struct source_state *state);
-/* Appends committed entries from `index` on, checked; *last is that of the last one. */
+/* Validates and appends committed entries from `index` on. *last is the last one's index. */
 bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index,
                  struct buffer *entries, uint64_t *last);
 
 struct source_report {
     uint64_t writer;
-    uint64_t age_ms; /* since everything that was committed then is archived */
+    uint64_t age_ms; /* the archive has every entry that was committed this long ago */
     uint64_t gaps;
     uint64_t place;
     unsigned n_shards;
     uint64_t archived[LIMIT_SHARDS];
 };
 
-/* Tells all nodes and does not wait: a node that misses it hears the next one. */
+/* Sends the report to all nodes without waiting. A node that misses it gets the next one. */
 void source_tell(struct source *source, const struct source_report *report);

@@ -1,5 +1,5 @@
-/* Backups in a place as backup/store/store.h describes it: made, listed, checked. Each returns 0 or
- * an exit code with the reason printed. */
+/* Creates, lists and verifies backups in a backup target (backup/store/store.h). Functions that
+ * return int return 0, or print the error and return an exit code. */
 #pragma once
 
 #include "backup/backups.h"
@@ -11,21 +11,21 @@
 /* Makes a backup in a local directory, fetch_backup.c: each shard's database comes from a node that
  * has it. */
 
-/* A backup in a place whose parts the new one there need not fetch. */
+/* An earlier backup in the same target, whose files the new backup can reuse. */
 struct earlier_backup {
     struct store *store;
     const char *new_path;
-    char path[BACKUPS_PATH_SIZE]; /* empty: there is none, or it is of no use */
+    char path[BACKUPS_PATH_SIZE]; /* empty if there is no usable backup */
     struct backup_manifest manifest;
-    uint64_t taken_bytes; /* that the new one has from it */
+    uint64_t taken_bytes; /* bytes that the new backup reuses */
 };
 
 struct fetch_options {
     const char *progress; /* as --progress says, or NULL */
-    uint64_t rate;        /* bytes a second that nodes are asked for; 0: as fast as they come */
+    uint64_t rate;        /* download limit in bytes per second; 0 is unlimited */
     uint64_t reserve;     /* bytes that stay free on the directory's disk */
-    /* NULL: each shard is one file for plain SQLite. Else shards come as their files, and those
-     * that are taken over are not in the directory. */
+    /* If NULL, each shard is fetched as one plain SQLite file. Otherwise its files are fetched
+     * individually, and reused files are not stored in the directory. */
     struct earlier_backup *earlier;
 };
 
@@ -34,45 +34,45 @@ struct fetch_options {
 int fetch_backup(struct cli *cli, const char *dir, const struct fetch_options *options,
                  struct backup_manifest *manifest);
 
-/* Fills in the cluster's name, id and number of shards, and the time. The same result. */
+/* Fills in the cluster's name, ID and number of shards, and the time. */
 int fetch_description(struct cli *cli, struct backup_manifest *manifest);
 
-/* Whether a word names a place, and not a directory for a single backup: a URL or a settings file.
- */
+/* Whether the argument is a backup target (a URL or a settings file) rather than the directory of a
+ * single backup. */
 bool place_is_one(const char *word);
 
 int place_open(const struct cli *cli, const char *place, struct store **store);
 
-/* Goes on with the cluster that the settings' `client` leads to, if they name one. */
+/* Reconnects with the configuration file in the `client` setting, if there is one. */
 int place_connect(struct cli *cli, const struct backup_settings *settings);
-/* The same, and asks for the name of its backups. */
+/* Like place_connect(), and also gets the name under which the cluster's backups are stored. */
 int place_find_cluster(struct cli *cli, const struct backup_settings *settings,
                        char cluster[BACKUPS_CLUSTER_SIZE]);
 
-/* A directory whose disk is not mounted looks like a new one. So nodes remember where the archive
- * is, by this number, which is the same on all hosts with the same settings; 0: in an S3 store. */
+/* Returns an ID for a target directory, which is the same on all hosts with the same settings, or 0
+ * for S3. Nodes remember the ID of the archive's target, because an unmounted directory looks like
+ * a new one. */
 uint64_t place_number(const struct store *store);
-/* ERROR_IO: the archive is in this directory, by its number, but the directory has none. */
+/* Returns ERROR_IO if `number` identifies this directory but it contains no archive. */
 enum error_code place_check(struct store *store, uint64_t number, struct error *error);
-/* The same, with the number that the cluster knows. */
+/* Runs place_check() with the ID that the cluster remembers. */
 int place_check_mounted(struct cli *cli, struct store *store);
 
 struct placed_backup {
-    bool is_full; /* in: it takes nothing over from an earlier one */
+    bool is_full; /* set by the caller: reuse no files of an earlier backup */
     char path[BACKUPS_PATH_SIZE];
     uint64_t taken_bytes;
 };
 
-/* Makes a backup and puts it there. What is not finished is removed. */
+/* Makes a backup and uploads it to the target. An incomplete backup is removed. */
 int place_put(struct cli *cli, struct store *store, const struct scratch *scratch,
               const struct fetch_options *options, struct backup_manifest *manifest,
               struct placed_backup *placed);
 
-/* Whether the backups of the cluster that are there can be read with the key, or without one. */
+/* Checks that the cluster's existing backups are readable with the configured key, if any. */
 int place_check_key(const struct cli *cli, struct store *store, const char *cluster);
 
 int place_list(struct cli *cli, const char *place);
 
-/* Fetches the newest backup, or the one that the place itself is, and compares it with its
- * manifest. */
+/* Downloads the target's newest or only backup, and compares it with its manifest. */
 int place_verify(struct cli *cli, const char *place, struct backup_manifest *manifest);

@@ -1,31 +1,32 @@
-/* What the timer of the package runs on every host: makes a backup when one is due, unless another
- * host does so, proves it, removes what is too old, and tells the nodes how things stand. */
+/* The scheduled job that the package's timer runs on every host. It makes a backup when one is due
+ * and no other host is making it, verifies it, deletes expired backups, and reports the status to
+ * the nodes. */
 #pragma once
 
 #include "client/cli/cli.h"
 
 struct timer_options {
     const char *settings; /* file, see backup/store/settings.h */
-    const char *program;  /* the server's, NULL: by PATH */
-    bool is_due;          /* whatever the time */
+    const char *program;  /* invoke-kvd; NULL searches PATH */
+    bool is_due;          /* make a backup regardless of the schedule */
 };
 
-/* 0 when all is well, else an exit code with the reason printed. */
+/* Returns 0, or prints the error and returns an exit code. */
 int backup_timer(struct cli *cli, const struct timer_options *options);
 
 /* Deletes the cluster's corrupt backups and clears their alert. Returns an exit code. */
 int backup_remove_corrupt(struct cli *cli, const char *settings);
 
-/* Has the nodes tell of no backups any more. */
+/* Clears the backup status that the nodes report. */
 int backup_timer_forget(struct cli *cli, const char *settings);
 
-/* What nodes hear of backups: each of them is told, and tells it on to `cluster status`, the
- * console and its metrics. */
+/* The backup status is sent to every node, which shows it in `cluster status`, the console and its
+ * metrics. */
 
-/* A command to every node that answers; one of an earlier release may not know it. 0, or an exit
- * code with the reason printed. */
+/* Sends a command to every reachable node. Nodes of earlier releases may not support it. Returns 0,
+ * or prints the error and returns an exit code. */
 int backup_tell(struct cli *cli, size_t argc, const ikv_bytes *argv);
 
-/* What keeps this host from its `task`, "backup" or "archive"; NULL: nothing does any more. Prints
- * nothing: whoever has a trouble tells it again. */
+/* Reports why this host cannot run `task` ("backup" or "archive"). A NULL reason clears the
+ * failure. Prints no errors, because a lasting failure is reported again. */
 void backup_tell_trouble(struct cli *cli, const char *task, const char *reason);

@@ -1,5 +1,5 @@
-/* A directory for work that is under way. It goes when the work ends; what a process left that died
- * goes as the next one begins. */
+/* A temporary working directory. It is removed when it is closed or, after a crash, when the next
+ * one is opened. */
 #pragma once
 
 #include <limits.h>
@@ -11,15 +11,15 @@ struct scratch {
     int lock;
 };
 
-/* `base` NULL: what the service manager gives ($CACHE_DIRECTORY), $TMPDIR or /var/tmp. 0, or
- * EXIT_LOCAL with a message. */
+/* A NULL `base` selects systemd's $CACHE_DIRECTORY, $TMPDIR or /var/tmp. Returns 0, or EXIT_LOCAL
+ * after printing the error. */
 int scratch_open(const struct cli *cli, const char *base, struct scratch *scratch);
 void scratch_close(struct scratch *scratch);
 
 /* Removes a directory with all that is in it. */
 void scratch_remove(const char *path);
-/* Whether so many bytes fit on its disk and leave some for others. */
+/* Whether `bytes` fit on the disk in addition to the reserve. */
 bool scratch_has_room(const struct scratch *scratch, uint64_t bytes);
 
-/* What always stays free on the disk. */
+/* The disk space that is left free for other programs. */
 #define SCRATCH_RESERVE ((uint64_t)512 << 20)
