@@ -192,13 +192,13 @@ struct lsm_memory {
     uint64_t changed_bytes; /* of those that the next flush writes */
     uint64_t frozen_bytes;  /* of those that are being flushed */
     uint64_t n_changed;
-    uint64_t n_changed_stored; /* there was a row of the same key */
+    uint64_t n_changed_stored; /* changed rows whose key already existed */
 };
 struct lsm_memory lsm_memory(const struct lsm *lsm);
-/* Instead of options.filter_bytes, for files that are opened from now on. */
+/* Replaces options.filter_bytes for files that are opened from now on. */
 void lsm_allow_filters(struct lsm *lsm, uint64_t bytes);
-/* Loads index and filter of the next file that was opened without them; false: there is none. Until
- * then SQLite finds its rows. */
+/* Loads the index and filter of the next file that was opened without them, and returns false if
+ * there is none. Until then, lookups in that file go through SQLite. */
 bool lsm_load_filter(struct lsm *lsm);
 /* Evicts a clean row. */
 void lsm_evict(struct lsm *lsm, struct kept_row *kept);
@@ -224,8 +224,8 @@ void lsm_stats(struct lsm *lsm, struct lsm_stats *figures);
 struct lsm_snapshot;
 struct lsm_snapshot *lsm_snapshot_take(struct lsm *lsm);
 void lsm_snapshot_release(struct lsm_snapshot *snapshot);
-/* Writes all rows into the tables `kv` and `large` of a database in the legacy format, which the
- * schema makes. The transaction is the caller's. */
+/* lsm_snapshot_export() writes all rows into the legacy tables `kv` and `large`, which this schema
+ * creates. The caller manages the transaction. */
 extern const char lsm_legacy_schema[];
 enum error_code lsm_snapshot_export(struct lsm_snapshot *snapshot, sqlite3 *to,
                                     struct error *error);

@@ -10,7 +10,7 @@
 #include "node/lsm/manifest/version.h"
 #include "node/lsm/memtable/memtable.h"
 
-enum { RUNS_MAX = 64 }; /* then flushes wait for compactions */
+enum { RUNS_MAX = 64 }; /* at this limit, flushes wait for compaction */
 /* A shard that would have more full blob files than this writes larger ones. */
 enum { BLOB_FILES_TARGET = 4096 };
 /* A compaction step ends after this many dead values, because the shard's thread has to insert or
@@ -22,8 +22,8 @@ struct compaction_plan {
     uint64_t newest; /* 0: none */
     uint64_t oldest;
     struct buffer since;  /* the key where the next step begins */
-    int64_t shrunk_bytes; /* what it takes care of, of those of struct lsm */
-    bool rewrites_oldest; /* also where no newer run overlaps it */
+    int64_t shrunk_bytes; /* the part of lsm.shrunk_bytes that this compaction reclaims */
+    bool rewrites_oldest; /* even where no newer run overlaps it */
 };
 
 /* The state of the expiry index: see expiry_index.h. */
@@ -47,7 +47,7 @@ struct iterator_budget {
 
 struct lsm {
     char *path;
-    struct database shard; /* the handle is the owner's */
+    struct database shard; /* borrows the owner's connection */
     struct lsm_options options;
     struct file_cache *own_files; /* used as options.files if the caller has no cache */
 
@@ -61,7 +61,7 @@ struct lsm {
     bool is_settling;             /* Some flushed rows are still frozen. */
     struct buffer flushed_values; /* struct flushed_value, until lsm_settle() has seen them */
     struct clears cleared;        /* since the last flush began */
-    struct sstable_cursor cursor; /* of single rows */
+    struct sstable_cursor cursor; /* for point lookups */
     struct lsm_expiry due;
     struct gaps gaps;
     struct iterator_budget walks;
@@ -69,8 +69,8 @@ struct lsm {
     size_t settled_for;       /* memtable.n_changed at the last lsm_settle() */
     struct buffer key;
     struct buffer wanted_keys[MEMTABLE_PREFETCH_MAX];
-    bool has_waited;          /* the last lsm_prefetch() did for the disk, as it seems */
-    struct lsm_version *next; /* what the open transaction has; NULL: none */
+    bool has_waited;          /* the last lsm_prefetch() appeared to wait for the disk */
+    struct lsm_version *next; /* the version in the open transaction, or NULL */
 
     /* Used only by the compaction thread. */
     bool is_blob_turn;
@@ -81,12 +81,12 @@ struct lsm {
     pthread_mutex_t lock; /* Guards the rest. The owner alone sets `current`, so reads it freely. */
     struct lsm_version *current;
     struct clears clears;        /* flushed */
-    struct clears frozen_clears; /* of the flush under way */
+    struct clears frozen_clears; /* in the running flush */
     bool clears_changed;         /* not yet in the table */
     /* How much rows have shrunk since the last full compaction. The newer runs shadow this much
      * more data than their size suggests. */
     int64_t shrunk_bytes;
-    struct version_edit written; /* by the flush under way */
+    struct version_edit written; /* by the running flush */
     bool has_written;
     /* The output of a flush whose transaction failed. A crash can still make that transaction
      * visible, until the next one has overwritten it in the WAL. */
@@ -94,15 +94,15 @@ struct lsm {
     bool has_doubt;
     struct version_edit compacted; /* by the last step; not in the manifest yet */
     bool has_compacted;
-    bool takes_compacted;            /* the open transaction has it */
-    struct compaction_plan plans[2]; /* for some runs, and for all: see compaction.c */
-    uint64_t step_bytes;             /* about what the next step writes */
+    bool takes_compacted;            /* the open transaction includes `compacted` */
+    struct compaction_plan plans[2]; /* partial and full compaction: see compaction.c */
+    uint64_t step_bytes;             /* estimated output size of the next step */
     uint64_t compaction_bytes_per_s; /* see lsm_set_compaction_rate() */
     struct lsm_file *gone;           /* obsolete files, which a background thread closes */
     struct removal *removal;
     uint64_t blob_debt_bytes; /* growth of blob files since they exceeded their allowance */
-    uint64_t reuse_run;       /* last_run when a reusable file came, or was taken */
-    uint64_t last_file;       /* numbers that were given */
+    uint64_t reuse_run;       /* `last_run` when a reusable file was last added or taken */
+    uint64_t last_file;       /* the highest numbers assigned so far */
     uint64_t last_run;
     uint64_t last_value;
     uint64_t filter_bytes; /* of open files */
@@ -111,7 +111,7 @@ struct lsm {
 
 /* ---- files: live_files.c ---- */
 
-/* mem_free() it. */
+/* The caller frees the path with mem_free(). */
 char *lsm_file_path(const struct lsm *lsm, enum file_kind kind, uint64_t number);
 uint64_t lsm_next_file(struct lsm *lsm);
 /* Opens an SSTable, with its index and filter if they fit in memory. On error *file is NULL. */
@@ -132,13 +132,13 @@ void lsm_close_obsolete(struct lsm *lsm);
 
 /* ---- obsolete_files.c ---- */
 
-/* Takes the path. `reusable_bytes`: the file's size; 0: nothing else is to be written into it. */
+/* Schedules a file's removal, and takes ownership of `path`. `reusable_bytes` is the file's size,
+ * or 0 if it must not be recycled. */
 void lsm_remove_later(struct lsm *lsm, char *path, uint64_t reusable_bytes);
-/* Removes a piece of what is to go; false when there is nothing but reusable files of up to
- * `keep_bytes`. One thread at a time. */
+/* Deletes part of an obsolete file. Returns false if only reusable files remain, with at most
+ * `keep_bytes` in total. Only one thread at a time may call it. */
 bool lsm_remove_piece(struct lsm *lsm, uint64_t keep_bytes);
-/* Gives `path` to one of them, for a new file of about so many bytes. Returns its size; 0: none
- * fits. */
+/* Renames a reusable file of about `bytes` to `path`. Returns its size, or 0 if none fits. */
 uint64_t lsm_reuse_file(struct lsm *lsm, const char *path, uint64_t bytes);
 void lsm_forget_removals(struct lsm *lsm);
 
@@ -149,11 +149,11 @@ bool lsm_take_metadata(const struct lsm *lsm, const char *path, uint64_t salt,
 /* ---- manifest.c ---- */
 
 enum error_code manifest_load(struct lsm *lsm, struct error *error);
-/* Within the open transaction. */
+/* Must be called inside the open transaction. */
 enum error_code manifest_save(struct lsm *lsm, const struct lsm_version *version,
                               struct version_edit *compacted, struct error *error);
 
-/* Compactions have dropped what was cleared up to this number. */
+/* Returns the number of the last clear whose rows compaction has dropped from all files. */
 uint64_t lsm_clears_done(const struct lsm_version *version);
 
 /* ---- compaction of blob files: blob_compaction.c ---- */

@@ -9,21 +9,21 @@
 #include "node/lsm/row/digest.h"
 #include "os/clock.h"
 
-enum { KEY_MOST = 1024 }; /* the room for longer ones would stay taken */
+enum { KEY_MOST = 1024 }; /* longer keys would permanently enlarge the key buffers */
 
-enum { DISK_US = 40 }; /* no disk is faster, and no memory slower */
+enum { DISK_US = 40 }; /* separates memory latency from disk latency */
 
 static_assert((int)MEMTABLE_PREFETCH_MAX <= (int)BLOCK_SEARCHES_MAX, "one search for each row");
 
 struct wanted {
     struct row_place place;
-    struct slice key; /* the same, encoded */
+    struct slice key; /* `place`, encoded */
     uint64_t seed;
     uint64_t hash;
     struct row_stretch stretch;
-    unsigned at;        /* the first of its files that may have the key */
-    uint64_t number;    /* of its block there, which pins the file; 0: not known */
-    struct slice block; /* where the file is mapped; empty: it is not, or that might wait */
+    unsigned at;        /* the first file of `stretch` that may have the key */
+    uint64_t number;    /* the block in that file, which is then pinned; 0 if unknown */
+    struct slice block; /* the mapped block; empty if it is unmapped or might block */
 };
 
 static void begin_filters(const struct wanted *wanted, unsigned n) {
@@ -47,14 +47,14 @@ static struct sstable *file_of(const struct wanted *wanted) {
     return &wanted->stretch.files[wanted->at]->sstable;
 }
 
-/* NULL: no further file has it. */
+/* Returns the next file that may have the key, or NULL. */
 static struct sstable *next_file(struct wanted *wanted) {
     wanted->at = row_stretch_next(wanted->stretch, wanted->at, wanted->key, wanted->hash);
     return wanted->at < wanted->stretch.n_files ? file_of(wanted) : NULL;
 }
 
-/* A disk too reads several pages in the time of one. But to ask for a page costs more than to look
- * at one that is there: so that is done only while rows are waited for. */
+/* A disk can also read several pages in parallel. Requesting read-ahead costs more than reading a
+ * cached page, so it is done only if the previous batch waited for the disk. */
 static void begin_pages(struct lsm *lsm, const struct block_search *searches, unsigned n) {
     bool may_wait = !lsm->cursor.must_not_wait;
     bool are_several = may_wait && n > 1;
@@ -101,8 +101,8 @@ static void begin_rows(struct wanted *wanted, unsigned n, bool may_wait) {
     }
 }
 
-/* False where the row alone does not tell: it is not there, has no value beside it, or is
- * damaged. */
+/* Tries to cache the row without verifying its whole block. Returns false if the row is not found,
+ * has no inline value, or is corrupt. */
 static bool learn_by_tag(struct lsm *lsm, const struct wanted *wanted) {
     struct sstable *file = file_of(wanted);
     struct slice block = wanted->block;
@@ -121,7 +121,7 @@ static bool learn_by_tag(struct lsm *lsm, const struct wanted *wanted) {
     return true;
 }
 
-/* What goes wrong is left to be found by who asks for the row. */
+/* Errors are ignored here, because the actual read of the row will report them. */
 static void learn_by_key(struct lsm *lsm, struct wanted *wanted) {
     struct sstable *file;
     bool found = false;
@@ -135,7 +135,7 @@ static void learn_by_key(struct lsm *lsm, struct wanted *wanted) {
     (void)lsm_cache_result(lsm, wanted->place, found);
 }
 
-/* A row may be wanted twice. Its tag mostly tells that it is not. */
+/* A key may occur twice in a batch. The tags rule out most duplicates cheaply. */
 static void learn(struct lsm *lsm, struct wanted *wanted, unsigned n) {
     bool has_tag[UINT8_MAX + 1] = {false};
     for (struct wanted *one = wanted; one < wanted + n; one++) {

@@ -1,4 +1,4 @@
-/* Opening and closing. */
+/* Opens and closes an LSM tree. */
 #include "base/assert.h"
 #include "node/lsm/compaction/blob_copy.h"
 #include "node/lsm/lsm_internal.h"
@@ -27,8 +27,8 @@ static enum error_code open_files(struct lsm *lsm, struct error *error) {
         code = manifest_load(lsm, error);
     }
     if (code == ERROR_NONE) {
-        /* A killed process may have left its last transaction unsynced: files that it replaced may
-         * go only once it is durable, as it is with the next one. */
+        /* A killed process may have left its last transaction unsynced. This transaction makes it
+         * durable, so that the files it replaced can be deleted. */
         code = database_execute(&lsm->shard, "UPDATE row_numbers SET id = id", error);
     }
     return code == ERROR_NONE ? lsm_remove_unlisted(lsm, error) : code;
@@ -53,7 +53,7 @@ enum error_code lsm_open(struct lsm **opened, const struct lsm_options *options,
     version_finish(lsm->current);
     enum error_code code = options->path != NULL ? open_files(lsm, error) : ERROR_NONE;
     lsm->may_lack_filters = options->defers_filters;
-    lsm->options.defers_filters = false; /* not those of new files */
+    lsm->options.defers_filters = false; /* new files load their filters immediately */
     lsm->options.spares = NULL;
     if (code != ERROR_NONE) {
         lsm_close(lsm);

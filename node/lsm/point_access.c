@@ -2,13 +2,13 @@
 #include "base/threshold.h"
 #include "node/lsm/lsm_internal.h"
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 struct kept_row *lsm_get_cached(const struct lsm *lsm, struct row_place place) {
     return memtable_find(&lsm->memtable, place);
 }
 
-/* The newest run that knows the key tells; the cursor has its row. */
+/* Searches the runs from newest to oldest, and leaves lsm->cursor on the first match. */
 static enum error_code find_in_files(struct lsm *lsm, struct row_place place, bool *found,
                                      struct error *error) {
     enum error_code code = ERROR_NONE;
@@ -90,7 +90,7 @@ enum error_code lsm_get_value(struct lsm *lsm, struct kept_row **kept, struct bu
     return code;
 }
 
-/* ---- changing ---- */
+/* ---- writing ---- */
 
 void lsm_put(struct lsm *lsm, struct row_place place, bool is_stored, const struct row *row,
              struct slice value) {
@@ -140,7 +140,7 @@ void lsm_make_room(struct lsm *lsm, uint64_t most_bytes) {
 }
 
 void lsm_shrink(struct lsm *lsm, uint64_t most_bytes) {
-    if (lsm->memtable.bytes <= most_bytes) { /* a few blocks may keep as many chunks from going */
+    if (lsm->memtable.bytes <= most_bytes) { /* each cached block can pin a whole chunk */
         row_stock_empty(&lsm->memtable.stock);
     }
     memtable_shrink(&lsm->memtable, most_bytes);

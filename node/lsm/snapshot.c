@@ -8,8 +8,8 @@
 #include "os/files.h"
 #include "os/fs.h"
 
-/* Rows in the legacy format whose key and value are longer together have the value in `large`, so
- * that many rows fit into a page; short values stay. */
+/* If key and value together exceed INLINE_MAX, the legacy format stores the value in `large`, so
+ * that many rows fit in a page. Short values always stay inline. */
 enum { INLINE_MAX = 700, LARGE_MIN = 64 };
 
 const char lsm_legacy_schema[] =
@@ -91,7 +91,8 @@ struct exporter {
     uint64_t written; /* since the last write-back */
 };
 
-/* Rows of no project come first, with the numbers that they had there. */
+/* Large results of idempotent writes belong to no project. They come first and keep their
+ * numbers. */
 static enum error_code export_result(struct exporter *exporter, struct slice key,
                                      struct slice value, struct error *error) {
     uint64_t number = __builtin_bswap64(bytes_get_u64(key.data));
@@ -184,7 +185,7 @@ enum error_code lsm_snapshot_export(struct lsm_snapshot *snapshot, sqlite3 *to,
     return code;
 }
 
-/* ---- as the files that they are ---- */
+/* ---- snapshots as sets of files ---- */
 
 static bool has_part(const struct bundle_parts *parts, uint64_t number) {
     for (unsigned i = 0; i < parts->n; i++) {

@@ -14,7 +14,7 @@ enum { VALUE_OVERHEAD_SHARE = 7 };
 
 struct blob_file_meta {
     uint64_t salt;
-    uint64_t first; /* numbers that belong to the file, whether it has them or not */
+    uint64_t first; /* the file's range of value numbers, which may have gaps */
     uint64_t last;
     uint64_t value_bytes;
 };
@@ -24,18 +24,17 @@ struct blob_file_writer {
     struct blob_file_meta meta;
 };
 
-/* On error there is no file. */
+/* Creates the file. An error leaves no file. */
 enum error_code blob_file_writer_begin(struct blob_file_writer *writer, const char *path,
                                        struct error *error);
-/* Numbers ascend. */
+/* Values must be added in ascending order of their numbers. */
 enum error_code blob_file_writer_add(struct blob_file_writer *writer, uint64_t number,
                                      struct slice value, struct error *error);
-/* The file is synced, its name is not. On error there is no file. */
+/* Syncs the file, but not its directory. An error removes the file. */
 enum error_code blob_file_writer_end(struct blob_file_writer *writer, struct blob_file_meta *meta,
                                      struct error *error);
 void blob_file_writer_abandon(struct blob_file_writer *writer);
 
-/* One thread for each that is open. */
 struct blob_file {
     struct database file;
     sqlite3_stmt *get;
@@ -54,10 +53,10 @@ void blob_file_use_cache(struct blob_file *file, struct file_cache *cache);
 void blob_file_open_lazily(struct blob_file *file, const char *path, uint64_t salt,
                            struct file_cache *cache);
 void blob_file_close(struct blob_file *file);
-/* Appends the value. ERROR_CORRUPT when it is damaged or missing. */
+/* Appends the value. Returns ERROR_CORRUPT if it is corrupt or missing. */
 enum error_code blob_file_read(struct blob_file *file, uint64_t number, struct buffer *value,
                                struct error *error);
-/* The first number that the file has at or behind *number; 0: none. */
+/* Sets *number to the file's first value number at or after it, or to 0 if there is none. */
 enum error_code blob_file_next(struct blob_file *file, uint64_t *number, struct error *error);
 /* Verifies every value of a file, which need not be open, and that none is missing. `salt` and
  * `value_bytes` come from the manifest. *n_values receives the number of values. */

@@ -13,14 +13,14 @@
 enum { PLAN_SOME, PLAN_ALL };
 enum { RUNS_MANY = 16, RUNS_CROWDED = 20, RUNS_BEHIND = 24 };
 enum { FAN = 8 };
-/* All runs are merged when the newer ones weigh so many hundredths of the oldest. Shortly before,
- * it is not worth merging these among themselves. */
+/* A full compaction starts when the newer runs reach these percentages of the oldest. From
+ * SOON_PERCENT on, merging only the newer runs is not worthwhile. */
 enum { IDLE_PERCENT = 12, BUSY_PERCENT = 56, SOON_PERCENT = 30 };
 /* Only a compaction of rows finds dead values, and it moves no value. The values of the oldest run
  * therefore raise its threshold only a little. */
 enum { BLOB_PERCENT = 10, BLOB_BEHIND_PERCENT = 20 };
-/* A step writes so much of what it compactions, and at most so many files: the room that a
- * compaction needs. */
+/* A step writes this fraction of its input, up to STEP_FILES files. This bounds the free space that
+ * a compaction needs. */
 enum { STEP_SHARE = 8, STEP_FILES = 4 };
 /* Unless it is behind, compaction pauses between slices of work, within these limits. */
 enum { PAUSE_MIN_US = 1000, PAUSE_MAX_US = 16000 };
@@ -34,14 +34,14 @@ struct compaction_step {
     struct lsm_version *version; /* with a reference */
     struct clears clears;        /* a copy */
     struct compaction_plan *plan;
-    bool rewrites_all;   /* also where no newer run has rows */
-    bool is_last;        /* of the plan's steps */
+    bool rewrites_all;   /* including ranges that no newer run overlaps */
+    bool is_last;        /* this step completes the plan */
     unsigned most_files; /* to write */
     struct run_writer writer;
     struct version_edit edit;
 };
 
-/* ---- what is due ---- */
+/* ---- choosing a compaction ---- */
 
 /* A partly compacted file counts in full, because it takes all its space until it is dropped. */
 static uint64_t weight_of(const struct lsm_version *version, unsigned run) {
@@ -73,8 +73,8 @@ static uint64_t number_of(const struct lsm_version *version, unsigned run) {
     return version->parts[version->runs[run]].run;
 }
 
-/* The compaction begins where the newer runs do: what the oldest has before stays as it is, unless
- * rows there were cleared. */
+/* The compaction starts at the first key of the newer runs. Earlier keys of the oldest run are left
+ * alone, unless a project was cleared. */
 static void begin_plan(struct lsm *lsm, unsigned which, unsigned newest, unsigned oldest) {
     const struct lsm_version *version = lsm->current;
     struct compaction_plan *plan = &lsm->plans[which];
@@ -90,7 +90,7 @@ static void begin_plan(struct lsm *lsm, unsigned which, unsigned newest, unsigne
     buffer_assign(&plan->since, part != NULL ? buffer_slice(&part->from) : since);
 }
 
-/* Neighbouring runs that are newer than those that are being merged into the oldest. */
+/* Plans a merge of adjacent runs that are newer than the inputs of any running full compaction. */
 static bool plan_some(struct lsm *lsm) {
     const struct lsm_version *version = lsm->current;
     uint64_t above = lsm->plans[PLAN_ALL].newest;
@@ -102,7 +102,8 @@ static bool plan_some(struct lsm *lsm) {
         weights[n] = weight_of(version, n);
         n++;
     }
-    /* Nearly so many of each of several sizes would be behind, with nothing to merge. */
+    /* With just under FAN runs in each of several sizes, compaction would be behind but find
+     * nothing to merge. */
     unsigned fan = (unsigned)THRESHOLD(FAN) / (version->n_runs < THRESHOLD(RUNS_CROWDED) ? 1 : 2);
     if (!pick_similar_sizes(weights, n, fan, UINT64_MAX, &from, &to)) {
         return false;
@@ -138,7 +139,7 @@ static uint64_t weight_of_newer(const struct lsm *lsm) {
     }
     uint64_t stored = version_blob_totals(version).live_bytes;
     uint64_t old = blob_bytes_of(version, version->n_runs - 1);
-    /* Doubt may start a compaction, but must not cause backpressure while one is running. */
+    /* Uncertain bytes may start a compaction, but must not cause backpressure during one. */
     old -= lsm->plans[PLAN_ALL].newest == 0 ? doubtful_blob_bytes(version) : 0;
     uint64_t added = stored > old ? stored - old : 0;
     return weight + (added < referenced ? added : referenced);
@@ -237,7 +238,7 @@ bool lsm_compaction_is_behind(struct lsm *lsm) {
     return behind;
 }
 
-/* What gives back most room comes first, unless reads would have to look at too many runs. */
+/* Prefers the compaction that frees the most space, unless reads must search too many runs. */
 static struct compaction_plan *choose(struct lsm *lsm, bool is_idle) {
     if (lsm->plans[PLAN_SOME].newest != 0) {
         return &lsm->plans[PLAN_SOME];
@@ -254,8 +255,8 @@ static struct compaction_plan *choose(struct lsm *lsm, bool is_idle) {
 
 /* ---- a step ---- */
 
-/* Snapshots, splits and a stop wait for the end of a step, so a slow one is short. And only its end
- * gives room back. */
+/* Snapshots, splits and shutdown wait for the end of a step, so a throttled step is kept short.
+ * Disk space is also freed only when a step ends. */
 static unsigned files_of_step(const struct compaction_step *step, uint64_t merged_bytes) {
     uint64_t share = step->writer.pause_us > PAUSE_MIN_US ? 0 : merged_bytes / STEP_SHARE;
     uint64_t room = fs_free_bytes(step->lsm->path) / 2;
@@ -283,7 +284,7 @@ static void add_runs(struct compaction_step *step, struct merging_iterator *merg
     step->writer.expected_bytes = bytes;
 }
 
-/* Steps end with a full file: those of one size can take each other's place. */
+/* A step ends with a full file, because files of equal size are easy to recycle. */
 static bool has_written_enough(const struct compaction_step *step) {
     return step->edit.n_files + 1 >= step->most_files && run_writer_is_full(&step->writer);
 }
@@ -295,7 +296,7 @@ static enum error_code take_row(struct compaction_step *step, const struct packe
         dead_add(&step->edit.dead, &row->row);
         return ERROR_NONE;
     }
-    /* In the oldest run tombstones have nothing to hide. */
+    /* The oldest run needs no tombstones, because no older rows exist. */
     return row->row.exists || !step->writer.is_oldest
                ? run_writer_add(&step->writer, row, &step->edit, error)
                : ERROR_NONE;
@@ -344,7 +345,7 @@ static enum error_code verify_dropped_legacy_file(const struct compaction_step *
     return ERROR_NONE;
 }
 
-/* Takes the step's files into account, or removes them after an error. */
+/* Records the step's output, or removes it after an error. */
 static void end_step(struct compaction_step *step, bool is_done) {
     struct lsm *lsm = step->lsm;
     struct lsm_file *gone = NULL;
@@ -401,8 +402,8 @@ static enum error_code compact_runs(struct lsm *lsm, struct compaction_plan *pla
     return code;
 }
 
-/* Files that wait to be used again have the room that newer runs may take, and do not; or what the
- * next step of a compaction will take anyway. */
+/* Returns how many bytes of obsolete files to keep for recycling: the amount by which the newer
+ * runs may still grow, or the output of the next compaction step if that is larger. */
 static uint64_t room_to_keep(struct lsm *lsm) {
     pthread_mutex_lock(&lsm->lock);
     const struct lsm_version *version = lsm->current;

@@ -2,11 +2,11 @@
 
 #include <sqlite3.h>
 
-/* The kind of a page. One that is no leaf lacks that bit. */
+/* SQLite's page types. Interior pages lack the LEAF bit. */
 enum { KEYED = 2, WITH_IDS = 5, LEAF = 8 };
 enum { FILE_HEAD = 100, LEAF_HEAD = 8, POINTER = 4, VARINT_MAX = 8, COLUMNS_MAX = 5 };
 
-/* ---- numbers: the highest byte first ---- */
+/* ---- big-endian integers ---- */
 
 static void put_number(uint8_t *at, unsigned size, uint64_t number) {
     for (; size > 0; size--, number >>= 8) {
@@ -14,7 +14,7 @@ static void put_number(uint8_t *at, unsigned size, uint64_t number) {
     }
 }
 
-/* Returns its size. */
+/* Returns the encoded size. */
 static size_t put_varint(uint8_t *at, uint64_t number) {
     size_t size = 1;
     ASSERT(number >> 7 * VARINT_MAX == 0);
@@ -31,14 +31,13 @@ static size_t put_varint(uint8_t *at, uint64_t number) {
 
 enum { INTEGER_TYPE = 5, INTEGER_SIZE = 6, BLOB_TYPE = 12, TEXT_TYPE = 13 };
 
-/* The types of a row's columns, then their bytes, which stay where they are until they are taken.
- */
+/* A row's column types followed by their data, which is referenced until it is copied to a page. */
 struct record {
     uint8_t types[1 + COLUMNS_MAX * VARINT_MAX];
     uint8_t integers[COLUMNS_MAX][INTEGER_SIZE];
     struct slice parts[1 + COLUMNS_MAX];
     unsigned next;
-    size_t size; /* that is left */
+    size_t size; /* bytes not yet copied */
 };
 
 static void record_make(struct record *record, const struct column *columns, unsigned n) {
@@ -103,7 +102,7 @@ static void write_overflow(struct page_writer *pages, struct record *record) {
     }
 }
 
-/* ---- pages: a head and the places of their cells, then room, then the cells ---- */
+/* ---- pages: header, cell offsets, free space, cells ---- */
 
 static void page_begin(const struct btree_writer *writer, struct tree_page *page, unsigned kind) {
     page->kind = (uint8_t)kind;
@@ -155,8 +154,8 @@ static uint32_t write_page(struct btree_writer *writer) {
     return number;
 }
 
-/* Writes a page that is full. The level above gets its last id, or takes its last cell, whose child
- * becomes the page's rightmost one. */
+/* Writes a full page. The parent level receives its last row ID or takes its last cell, whose child
+ * becomes the page's rightmost child. */
 static void divide(struct btree_writer *writer) {
     struct tree_page *page = &writer->page;
     uint8_t id[VARINT_MAX];
@@ -201,7 +200,7 @@ static void add_row(struct btree_writer *writer, struct tree_page *leaf, uint64_
     }
 }
 
-/* Above the level that ends with the page `last`. Returns its own last one. */
+/* Writes the parent level of the level that ends with page `last`, and returns its last page. */
 static uint32_t write_level(struct btree_writer *writer, uint32_t last) {
     struct buffer dividers = writer->dividers;
     struct reader cells = reader_make(buffer_slice(&dividers));
@@ -276,19 +275,19 @@ void btree_writer_end_table(struct btree_writer *writer, const char *name, const
 
 static void put_file_head(uint8_t *head, unsigned page_bytes, uint32_t n_pages) {
     static const char name[] = "SQLite format 3";
-    uint32_t changes; /* tells who has the file open that it was overwritten */
+    uint32_t changes; /* lets open connections detect that the file was overwritten */
     sqlite3_randomness(sizeof changes, &changes);
     memcpy(head, name, sizeof name);
     put_number(head + 16, 2, page_bytes);
     put_number(head + 18, 2, 0x0101);   /* no WAL */
-    put_number(head + 21, 3, 0x402020); /* the shares in local_size() */
+    put_number(head + 21, 3, 0x402020); /* the payload fractions of local_size() */
     put_number(head + 24, 4, changes);
     put_number(head + 28, 4, n_pages);
-    put_number(head + 40, 4, changes);    /* of the schema */
-    put_number(head + 44, 4, 4);          /* its format */
+    put_number(head + 40, 4, changes);    /* schema cookie */
+    put_number(head + 44, 4, 4);          /* schema format */
     put_number(head + 56, 4, 1);          /* UTF-8 */
     put_number(head + 68, 4, 0x494b5652); /* application_id "IKVR": rows of invoke-kv */
-    put_number(head + 92, 4, changes);    /* the number of pages is right */
+    put_number(head + 92, 4, changes);    /* marks the page count as valid */
     put_number(head + 96, 4, SQLITE_VERSION_NUMBER);
 }
 

@@ -48,7 +48,7 @@ void bundle_put_end(const struct bundle_parts *parts, struct buffer *out) {
 struct unpacking {
     const char *path;
     int fd;
-    uint64_t size; /* of what is left */
+    uint64_t size; /* bytes not yet unpacked */
 };
 
 static enum error_code refuse(const struct unpacking *bundle, struct error *error) {
@@ -65,7 +65,7 @@ static enum error_code take_bytes(struct unpacking *bundle, uint8_t *bytes, size
     return files_read_at(bundle->fd, bundle->path, bundle->size, bytes, size, error);
 }
 
-/* The last one first. */
+/* Reads the list of parts from the trailer, in reverse order. */
 static enum error_code take_list(struct unpacking *bundle, struct bundle_parts *parts,
                                  struct error *error) {
     uint8_t bytes[ENTRY] = {0};

@@ -19,7 +19,7 @@ enum file_kind { FILE_SSTABLE, FILE_BLOB };
 /* The file number of a legacy database, which acts as both an SSTable and a blob file. */
 enum { LEGACY_FILE = 0 };
 
-/* A file that never changes. Two with the same salt are the same one. */
+/* An immutable file. Files with the same salt have the same contents. */
 struct bundle_part {
     enum file_kind kind;
     uint64_t number;
@@ -36,13 +36,13 @@ struct bundle_parts {
 void bundle_parts_add(struct bundle_parts *parts, struct bundle_part part);
 void bundle_parts_free(struct bundle_parts *parts);
 
-/* The name of such a file beside the database at `path`; mem_free() it. */
+/* Returns the path of a data file of the database at `path`. Free it with mem_free(). */
 char *bundle_path(const char *path, enum file_kind kind, uint64_t number);
 
-/* Appends what follows the last part. */
+/* Appends the bundle's trailer. */
 void bundle_put_end(const struct bundle_parts *parts, struct buffer *out);
 
-/* Makes the bundle at `path` the database, with the parts beside it, synced; another file stays as
- * it is. It needs the room of one part at most. On error some parts may be there.
- */
+/* Splits the bundle at `path` in place into the database and its data files, and syncs them. A
+ * plain database is left unchanged. Needs extra disk space for at most one part. An error may leave
+ * some parts on disk. */
 enum error_code bundle_unpack(const char *path, struct error *error);

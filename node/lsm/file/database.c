@@ -55,7 +55,7 @@ enum error_code database_error(const struct database *database, int rc, struct e
     return error_set(error, ERROR_IO, "%s: %s", database->path, sqlite3_errstr(rc));
 }
 
-/* Path as a URI that tells SQLite to take the file as it is; mem_free() it. */
+/* Returns an SQLite URI that marks the file as immutable. Free it with mem_free(). */
 static char *immutable_uri(const char *path) {
     struct buffer uri = {0};
     buffer_append_slice(&uri, slice_of("file:"));

@@ -15,7 +15,7 @@ struct database {
         failed; /* why the last statement could not be prepared: see immutable_db_prepare() */
 };
 
-/* For the file as it is, which nobody changes: without a WAL, a journal and locks. */
+/* Opens an immutable file, without a WAL, a journal or locks. */
 enum error_code database_open_as_it_is(struct database *database, const char *path, const char *vfs,
                                        struct error *error);
 /* Connects again after database_disconnect(), with the same assumption. On error the database stays
@@ -27,25 +27,25 @@ void database_disconnect(struct database *database);
 /* Finalizes all statements first. Harmless on a zeroed struct. */
 void database_close(struct database *database);
 
-/* Error of SQLite's result code `rc`. A failed fsync does not return: what the kernel has then
- * dropped is unknown, and a later fsync would claim success. */
+/* Translates the SQLite result code `rc`. A failed fsync ends the process, because the kernel may
+ * have dropped data and a later fsync would report success. */
 enum error_code database_error(const struct database *database, int rc, struct error *error);
 
 /* Runs SQL without parameters. */
 enum error_code database_execute(const struct database *database, const char *sql,
                                  struct error *error);
-/* The only number that the SQL answers. */
+/* Runs a query that returns a single number. */
 enum error_code database_query(const struct database *database, const char *sql, int64_t *number,
                                struct error *error);
 enum error_code database_has_table(const struct database *database, const char *table, bool *exists,
                                    struct error *error);
-/* Of its file; 0 when it is not open. */
+/* Returns the file size, or 0 if the database is not open. */
 uint64_t database_file_bytes(const struct database *database);
 /* Detects a corrupt write version in the header. SQLite would treat such a file as read-only, so it
  * would pass every other check and then fail at the first flush. */
 enum error_code database_check_header(const struct database *database, struct error *error);
-/* Walks every page: ERROR_CORRUPT when the file's structure is damaged, or an index does not have
- * what its table has. */
+/* Checks every page. Returns ERROR_CORRUPT if the file's structure is invalid or an index does not
+ * match its table. */
 enum error_code database_check_pages(const struct database *database, struct error *error);
 
 /* The bytes stay valid until the statement is stepped or reset. NULL reads as empty. */

@@ -52,8 +52,8 @@ static bool is_cached(int fd, uint64_t at) {
     return has_all;
 }
 
-/* Where the kernel has the old piece, parts of it do, which stay in the processor's cache. Single
- * pages of it would keep the new one from being whole. */
+/* If the old data is in the page cache, smaller writes suffice, and they stay in the CPU cache.
+ * Otherwise its remaining pages are dropped, because they would prevent a huge page. */
 static void begin_piece(struct page_writer *writer) {
     writer->most_bytes =
         is_cached(writer->fd, writer->at) ? PART_BYTES : THRESHOLD(PAGE_PIECE_BYTES);
@@ -124,7 +124,7 @@ enum error_code page_writer_check(const struct page_writer *writer, struct error
                : error_set_errno(error, writer->failure, "cannot write %s", writer->path);
 }
 
-/* Piece by piece, for the reason that FS_TRUNCATE_STEP_BYTES has. Returns an errno. */
+/* Truncates in steps (see FS_TRUNCATE_STEP_BYTES). Returns 0 or an errno value. */
 static int cut_and_sync(const struct page_writer *writer) {
     const off_t wanted = (off_t)writer->at;
     struct stat info;

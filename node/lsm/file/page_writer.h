@@ -14,25 +14,26 @@ struct page_writer {
     char *path;
     int fd;
     unsigned page_bytes;
-    struct buffer piece; /* not yet written ... */
-    uint64_t at;         /* ... to here */
-    size_t most_bytes;   /* of one write */
-    int failure;         /* errno of a write: the file has a hole */
+    struct buffer piece; /* pages that are not written yet */
+    uint64_t at;         /* the file offset of `piece` */
+    size_t most_bytes;   /* size limit of one write */
+    int failure;         /* errno of a failed write, which left a hole in the file */
     bool is_throttled;   /* pauses for as long as each write-back took */
 };
 
-/* ERROR_LOCKED when somebody reads the file with SQLite. On error there is no file. */
+/* Returns ERROR_LOCKED if an SQLite connection is reading the file. An error leaves no file. */
 enum error_code page_writer_begin(struct page_writer *writer, const char *path,
                                   struct error *error);
 /* Must be called before the first page is added. */
 void page_writer_use_small_pages(struct page_writer *writer);
-/* The next page, to be filled wholly before any other call. They count from 1. */
+/* Returns the next page, which must be filled completely before any other call. Page numbers start
+ * at 1. */
 uint8_t *page_writer_add(struct page_writer *writer, uint32_t *number);
 uint32_t page_writer_next_number(const struct page_writer *writer);
 uint32_t page_writer_count(const struct page_writer *writer);
-/* Whether all writes so far have worked. */
+/* Returns an error if any write has failed. */
 enum error_code page_writer_check(const struct page_writer *writer, struct error *error);
-/* The file is synced, its name is not. On error there is no file. */
+/* Syncs the file, but not its directory. An error removes the file. */
 enum error_code page_writer_end(struct page_writer *writer, const uint8_t first[PAGE_BYTES],
                                 struct error *error);
 void page_writer_abandon(struct page_writer *writer);

@@ -173,14 +173,14 @@ enum error_code lsm_manifest_write(struct lsm *lsm, struct error *error) {
     return manifest_save(lsm, next, lsm->takes_compacted ? &lsm->compacted : NULL, error);
 }
 
-/* Values that a compaction found dead count for their files. */
+/* Counts the values that a compaction found dead as garbage in their blob files. */
 static void note_dead(const struct lsm_version *version, const struct version_edit *edit) {
     for (size_t i = 0; i < dead_count(&edit->dead); i++) {
         version_add_dead(version, dead_values(&edit->dead)[i]);
     }
 }
 
-/* Clears that no file has rows of, nor memory. */
+/* Drops the range tombstones that no longer cover any row on disk or in memory. */
 static void forget_clears(struct lsm *lsm) {
     lsm->clears_changed = clears_forget(&lsm->clears, lsm_clears_done(lsm->current));
 }
@@ -254,13 +254,13 @@ static void settle(struct lsm *lsm) {
         forget_clears(lsm);
     }
     lsm->due.stored_ms = 0;
-    lsm->cursor.file = NULL; /* it may go */
+    lsm->cursor.file = NULL; /* the file may be released */
     lsm->due.reader.cursor.file = NULL;
     lsm->due.reader.piece_file = NULL;
     pthread_mutex_unlock(&lsm->lock);
 }
 
-/* Rows that the flush did not write are changed as before, but for those that changed since. */
+/* After a failed flush, marks the frozen rows as changed again, unless they were overwritten. */
 static void take_back(struct lsm *lsm) {
     buffer_free(&lsm->flushed_values);
     while (memtable_settle(&lsm->memtable, false)) {

@@ -225,7 +225,7 @@ static enum error_code step(struct lsm_iterator *iterator, bool goes_back, bool 
             merger->lsm->walks.left += ROW_CREDIT;
             break;
         }
-        /* A recount iterators all projects, and must not rely on a cache. */
+        /* A recount iterates over all projects, and must not rely on a cache. */
         code = iterator->limit.size > 0 ? skip_tombstone(iterator, error)
                                         : merging_iterator_next(merger, error);
     }

@@ -3,7 +3,7 @@
 #include "node/lsm/row/key_prefix.h"
 
 struct merging_source {
-    const struct row_order *order; /* of rows in memory; NULL: a run */
+    const struct row_order *order; /* the memtable rows, or NULL for a run */
     struct row_cursor kept;
 
     const struct lsm_version *version;
@@ -13,11 +13,11 @@ struct merging_source {
     bool has_own;
     bool begins_part;
 
-    struct sstable_cursor cursor; /* has the row of either */
-    uint64_t head;                /* of its key, behind what all in the queue have in common */
+    struct sstable_cursor cursor; /* holds the current row for both kinds of source */
+    uint64_t head;                /* the key's head, after the queue's common prefix */
     unsigned age;                 /* 0: the newest */
     bool has_row;
-    bool is_hidden; /* the one before it in the queue has the same key */
+    bool is_hidden; /* the previous source in the queue has the same key */
 };
 
 void dead_add(struct buffer *dead, const struct row *row) {
@@ -108,7 +108,7 @@ static void take_cursor(struct merging_source *source) {
                       slice_compare(source->cursor.row.key, buffer_slice(&part->from)) >= 0;
 }
 
-/* The first row of the parts from this one on that is not before the key. */
+/* Finds the first row at or after the key, starting with `part`. */
 static enum error_code go_on(const struct merging_iterator *merger, struct merging_source *source,
                              unsigned part, struct slice key, struct error *error) {
     enum error_code code = ERROR_NONE;
@@ -129,7 +129,7 @@ static enum error_code go_on(const struct merging_iterator *merger, struct mergi
     return code;
 }
 
-/* The last row before the key, or the last one if it is empty, of the parts before `part`. */
+/* Finds the last row before the key in the parts before `part`. An empty key means no limit. */
 static enum error_code go_back(const struct merging_iterator *merger, struct merging_source *source,
                                unsigned part, struct slice key, struct error *error) {
     enum error_code code = ERROR_NONE;
@@ -168,7 +168,7 @@ static enum error_code seek_run(const struct merging_iterator *merger,
     return go_back(merger, source, end, key, error);
 }
 
-/* ---- all ---- */
+/* ---- merging ---- */
 
 static enum error_code advance(const struct merging_iterator *merger, struct merging_source *source,
                                struct error *error) {
@@ -201,8 +201,8 @@ static int compare(const struct merging_iterator *merger, const struct merging_s
     return merger->goes_back ? -order : order;
 }
 
-/* Of the source at `at`, and of those behind it if they have less in common by it. Those before it
- * are about to go on. */
+/* Updates the head of the source at `at`, and of all later sources if the common prefix shrinks.
+ * Earlier sources are about to advance, so they are skipped. */
 static void take_head(struct merging_iterator *merger, unsigned at) {
     struct merging_source **queue = merger->queue;
     size_t common =
@@ -214,8 +214,8 @@ static void take_head(struct merging_iterator *merger, unsigned at) {
     }
 }
 
-/* The source at `at` of the queue has gone on: it falls back to its new place, or out. One run
- * mostly has more rows than all others, and stays in front at the price of one comparison. */
+/* Moves the source at `at`, which has advanced, to its new position in the queue, or removes it.
+ * One run usually has most rows, and stays in front at the cost of one comparison. */
 static void fall_back(struct merging_iterator *merger, unsigned at) {
     struct merging_source **queue = merger->queue;
     struct merging_source *source = queue[at];
@@ -246,7 +246,7 @@ static unsigned count_first(const struct merging_iterator *merger) {
     return n;
 }
 
-/* Values of rows that the chosen one hides have no row any more. */
+/* Selects the newest row of the first key, and reports the blob values that it shadows as dead. */
 static void choose(struct merging_iterator *merger) {
     merger->row = merger->n_queued > 0 ? &merger->queue[0]->cursor.row : NULL;
     for (unsigned i = count_first(merger); i > 1; i--) {

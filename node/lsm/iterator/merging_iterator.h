@@ -8,19 +8,19 @@ struct merging_source;
 
 struct merging_iterator {
     struct lsm *lsm;
-    bool is_owner; /* reads the files that the owner has open, else opens its own */
+    bool is_owner; /* use the owner thread's open files instead of opening new ones */
     bool goes_back;
     struct merging_source **sources; /* the newest first */
     unsigned n;
-    struct merging_source **queue; /* those that have a row: by its key, then the newest first */
+    struct merging_source **queue; /* sources that have a row, by key and then newest first */
     unsigned n_queued;
-    size_t common; /* their keys begin with at least so many same bytes */
+    size_t common; /* length of a prefix that all their keys share */
     struct buffer
         *dead; /* gets a struct dead_value for each value that a newer row hides; may be NULL */
     const struct packed_row *row; /* NULL at the end */
 };
 
-/* Sources are added from the newest on. Rows in memory must not change meanwhile. */
+/* Add sources from newest to oldest. The memtable must not change during the iteration. */
 void merging_iterator_add_memtable(struct merging_iterator *merger, const struct row_order *order);
 /* The version must outlive the iterator. */
 void merging_iterator_add_run(struct merging_iterator *merger, const struct lsm_version *version,
@@ -30,7 +30,8 @@ void merging_iterator_add_run(struct merging_iterator *merger, const struct lsm_
 enum error_code merging_iterator_seek(struct merging_iterator *merger, struct slice key,
                                       bool goes_back, struct error *error);
 enum error_code merging_iterator_next(struct merging_iterator *merger, struct error *error);
-/* Only the last source has rows left, and begins a file: what is there can stay as it is. */
+/* Whether only the oldest source has rows left and is at the start of a file, so that its remaining
+ * files need no rewrite. */
 bool merging_iterator_is_through(const struct merging_iterator *merger);
 void merging_iterator_free(struct merging_iterator *merger);
 

@@ -1,11 +1,11 @@
-/* Rows in the legacy format as the oldest run. */
+/* Adopts a database in the legacy format as the oldest run. */
 #include "base/assert.h"
 #include "node/lsm/lsm_internal.h"
 #include "os/files.h"
 #include "os/fs.h"
 
-/* The file gets two names more, which go when the last of its rows and the last of its values has:
- * so each half is like any other file. */
+/* Links the file under an SSTable name and a blob file name. Each name can then be removed like any
+ * other file, once its rows or values are obsolete. */
 static enum error_code link_old(struct lsm *lsm, const char *old, struct error *error) {
     enum error_code code = ERROR_NONE;
     for (enum file_kind kind = FILE_SSTABLE; kind <= FILE_BLOB && code == ERROR_NONE; kind++) {
@@ -27,7 +27,7 @@ static enum error_code find_last_value(struct blob_file *file, uint64_t *last,
     return rc == SQLITE_ROW ? ERROR_NONE : database_error(&file->file, rc, error);
 }
 
-/* The half with the values; *file is NULL when there are none. */
+/* Opens the legacy file as a blob file. *file is NULL if it has no large values. */
 static enum error_code open_values(const char *path, struct lsm_file **file, struct error *error) {
     struct blob_file opened;
     struct blob_file_meta meta = {.first = 1};

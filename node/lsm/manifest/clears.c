@@ -31,7 +31,7 @@ void clears_add(struct clears *clears, struct clear clear) {
     clears->n++;
 }
 
-/* In one pass over both: a split clears projects by the ten thousand. */
+/* Merges the lists in one pass, because a split can clear tens of thousands of projects. */
 void clears_take(struct clears *clears, struct clears *from) {
     if (from->n > 0) {
         struct clears both = {0};

@@ -9,8 +9,8 @@
 struct clear {
     uint64_t project;
     uint64_t epoch;
-    uint64_t number; /* of the flush that has it: see struct lsm_file */
-    uint64_t bytes;  /* that its rows take, about */
+    uint64_t number; /* identifies the flush that recorded it: see struct lsm_file */
+    uint64_t bytes;  /* approximate size of the cleared rows */
 };
 
 /* A zeroed struct is valid and empty. */
@@ -22,12 +22,12 @@ struct clears {
 };
 
 void clears_add(struct clears *clears, struct clear clear);
-/* Adds all of `from`, which is empty then; the number is that of `from`. */
+/* Moves all items of `from` into `clears`, which also takes its number. */
 void clears_take(struct clears *clears, struct clears *from);
 struct clears clears_copy(const struct clears *clears);
 bool clears_have(const struct clears *clears, uint64_t project, uint64_t epoch);
-/* Forgets those with a number up to this one; true when there were some. */
+/* Removes the clears up to `number`, and returns whether there were any. */
 bool clears_forget(struct clears *clears, uint64_t number);
-/* Of those with a higher number. */
+/* Returns the total size of the clears after `number`. */
 uint64_t clears_bytes(const struct clears *clears, uint64_t number);
 void clears_free(struct clears *clears);

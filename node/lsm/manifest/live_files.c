@@ -24,8 +24,8 @@ static uint64_t left_of(uint64_t most, uint64_t taken) {
     return most > taken ? most - taken : 0;
 }
 
-/* Files keep what they got. The oldest run leaves room for the newer ones, which are asked first
- * and mostly in vain; its own filters spare only looks for keys that are nowhere. */
+/* A file never gives memory back, so the oldest run leaves some for the newer ones. Those are
+ * searched first and usually miss, whereas the oldest run's filters help only with absent keys. */
 static struct sstable_budget room_of(struct lsm *lsm, bool is_oldest) {
     pthread_mutex_lock(&lsm->lock);
     uint64_t most = lsm->options.filter_bytes;
@@ -87,7 +87,7 @@ enum error_code lsm_open_sstable(struct lsm *lsm, uint64_t number, uint64_t salt
     return ERROR_NONE;
 }
 
-/* Damage is left to be found by who reads there. */
+/* Errors are ignored here, and corruption is left for later reads to detect. */
 bool lsm_load_filter(struct lsm *lsm) {
     const struct lsm_version *version = lsm->current;
     unsigned i = lsm->may_lack_filters ? 0 : version->n_parts;
@@ -202,7 +202,7 @@ static bool is_listed(const struct listed_files *listed, enum file_kind kind, ui
     return bsearch(&id, listed->ids, listed->n, sizeof id, number_compare) != NULL;
 }
 
-/* False: no file with rows or values has such a name. */
+/* Returns false if the suffix is not that of an SSTable or a blob file. */
 static bool parse_name(const char *suffix, enum file_kind *kind, uint64_t *number) {
     for (*kind = FILE_SSTABLE; *kind <= FILE_BLOB; (*kind)++) {
         size_t size = strlen(kind_names[*kind]);
@@ -228,7 +228,7 @@ static enum error_code check_name(void *data, const char *path, struct error *er
         return ERROR_NONE;
     }
     if (number == LEGACY_FILE) {
-        (void)files_remove(path, "", NULL); /* another one may take the name soon */
+        (void)files_remove(path, "", NULL); /* a new file may need the name soon */
     } else {
         lsm_remove_later(lsm, mem_strdup(path), 0);
     }

@@ -26,7 +26,7 @@ static void bind(sqlite3_stmt *statement, int at, uint64_t number) {
 
 /* ---- loading ---- */
 
-/* Takes one row of a table. */
+/* Loads one row of a manifest table. */
 typedef enum error_code (*take_fn)(struct lsm *lsm, sqlite3_stmt *row, struct error *error);
 
 static enum error_code take_numbers(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {

@@ -7,15 +7,15 @@
 #include "os/files.h"
 #include "os/fs.h"
 
-/* Of options.file_bytes: smaller files are not worth keeping. */
+/* Files below this fraction of options.file_bytes are not worth recycling. */
 enum { REUSED_SHARE = 8 };
-/* After so many flushes that were too small for any of them, they go. */
+/* Reusable files are deleted after this many flushes that were too small to use one. */
 enum { UNUSED_FLUSHES = 4 };
 
 struct removal {
     struct removal *next;
     char *path;
-    uint64_t reusable_bytes; /* 0: it gets shorter piece by piece, until it is gone */
+    uint64_t reusable_bytes; /* 0 if the file is to be deleted by stepwise truncation */
 };
 
 static void removal_free(struct removal *removal) {
@@ -23,7 +23,7 @@ static void removal_free(struct removal *removal) {
     mem_free(removal);
 }
 
-/* Under the lock. */
+/* The caller holds lsm->lock. */
 static void unlist(struct lsm *lsm, const struct removal *removal) {
     struct removal **link = &lsm->removal;
     while (*link != removal) {
@@ -54,7 +54,8 @@ void lsm_forget_removals(struct lsm *lsm) {
 
 /* ---- removing ---- */
 
-/* Under the lock. The smallest go first: a large one can take the place of any. */
+/* Prefers the smallest file, because a large one is more widely reusable. The caller holds
+ * lsm->lock. */
 static struct removal *next_to_go(const struct lsm *lsm, uint64_t keep_bytes) {
     struct removal *smallest = lsm->removal;
     uint64_t bytes = 0;
@@ -89,13 +90,13 @@ bool lsm_remove_piece(struct lsm *lsm, uint64_t keep_bytes) {
     return true;
 }
 
-/* ---- using again ---- */
+/* ---- recycling ---- */
 
 static uint64_t distance(uint64_t a, uint64_t b) {
     return a > b ? a - b : b - a;
 }
 
-/* The one that is nearest in size, unless most of it would be cut off. NULL: there is none. */
+/* Takes the file that is closest in size and would not be mostly truncated, or returns NULL. */
 static struct removal *take_nearest(struct lsm *lsm, uint64_t bytes) {
     struct removal *nearest = NULL;
     pthread_mutex_lock(&lsm->lock);

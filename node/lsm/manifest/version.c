@@ -152,7 +152,7 @@ static void share_values(struct lsm_version *version, struct lsm_file *file) {
     version_add_blob_file(version, file);
 }
 
-/* A part of a merged run, as far as the compaction has left it. */
+/* Keeps the range of an input part that the compaction has not consumed. */
 static void keep_rest(struct lsm_version *version, const struct run_part *part,
                       const struct version_edit *edit) {
     struct slice until = buffer_slice(&edit->until);

@@ -16,14 +16,14 @@ struct lsm_file {
     unsigned refs;
     bool is_dropped;        /* not in the manifest; deleted with its last reference */
     struct lsm_file *next;  /* in a list of unreferenced files */
-    struct sstable sstable; /* open for the owner; `meta` never changes and is for all */
-    bool lacks_filter;      /* see lsm_load_filter(); the owner's */
-    uint64_t clears;        /* clears up to this number have no rows in it */
+    struct sstable sstable; /* for the owner thread; any thread may read the immutable `meta` */
+    bool lacks_filter;      /* see lsm_load_filter(); owner thread only */
+    uint64_t clears;        /* the clears up to this number are applied to the file */
 
     struct due_positions due;
 
     struct blob_file_meta values; /* never changes */
-    struct blob_file blob_file;   /* open for the owner, once it wants a value */
+    struct blob_file blob_file;   /* opened by the owner thread on first use */
     struct buffer dead;           /* struct dead_value; changed under the lock */
     uint64_t dead_bytes;
 };
@@ -35,11 +35,11 @@ struct run_part {
     struct buffer from;
 };
 
-/* The keys from where a part begins to where the next one does, of whichever run. */
+/* The key range from the start of one part to the start of the next part of any run. */
 struct row_stretch {
     struct slice from;
-    struct lsm_file *const *files; /* that may have such keys, the newest first; ... */
-    unsigned n_files;              /* ... but they may end amid the stretch */
+    struct lsm_file *const *files; /* files that may contain these keys, newest first */
+    unsigned n_files;              /* includes files that end within the range */
 };
 
 struct lsm_version {
@@ -47,14 +47,14 @@ struct lsm_version {
     unsigned n_parts;
     unsigned n_values;
     unsigned n_runs;
-    uint64_t tombstones;           /* in all files */
-    struct run_part *parts;        /* the newest run first; in a run by key */
-    struct lsm_file **values;      /* by numbers of their values */
-    unsigned *runs;                /* where each begins among the parts, and behind the last one */
-    struct row_stretch *stretches; /* one for each part, by key */
-    struct lsm_file **stretch_files; /* what they point into */
-    struct slice common;             /* what the first keys of all stretches begin with, ... */
-    uint64_t *heads;                 /* ... and how they go on */
+    uint64_t tombstones;             /* in all files */
+    struct run_part *parts;          /* the newest run first; in a run by key */
+    struct lsm_file **values;        /* by numbers of their values */
+    unsigned *runs;                  /* the index of each run's first part, followed by n_parts */
+    struct row_stretch *stretches;   /* one for each part, by key */
+    struct lsm_file **stretch_files; /* storage for the stretches' `files` */
+    struct slice common;             /* the common prefix of the stretches' first keys */
+    uint64_t *heads;                 /* the head of each such key (key_prefix.h) */
 };
 
 /* Value numbers, inclusive. */
@@ -78,7 +78,7 @@ struct version_edit {
     unsigned n_replaced;
     struct lsm_file **values;
     unsigned n_values;
-    struct buffer dead; /* struct dead_value of each that lost its row */
+    struct buffer dead; /* a struct dead_value for each value whose row was dropped */
 };
 
 struct dead_value {
@@ -112,7 +112,7 @@ void version_add_blob_file(struct lsm_version *version, struct lsm_file *file);
 int run_part_compare(const void *a, const void *b);
 /* Builds the search structures after the last file has been added. */
 void version_finish(struct lsm_version *version);
-/* Drops a reference. Files without any are put before *gone. */
+/* Drops a reference. Files that become unreferenced are prepended to the list *gone. */
 void version_unref(struct lsm_version *version, struct lsm_file **gone);
 void lsm_file_unref(struct lsm_file *file, struct lsm_file **gone);
 
@@ -121,18 +121,17 @@ void lsm_file_unref(struct lsm_file *file, struct lsm_file **gone);
 bool pick_similar_sizes(const uint64_t *weights, unsigned n, unsigned least, uint64_t most,
                         unsigned *from, unsigned *to);
 
-/* One search for all runs. */
+/* Finds the key's candidate files in all runs with a single search. */
 struct row_stretch version_stretch(const struct lsm_version *version, struct slice key);
-/* The first of its files from `at` on that may have the key, or their number; `hash` is that of
- * bloom_hash(). */
+/* Returns the index of the first file from `at` on that may contain the key, or n_files. `hash` is
+ * the key's bloom_hash(). */
 unsigned row_stretch_next(struct row_stretch stretch, unsigned at, struct slice key, uint64_t hash);
 /* The part of a run that may have the key; NULL when none does. */
 const struct run_part *version_find(const struct lsm_version *version, unsigned run,
                                     struct slice key);
-/* The first part of a run whose rows may be at or behind the key; the run's end when there is
- * none. */
+/* Returns the run's first part that may have rows at or after the key, or the end of the run. */
 unsigned version_seek(const struct lsm_version *version, unsigned run, struct slice key);
-/* The file that a value belongs to; NULL: none. */
+/* Returns the blob file whose range includes the value number, or NULL. */
 struct lsm_file *version_blob_file(const struct lsm_version *version, uint64_t number);
 /* Returns the position of that file in version->values, or version->n_values. */
 unsigned version_blob_index(const struct lsm_version *version, uint64_t number);

@@ -7,8 +7,8 @@
 
 enum {
     BUCKETS_MIN = 64,
-    ROOM_UNUSED = 64, /* a row may have so much more than twice what it needs */
-    ROW_OVERHEAD = 56 /* what memory, table and order take for a row */
+    ROOM_UNUSED = 64, /* a row's capacity may exceed twice its size by this much */
+    ROW_OVERHEAD = 56 /* bytes per row in the allocator, hash table and ordered index */
 };
 
 void memtable_init(struct memtable *memtable) {
@@ -53,8 +53,8 @@ void memtable_free(struct memtable *memtable) {
 
 /* --- the table -------------------------------------------------------------------------------- */
 
-/* Clients choose the keys: where the process stands in memory, which they do not know, keeps them
- * from choosing the buckets too. */
+/* The memtable's address, which clients do not know, seeds the hash so that they cannot choose
+ * colliding keys. */
 static uint32_t hash_of(const struct memtable *memtable, struct row_place place) {
     uint64_t seed = (uint64_t)(uintptr_t)memtable ^ digest_mix(place.project ^ (place.epoch << 32));
     return (uint32_t)digest_bytes(seed, place.key);
@@ -99,7 +99,7 @@ static void split_bucket(struct memtable *memtable) {
         *bucket = kept;
         kept = next;
     }
-    /* The next row that is added has the next bucket divided. */
+    /* Prefetch the bucket that the next insertion will split. */
     memory_fetch_line(
         memtable->buckets[(memtable->n_buckets - memtable->round) & (memtable->round - 1)]);
 }
@@ -152,7 +152,7 @@ static void mark_changed(struct memtable *memtable, struct kept_row *kept) {
     memtable->changed_bytes += bytes_of(kept);
 }
 
-/* Takes the row out of the order that it stands in. It must not be frozen. */
+/* Removes the row from the clean or changed rows. It must not be frozen. */
 static void take_out(struct memtable *memtable, struct kept_row *kept) {
     if (!kept->is_changed) {
         row_bag_remove(&memtable->clean, kept);
@@ -195,7 +195,7 @@ static void set_value(struct kept_row *kept, const struct row *row, struct slice
     }
 }
 
-/* Room for the value, without much of it unused. */
+/* Whether the value fits without wasting much of the row's capacity. */
 static bool has_room(const struct kept_row *kept, size_t value_size) {
     size_t size = kept->key_size + value_size;
     return size <= kept->capacity && kept->capacity <= 2 * size + ROOM_UNUSED;
@@ -203,14 +203,14 @@ static bool has_room(const struct kept_row *kept, size_t value_size) {
 
 struct kept_row *memtable_find(const struct memtable *memtable, struct row_place place) {
     struct kept_row *kept = find(memtable, hash_of(memtable, place), place);
-    /* The looks of the command that had it read say nothing of whether it is wanted again. */
+    /* Further lookups by the command that loaded the row do not count as reuse. */
     if (kept != NULL && kept->age != memtable->age) {
         kept->is_used = true;
     }
     return kept;
 }
 
-/* Has the processor bring near the buckets, and the rows in them up to the one with each hash. */
+/* Prefetches each bucket, and its chain up to the row with the matching hash. */
 static void fetch_chains(const struct memtable *memtable, const uint32_t *hashes, unsigned n) {
     const void *buckets[MEMTABLE_PREFETCH_MAX];
     struct kept_row *rows[MEMTABLE_PREFETCH_MAX];
@@ -271,7 +271,7 @@ struct kept_row *memtable_cache(struct memtable *memtable, struct row_place plac
     return kept;
 }
 
-/* The same row with room for another value; the old one is gone. */
+/* Reallocates the row for a value of `value_size` bytes, and frees the old row. */
 static struct kept_row *move_row(struct memtable *memtable, struct kept_row *old,
                                  size_t value_size) {
     struct kept_row *kept = row_new(memtable, old->hash, kept_row_place(old), value_size);
@@ -443,7 +443,7 @@ void memtable_evict(struct memtable *memtable, struct kept_row *kept) {
     drop_row(memtable, kept);
 }
 
-/* Rows that will go soon are fetched several at once, and whole: new ones take their memory. */
+/* Eviction candidates are prefetched whole and in batches, because new rows reuse their memory. */
 static struct kept_row *take_oldest(struct row_bag *clean) {
     enum { AHEAD = MEMTABLE_PREFETCH_MAX };
     if (clean->first_at % AHEAD == 0 && clean->count >= AHEAD) {
@@ -452,8 +452,8 @@ static struct kept_row *take_oldest(struct row_bag *clean) {
     return row_bag_take_first(clean);
 }
 
-/* Takes the oldest rows out of the bag, as far as all would take too much. One that was used gets
- * another round. */
+/* Picks the oldest clean rows for eviction until the rest fit in `most_bytes`. A recently used row
+ * gets a second chance. */
 static unsigned choose_leavers(struct memtable *memtable, uint64_t most_bytes,
                                struct kept_row *rows[MEMTABLE_PREFETCH_MAX]) {
     uint64_t bytes = memtable->bytes;

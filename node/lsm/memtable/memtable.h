@@ -17,29 +17,29 @@
 
 enum { MEMTABLE_PREFETCH_MAX = 32 };
 
-/* Larger values are not kept once files have them. */
+/* Larger values are not cached after they have been flushed. */
 enum { ROW_KEPT_MAX = 64 << 10 };
 
-/* Must stay where it is from memtable_init() to memtable_free(). */
+/* The struct must not move between memtable_init() and memtable_free(). */
 struct memtable {
     struct kept_row **buckets; /* grow one at a time: linear hashing (Litwin, 1980) */
     size_t n_buckets;
     size_t round; /* buckets when the round of splitting began, a power of two */
     size_t count;
-    struct row_bag clean; /* the first goes next, unless it was used (Corbató's clock) */
+    struct row_bag clean; /* the eviction queue (Corbató's clock algorithm) */
     struct row_stock stock;
-    struct row_order changed; /* in the order in which they are written */
+    struct row_order changed; /* unflushed rows, in the order in which a flush writes them */
     struct row_order frozen;  /* being flushed */
     struct expiry_heap due;   /* changed and frozen rows that have an expiry */
     uint32_t turn;            /* see row_is_frozen() */
-    uint8_t age;              /* counts memtable_age(), from 1 to 255 and again */
+    uint8_t age;              /* advanced by memtable_age(); wraps from 255 to 1 */
     size_t n_changed;
-    size_t n_changed_stored; /* files have a row of the same key */
+    size_t n_changed_stored; /* changed rows whose key also exists in an SSTable */
     uint64_t bytes;          /* of all rows */
     uint64_t changed_bytes;
     uint64_t frozen_bytes;
-    uint64_t frozen_data_bytes; /* what their keys and values have of that */
-    /* By so much changes have made rows smaller that files have, all in all. */
+    uint64_t frozen_data_bytes; /* the part of `frozen_bytes` in keys and values */
+    /* The net amount by which changes have shrunk rows that exist in SSTables. */
     int64_t shrunk_bytes;
     int64_t frozen_shrunk_bytes;
 };
@@ -64,7 +64,7 @@ struct kept_row *memtable_cache_value(struct memtable *memtable, struct kept_row
  * only if the memtable does not know. */
 struct kept_row *memtable_put(struct memtable *memtable, struct row_place place, bool is_stored,
                               const struct row *row, struct slice value);
-/* The same where the value stays as it is. The row may move. */
+/* Like memtable_put(), but keeps the value. The row may move. */
 struct kept_row *memtable_touch(struct memtable *memtable, struct kept_row *kept,
                                 const struct row *row);
 
@@ -84,5 +84,5 @@ bool memtable_settle(struct memtable *memtable, bool is_written);
 void memtable_shrink(struct memtable *memtable, uint64_t most_bytes);
 /* Makes later reads of the rows that are cached now count as reuse. */
 void memtable_age(struct memtable *memtable);
-/* Forgets a clean row. */
+/* The row must be clean. */
 void memtable_evict(struct memtable *memtable, struct kept_row *kept);

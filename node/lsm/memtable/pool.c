@@ -12,9 +12,9 @@ struct free_block {
     struct free_block *next;
 };
 
-/* Stands at the beginning of its memory. */
+/* The header at the start of each chunk. */
 struct chunk {
-    struct list_node link; /* in with_room, while it has some */
+    struct list_node link; /* in pool.with_room while the chunk has a free block */
     struct free_block *free;
     unsigned fresh; /* blocks from here on were never used */
     unsigned used;
@@ -31,8 +31,8 @@ static bool has_room(const struct pool *pool, const struct chunk *chunk) {
     return chunk->free != NULL || chunk->fresh < blocks_of_chunk(pool);
 }
 
-/* NULL when there is no memory. The first one has small pages: those who need little take little.
- */
+/* Returns NULL if memory is exhausted. The first chunk avoids huge pages to keep small pools
+ * small. */
 static struct chunk *chunk_new(struct pool *pool) {
     uint8_t *mapped = mmap(NULL, 2 * (size_t)POOL_CHUNK, PROT_READ | PROT_WRITE,
                            MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
@@ -51,7 +51,7 @@ static struct chunk *chunk_new(struct pool *pool) {
     return chunk;
 }
 
-/* It was given back a while ago, and says where the one after it is. */
+/* Prefetches the next free block, which is probably cold and holds the next free list link. */
 static void fetch_next(const struct pool *pool) {
     enum { MOST = 256 };
     const struct list_node *first = list_first(&pool->with_room);
@@ -90,7 +90,7 @@ static bool is_only_one_with_room(const struct pool *pool, const struct chunk *c
     return pool->with_room.next == &chunk->link && pool->with_room.prev == &chunk->link;
 }
 
-/* The last chunk with room stays, so that a single block that comes and goes costs nothing. */
+/* The last chunk with free blocks is kept, so that repeatedly allocating one block stays cheap. */
 void pool_give(struct pool *pool, void *block) {
     uintptr_t in_chunk = (uintptr_t)block % POOL_CHUNK;
     struct chunk *chunk = (struct chunk *)(void *)((uint8_t *)block - in_chunk);

@@ -9,11 +9,11 @@
 
 enum { POOL_CHUNK = 2 << 20, POOL_BLOCK_MAX = 8192 };
 
-/* Zeroed but for the size, it has no memory yet. */
+/* To create an empty pool, set `size` and zero the rest. */
 struct pool {
     size_t size; /* of a block: a multiple of 16 up to POOL_BLOCK_MAX */
     size_t chunks;
-    struct list_node with_room; /* those that have a free block */
+    struct list_node with_room; /* chunks that have a free block */
 };
 
 /* NULL when there is no memory. */

@@ -9,7 +9,7 @@
 /* A zeroed struct is a valid, empty bag. */
 struct row_bag {
     struct kept_row **memory;
-    struct kept_row **rows; /* in it, behind those that were taken first */
+    struct kept_row **rows; /* points into `memory`, after the rows taken from the front */
     size_t count;
     size_t capacity;   /* from `rows` on */
     uint32_t first_at; /* bag_at of rows[0]; these numbers wrap around */
@@ -45,7 +45,7 @@ static inline bool row_bag_has(const struct row_bag *bag, const struct kept_row 
     return at < bag->count && bag->rows[at] == row;
 }
 
-/* The last one takes its place. */
+/* Moves the last row into the freed position. */
 static inline void row_bag_remove(struct row_bag *bag, const struct kept_row *row) {
     uint32_t at = row->bag_at - bag->first_at;
     ASSERT(at < bag->count);
@@ -55,7 +55,7 @@ static inline void row_bag_remove(struct row_bag *bag, const struct kept_row *ro
     row_bag_shrink(bag);
 }
 
-/* Touches no row. */
+/* Does not access any row's memory. */
 static inline struct kept_row *row_bag_take_first(struct row_bag *bag) {
     ASSERT(bag->count > 0);
     struct kept_row *first = *bag->rows++;
@@ -66,7 +66,7 @@ static inline struct kept_row *row_bag_take_first(struct row_bag *bag) {
     return first;
 }
 
-/* Forgets all rows. */
+/* Does not free the rows. */
 static inline void row_bag_free(struct row_bag *bag) {
     mem_free(bag->memory);
     *bag = (struct row_bag){0};

@@ -9,7 +9,7 @@
 /* There are STEPS sizes from each power of two to the next. */
 enum { SMALLEST_BITS = 7, STEPS_BITS = 3, STEPS = 1 << STEPS_BITS, SIZES = 5 * STEPS };
 
-/* Larger blocks come from malloc(), and with sanitizers all: they have to see each come and go. */
+/* Larger blocks come from malloc(). With sanitizers all blocks do, so that each is tracked. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 enum { SLOT_MAX = 0 };
 #else
@@ -19,7 +19,7 @@ enum { SLOT_MAX = 1 << (SMALLEST_BITS + SIZES / STEPS) };
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct pool sizes[SIZES];
 
-/* The power of two that the size is above. */
+/* Returns the exponent of the largest power of two below `size`. */
 static unsigned bits_of(size_t size) {
     return 63U - (unsigned)__builtin_clzll(size - 1);
 }

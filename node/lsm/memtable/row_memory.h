@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 
-/* What a block of at least `size` bytes has: an eighth more at most. */
+/* Rounds `size` up to a block size, which is at most an eighth larger. */
 size_t row_memory_size(size_t size);
 /* `size` is what row_memory_size() returned. Stops the process when there is no memory. */
 void *row_memory_take(size_t size);
@@ -12,8 +12,8 @@ void row_memory_give(void *block, size_t size);
 
 enum { ROW_STOCK_MAX = 128 };
 
-/* Small blocks of one size that one thread gave back last. Where rows come as others go, it gets
- * them again without the lock, and while the processor has them near. Zeroed it is empty. */
+/* A per-thread cache of recently freed small blocks of one size. New rows reuse them without
+ * locking, while they are still in the CPU cache. A zeroed struct is empty. */
 struct row_stock {
     size_t size;
     unsigned n;

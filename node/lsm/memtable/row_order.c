@@ -9,7 +9,7 @@
 #include "node/lsm/row/key_prefix.h"
 
 enum { RUN_ROWS = ROW_RUN_MAX, RUNS_MIN = 16, RUN_START = 32 };
-/* When more than this share of all rows are loose, the runs are made anew. */
+/* The runs are rebuilt if more than this fraction of the rows are unsorted. */
 enum { LOOSE_SHARE = 4 };
 
 /* Never empty, and never full. */
@@ -17,12 +17,12 @@ struct row_run {
     struct row_run *previous;
     struct row_run *next;
     unsigned count;
-    bool is_mixed;    /* no heads: of several epochs, or nobody has looked */
-    uint64_t project; /* else of all rows, ... */
+    bool is_mixed;    /* has no heads: spans several epochs, or not examined yet */
+    uint64_t project; /* shared by all rows, unless `is_mixed` */
     uint64_t epoch;
-    size_t common;            /* ... whose keys begin with the same so many bytes, ... */
-    uint8_t start[RUN_START]; /* ... as far as they fit here */
-    uint64_t heads[RUN_ROWS]; /* the next bytes of each key, as a number of the same order */
+    size_t common;            /* length of the keys' common prefix */
+    uint8_t start[RUN_START]; /* the first bytes of that prefix */
+    uint64_t heads[RUN_ROWS]; /* each key's head, after the prefix */
     struct kept_row *rows[RUN_ROWS];
 };
 
@@ -32,7 +32,7 @@ static bool is_same_epoch(const struct kept_row *row, uint64_t project, uint64_t
     return row->project == project && row->epoch == epoch;
 }
 
-/* What the first and the last row have in common, all between them have. */
+/* The common prefix of the first and the last row is shared by all rows between them. */
 static void update_heads(struct row_run *run) {
     const struct kept_row *first = run->rows[0];
     const struct kept_row *last = run->rows[run->count - 1];
@@ -62,8 +62,7 @@ static void set_start(uint64_t start[ROW_RUN_START], struct row_place place) {
     }
 }
 
-/* Whether the place is before all rows of the run. Only where the numbers are the same a row has
- * to tell. */
+/* Whether `place` sorts before all rows of the run. Reads a row only if the `start` values tie. */
 static bool is_before_run(const uint64_t start[ROW_RUN_START], struct row_place place,
                           const struct row_run_place *run) {
     for (unsigned i = 0; i < ROW_RUN_START; i++) {
@@ -91,7 +90,7 @@ static size_t find_run(const struct row_order *order, struct row_place place) {
     return low;
 }
 
-/* Whether the heads tell where the place belongs. */
+/* Whether `place` has the run's common prefix, so that heads can be compared. */
 static bool shares_common(const struct row_run *run, struct row_place place) {
     const uint8_t *start = run->common <= RUN_START ? run->start : run->rows[0]->data;
     return !run->is_mixed && place.project == run->project && place.epoch == run->epoch &&
@@ -99,7 +98,7 @@ static bool shares_common(const struct row_run *run, struct row_place place) {
            slice_equal(slice_make(place.key.data, run->common), slice_make(start, run->common));
 }
 
-/* How many rows of the run stand before the place. */
+/* Returns the number of rows in the run that sort before `place`. */
 static unsigned find_in_run(const struct row_run *run, struct row_place place) {
     if (!run->is_mixed && !shares_common(run, place)) {
         return row_compare(place, run->rows[0]) < 0 ? 0 : run->count;
@@ -114,7 +113,7 @@ static unsigned find_in_run(const struct row_run *run, struct row_place place) {
 
 /* --- runs ------------------------------------------------------------------------------------- */
 
-/* Where the run begins stays as it is while rows come and go: they keep to it. */
+/* The run's lower bound is set here, and stays valid as rows are added and removed. */
 static void insert_run(struct row_order *order, size_t at, struct row_run *run) {
     if (order->n_runs == order->capacity) {
         order->capacity = order->capacity == 0 ? RUNS_MIN : 2 * order->capacity;
@@ -197,7 +196,7 @@ static void append_run(struct row_order *order, struct kept_row *const *rows, un
     insert_run(order, order->n_runs, run);
 }
 
-/* Of all rows. They get their heads with the first one that is inserted, which is mostly never. */
+/* Rebuilds all runs. A run's heads are computed on the first insertion, which most never see. */
 static void make_runs(struct row_order *order, const struct throttle *throttle) {
     enum { FILLED = RUN_ROWS / 8 * 7 };
     ASSERT(order->loose.rows == order->loose.memory);
@@ -297,7 +296,7 @@ void row_order_tidy_some(struct row_order *order, size_t most) {
 
 /* --- cursors ---------------------------------------------------------------------------------- */
 
-/* It has no row yet, and may stand at the end of its run. */
+/* The returned cursor has no row yet, and may be at the end of its run. */
 static struct row_cursor seek(const struct row_order *order, struct row_place place) {
     const struct row_run *run = order->n_runs > 0 ? order->runs[find_run(order, place)].run : NULL;
     return (struct row_cursor){.run = run, .at = run != NULL ? find_in_run(run, place) : 0};

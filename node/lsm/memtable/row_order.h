@@ -13,7 +13,7 @@
 
 enum { ROW_RUN_START = 5, ROW_RUN_MAX = 128 };
 
-/* A run, and where it begins: no row of it is before that, and all of the runs before it are. */
+/* A run and its lower bound. All rows of earlier runs are below that bound. */
 struct row_run_place {
     uint64_t start[ROW_RUN_START]; /* project, epoch and the first bytes of a key, as numbers */
     struct row_run *run;
@@ -35,13 +35,13 @@ static inline uint64_t row_order_bit(uint64_t project) {
     return UINT64_C(1) << project % 64;
 }
 
-/* Forgets all rows. */
+/* Does not free the rows. */
 void row_order_free(struct row_order *order);
 
-/* No row of the same place may be in it. */
+/* The index must not contain a row with the same project, epoch and key. */
 void row_order_add(struct row_order *order, struct kept_row *row);
 void row_order_remove(struct row_order *order, const struct kept_row *row);
-/* Takes out up to ROW_RUN_MAX rows, and tells how many those are. */
+/* Removes up to ROW_RUN_MAX rows, and returns their number. */
 unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_RUN_MAX]);
 /* Sorts the loose rows into the runs, without modifying the rows. Cursors do not see loose rows. */
 void row_order_tidy(struct row_order *order, const struct throttle *throttle);
@@ -55,9 +55,9 @@ struct row_cursor {
     unsigned at;
 };
 
-/* The first row at or behind the place, and the last one before it. */
+/* These find the first row at or after `place`, and the last row before it. */
 struct row_cursor row_order_from(const struct row_order *order, struct row_place place);
 struct row_cursor row_order_before(const struct row_order *order, struct row_place place);
-/* From a row to its neighbour. */
+/* The cursor must be on a row. */
 void row_cursor_next(struct row_cursor *cursor);
 void row_cursor_previous(struct row_cursor *cursor);

@@ -4,11 +4,12 @@
 
 #include "node/lsm/row/key_prefix.h"
 
-/* Fewer rows are compared with each other; so are those that so many rounds have not told apart. */
+/* A comparison sort handles fewer than FEW rows, and rows that still tie after ROUNDS_MAX
+ * rounds. */
 enum { FEW = 32, ROUNDS_MAX = 8 };
 enum { FETCHED = 64, DIGITS = 256 };
 
-/* Where two places differ first: AT_KEY and more stand for the bytes of their keys. */
+/* The position at which two rows first differ. AT_KEY + i is byte i of the key. */
 enum { AT_PROJECT, AT_EPOCH, AT_KEY };
 
 struct item {
@@ -17,7 +18,7 @@ struct item {
 };
 
 struct sorting {
-    struct item *spare; /* room for all */
+    struct item *spare; /* scratch space for all items */
     const struct throttle *throttle;
 };
 
@@ -57,8 +58,8 @@ static void fetch_first(const struct item *items, size_t n) {
     kept_rows_fetch(rows, n, ROW_WITH_KEY);
 }
 
-/* Takes heads at *at, which falls to where the rows differ. Returns how many were taken before it
- * fell last: few, unless the rows came in order. */
+/* Extracts the heads at *at, and lowers *at whenever rows differ earlier. Returns how many heads
+ * were extracted before its last change, which is few unless the input is sorted. */
 static size_t take_heads(const struct sorting *sorting, struct item *items, size_t n, size_t *at) {
     size_t n_early = 0;
     for (size_t i = 0; i < n; i++) {
@@ -76,7 +77,7 @@ static size_t take_heads(const struct sorting *sorting, struct item *items, size
     return n_early;
 }
 
-/* Those with the same digit keep their order. */
+/* A stable counting sort. */
 static void sort_by_digit(const struct item *from, struct item *to, size_t n, unsigned shift) {
     uint32_t next[DIGITS] = {0};
     for (size_t i = 0; i < n; i++) {
@@ -102,7 +103,7 @@ static void insert_by_heads(struct item *items, size_t n) {
     }
 }
 
-/* How many from the first on have the same bits from `shift` up. */
+/* Counts the leading items whose heads are equal from bit `shift` upward. */
 static size_t count_alike(const struct item *items, size_t n, unsigned shift) {
     size_t alike = 1;
     while (alike < n && (items[alike].head ^ items[0].head) >> shift == 0) {
@@ -111,7 +112,7 @@ static size_t count_alike(const struct item *items, size_t n, unsigned shift) {
     return alike;
 }
 
-/* The highest digit first, so that the parts soon fit into the processor's cache. */
+/* Sorts by the most significant digit first, so that partitions soon fit in the CPU cache. */
 static void sort_by_heads(const struct sorting *sorting, struct item *items, size_t n) {
     uint64_t differing = 0;
     for (size_t i = 0; i < n && n >= FEW; i++) {

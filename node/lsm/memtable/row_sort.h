@@ -5,7 +5,7 @@
 #include "node/lsm/row/row.h"
 #include "os/throttle.h"
 
-/* Below 0 when the place is before the row's. */
+/* Returns a negative number if `place` sorts before the row. */
 int row_compare(struct row_place place, const struct kept_row *row);
-/* Only reads the rows, no two of which have the same place. */
+/* The rows must be distinct. They are not modified. */
 void row_sort(struct kept_row **rows, size_t n, const struct throttle *throttle);

@@ -3,8 +3,8 @@
 #include "base/threshold.h"
 #include "os/files.h"
 
-/* A file takes its room until all of it is merged, which counts while there are few. Among many it
- * is their descriptors that do. */
+/* A file occupies its space until it is fully compacted, so a small shard uses smaller files. In a
+ * large shard, the number of descriptors matters more. */
 uint64_t run_file_bytes(const struct lsm *lsm) {
     enum { FEW_FILES = 128 };
     return lsm->options.file_bytes / (lsm->current->n_parts < THRESHOLD(FEW_FILES) ? 2 : 1);
@@ -17,8 +17,8 @@ static uint64_t next_bytes(const struct run_writer *writer) {
     return left < most ? left : most;
 }
 
-/* An old file keeps its size, unless it is small or little would be left for the next one. Were it
- * made longer by each compaction, each flush would cut it again. */
+/* A recycled file keeps its size, unless it is small or little data would remain for the next file.
+ * Otherwise compactions would keep extending files that flushes then truncate. */
 static uint64_t most_bytes(const struct run_writer *writer, uint64_t old_bytes) {
     uint64_t most = writer->file_bytes;
     bool keeps_size = old_bytes >= most / 2 && old_bytes < most && next_bytes(writer) == most;
@@ -29,7 +29,7 @@ static enum error_code begin(struct run_writer *writer, struct error *error) {
     uint64_t number = lsm_next_file(writer->lsm);
     char *path = lsm_file_path(writer->lsm, FILE_SSTABLE, number);
     uint64_t old_bytes = lsm_reuse_file(writer->lsm, path, next_bytes(writer));
-    /* Somebody from outside may still be reading the old one. */
+    /* Reuse can fail because another process may still be reading the old file. */
     bool is_reused =
         old_bytes > 0 && sstable_writer_begin(&writer->writer, path, NULL) == ERROR_NONE;
     enum error_code code =

@@ -1,5 +1,5 @@
-/* Hashes that the state digest is made of. They are part of the replicated state: two releases that
- * disagree here would report a divergence that is none. */
+/* The hashes that make up the state digest. They are part of the replicated state, so two releases
+ * that computed them differently would report a false divergence. */
 #pragma once
 
 #include <stdint.h>
@@ -16,12 +16,11 @@ uint64_t digest_mix(uint64_t value);
 /* Seed of a project's rows, from its name. */
 uint64_t digest_seed(struct slice project);
 
-/* What one live row adds to the digest, and what is stored beside it to check it when it is read.
- */
+/* Returns a live row's contribution to the digest. It is also stored with the row as a checksum. */
 uint64_t digest_row(uint64_t seed, struct slice key, struct slice value, uint64_t expires_at_ms);
 
-/* The digest of the same row with another expiry, without its value. */
+/* Updates a row's digest for a new expiry time, without needing its value. */
 uint64_t digest_row_moved(uint64_t digest, uint64_t old_expires_at_ms, uint64_t expires_at_ms);
 
-/* What a project adds for itself, with or without rows. */
+/* Returns a project's own contribution to the digest, excluding its rows. */
 uint64_t digest_project(uint64_t seed, uint64_t quota);

@@ -2,7 +2,7 @@
 
 #include "base/assert.h"
 
-/* Without branches, half of which the processor would foresee wrongly. */
+/* The search is branch-free, because the CPU would mispredict half of its branches. */
 static void count_below(struct head_search *searches, unsigned n) {
     uint64_t left[HEAD_SEARCHES_MAX];
     uint64_t most = 0;

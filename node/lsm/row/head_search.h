@@ -6,13 +6,13 @@
 
 enum { HEAD_SEARCHES_MAX = 32 };
 
-/* Among n > 0 heads. */
+/* A search for `head` among `n` heads, where n > 0. */
 struct head_search {
     const uint64_t *heads;
     uint64_t n;
     uint64_t head;
-    uint64_t below; /* found: so many are smaller, ... */
-    uint64_t up_to; /* ... and so many are not larger; between these only whole keys tell */
+    uint64_t below; /* result: the number of smaller heads */
+    uint64_t up_to; /* result: the number of smaller or equal heads; ties need the full keys */
 };
 
 void head_search_all(struct head_search *searches, unsigned n);

@@ -8,7 +8,7 @@
 
 enum { KEY_HEAD_SIZE = 8 };
 
-/* How many bytes both begin with. */
+/* Returns the length of the common prefix. */
 static inline size_t key_common(struct slice a, struct slice b) {
     size_t most = a.size < b.size ? a.size : b.size;
     size_t common = 0;
@@ -26,15 +26,15 @@ static inline size_t key_common(struct slice a, struct slice b) {
     return common;
 }
 
-/* slice_compare() without a call, which takes longer than a key of common size. */
+/* An inline slice_compare(), because a call costs more than comparing a typical key. */
 static inline int key_compare(struct slice a, struct slice b) {
     size_t common = key_common(a, b);
     return common < a.size && common < b.size ? a.data[common] - b.data[common]
                                               : (a.size > b.size) - (a.size < b.size);
 }
 
-/* The bytes from `at` on, as a number of the same order. A key that ends early counts as if zeros
- * followed: the same head says nothing. */
+/* Returns the eight bytes at `at` as an integer that sorts like them. A short key is padded with
+ * zeros, so equal heads do not imply equal keys. */
 static inline uint64_t key_head(struct slice key, size_t at) {
     size_t left = key.size > at ? key.size - at : 0;
     size_t missing = left < KEY_HEAD_SIZE ? KEY_HEAD_SIZE - left : 0;

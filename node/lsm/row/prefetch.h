@@ -6,8 +6,8 @@
 
 enum { CACHE_LINE = 64 };
 
-/* GCC takes a function that does nothing else for one without an effect, and drops its calls: the
- * empty statement is an effect. */
+/* GCC considers a function that only prefetches to have no effect, and removes calls to it. The
+ * empty asm statement prevents that. */
 static inline void memory_fetch_line(const void *at) {
     __builtin_prefetch(at);
     __asm__ volatile("");
@@ -20,8 +20,9 @@ static inline void memory_fetch(const void *first, size_t size) {
     }
 }
 
-/* The same of bytes that are there, for many at once: the processor drops requests while it has a
- * score of them under way, but no reads. Nobody else may be writing there. */
+/* Loads memory into the cache by reading it. The CPU drops prefetches once about twenty are
+ * pending, but never drops reads. The memory must be valid, and no other thread may be writing
+ * it. */
 static inline void memory_touch(const void *first, size_t size) {
     const volatile uint8_t *bytes = first;
     for (size_t at = 0; at < size; at += CACHE_LINE) {
@@ -32,9 +33,8 @@ static inline void memory_touch(const void *first, size_t size) {
     }
 }
 
-/* At each of several places. To find a page takes longer than to read there, above all in a virtual
- * machine; and the processor looks for several at once only where a few instructions stand between
- * the reads. */
+/* Touches several addresses. A TLB miss costs more than the read, especially in a virtual machine,
+ * and the CPU overlaps such misses only if few instructions separate the reads. */
 static inline void memory_touch_each(const void *const *places, size_t n, size_t size) {
     for (size_t i = 0; i < n; i++) {
         memory_touch(places[i], 1);

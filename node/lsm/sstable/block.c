@@ -39,7 +39,7 @@ struct row_place place_decode(struct slice bytes) {
                                   slice_make(bytes.data + PLACE_PREFIX, bytes.size - PLACE_PREFIX)};
 }
 
-/* These return where what follows begins. */
+/* These functions return the position after the bytes that they wrote. */
 static uint8_t *put_varint(uint8_t *at, uint64_t value) {
     for (; value >= 128; value >>= 7) {
         *at++ = (uint8_t)(value | 128);
@@ -82,7 +82,7 @@ static uint64_t mix_epoch(uint64_t salt, struct slice key) {
     return digest_mix(digest_mix(salt + place.project) + place.epoch);
 }
 
-/* Done twice it is undone. */
+/* This function is its own inverse. */
 static uint64_t mix_hash(uint64_t hash, uint64_t mixed_epoch, uint64_t version) {
     return hash ^ digest_mix(mixed_epoch + version);
 }
@@ -110,13 +110,13 @@ struct slice block_first(const struct block_writer *block) {
     return slice_make(block->rows.data + block->key_at[0], block->key_sizes[0]);
 }
 
-/* What the rows take once what their keys have in common stands there once. */
+/* Returns the size of the block after prefix compression. */
 static size_t packed_size(const struct block_writer *block, size_t common, unsigned n) {
     return HEADER + 2 + block->rows.size + block->extra + common - n * common;
 }
 
-/* A block may be longer than a page where it would leave much of that empty: what is beyond goes to
- * pages of its own, which are full. */
+/* A block may exceed a page if it would otherwise leave much of the page empty. The excess goes to
+ * overflow pages, which are filled completely. */
 static bool is_full(const struct block_writer *block, size_t size, size_t size_before) {
     return block->n == THRESHOLD(BLOCK_ROWS_MAX) || size > UINT16_MAX ||
            (size > BLOCK_SIZE && size_before > BLOCK_SIZE / 4 * 3);
@@ -158,7 +158,7 @@ bool block_add(struct block_writer *block, const struct packed_row *packed, uint
     return true;
 }
 
-/* Notes where each begins. */
+/* Writes the rows and records their offsets. */
 static uint8_t *put_rows(const struct block_writer *block, uint8_t *first, uint8_t *offsets) {
     uint8_t *at = first;
     for (unsigned i = 0; i < block->n; i++) {
@@ -194,7 +194,7 @@ void block_writer_free(struct block_writer *block) {
 
 /* ---- reading ---- */
 
-/* Finds the parts of a block; false when they do not fit into it. */
+/* Locates the sections of a block. Returns false if they exceed its size. */
 static bool lay_out(struct block *block, uint64_t salt, struct slice bytes) {
     struct reader reader = reader_make(bytes);
     (void)reader_u32(&reader);
@@ -221,7 +221,7 @@ bool block_read(struct block *block, uint64_t salt, uint64_t number, struct slic
     return true;
 }
 
-/* Empty where the offsets cannot be right. */
+/* Returns an empty slice if the offsets are invalid. */
 static inline struct slice bytes_of_row(const struct block *block, unsigned at) {
     ASSERT(at < block->n);
     const uint8_t *offset = block->offsets + (size_t)at * OFFSET_SIZE;
@@ -232,7 +232,7 @@ static inline struct slice bytes_of_row(const struct block *block, unsigned at) 
                : (struct slice){0};
 }
 
-/* What a row begins with: its kind and the rest of its key. Its body is left to read. */
+/* Reads a row's kind and key suffix, and leaves the reader at its body. */
 static inline unsigned read_head(struct reader *reader, struct slice *rest) {
     unsigned kind = reader_u8(reader);
     *rest = reader_take(reader, get_varint(reader));
@@ -327,7 +327,7 @@ unsigned block_find(const struct block *block, struct slice key, bool *is_equal)
 
 /* ---- one row ---- */
 
-/* The first from `from` on; block->n: none. */
+/* Returns the first row from `from` on that has the tag, or block->n. */
 static unsigned find_tag(const struct block *block, unsigned from, uint8_t tag) {
     const uint8_t *found = memchr(block->tags + from, tag, block->n - from);
     return found != NULL ? (unsigned)(found - block->tags) : block->n;

@@ -4,21 +4,19 @@
  *     |--------|------------------------------------------------------------------------|
  *     | 4      | CRC-32C of the file's salt, the block's number and all that follows    |
  *     | 2      | number of rows, n                                                      |
- *     | n      | the tag of each: a byte of its key's hash, see block_tag()             |
- *     | 2 n    | where each begins, counted from the first                              |
- *     | v      | size of what all keys begin with, and that                             |
- *     | rows   | kind; v: size of the rest of the key, and that; version v, hash 8,     |
- *     |        | expiry 8 if it has one, size v and number v of a value in a blob       |
- *     |        | file, else the value                                                   |
+ *     | n      | each row's tag: a byte of its key's hash, see block_tag()              |
+ *     | 2 n    | each row's offset from the first row                                   |
+ *     | v      | length of the keys' common prefix, followed by the prefix              |
+ *     | rows   | kind; length v of the key's suffix; the suffix; version v; hash 8;     |
+ *     |        | optional expiry 8; then the value, or size v and number v of a value   |
+ *     |        | in a blob file                                                         |
  *
- * v: seven bits a byte, the lowest first; all but the last have the highest bit set. A key is that
- * of place_encode(). A tombstone has only a key.
+ * v is a varint: seven bits per byte, least significant first, with the top bit set in all but the
+ * last byte. Keys are encoded with place_encode(). A tombstone has only a key.
  *
- * A row's hash covers key, value and expiry (digest_row()). It is stored mixed with project, epoch,
- * version and the file's salt, and so vouches for these too: a row can be found by its tag and
- * trusted, without a look at the rest of the page, which its checksum would need.
- *
- * Pure. */
+ * A row's hash covers its key, value and expiry (digest_row()). It is stored mixed with the
+ * project, epoch, version and file salt, so it protects those too. A lookup can thus find a row by
+ * its tag and verify it without reading the whole block for the checksum. */
 #pragma once
 
 #include "node/lsm/row/row.h"
@@ -29,19 +27,20 @@ enum {
     PLACE_PREFIX = 16
 };
 
-/* Project and epoch in big-endian order, then the key: bytes in the order of places. */
+/* Encodes the big-endian project and epoch followed by the key, so that the bytes sort like
+ * rows. */
 void place_encode(struct buffer *bytes, struct row_place place);
-/* Points into the bytes, which have at least PLACE_PREFIX. */
+/* The result points into `bytes`, which must be at least PLACE_PREFIX long. */
 struct row_place place_decode(struct slice bytes);
 
 /* A row, or a tombstone (row.exists is false). */
 struct packed_row {
     struct slice key; /* encoded place */
-    struct row row;   /* row.large: number of the value where that is in a blob file, else 0 */
+    struct row row;
     struct slice value;
 };
 
-/* From bloom_hash(), bits that the filter does not use. */
+/* Takes bits of bloom_hash() that the Bloom filter does not use. */
 static inline uint8_t block_tag(uint64_t key_hash) {
     return (uint8_t)(key_hash >> 24);
 }
@@ -52,17 +51,17 @@ static inline uint8_t block_tag(uint64_t key_hash) {
 struct block_writer {
     uint64_t salt;
     uint64_t mixed_epoch;            /* salt, project and epoch of the last row */
-    struct buffer rows;              /* with whole keys: what they have in common is known last */
-    uint32_t ends[BLOCK_ROWS_MAX];   /* of the rows there */
-    uint32_t key_at[BLOCK_ROWS_MAX]; /* of the keys */
+    struct buffer rows;              /* with full keys, until the common prefix is known */
+    uint32_t ends[BLOCK_ROWS_MAX];   /* end offset of each row in `rows` */
+    uint32_t key_at[BLOCK_ROWS_MAX]; /* offset of each key in `rows` */
     uint32_t key_sizes[BLOCK_ROWS_MAX];
     uint8_t tags[BLOCK_ROWS_MAX];
     unsigned n;
-    size_t common; /* what all keys begin with */
+    size_t common; /* length of the keys' common prefix */
     size_t extra;  /* bytes that tags, offsets and sizes of keys take */
 };
 
-/* False when the row belongs into the next block. Rows come in their order. */
+/* Returns false if the row does not fit. Rows must be added in key order. */
 bool block_add(struct block_writer *block, const struct packed_row *row, uint8_t tag);
 /* The keys of the first and the last row. */
 struct slice block_first(const struct block_writer *block);
@@ -75,7 +74,7 @@ void block_writer_free(struct block_writer *block);
 
 /* A zeroed struct is a valid, empty block. */
 struct block {
-    struct buffer bytes; /* what the others point into, if it was copied */
+    struct buffer bytes; /* storage for the fields below, if the block was copied */
     uint64_t salt;
     uint64_t mixed_epoch; /* salt, project and epoch of all rows; 0: not known */
     unsigned n;
@@ -85,14 +84,14 @@ struct block {
     struct slice rows;
 };
 
-/* Copies and checks the block; false when it is damaged. */
+/* Copies and verifies the block. Returns false if it is corrupt. */
 bool block_read(struct block *block, uint64_t salt, uint64_t number, struct slice bytes);
-/* The row at `at`, whose key is put together in `key`. False when it is damaged. */
+/* Decodes the row at `at`, and assembles its key in `key`. Returns false if it is corrupt. */
 bool block_row(const struct block *block, unsigned at, struct buffer *key, struct packed_row *row);
-/* The same where `key` has that of a row of this block. */
+/* Like block_row(), but `key` must already hold the key of a row of this block. */
 bool block_other_row(const struct block *block, unsigned at, struct buffer *key,
                      struct packed_row *row);
-/* How many rows stand before the key. *is_equal tells that the next one has it. */
+/* Returns the number of rows before the key. *is_equal says whether the next row has that key. */
 unsigned block_find(const struct block *block, struct slice key, bool *is_equal);
 /* Returns the first row from `at` on that has this expiry or is corrupt, or else block->n. */
 unsigned block_find_expiring(const struct block *block, unsigned at, uint64_t expires_at_ms);
@@ -101,7 +100,7 @@ unsigned block_find_expiring(const struct block *block, unsigned at, uint64_t ex
 
 /* The bytes of the first row with this tag; empty: there is none. */
 struct slice block_tagged(struct slice bytes, uint8_t tag);
-/* A row that has the key and its value, and points into the bytes. Nothing of it may be trusted
- * before its hash was checked; nor does false mean that there is none. */
+/* Finds the key's row if its value is inline. The row points into `bytes`, and must not be trusted
+ * until its hash is verified. A false result does not prove that the key is absent. */
 bool block_peek(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag,
                 struct packed_row *row);

@@ -16,20 +16,20 @@
 #include "os/files.h"
 
 enum { INTERIOR = 5, LEAF = 13, LEAF_CELLS = 8, INTERIOR_CELLS = 12, DEPTH_MAX = 8 };
-enum { SEEN_BITS = 3 }; /* what the kernel had this many seconds ago, as a power of two, it has */
-enum { GROUP = 32, SPAN = 16 };       /* blocks of a group, groups of a span */
-enum { HEAD_BYTES = 256 };            /* of a page: mostly with all of its block but the rows */
-enum { LOCAL_MAX = BLOCK_PAGE - 35 }; /* a longer row goes on in other pages */
+enum { SEEN_BITS = 3 };         /* a page is assumed to stay cached for up to 2^SEEN_BITS seconds */
+enum { GROUP = 32, SPAN = 16 }; /* blocks per group, and groups per span */
+enum { HEAD_BYTES = 256 };      /* usually covers a block's header, tags and offsets */
+enum { LOCAL_MAX = BLOCK_PAGE - 35 }; /* a longer record needs overflow pages */
 
 struct block_group {
-    size_t key_at; /* among the index's keys */
+    size_t key_at; /* offset in block_index.keys */
     uint32_t key_size;
     uint32_t common;
     uint64_t heads[GROUP];
     uint32_t pages[GROUP];
-    uint8_t seen[GROUP]; /* when the kernel had each page, a few seconds as a number */
-    uint8_t read_at;     /* in the first of a span: when a page of that was read last, ... */
-    uint8_t asked_at;    /* ... and when the kernel was asked about all */
+    uint8_t seen[GROUP]; /* the time_now() at which each page was seen in the page cache */
+    uint8_t read_at;     /* in a span's first group: when the span was last read */
+    uint8_t asked_at;    /* in a span's first group: the time of the last ask_kernel() */
 };
 
 static uint32_t *page_of(const struct block_index *index, uint64_t number) {
@@ -40,7 +40,7 @@ static uint8_t *seen_of(const struct block_index *index, uint64_t number) {
     return &index->groups[(number - 1) / GROUP].seen[(number - 1) % GROUP];
 }
 
-/* ---- numbers as SQLite writes them: the highest byte first ---- */
+/* ---- SQLite's big-endian integers ---- */
 
 static uint32_t get_u16(const uint8_t *at) {
     return (uint32_t)at[0] << 8 | at[1];
@@ -50,7 +50,7 @@ static uint32_t get_u32(const uint8_t *at) {
     return get_u16(at) << 16 | get_u16(at + 2);
 }
 
-/* Numbers here have less than 63 bits. Returns where the next one begins; NULL: not in the page. */
+/* Supports numbers below 2^63. Returns the position after it, or NULL if it overruns the page. */
 static const uint8_t *get_varint(const uint8_t *at, const uint8_t *end, uint64_t *number) {
     *number = 0;
     for (unsigned i = 0; i < 9 && at != NULL && at < end; i++) {
@@ -62,14 +62,14 @@ static const uint8_t *get_varint(const uint8_t *at, const uint8_t *end, uint64_t
     return NULL;
 }
 
-/* ---- making it ---- */
+/* ---- building the index ---- */
 
 static bool read_page(int fd, uint32_t number, uint8_t page[BLOCK_PAGE]) {
     return number > 0 &&
            pread(fd, page, BLOCK_PAGE, (off_t)(number - 1) * BLOCK_PAGE) == BLOCK_PAGE;
 }
 
-/* The numbers up to `last` that have no page yet are on this one. */
+/* Assigns `page` to all blocks up to `last` that have no page yet. */
 static void note_page(struct block_index *index, uint64_t *noted, uint64_t last, uint32_t page) {
     last = last < index->n ? last : index->n;
     while (*noted < last) {
@@ -78,12 +78,12 @@ static void note_page(struct block_index *index, uint64_t *noted, uint64_t last,
 }
 
 struct tree_walk {
-    uint64_t noted;      /* blocks that have their page */
-    unsigned leaf_depth; /* which all leaves have: only the first is read; 0: not known yet */
+    uint64_t noted;      /* number of blocks whose page is known */
+    unsigned leaf_depth; /* the same for all leaves, so only the first is read; 0 if unknown */
 };
 
-/* Notes the leaves below a page; `last`: no number below it is larger. False when the page cannot
- * be one. */
+/* Records the leaves under a page, whose block numbers are at most `last`. Returns false if the
+ * page is invalid. */
 static bool walk(struct block_index *index, uint32_t number, uint64_t last, unsigned depth,
                  struct tree_walk *tree) {
     uint8_t page[BLOCK_PAGE];
@@ -111,7 +111,7 @@ static bool walk(struct block_index *index, uint32_t number, uint64_t last, unsi
     return walk(index, get_u32(page + 8), last, depth + 1, tree);
 }
 
-/* From the first keys of its blocks, and one that none of its keys is behind. */
+/* Builds a group from the first keys of its blocks. `end` is an upper bound for its keys. */
 static void fill_group(struct block_index *index, uint64_t at, struct slice firsts,
                        struct slice end) {
     struct block_group *group = &index->groups[at];
@@ -244,13 +244,13 @@ uint64_t block_index_memory(const struct block_index *index) {
            index->keys.capacity;
 }
 
-/* ---- using it ---- */
+/* ---- lookups ---- */
 
 static struct block_range range_of(const struct head_search *done) {
     return (struct block_range){.low = done->below, .high = done->up_to};
 }
 
-/* Where heads are the same, the whole keys tell. */
+/* Resolves equal heads by comparing the full keys. */
 static uint64_t group_of(const struct block_search *search, struct block_range n) {
     const struct block_index *index = search->index;
     while (n.low < n.high) {
@@ -303,7 +303,7 @@ void block_index_find(struct block_search *searches, unsigned n) {
     }
 }
 
-/* NULL: it is not mapped. */
+/* Returns NULL if the block's page is not mapped. */
 static const uint8_t *mapped_page(const struct block_index *index, uint64_t number) {
     size_t at = (size_t)(*page_of(index, number) - 1) * BLOCK_PAGE;
     return index->map != NULL && at + BLOCK_PAGE <= index->map_size ? index->map + at : NULL;
@@ -316,7 +316,7 @@ void block_index_read_ahead(const struct block_index *index, uint64_t number, un
     }
 }
 
-/* The block among those of a leaf. */
+/* Finds a block in a leaf page. */
 static bool find_cell(const uint8_t *page, uint64_t number, struct slice *block) {
     const uint8_t *end = page + BLOCK_PAGE;
     unsigned n = get_u16(page + 3);
@@ -331,7 +331,8 @@ static bool find_cell(const uint8_t *page, uint64_t number, struct slice *block)
         if (record == NULL || row != number) {
             continue;
         }
-        /* The number itself stands in the row's key, and takes a byte of the record's head. */
+        /* The block number is the row ID, so its column takes just one byte of the record
+         * header. */
         const uint8_t *types = get_varint(record, end, &head);
         types = types != NULL ? get_varint(types + 1, end, &type) : NULL;
         if (types == NULL || size > LOCAL_MAX || head >= size || (uint64_t)(end - record) < size ||
@@ -344,13 +345,13 @@ static bool find_cell(const uint8_t *page, uint64_t number, struct slice *block)
     return false;
 }
 
-/* Never 0. */
+/* Returns a coarse timestamp that is never 0. */
 static uint8_t time_now(void) {
     return (uint8_t)((clock_coarse_ms() / 1000) >> SEEN_BITS | 128);
 }
 
-/* A system call takes longer than all the rest of a look at a page: so one that was there a moment
- * ago is read from the file's memory, as are all by who may wait. */
+/* A system call costs more than the rest of a lookup. The mapping is therefore used if the page was
+ * recently cached, or if the caller may block. */
 static const uint8_t *ready_page(const struct block_index *index, uint64_t number, bool may_wait) {
     return may_wait || *seen_of(index, number) == time_now() ? mapped_page(index, number) : NULL;
 }
@@ -365,15 +366,15 @@ void block_index_fetch_pages(const struct block_search *searches, unsigned n, bo
     memory_touch_each(pages, n_pages, HEAD_BYTES);
 }
 
-/* What the kernel has of the pages of a span. */
+/* Records which pages of a span are in the page cache. */
 struct cached_pages {
     uint32_t first;
     size_t n;
     unsigned char has[2 * SPAN * GROUP];
 };
 
-/* It counts only if none is missing: where the kernel is short of memory, those that it has may be
- * about to go. */
+/* A group counts as cached only if all its pages are. A missing page suggests memory pressure, so
+ * the others may be evicted soon. */
 static bool has_all_pages(const struct block_index *index, uint64_t group,
                           const struct cached_pages *cached) {
     bool has_all = true;
@@ -384,7 +385,7 @@ static bool has_all_pages(const struct block_index *index, uint64_t group,
     return has_all;
 }
 
-/* One call tells that of all pages of a span. */
+/* Finds the cached pages of a whole span with one system call. */
 static void ask_kernel(struct block_index *index, uint64_t first_group, uint8_t now) {
     uint64_t first = first_group * GROUP + 1;
     uint64_t last = first - 1 + (uint64_t)SPAN * GROUP;
@@ -407,7 +408,7 @@ static void ask_kernel(struct block_index *index, uint64_t first_group, uint8_t 
     }
 }
 
-/* The second read of a span within moments says that more will follow. */
+/* A second read of a span within a short time suggests that more will follow. */
 static void note_read(struct block_index *index, uint64_t number) {
     uint64_t first_group = (number - 1) / GROUP / SPAN * SPAN;
     struct block_group *span = &index->groups[first_group];

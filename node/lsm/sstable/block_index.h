@@ -13,26 +13,26 @@
 #include "node/lsm/file/file_cache.h"
 #include "node/lsm/row/head_search.h"
 
-enum { BLOCK_INDEX_BYTES = 15 }; /* of memory for a block, with keys of common size */
+enum { BLOCK_INDEX_BYTES = 15 }; /* memory per block, with typical keys */
 
 struct block_group;
 
-/* Zeroed: there is none. */
+/* A zeroed struct means that the file has no index. */
 struct block_index {
     int fd;
     uint64_t n;
     uint64_t n_groups;
     struct block_group *groups;
-    struct buffer keys; /* the first of each group */
-    size_t common;      /* all keys of the file begin with as many same bytes ... */
-    uint64_t *heads;    /* ... and these go on so */
+    struct buffer keys; /* the first key of each group */
+    size_t common;      /* length of the prefix that all keys of the file share */
+    uint64_t *heads;    /* the head of each key in `keys` */
     const uint8_t *map; /* of the file; NULL: it could not be mapped */
     size_t map_size;
     struct cached_file cached; /* covers `fd` and `map` */
 };
 
-/* `first` and `last` are keys of the file, which nobody changes: closing another descriptor of it
- * takes no lock away that anybody needs. */
+/* `first` and `last` are the file's first and last keys. The file is immutable, so it is harmless
+ * that closing a second descriptor releases its POSIX locks. */
 enum error_code block_index_open(struct block_index *index, const struct database *file,
                                  uint64_t n_blocks, struct slice first, struct slice last,
                                  struct error *error);
@@ -44,13 +44,13 @@ void block_index_use_cache(struct block_index *index, struct file_cache *cache);
 bool block_index_pin(struct block_index *index, const char *path, bool may_wait);
 uint64_t block_index_memory(const struct block_index *index);
 
-/* The last block that begins at or before a key is one of these; mostly they are the same. */
+/* The candidates for the last block that starts at or before a key. Usually low == high. */
 struct block_range {
     uint64_t low;
     uint64_t high;
 };
 
-/* For a key from `first` to `last`. */
+/* The key must lie between the file's first and last keys. */
 struct block_search {
     const struct block_index *index;
     struct slice key;
@@ -58,20 +58,19 @@ struct block_search {
 };
 
 enum { BLOCK_SEARCHES_MAX = HEAD_SEARCHES_MAX };
-/* They go step by step side by side, so that their waits for the memory overlap. */
+/* Interleaves the searches so that their cache misses overlap. */
 void block_index_find(struct block_search *searches, unsigned n);
-/* Has the heads of the blocks brought near that were found. */
+/* Loads the headers of the blocks that were found into the CPU cache. */
 void block_index_fetch_pages(const struct block_search *searches, unsigned n, bool may_wait);
-/* Has the kernel begin to read so many pages, from that of a block on. By itself it reads no more
- * than is looked at. */
+/* Asks the kernel to read `n_pages` ahead, starting at a block. Automatic read-ahead is off. */
 void block_index_read_ahead(const struct block_index *index, uint64_t number, unsigned n_pages);
 
 enum block_read { BLOCK_READ, BLOCK_WOULD_WAIT, BLOCK_ELSEWHERE };
 enum { BLOCK_PAGE = 4096 };
-/* Reads the page of a block; *block points into it, or into the file's memory. BLOCK_ELSEWHERE: ask
- * SQLite. */
+/* Reads a block. *block points into `page` or the file's mapping. BLOCK_ELSEWHERE means that the
+ * block must be read through SQLite. */
 enum block_read block_index_read(struct block_index *index, uint64_t number, bool may_wait,
                                  uint8_t page[BLOCK_PAGE], struct slice *block);
-/* The same where it can be had from the file's memory. */
+/* Like block_index_read(), but returns false unless the mapping can be used. */
 bool block_index_mapped(const struct block_index *index, uint64_t number, bool may_wait,
                         struct slice *block);

@@ -5,8 +5,8 @@
 
 enum { WORD_BITS_LOG = 6 };
 
-/* The same in each process, so that a simulation can be repeated. Clients who choose keys with the
- * same bits gain nothing: these are looked for in the database. */
+/* The hash has no random seed, so that simulations are reproducible. Colliding keys gain a client
+ * nothing: they only cause a lookup in the file. */
 uint64_t bloom_hash(struct row_place place) {
     return digest_bytes(digest_mix(place.project ^ (place.epoch << 32)), place.key);
 }

@@ -7,29 +7,28 @@
 
 #include "node/lsm/row/row.h"
 
-/* A zeroed struct may have any key. */
+/* A zeroed filter matches every key. */
 struct bloom_filter {
     uint64_t *words;
     size_t n_words;
 };
 
-/* What filters know a key by. */
 uint64_t bloom_hash(struct row_place place);
 
 void bloom_make(struct bloom_filter *filter, const uint64_t *hashes, size_t n,
                 unsigned bits_for_each);
-/* From the bytes of its words. */
+/* Creates a filter from its stored bytes. */
 void bloom_copy(struct bloom_filter *filter, struct slice bytes);
 void bloom_free(struct bloom_filter *filter);
 
-/* A key sets these bits ... */
+/* Returns the bits that a key sets in its word. */
 static inline uint64_t bloom_bits(uint64_t hash) {
     const uint64_t one = 1;
     return one << (hash & 63) | one << (hash >> 6 & 63) | one << (hash >> 12 & 63) |
            one << (hash >> 18 & 63);
 }
 
-/* ... of this word. */
+/* Returns the index of a key's word. */
 static inline size_t bloom_at(const struct bloom_filter *filter, uint64_t hash) {
     return (hash >> 32) * filter->n_words >> 32;
 }

@@ -10,7 +10,7 @@
 #include "base/mem.h"
 #include "os/files.h"
 
-enum { ROW_BYTES = 64 /* at least, about */ };
+enum { ROW_BYTES = 64 /* approximate minimum */ };
 
 #define COLUMNS "SELECT project, epoch, key, version, expires_at, hash, size, large, value FROM kv "
 #define ORDERED "ORDER BY project, epoch, key "
@@ -80,7 +80,7 @@ static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *st
     return code;
 }
 
-/* Without a row the cursor's key says where it stands. */
+/* If there is no row, cursor->key holds the position. */
 static void take_row(struct sstable_cursor *cursor) {
     cursor->has_row = cursor->at < cursor->block.n;
     if (cursor->has_row) {
@@ -132,7 +132,7 @@ struct due_place {
     struct buffer key;
 };
 
-/* Offers the first row of one epoch that expires behind `after`. */
+/* Updates `first` if this epoch has an earlier row that expires after `after`. */
 static enum error_code look_in_epoch(struct sstable *file, struct row_place epoch,
                                      const struct due_place *after, struct due_place *first,
                                      struct error *error) {

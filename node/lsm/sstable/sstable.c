@@ -4,11 +4,11 @@
 #include "base/assert.h"
 #include "node/lsm/sstable/sstable_internal.h"
 
-enum { READ_AHEAD = 16 }; /* blocks, for who goes from row to row */
+enum { READ_AHEAD = 16 }; /* blocks, for sequential scans */
 
 /* ---- the file ---- */
 
-/* False when it is damaged, or another file. */
+/* Returns false if the metadata is corrupt or belongs to another file. */
 static bool read_about(struct sstable_meta *meta, uint64_t salt, struct slice bytes,
                        uint64_t *filter_bytes, uint32_t *filter_sum) {
     struct reader reader = reader_make(bytes);
@@ -199,7 +199,7 @@ enum error_code sstable_due(struct sstable *file, uint64_t number, struct due_pi
     return code;
 }
 
-/* ---- places in it ---- */
+/* ---- cursors ---- */
 
 static enum error_code damaged_block(const struct sstable_cursor *cursor, uint64_t number,
                                      struct error *error) {
@@ -210,8 +210,8 @@ static enum error_code would_wait(struct error *error) {
     return error_set(error, ERROR_BUSY, "the block is not cached and requires a disk read");
 }
 
-/* The statement stays where it is: compactions read block after block. That it has answered the
- * right one is told by the checksum. */
+/* The statement is not reset, because compactions read consecutive blocks. The checksum confirms
+ * that it returned the right one. */
 static enum error_code select_block(struct sstable *file, uint64_t number, struct slice *data,
                                     struct error *error) {
     if (file->next_block == 0 || number != file->next_block) {
@@ -257,13 +257,13 @@ static enum error_code read_block(struct sstable_cursor *cursor, uint64_t number
     return code;
 }
 
-/* Reads the row at the cursor's place. */
+/* Decodes the row at the cursor's position. */
 static enum error_code take_row(struct sstable_cursor *cursor, struct error *error) {
     cursor->has_row = block_row(&cursor->block, cursor->at, &cursor->key, &cursor->row);
     return cursor->has_row ? ERROR_NONE : damaged_block(cursor, cursor->number, error);
 }
 
-/* Where heads are the same, the blocks themselves tell. */
+/* Resolves equal heads by reading the blocks. */
 static enum error_code find_by_index(struct sstable_cursor *cursor, struct slice key,
                                      uint64_t *number, struct error *error) {
     const struct sstable *file = cursor->file;
@@ -294,7 +294,7 @@ static enum error_code find_by_index(struct sstable_cursor *cursor, struct slice
     return ERROR_NONE;
 }
 
-/* The last block that begins at or before the key; 0: none does. */
+/* Finds the last block that starts at or before the key. *number is 0 if there is none. */
 static enum error_code find_block(struct sstable_cursor *cursor, struct slice key, uint64_t *number,
                                   struct error *error) {
     struct sstable *file = cursor->file;
@@ -315,8 +315,8 @@ static enum error_code find_block(struct sstable_cursor *cursor, struct slice ke
     return code;
 }
 
-/* To the beginning of the block behind those that cannot have the key. Its first row tells whether
- * the search went there rightly. */
+/* Moves to the start of the first block after the key. Comparing that block's first row with the
+ * key verifies the search. */
 static enum error_code seek_behind(struct sstable_cursor *cursor, struct slice key, uint64_t number,
                                    struct error *error) {
     enum error_code code = read_block(cursor, number, error);
@@ -434,7 +434,7 @@ void sstable_cursor_free(struct sstable_cursor *cursor) {
 
 /* ---- checking ---- */
 
-/* Each block, and the key that leads to it. */
+/* Verifies each block and its entry in `firsts`. */
 static enum error_code check_blocks(struct sstable_cursor *cursor, struct error *error) {
     struct sstable *file = cursor->file;
     sqlite3_stmt *firsts =
@@ -456,7 +456,7 @@ static enum error_code check_blocks(struct sstable_cursor *cursor, struct error 
 enum error_code sstable_check(const char *path, uint64_t salt, struct error *error) {
     struct sstable file;
     struct sstable_cursor cursor = {.file = &file};
-    /* Without an index, through whose map the kernel would read one page at a time. */
+    /* Skip the index, because its mapping would make the kernel read one page at a time. */
     const struct sstable_budget room = {.all_bytes = UINT64_MAX, .index_bytes = 0};
     enum error_code code = sstable_open(&file, path, salt, room, error);
     if (code != ERROR_NONE) {

@@ -6,7 +6,7 @@
 
 enum { DUE_ENTRY = 12 }; /* bytes */
 
-/* Of bytes that begin with room for it. */
+/* Skips the first four bytes, which hold the checksum itself. */
 static inline uint32_t sstable_checksum(uint64_t salt, uint64_t number, struct slice bytes) {
     return crc32c_salted(salt, number, slice_make(bytes.data + 4, bytes.size - 4));
 }

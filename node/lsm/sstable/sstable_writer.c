@@ -8,8 +8,8 @@
 #include "os/throttle.h"
 
 enum { FILTER_BITS = 16, OLDEST_FILTER_BITS = 10 };
-/* After so many blocks, whoever waits for this processor gets it. A write passes through several
- * threads on each node, and would wait for a whole turn of the scheduler at each of them. */
+/* The writer yields the CPU after this many blocks. A client's write passes through several threads
+ * on each node, and could otherwise wait a full time slice at each. */
 enum { TURN_BLOCKS = SSTABLE_SLICE_BYTES / BLOCK_PAGE };
 
 static const char numbered[] = "(id INTEGER PRIMARY KEY, data BLOB NOT NULL)";
@@ -37,7 +37,7 @@ static unsigned filter_bits(const struct sstable_writer *writer) {
 }
 
 static uint64_t expected_bytes(const struct sstable_writer *writer) {
-    enum { FIRST_EXTRA = 16 }; /* what the trees take for a block */
+    enum { FIRST_EXTRA = 16 }; /* B-tree overhead per block */
     return (uint64_t)page_writer_count(&writer->file.pages) * PAGE_BYTES + writer->firsts.size +
            writer->meta.blocks * FIRST_EXTRA + writer->meta.rows * filter_bits(writer) / 8 +
            writer->due.size / (2 * sizeof(uint64_t)) * DUE_ENTRY;
@@ -101,7 +101,7 @@ static int compare_due(const void *a, const void *b) {
     return x[0] != y[0] ? (x[0] > y[0]) - (x[0] < y[0]) : (x[1] > y[1]) - (x[1] < y[1]);
 }
 
-/* Sorts the list and drops what stands there twice: rows of a block that expire together. */
+/* Sorts the expiry list and removes the duplicates from rows of a block that expire together. */
 static uint64_t sort_due(struct buffer *due) {
     uint64_t *entries = (uint64_t *)(void *)due->data;
     size_t n = due->size / (2 * sizeof *entries);
@@ -167,7 +167,7 @@ static void put_filter_and_about(struct sstable_writer *writer) {
     bloom_free(&filter);
 }
 
-/* All but the file and what is known about it. */
+/* Frees everything except the file and its metadata. */
 static void free_writer(struct sstable_writer *writer) {
     block_writer_free(&writer->block);
     buffer_free(&writer->packed);
