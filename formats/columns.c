@@ -5,10 +5,10 @@
 
 #include "base/settings_text.h"
 
-/* Those of Deno KV mean nothing elsewhere. */
+/* Deno KV's column names are omitted, because they have no meaning in other tables. */
 static const char *const names[] = {"key", "value", "ttl_ms", "namespace", "expires"};
 
-/* Blanks in quotes are what somebody stored. */
+/* Quoted white space is data. */
 static bool is_blank(const struct row *row, size_t i) {
     struct slice cell = row_cell(row, i);
     return cell.size == 0 || (!row->is_quoted[i] && settings_text_trim(cell).size == 0);
@@ -49,8 +49,8 @@ static bool is_known(const struct columns *columns, size_t place) {
     return false;
 }
 
-/* Whether the table is one of Keyv's: its key may be called id. Elsewhere namespace and expires are
- * columns like others. */
+/* Detects a Keyv table, whose key column may be called `id`. In other tables, `namespace` and
+ * `expires` are ordinary columns. */
 static void look_for_keyv(struct columns *columns, const struct row *row) {
     size_t *places = columns->places;
     size_t key = places[COLUMN_KEY];
@@ -80,7 +80,7 @@ static void look_for_deno(struct columns *columns, const struct row *row) {
     }
 }
 
-/* Of two columns one that is known makes the other one known. */
+/* In a table with two columns, identifying one also identifies the other. */
 static void complete_pair(struct columns *columns, const struct row *row) {
     size_t *places = columns->places;
     if (columns->width != 2 || places[COLUMN_TTL] != ROW_CELLS) {
@@ -121,7 +121,7 @@ void columns_take_order(struct columns *columns, size_t width) {
 
 enum { PLAIN_NAME = 24 };
 
-/* Small letters and digits alone, so that TTL (ms) is ttlms; cut where it is longer. */
+/* Reduces a name to lowercase letters and digits, so "TTL (ms)" becomes "ttlms". May truncate. */
 static void simplify(struct slice name, char out[PLAIN_NAME]) {
     size_t size = 0;
     for (size_t i = 0; i < name.size && size + 1 < PLAIN_NAME; i++) {
@@ -132,7 +132,7 @@ static void simplify(struct slice name, char out[PLAIN_NAME]) {
     out[size] = '\0';
 }
 
-/* Milliseconds in the unit that the name tells; 0: it tells none. */
+/* Returns the unit of a TTL column in milliseconds, or 0 if the name does not specify one. */
 static int64_t ttl_unit(const char *name) {
     static const struct {
         const char *name;
@@ -160,8 +160,8 @@ static bool looks_like_expiry(const char *name) {
            (size >= 3 && strcmp(name + size - 3, "ttl") == 0);
 }
 
-/* A column that is ttl_ms in other words; false: one looks like an expiry, and is none that can be
- * read. */
+/* Finds a TTL column with another name than ttl_ms. Returns false if a column looks like an expiry
+ * but cannot be interpreted. */
 static bool find_ttl(struct columns *columns, const struct row *row, char reason[COLUMNS_REASON]) {
     char name[PLAIN_NAME];
     size_t doubtful = ROW_CELLS;
@@ -190,7 +190,7 @@ static bool find_ttl(struct columns *columns, const struct row *row, char reason
     return false;
 }
 
-/* --- all -------------------------------------------------------------------------------------- */
+/* ---- the header row ---- */
 
 bool columns_take_names(struct columns *columns, const struct row *row,
                         char reason[COLUMNS_REASON]) {
@@ -207,7 +207,8 @@ bool columns_take_names(struct columns *columns, const struct row *row,
     if (!find_ttl(columns, row, reason)) {
         return false;
     }
-    bool is_deno = columns->places[COLUMN_ENCODING] != ROW_CELLS; /* the others are its own */
+    /* Its other columns are internal. */
+    bool is_deno = columns->places[COLUMN_ENCODING] != ROW_CELLS;
     for (size_t i = 0; i < columns->width && !is_deno; i++) {
         struct slice name = settings_text_trim(row_cell(row, i));
         if (!is_known(columns, i) && name.size > 0) {

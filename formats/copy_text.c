@@ -5,7 +5,7 @@
 static const char foreign[] = "invalid backslash escape for PostgreSQL's COPY format; for other "
                               "tab-separated files use --format csv";
 
-/* What the byte behind a backslash stands for; 0: it never stands there. */
+/* Decodes the byte after a backslash. Returns 0 for an escape that COPY never writes. */
 static uint8_t unescape(uint8_t c) {
     static const char from[] = "bfnrtv\\";
     static const char to[] = "\b\f\n\r\t\v\\";
@@ -33,7 +33,7 @@ static bool take_cell(struct slice cell, struct row *row) {
     if (!row_end_cell(row, false)) {
         return false;
     }
-    /* JSON that only makes sense as it stands was not written by COPY. */
+    /* JSON that is valid only before unescaping was not written by COPY. */
     if (has_escape && json_is_value(cell) && !json_is_value(row_cell(row, row->count - 1))) {
         row->reason = foreign;
         return false;

@@ -32,7 +32,7 @@ static enum row_status bad(struct row *row, const char *reason) {
     return ROW_BAD;
 }
 
-/* A cell in quotes, of which *at is the first. */
+/* Reads a quoted cell whose opening quote is at *at. */
 static enum row_status read_quoted(struct slice text, bool is_whole, size_t *at, struct row *row) {
     for ((*at)++;;) {
         const uint8_t *start = text.data + *at;
@@ -97,7 +97,7 @@ enum row_status csv_read(struct slice text, bool is_whole, char separator, struc
         }
         at++;
     }
-    /* CR LF is one end; whether LF follows is not known at the end of what was read. */
+    /* CR LF is one line ending, so a CR at the end of the buffer needs more input. */
     if (at < text.size && text.data[at] == '\r') {
         if (at + 1 == text.size && !is_whole) {
             return ROW_MORE;

@@ -13,7 +13,7 @@ static bool fail(struct deno *deno, const char *reason) {
     return false;
 }
 
-/* The next member of an object, or element of an array, that is known to be sound JSON. */
+/* Reads the next member or element of an object or array that is known to be valid JSON. */
 static bool next(struct json_cursor *cursor, char bracket, struct slice *name, struct slice *raw) {
     return bracket == '{' ? json_next_member(cursor, name, raw) : json_next_element(cursor, raw);
 }
@@ -239,7 +239,7 @@ static bool put_container(struct deno *deno, const struct wrapper *wrapper) {
     return true;
 }
 
-/* Digits in quotes, or the name of a number that JSON lacks. */
+/* Converts a number, which may be quoted. Values that JSON lacks, such as NaN, become null. */
 static bool put_number(struct deno *deno, struct slice raw) {
     bool is_text = raw.size > 2 && raw.data[0] == '"';
     struct slice digits = is_text ? slice_make(raw.data + 1, raw.size - 2) : raw;

@@ -1,5 +1,5 @@
-/* Rows of Deno KV's SQLite file. Keys are tuples as FoundationDB packs them, most values what V8's
- * serializer writes: a tag, and what belongs to it. */
+/* Decodes the rows of Deno KV's SQLite file. Keys use FoundationDB's tuple encoding. Most values
+ * use V8's serialization format, in which each item is a tag followed by its data. */
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,7 +16,7 @@ enum {
     INTEGER_MAX = 128, /* bytes of a large integer */
     VERSION_LEAST = 13,
     VERSION_MOST = 16,
-    VERSION_OF_FLAGS = 14 /* of views of bytes */
+    VERSION_OF_FLAGS = 14 /* array buffer views have flags from this version on */
 };
 
 static bool fail(struct deno *deno, const char *reason) {
@@ -58,7 +58,7 @@ static double double_of(uint64_t bits) {
     return number;
 }
 
-/* An integer of any length, the byte that counts most first. */
+/* Formats a big-endian integer of up to INTEGER_MAX bytes in decimal. */
 static void put_integer(struct buffer *out, const uint8_t *bytes, size_t size, bool is_negative) {
     uint8_t rest[INTEGER_MAX];
     char digits[3 * INTEGER_MAX];
@@ -86,7 +86,7 @@ static void put_integer(struct buffer *out, const uint8_t *bytes, size_t size, b
 
 /* --- keys ------------------------------------------------------------------------------------- */
 
-/* Up to a zero that stands alone; 00 FF is one within the text. */
+/* Reads a zero-terminated string, in which 00 FF encodes a zero byte. */
 static bool put_text_part(struct deno *deno, struct slice *rest) {
     while (rest->size > 0) {
         bool is_zero = rest->data[0] == 0;
@@ -110,13 +110,13 @@ static bool put_double_part(struct deno *deno, struct slice *rest) {
         bits = bits << 8 | rest->data[i];
     }
     *rest = slice_make(rest->data + sizeof bits, rest->size - sizeof bits);
-    bool is_positive = bits >> 63 != 0; /* packed so that bytes have the order of numbers */
+    bool is_positive = bits >> 63 != 0; /* the encoding makes byte order match numeric order */
     put_double(deno->out, double_of(is_positive ? bits ^ (UINT64_C(1) << 63) : ~bits));
     return true;
 }
 
-/* Tags 0x0C to 0x1C tell sign and size of up to eight bytes; those beside them are followed by it.
- */
+/* Tags 0x0C to 0x1C encode the sign and a size of up to eight bytes. The two adjacent tags are
+ * followed by a size byte. */
 static bool put_integer_part(struct deno *deno, struct slice *rest, unsigned tag) {
     uint8_t bytes[INTEGER_MAX];
     bool is_negative = tag < 0x14;
@@ -169,10 +169,10 @@ bool deno_key_of_row(struct deno *deno, struct slice packed) {
 
 /* --- values ----------------------------------------------------------------------------------- */
 
-/* An object or array that was told, since others may refer to it. */
+/* A decoded object or array, which later back references may refer to. */
 struct told {
     size_t begin; /* of its JSON in `out` */
-    size_t end;   /* 0: it is not at its end */
+    size_t end;   /* 0 while it is incomplete */
     struct slice bytes;
 };
 
@@ -182,7 +182,7 @@ struct v8 {
     struct slice rest;
     unsigned version;
     unsigned depth;
-    bool is_undefined; /* the value before */
+    bool is_undefined; /* the previous value was undefined */
     struct buffer told;
 };
 
@@ -193,7 +193,7 @@ static bool is_cut(struct v8 *v8) {
 }
 
 static int peek(struct v8 *v8) {
-    while (v8->rest.size > 0 && v8->rest.data[0] == 0) { /* aligns texts */
+    while (v8->rest.size > 0 && v8->rest.data[0] == 0) { /* padding that aligns strings */
         v8->rest = slice_make(v8->rest.data + 1, v8->rest.size - 1);
     }
     return v8->rest.size > 0 ? v8->rest.data[0] : -1;
@@ -208,13 +208,13 @@ static bool take(struct v8 *v8, size_t size, struct slice *bytes) {
     return true;
 }
 
-/* Passes a tag that was seen. */
+/* Consumes the tag that peek() returned. */
 static void pass(struct v8 *v8) {
     struct slice tag;
     (void)take(v8, 1, &tag);
 }
 
-/* Seven bits in each byte, those that count least first. */
+/* Reads a varint: seven bits per byte, least significant first. */
 static bool take_number(struct v8 *v8, uint32_t *number) {
     struct slice byte;
     uint64_t value = 0;
@@ -254,7 +254,7 @@ static void end(struct v8 *v8, size_t i) {
     told_at(v8, i)->end = v8->out->size;
 }
 
-/* --- texts --- */
+/* --- strings --- */
 
 static void put_latin1(struct buffer *text, struct slice bytes) {
     for (size_t i = 0; i < bytes.size; i++) {
@@ -277,7 +277,7 @@ static void put_utf16(struct v8 *v8, struct buffer *text, struct slice bytes) {
     }
 }
 
-/* Behind its tag. */
+/* The tag has already been consumed. */
 static bool put_string(struct v8 *v8, int tag) {
     struct buffer text = {0};
     struct slice bytes;
@@ -308,7 +308,7 @@ static bool put_tagged_string(struct v8 *v8) {
     return put_string(v8, tag);
 }
 
-/* As JSON.stringify() has it. */
+/* Formats the date as JSON.stringify() does. */
 static void put_date(struct v8 *v8, double ms) {
     char text[64] = "null";
     struct tm date;
@@ -398,7 +398,7 @@ static bool put_real(struct v8 *v8) {
 
 /* --- objects --- */
 
-/* Names of members are texts or numbers. */
+/* Property names are strings or numbers. */
 static bool put_name(struct v8 *v8) {
     int tag = peek(v8);
     if (tag != 'I' && tag != 'U' && tag != 'N') {
@@ -418,7 +418,7 @@ static bool take_counts(struct v8 *v8, unsigned n) {
     return n == 0;
 }
 
-/* Takes back what was written since, which nothing can refer to then. */
+/* Truncates the output to `size`, and invalidates references to the objects from `n_told` on. */
 static void drop(struct v8 *v8, size_t size, size_t n_told) {
     v8->out->size = size;
     v8->deno->is_changed = true;
@@ -427,7 +427,7 @@ static void drop(struct v8 *v8, size_t size, size_t n_told) {
     }
 }
 
-/* Members up to a tag, behind which stand `n_counts` numbers. */
+/* Converts members up to the tag `last`, which is followed by `n_counts` numbers. */
 static bool put_members(struct v8 *v8, int last, unsigned n_counts) {
     const char *between = "";
     while (peek(v8) != last) {
@@ -459,7 +459,7 @@ static bool put_object(struct v8 *v8) {
     return is_good;
 }
 
-/* What an array has beside its elements has no place in JSON. */
+/* Skips the named properties of an array, which JSON cannot represent. */
 static bool drop_members(struct v8 *v8, int last) {
     size_t size = v8->out->size;
     size_t n_told = v8->told.size / sizeof(struct told);
@@ -492,14 +492,14 @@ static bool put_array(struct v8 *v8) {
     return drop_members(v8, '$');
 }
 
-/* Up to element number `end`. */
+/* Writes null for each element before index `end`. */
 static void put_holes(struct v8 *v8, uint32_t *n, uint32_t end) {
     for (; *n < end; ++*n) {
         buffer_put_text(v8->out, *n > 0 ? ",null" : "null");
     }
 }
 
-/* An element with its number before it, or a member that is none. */
+/* Converts an indexed element of a sparse array, or skips a named property. */
 static bool put_element(struct v8 *v8, uint32_t *n, uint32_t size) {
     size_t before = v8->out->size;
     size_t n_told = v8->told.size / sizeof(struct told);
@@ -523,7 +523,7 @@ static bool put_element(struct v8 *v8, uint32_t *n, uint32_t size) {
     return put_value(v8);
 }
 
-/* An array with holes: null stands for each, as JSON.stringify() has it. */
+/* Converts a sparse array. Holes become null, as in JSON.stringify(). */
 static bool put_sparse(struct v8 *v8) {
     size_t i = begin(v8);
     uint32_t size, n = 0;
@@ -547,7 +547,7 @@ static bool put_sparse(struct v8 *v8) {
     return take_counts(v8, 2);
 }
 
-/* Elements up to a tag; those of a map are pairs. */
+/* Converts a Set or Map up to the tag `last`. Map entries become pairs. */
 static bool put_collection(struct v8 *v8, int last, bool is_map) {
     size_t i = begin(v8);
     v8->deno->is_changed = true;
@@ -579,7 +579,7 @@ static void put_base64(struct v8 *v8, struct slice bytes) {
     buffer_put_u8(v8->out, '"');
 }
 
-/* A view may follow, which is a part of the buffer before it. */
+/* An array buffer may be followed by a view that selects part of it. */
 static bool put_view(struct v8 *v8, struct slice buffer) {
     struct slice kind;
     uint32_t offset, size, flags;
@@ -621,7 +621,7 @@ static bool put_buffer(struct v8 *v8, bool may_grow) {
 
 /* --- references --- */
 
-/* The same object again. One that is within itself has no end. */
+/* Expands a back reference. A reference to an incomplete object is a cycle. */
 static bool put_again(struct v8 *v8) {
     uint32_t i;
     if (!take_number(v8, &i)) {
@@ -639,14 +639,14 @@ static bool put_again(struct v8 *v8) {
     return true;
 }
 
-/* --- all --- */
+/* --- any value --- */
 
 static bool put_word(struct v8 *v8, const char *word) {
     buffer_put_text(v8->out, word);
     return true;
 }
 
-/* Primitives that were made objects are told like others. */
+/* Boxed primitives can be the target of a back reference, like other objects. */
 static bool put_boxed(struct v8 *v8, int tag) {
     size_t i = begin(v8);
     bool is_good = tag == 'y' || tag == 'x' ? put_word(v8, tag == 'y' ? "true" : "false")
@@ -748,7 +748,7 @@ static bool put_value(struct v8 *v8) {
     return is_good;
 }
 
-/* Bytes alone are the value. */
+/* A top-level byte array is stored as raw bytes instead of JSON. */
 static void unpack_bytes(struct v8 *v8, size_t before) {
     size_t n = v8->told.size / sizeof(struct told);
     const struct told *last = n > 0 ? told_at(v8, n - 1) : NULL;

@@ -32,7 +32,7 @@ bool entry_settle(struct entry *entry, int64_t now_ms) {
     }
     entry->ttl_ms = entry->expires_ms - now_ms;
     entry->expires_ms = 0;
-    return entry->ttl_ms > 0; /* 0 would be for ever */
+    return entry->ttl_ms > 0; /* a TTL of 0 would mean no expiry */
 }
 
 uint64_t entries_passed(const struct entries *entries) {
@@ -53,7 +53,7 @@ static enum error_code refuse_entry(struct entries *entries, size_t size, const 
     return code;
 }
 
-/* Passes blanks; *c is the byte behind them, -1 at the end. */
+/* Skips white space, and sets *c to the next byte, or to -1 at the end. */
 static enum error_code skip_space(struct entries *entries, int *c, struct error *error) {
     for (;;) {
         struct json_cursor cursor =
@@ -95,7 +95,7 @@ static enum error_code finish_entry(struct entries *entries, struct entry *entry
 
 /* --- the object form -------------------------------------------------------------------------- */
 
-/* "key": value, at the window's place. */
+/* Parses one "key": value member at the current position. */
 static enum json_status scan_member(struct entries *entries, struct json_cursor *cursor,
                                     struct entry *entry) {
     struct slice key;
@@ -140,7 +140,8 @@ static enum error_code read_member(struct entries *entries, struct entry *entry,
     }
 }
 
-/* The next line that is not blank, without its end; *found false at the end of the source. */
+/* Finds the next non-blank line, without its line ending. *found is false at the end of the
+ * input. */
 static enum error_code find_line(struct entries *entries, struct slice *text, bool *found,
                                  struct error *error) {
     int c;
@@ -161,7 +162,7 @@ static enum error_code find_line(struct entries *entries, struct slice *text, bo
     return code;
 }
 
-/* Lines for people, such as wrangler prints around its JSON; *c is what follows them. */
+/* Skips lines of prose, such as those around wrangler's JSON. *c is the next byte. */
 static enum error_code skip_words(struct entries *entries, int *c, struct error *error) {
     enum error_code code = skip_space(entries, c, error);
     while (code == ERROR_NONE && *c >= 0 && *c != '{' && *c != '[') {
@@ -248,8 +249,8 @@ struct line {
     int64_t ttl_ms;
     int64_t expires_ms;
     struct slice parts; /* of a key of Deno KV */
-    struct slice value; /* as it stands there */
-    bool is_base64;     /* the value */
+    struct slice value; /* raw JSON */
+    bool is_base64;     /* applies to the value */
     bool has_expiry_field;
 };
 
@@ -258,7 +259,7 @@ static bool is_name(struct slice raw, const char *name) {
     return raw.size == size + 2 && memcmp(raw.data + 1, name, size) == 0;
 }
 
-/* A member with text: decodes it into `out`; the reason when it cannot be. */
+/* Decodes a string member into `out`. Returns NULL or an error message. */
 static const char *take_text(struct slice raw, bool is_base64, struct buffer *out) {
     out->size = 0;
     /* sqlite3 -json writes the cells of a numeric column without quotes. */
@@ -301,7 +302,7 @@ static bool take_expiry(struct line *line, struct slice raw, int64_t unit_ms, in
                               unit_ms, ms);
 }
 
-/* *is_known false: it is no member of another store's. */
+/* Parses a member of another store's export format. *is_known is false for any other name. */
 static const char *take_foreign(struct entries *entries, struct line *line, struct slice name,
                                 struct slice value, bool *is_known) {
     *is_known = true;
@@ -411,7 +412,7 @@ static const char *read_members(struct entries *entries, struct json_cursor *cur
     }
 }
 
-/* Of Deno KV: JSON of its own when the key's parts have types, else any. */
+/* Converts a Deno KV entry. The value is typed if the key's parts are, and plain JSON otherwise. */
 static const char *take_deno(struct entries *entries, const struct line *line) {
     struct deno deno = {
         .out = &entries->key, .members = entries->deno_members, .yield = entries->window.yield};
@@ -500,7 +501,7 @@ static enum error_code take_line(struct entries *entries, const struct line *lin
     return code;
 }
 
-/* Behind the last line of a file. */
+/* Checks that nothing follows the trailer. */
 static enum error_code expect_nothing(struct entries *entries, struct error *error) {
     int c;
     enum error_code code = skip_space(entries, &c, error);
@@ -541,7 +542,7 @@ static enum error_code next_line(struct entries *entries, struct entry *entry, b
 
 /* --- the array form --------------------------------------------------------------------------- */
 
-/* The object at the window's place. */
+/* Reads the array element at the current position. */
 static enum error_code read_element(struct entries *entries, struct entry *entry, bool *found,
                                     struct error *error) {
     for (;;) {
@@ -593,7 +594,7 @@ static enum error_code next_element(struct entries *entries, struct entry *entry
 
 /* --- what wrangler prints --------------------------------------------------------------------- */
 
-/* Passes its name and release, which stand above the JSON. */
+/* Skips the name and version that wrangler prints before the JSON. */
 static enum error_code skip_banner(struct entries *entries, int *c, struct error *error) {
     enum error_code code = skip_words(entries, c, error);
     return code == ERROR_NONE && *c < 0 ? refuse(entries, "there is no JSON in the file", error)
@@ -629,8 +630,7 @@ static enum error_code next_of_wrangler(struct entries *entries, struct entry *e
     return code;
 }
 
-/* --- all ---------------------------------------------------------------------------------------
- */
+/* ---- detecting and reading any format ---- */
 
 static bool is_lines(struct slice text) {
     struct json_cursor cursor = json_cursor_make(text, true);
@@ -648,8 +648,8 @@ static bool is_array(struct slice text) {
     return json_peek(&cursor) == '{';
 }
 
-/* One line with a key and a value is an entry for some, and an object of two keys for others.
- * Export writes each key of an object in a line of its own. */
+/* A line with the members "key" and "value" is ambiguous: it could be one entry, or an object with
+ * two keys. Export puts each key of an object on its own line. */
 static bool is_doubtful(struct slice text, bool *is_deno) {
     struct json_cursor cursor = json_cursor_make(text, true);
     struct slice name, value;

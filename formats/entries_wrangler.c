@@ -19,7 +19,7 @@ bool wrangler_has_trailer(struct slice text) {
            memcmp(text.data + text.size - trailer.size, trailer.data, trailer.size) == 0;
 }
 
-/* "value" alone would be an entry: the entries of "values" are objects or texts by their keys. */
+/* {"values": {"value": ...}} is a single entry named "values", not a container of entries. */
 bool wrangler_open_inner(struct entries *entries, const struct entry *member) {
     struct json_cursor cursor = json_cursor_make(member->value, true);
     struct slice name, value;
@@ -45,7 +45,7 @@ bool wrangler_next_inner(struct entries *entries, struct entry *entry) {
     }
     entries->inner_at = cursor.at;
     entries->key.size = 0;
-    (void)json_decode_string(name, &entries->key); /* half a surrogate pair: an empty key */
+    (void)json_decode_string(name, &entries->key); /* an unpaired surrogate gives an empty key */
     entry->key = buffer_slice(&entries->key);
     return true;
 }
@@ -71,7 +71,7 @@ const char *wrangler_take_value(struct entries *entries, struct entry *entry, bo
     }
     *found = raw.size > 0 && !slice_equal(raw, slice_of("null"));
     if (!*found) {
-        return NULL; /* the key was asked for, and is not there */
+        return NULL; /* the requested key does not exist */
     }
     entries->value.size = 0;
     if (raw.data[0] != '"') {

@@ -1,4 +1,4 @@
-/* What export writes. */
+/* Writes the export formats. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -20,7 +20,7 @@ static struct slice behind(struct slice text, size_t size) {
 
 /* --- names ------------------------------------------------------------------------------------ */
 
-/* The place of the first ::, or the text's size. */
+/* Returns the offset of the first "::", or the key's size if there is none. */
 static size_t find_colons(struct slice key) {
     size_t at = 0;
     while (at < key.size && !starts_with(behind(key, at), slice_of("::"))) {
@@ -34,7 +34,7 @@ void keyv_from_redis(struct keyv *keyv, struct slice *key) {
     struct buffer *name = &keyv->name;
     size_t colons = find_colons(*key);
     if (starts_with(*key, old)) {
-        /* NAMESPACE:NAMESPACE:KEY, since Keyv names its namespace as well. */
+        /* The rest may be NAMESPACE:NAMESPACE:KEY, because Keyv adds its own prefix too. */
         *key = behind(*key, old.size);
         const uint8_t *end = memchr(key->data, ':', key->size);
         size_t size = end != NULL ? (size_t)(end - key->data) + 1 : 0;
@@ -83,7 +83,7 @@ struct envelope {
     int64_t expires;    /* Unix time in milliseconds, 0: never */
 };
 
-/* A time to live with a fraction makes one here. */
+/* A fractional TTL makes Keyv write a fractional expiry time. */
 static bool take_time(struct slice raw, int64_t *ms) {
     long double number;
     if (number_parse_integer(raw, ms)) {
@@ -105,7 +105,7 @@ static bool take_member(struct slice name, struct slice raw, struct envelope *en
            (slice_equal(raw, slice_of("null")) || take_time(raw, &envelope->expires));
 }
 
-/* False: the text is something else. */
+/* Returns false if the text is not Keyv's {"value", "expires"} wrapper. */
 static bool read_envelope(struct slice text, struct envelope *envelope) {
     struct json_cursor cursor = json_cursor_make(text, true);
     *envelope = (struct envelope){.expires = 0};
@@ -145,7 +145,7 @@ static bool copy_plain(struct slice raw, struct buffer *out) {
         if (json_skip_string(&cursor, &text) != JSON_OK) {
             return false;
         }
-        bool is_name = json_peek(&cursor) == ':'; /* these stay as they are */
+        bool is_name = json_peek(&cursor) == ':'; /* member names are not escaped */
         bool has_colon = !is_name && starts_with(text, slice_of("\":"));
         if (has_colon && (starts_with(text, slice_of("\":base64:")) ||
                           starts_with(text, slice_of("\":bigint:")))) {
@@ -172,7 +172,7 @@ enum keyv_result keyv_convert(struct keyv *keyv, struct entry *entry, int64_t no
         return KEYV_TAKEN;
     }
     if (!read_envelope(entry->value, &envelope) || (is_assumed && envelope.value.size == 0)) {
-        /* Another serializer's text, which the adapter reads with the same one. */
+        /* A custom serializer wrote this value, and the adapter will read it with that one. */
         return keyv->kind == KEYV_KV ? KEYV_BAD : KEYV_TAKEN;
     }
     if ((envelope.expires != 0 && envelope.expires <= now_ms) ||

@@ -26,7 +26,7 @@ static bool take_any(struct sql_text *text, const char *const *words, size_t cou
 
 /* --- tables ----------------------------------------------------------------------------------- */
 
-/* DATABASE.TABLE or TABLE, which is of the database that is in use. */
+/* DATABASE.TABLE, or a TABLE in the current database. */
 struct table_name {
     struct buffer database;
     struct buffer table;
@@ -60,7 +60,7 @@ static bool is_wanted(const struct sql_dump *dump, const struct table_name *name
            slice_equal_nocase(buffer_slice(&name->table), dump->table + size + 1);
 }
 
-/* Tables of one name in two databases are two tables. */
+/* Tables with the same name in different databases must not be merged. */
 static enum row_status note_found(struct reading *reading, const struct table_name *name) {
     struct sql_dump *dump = reading->dump;
     if (dump->found && !slice_equal(buffer_slice(&dump->database), buffer_slice(&name->database))) {
@@ -89,7 +89,7 @@ static uint32_t find_bytea_cells(const struct sql_dump *dump, const struct row *
     return cells;
 }
 
-/* (NAME, ...), if it is there; else the names are those of CREATE TABLE. */
+/* Reads the optional column list (NAME, ...), which defaults to that of CREATE TABLE. */
 static enum row_status take_columns(struct reading *reading) {
     struct sql_text *text = &reading->text;
     if (!sql_take_sign(text, '(')) {
@@ -112,7 +112,7 @@ static enum row_status take_columns(struct reading *reading) {
     return text->at == text->text.size ? sql_at_end(text) : sql_bad(text, "expected a )");
 }
 
-/* What begins a line of CREATE TABLE and is no column. KEY is one for all but MySQL. */
+/* Whether a word in CREATE TABLE starts a constraint. KEY is a column name except in MySQL. */
 static bool is_constraint(const struct sql_text *text, struct slice word) {
     static const char *const words[] = {"CONSTRAINT", "PRIMARY", "UNIQUE",   "FOREIGN", "CHECK",
                                         "EXCLUDE",    "INDEX",   "FULLTEXT", "SPATIAL", "LIKE"};
@@ -124,7 +124,7 @@ static bool is_constraint(const struct sql_text *text, struct slice word) {
     return slice_equal_nocase(word, "KEY") && text->writer->strings == SQL_STRINGS_ESCAPED;
 }
 
-/* Up to the comma or parenthesis that ends a column's definition. */
+/* Skips to the comma or parenthesis that ends a column definition. */
 static enum row_status pass_definition(struct sql_text *text) {
     enum row_status status = ROW_OK;
     unsigned ignored = 0;
@@ -141,7 +141,8 @@ static enum row_status pass_definition(struct sql_text *text) {
     return status;
 }
 
-/* The names in a whole CREATE TABLE, behind that of the table; none when it is something else. */
+/* Reads the column names that follow the table name in a complete CREATE TABLE statement. Records
+ * none if the syntax is unexpected. */
 static void learn_columns(struct sql_dump *dump, struct sql_text *text) {
     struct row *columns = &dump->columns;
     dump->bytea_columns = 0;
@@ -198,7 +199,8 @@ static enum row_status read_create(struct reading *reading) {
 
 /* --- rows ------------------------------------------------------------------------------------- */
 
-/* INSERT INTO or COPY: *wanted, with the names of its columns in the row. */
+/* Reads the table name of INSERT INTO or COPY. For the requested table, sets *wanted and stores the
+ * column names in the row. */
 static enum row_status enter_table(struct reading *reading, bool *wanted) {
     struct sql_dump *dump = reading->dump;
     struct table_name name = {.table = {0}};
@@ -215,7 +217,7 @@ static enum row_status enter_table(struct reading *reading, bool *wanted) {
     return status;
 }
 
-/* What stands between the columns and the rows. */
+/* Consumes VALUES and any OVERRIDING clause before it. */
 static enum row_status take_values_word(struct sql_text *text) {
     enum { LONGEST = 40 };
     static const char *const before[] = {"OVERRIDING", "SYSTEM", "USER", "VALUE"};
@@ -273,7 +275,8 @@ static enum row_status read_copy(struct reading *reading) {
 
 /* --- other statements ------------------------------------------------------------------------- */
 
-/* UPDATE, DELETE and TRUNCATE: no matter for other tables, or before the first row. */
+/* UPDATE, DELETE and TRUNCATE are skipped for other tables. The latter two are also harmless before
+ * the first row. */
 static enum row_status read_change(struct reading *reading, bool is_update) {
     static const char *const before[] = {"LOW_PRIORITY", "IGNORE", "QUICK",
                                          "FROM",         "TABLE",  "ONLY"};
@@ -303,7 +306,7 @@ static enum row_status read_use(struct reading *reading) {
     return status;
 }
 
-/* The next line; size 0: it is not whole. */
+/* Returns the next line, or an empty slice if it is incomplete. */
 static struct slice next_line(struct sql_text *text) {
     struct slice rest = slice_make(text->text.data + text->at, text->text.size - text->at);
     const uint8_t *end = rest.size > 0 ? memchr(rest.data, '\n', rest.size) : NULL;
@@ -319,7 +322,7 @@ static bool is_semicolon(struct slice line) {
     return slice_equal(settings_text_trim(line), slice_of(";"));
 }
 
-/* DELIMITER ; */
+/* Whether the line is "DELIMITER ;". */
 static bool ends_delimited(struct slice line) {
     static const char word[] = "DELIMITER";
     size_t size = sizeof word - 1;
@@ -327,7 +330,7 @@ static bool ends_delimited(struct slice line) {
            is_semicolon(slice_make(line.data + size, line.size - size));
 }
 
-/* Behind DELIMITER: what ends with another sign is a trigger or a procedure. */
+/* Skips the statements under a custom DELIMITER, which define triggers or procedures. */
 static enum row_status pass_delimited(struct sql_text *text) {
     struct slice line = next_line(text);
     bool is_over = is_semicolon(line);
@@ -383,7 +386,7 @@ static enum row_status read_statement(struct reading *reading) {
 
 /* --- values ----------------------------------------------------------------------------------- */
 
-/* (VALUE, ...) and the comma behind it; what else follows ends the statement. */
+/* Reads (VALUE, ...) and a following comma. Anything other than a comma ends the statement. */
 static enum row_status read_values(struct reading *reading) {
     struct sql_text *text = &reading->text;
     if (!sql_take_sign(text, '(')) {
@@ -409,7 +412,7 @@ static enum row_status read_values(struct reading *reading) {
     return status;
 }
 
-/* Rows of other tables, of any width, up to the line that ends them. */
+/* Skips the COPY rows of another table, with any number of columns, up to the end marker. */
 static enum row_status pass_copied(struct reading *reading) {
     enum { PORTION = 1 << 16 };
     while (reading->text.at < PORTION) {
@@ -440,7 +443,7 @@ static enum row_status read_copied(struct reading *reading) {
     return status;
 }
 
-/* --- all -------------------------------------------------------------------------------------- */
+/* ---- the whole dump ---- */
 
 bool sql_dump_is(struct slice text) {
     static const char *const first[] = {"PRAGMA", "BEGIN", "CREATE",  "INSERT",  "COPY",
@@ -450,7 +453,7 @@ bool sql_dump_is(struct slice text) {
     struct sql_text sql = {.text = text, .is_whole = true, .writer = &writer};
     bool is_dump = false;
     if (text.size > 0 && text.data[0] != '\\') {
-        while (sql_take_sign(&sql, ';')) { /* behind a command in a comment */
+        while (sql_take_sign(&sql, ';')) { /* follows one of MySQL's executable comments */
         }
         is_dump = TAKE_ANY(&sql, first) && (sql_peek(&sql, 0) == ' ' || sql_peek(&sql, 0) == ';');
     }
@@ -487,7 +490,7 @@ enum row_status sql_dump_read(struct sql_dump *dump, struct slice text, bool is_
         status = sql_decode_bytea(&reading.text, row, dump->bytea_cells);
     }
     if (status == ROW_MORE) {
-        dump->writer.strings = strings; /* what the text says further on holds from there on */
+        dump->writer.strings = strings; /* a later dialect setting must not apply to earlier text */
     }
     row->reason = reading.text.reason != NULL ? reading.text.reason : row->reason;
     *used = reading.text.at;

@@ -30,7 +30,7 @@ static bool starts_with(const struct sql_text *text, const char *start) {
     return rest.size >= size && memcmp(rest.data, start, size) == 0;
 }
 
-/* Behind the next `end`; false: there is none, and all is passed. */
+/* Skips past the next `end`. If there is none, skips everything and returns false. */
 static bool pass_through(struct sql_text *text, struct slice end) {
     struct slice rest = rest_of(text);
     const uint8_t *found = rest.size > 0 ? memmem(rest.data, rest.size, end.data, end.size) : NULL;
@@ -38,7 +38,7 @@ static bool pass_through(struct sql_text *text, struct slice end) {
     return found != NULL;
 }
 
-/* --- who wrote it ----------------------------------------------------------------------------- */
+/* ---- detecting the dialect ---- */
 
 void sql_writer_name(struct sql_writer *writer, const char *format) {
     writer->is_plain_else = strcmp(format, "sql") == 0;
@@ -64,7 +64,7 @@ void sql_learn(struct sql_writer *writer, struct slice statement) {
     }
 }
 
-/* The first comments name the program, and the server that it asked. */
+/* The first comments of a dump name the dump tool and the database server. */
 static void learn_from_comment(struct sql_writer *writer, struct slice comment) {
     static const struct {
         const char *name;
@@ -81,7 +81,7 @@ static void learn_from_comment(struct sql_writer *writer, struct slice comment) 
     }
 }
 
-/* MySQL carries out what stands in such a comment. */
+/* Handles an executable comment, which only MySQL has. */
 static void learn_from_command(struct sql_writer *writer, struct slice command) {
     if (writer->strings == SQL_STRINGS_UNKNOWN) {
         writer->strings = SQL_STRINGS_ESCAPED;
@@ -99,7 +99,7 @@ static void learn_from_psql(struct sql_writer *writer, struct slice line) {
     }
 }
 
-/* --- blanks, words and signs ------------------------------------------------------------------ */
+/* ---- white space, words and symbols ---- */
 
 bool sql_is_word(int c) {
     return c >= 0x80 || c == '_' || c == '$' || (c >= 0 && isalnum(c));
@@ -109,7 +109,7 @@ void sql_skip_space(struct sql_text *text) {
     for (;;) {
         int c = sql_peek(text, 0);
         if ((c == '-' || c == '/') && sql_peek(text, 1) < 0 && !text->is_whole) {
-            text->at++; /* it may begin a comment: as if nothing were there yet */
+            text->at++; /* this may start a comment, so more input is needed */
             return;
         }
         size_t start = text->at;
@@ -157,9 +157,9 @@ bool sql_take_sign(struct sql_text *text, char sign) {
     return found;
 }
 
-/* --- names and texts -------------------------------------------------------------------------- */
+/* ---- names and strings ---- */
 
-/* What a backslash and this byte stand for in MySQL. */
+/* Decodes the MySQL escape that consists of a backslash and `c`. */
 static void put_escaped(struct buffer *out, uint8_t c) {
     static const char from[] = "bnrtZ";
     static const char to[] = "\b\n\r\t\x1A";
@@ -181,8 +181,8 @@ static bool has_closing_quote(struct slice text, bool has_escapes) {
     return false;
 }
 
-/* What stands between quotes as it is, but for quotes that are written twice. `has_escapes`: a
- * quote behind a backslash does not end it. *has_quote: there was one. */
+/* Copies quoted text to `raw`, and decodes only doubled quotes. With `has_escapes`, a quote after a
+ * backslash does not end the text, and sets *has_quote. */
 static enum row_status pass_quoted(struct sql_text *text, bool has_escapes, struct buffer *raw,
                                    bool *has_quote) {
     int quote = sql_peek(text, 0);
@@ -225,7 +225,7 @@ static void unescape(struct slice raw, struct buffer *out) {
     }
 }
 
-/* Whether MySQL could have written it: every backslash stands before what it writes so. */
+/* Whether every backslash starts an escape that MySQL writes. */
 static bool can_be_escaped(struct slice raw) {
     for (size_t i = 0; i < raw.size; i++) {
         if (raw.data[i] != '\\') {
@@ -239,7 +239,7 @@ static bool can_be_escaped(struct slice raw) {
     return true;
 }
 
-/* Values are often JSON, which makes sense in one way only. */
+/* Guesses the dialect from a string. Values are often JSON that is valid in only one dialect. */
 static enum sql_strings judge(struct slice raw, bool has_quote) {
     struct buffer other = {0};
     unescape(raw, &other);
@@ -254,7 +254,7 @@ static enum sql_strings judge(struct slice raw, bool has_quote) {
                                   : SQL_STRINGS_PLAIN;
 }
 
-/* E'' of PostgreSQL, where dumps write nothing but quotes and backslashes behind a backslash. */
+/* In PostgreSQL's E'' strings, dumps escape only quotes and backslashes. */
 static enum row_status check_escapes(struct sql_text *text, struct slice raw) {
     for (size_t i = 0; i + 1 < raw.size; i++) {
         if (raw.data[i] == '\\' && raw.data[++i] != '\\' && raw.data[i] != '\'') {
@@ -264,7 +264,7 @@ static enum row_status check_escapes(struct sql_text *text, struct slice raw) {
     return ROW_OK;
 }
 
-/* A text with a backslash whose writer is not known, and which began at `start`. */
+/* Handles a string at `start` that contains a backslash while the dialect is unknown. */
 static enum row_status judge_string(struct sql_text *text, size_t start, struct buffer *raw,
                                     bool has_quote) {
     struct sql_writer *writer = text->writer;
@@ -344,7 +344,7 @@ enum row_status sql_take_name(struct sql_text *text, struct buffer *out) {
 
 /* --- statements ------------------------------------------------------------------------------- */
 
-/* $$ ... $$ or $TAG$ ... $TAG$, in which anything may stand. */
+/* Skips a dollar-quoted string, $$...$$ or $TAG$...$TAG$. */
 static void pass_dollars(struct sql_text *text) {
     size_t size = 1;
     while (sql_is_word(sql_peek(text, size)) && sql_peek(text, size) != '$') {
@@ -358,7 +358,7 @@ static void pass_dollars(struct sql_text *text) {
     }
 }
 
-/* A word, and how many blocks are open behind it. E'' is a text. */
+/* Skips a word or an E'' string, and updates the block nesting depth. */
 static enum row_status pass_word(struct sql_text *text, struct buffer *ignored, unsigned *depth) {
     size_t start = text->at;
     if ((sql_peek(text, 0) | 32) == 'e' && sql_peek(text, 1) == '\'') {

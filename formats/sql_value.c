@@ -25,7 +25,7 @@ static enum row_status take_hex(struct sql_text *text, struct buffer *out) {
     return status;
 }
 
-/* Words for values, which columns beside key and value may have. */
+/* Boolean literals can occur in columns other than the key and the value. */
 static bool is_value_word(struct slice word) {
     return slice_equal_nocase(word, "TRUE") || slice_equal_nocase(word, "FALSE");
 }
@@ -163,7 +163,7 @@ enum row_status sql_take_value(struct sql_text *text, struct row *row) {
     sql_skip_space(text);
     int c = sql_peek(text, 0);
     bool is_marked = c > 0 && sql_peek(text, 1) == '\'';
-    if (is_marked && ((c | 32) == 'n' || (c | 32) == 'b')) { /* a national text, bits */
+    if (is_marked && ((c | 32) == 'n' || (c | 32) == 'b')) { /* N'...' or B'...' */
         text->at++;
         c = '\'';
     }

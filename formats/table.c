@@ -22,7 +22,7 @@ static bool is_keyv_undefined(struct slice value) {
     return value.size > sizeof start && memcmp(value.data, start, sizeof start - 1) == 0;
 }
 
-/* The first row of a table without names. One without a value is rather a title. */
+/* Handles the first row of a table without a header. A row without a value is probably a title. */
 static enum error_code take_order(struct table *table, const struct window *window,
                                   struct error *error) {
     const struct row *row = &table->row;
@@ -90,7 +90,7 @@ static bool has_ambiguous_escape(const struct table *table, enum column column) 
     return has_escape;
 }
 
-/* Blanks that somebody typed behind a separator, or around a key, belong to nothing. */
+/* Detects unquoted spaces after a separator or around a key, which are probably unintended. */
 static bool has_stray_blanks(const struct table *table) {
     size_t at_key = table->columns.places[COLUMN_KEY];
     size_t at_value = table->columns.places[COLUMN_VALUE];
@@ -103,8 +103,8 @@ static bool has_stray_blanks(const struct table *table) {
     return table->form == TABLE_CSV && !is_keyv(value) && (is_key_bad || is_value_bad);
 }
 
-/* Keyv's newer tables have its namespace beside the key. What expires there says so in its value
- * as well. */
+/* Newer Keyv tables store the namespace in its own column. Their `expires` column duplicates the
+ * expiry time in the value. */
 static enum error_code take_keyv(struct table *table, const struct window *window,
                                  struct slice *key, struct slice value, struct error *error) {
     const size_t *places = table->columns.places;
@@ -126,7 +126,7 @@ static enum error_code take_keyv(struct table *table, const struct window *windo
     return ERROR_NONE;
 }
 
-/* What else the row says has no meaning here. */
+/* Converts a row of Deno KV. Its remaining columns are ignored. */
 static enum error_code take_deno(struct table *table, const struct window *window,
                                  struct slice *key, struct slice *value, struct error *error) {
     const size_t *places = table->columns.places;
@@ -184,7 +184,7 @@ static enum error_code take_row(struct table *table, const struct window *window
     return code == ERROR_NONE ? take_ttl(&table->columns, window, ttl, ttl_ms, error) : code;
 }
 
-/* Names that stand below another row. Behind names, those in quotes are an entry. */
+/* Detects a header that is not the first row. After a real header, quoted names are data. */
 static bool are_late_names(const struct table *table) {
     const struct row *row = &table->row;
     return table->form != TABLE_SQL && table->has_begun && columns_are_names(row) &&
@@ -192,7 +192,7 @@ static bool are_late_names(const struct table *table) {
            !(table->has_names && row->is_quoted[0] && row->is_quoted[1]);
 }
 
-/* *is_entry: the row is one, and not the columns' names. */
+/* Classifies the row. *is_entry is true for data and false for a header. */
 static enum error_code look_at(struct table *table, const struct window *window,
                                enum sql_names names, bool *is_entry, struct error *error) {
     bool is_first = !table->has_begun;
@@ -213,7 +213,7 @@ static enum error_code look_at(struct table *table, const struct window *window,
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
-/* Excel's first line "sep=;" names the separator; else the first row shows it. */
+/* Takes the separator from Excel's "sep=;" line, or else detects it from the first row. */
 static enum row_status find_separator(struct table *table, struct slice text, bool is_whole,
                                       size_t *used) {
     static const char mark[] = "sep=";
@@ -267,7 +267,7 @@ static enum row_status read_row(struct table *table, struct slice text, bool is_
     }
 }
 
-/* The first tables that the dump has, with commas between them. */
+/* Formats the dump's first table names as a comma-separated list. */
 static void list_tables(const struct key_set *tables, char *out, size_t room) {
     struct slice name;
     size_t at = 0;
@@ -282,7 +282,7 @@ static void list_tables(const struct key_set *tables, char *out, size_t room) {
     }
 }
 
-/* Behind the last row. */
+/* Checks the state of the table at the end of the input. */
 static enum error_code check_end(const struct table *table, const struct window *window,
                                  struct error *error) {
     char tables[256] = "";
@@ -306,7 +306,7 @@ static enum error_code check_end(const struct table *table, const struct window 
         window->line, table->sql.table, tables);
 }
 
-/* So that a message names the line where a row begins. */
+/* Skips leading white space, so that an error names the line on which the row starts. */
 static void pass_blanks(const struct table *table, struct window *window) {
     struct slice text = window_rest(window);
     size_t size = 0;
@@ -322,7 +322,7 @@ static enum error_code refuse_syntax(struct table *table, struct window *window,
     struct slice text = window_rest(window);
     const uint8_t *end = memchr(text.data, '\n', text.size);
     if (table->form == TABLE_SQL && table->sql.place != SQL_COPY) {
-        window_pass(window, table->used); /* to the cause */
+        window_pass(window, table->used); /* advance to the position of the error */
     } else if (table->has_begun && end != NULL) {
         table->used = (size_t)(end + 1 - text.data);
         window->resume = table->form == TABLE_CSV ? RESUME_NEXT_LINE : RESUME_NEXT_ENTRY;
@@ -372,7 +372,7 @@ void table_free(struct table *table) {
     buffer_free(&table->value);
 }
 
-/* --- what a text is --------------------------------------------------------------------------- */
+/* ---- detecting the format ---- */
 
 static bool is_sure(const struct row *row) {
     return columns_are_names(row) || (row->count == 2 && is_keyv(row_cell(row, 1)));

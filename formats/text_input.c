@@ -31,7 +31,7 @@ uint64_t text_input_file_bytes(const struct text_input *input, uint64_t text_byt
                : (uint64_t)((double)text_bytes * (double)input->n_read / (double)input->n_given);
 }
 
-/* --- what the first bytes tell ---------------------------------------------------------------- */
+/* ---- detecting the file type and encoding ---- */
 
 static const struct {
     const char *bytes;
@@ -60,7 +60,7 @@ static enum error_code refuse_others(struct text_input *input) {
     return ERROR_NONE;
 }
 
-/* Cuts a mark off; the name of the encoding when it is not UTF-8. */
+/* Removes a byte order mark. Returns the name of the encoding, or NULL for UTF-8. */
 static const char *detect(struct buffer *raw) {
     const uint8_t *data = raw->data;
     if (raw->size >= 3 && memcmp(data, "\xEF\xBB\xBF", 3) == 0) {
@@ -96,7 +96,7 @@ static enum error_code start(struct text_input *input) {
 
 /* --- decoding --------------------------------------------------------------------------------- */
 
-/* The byte at the beginning of `raw` belongs to no character. */
+/* Reports that the first byte of `raw` is invalid in the encoding. */
 static enum error_code refuse_byte(struct text_input *input) {
     unsigned byte = input->raw.data[0];
     if (input->converts) {
@@ -111,7 +111,7 @@ static enum error_code refuse_byte(struct text_input *input) {
                      input->line, byte);
 }
 
-/* Appends to `text` what is whole; returns how many bytes of `raw` that took. */
+/* Appends all complete characters to `text`, and returns the number of bytes used from `raw`. */
 static size_t convert(struct text_input *input) {
     char *from = (char *)input->raw.data;
     size_t left = input->raw.size;
@@ -148,7 +148,7 @@ static enum error_code decode(struct text_input *input) {
         input->line +=
             count_lines(slice_make(input->text.data + before, input->text.size - before));
     }
-    /* A character may wait for its rest, unless the file is at its end. */
+    /* An incomplete character is an error only at the end of the file. */
     bool is_bad = input->raw.size > (input->is_ended ? 0 : CHARACTER_MAX);
     return is_bad && input->text.size == before ? refuse_byte(input) : ERROR_NONE;
 }

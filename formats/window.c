@@ -52,8 +52,8 @@ static size_t entry_limit(const struct window *window) {
     return limit < window->text_max ? limit : window->text_max;
 }
 
-/* What is not passed grows by half at least, so that looking at it again from its beginning costs
- * no more than a few times its size in all. */
+/* The unconsumed input grows by at least half, so that parsing it again from the start has linear
+ * total cost. */
 enum error_code window_more(struct window *window, struct error *error) {
     struct buffer *bytes = &window->bytes;
     size_t left = bytes->size - window->at;

@@ -1,9 +1,9 @@
-/* The rows of the next commands are brought into memory, and near the processor, at once. Looked up
- * one after the other, each would wait for the memory: among a million keys that takes longer than
- * all the rest of a small command. */
+/* Prefetches the rows of upcoming commands into the memtable and the CPU cache as a batch. Separate
+ * lookups would each stall on cache misses, which with a million keys cost more than the rest of a
+ * small command. */
 #include "node/machine/machine_internal.h"
 
-/* The project of a command; most have the one of the command before. */
+/* Most commands use the same project as their predecessor, which saves the lookup. */
 static const struct project *project_of(const struct machine *machine,
                                         const struct command *commands, unsigned at,
                                         const struct project *last) {
@@ -11,7 +11,7 @@ static const struct project *project_of(const struct machine *machine,
     return is_same ? last : projects_find(&machine->projects, commands[at].project);
 }
 
-/* False: it names none first. */
+/* Returns false if the command's first argument is not a key. */
 static bool first_key(const struct command *command, struct slice *key) {
     struct reader args = reader_make(command->args);
     struct command nested;

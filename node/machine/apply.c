@@ -9,7 +9,7 @@
 #include "node/machine/access.h"
 #include "node/machine/project_name.h"
 
-/* What the commands share. */
+/* ---- helpers for all commands ---- */
 
 struct project *apply_existing_project(const struct batch_context *batch,
                                        const struct command *command) {
@@ -57,7 +57,7 @@ bool apply_expiry(const struct batch_context *batch, const struct command *comma
         *expires_at_ms = batch->now_ms + command->expiry_ms;
         return true;
     case COMMAND_EXPIRY_AT:
-        /* 0 means "never" in a row, yet as a time it is long past. */
+        /* In a row, 0 means "never", so the absolute time 0 is stored as 1. */
         *expires_at_ms = command->expiry_ms > 0 ? command->expiry_ms : 1;
         return command->expiry_ms <= INT64_MAX;
     }
@@ -69,7 +69,7 @@ bool apply_is_past(const struct batch_context *batch, const struct command *comm
     return command->expiry_mode != COMMAND_EXPIRY_NONE && expires_at_ms <= batch->now_ms;
 }
 
-/* Of a project that is to be created. */
+/* Returns the quota for a new project. */
 static uint64_t first_quota(const struct batch_context *batch, const struct command *command) {
     return project_is_of_scripts(command->project) ? LIMIT_SCRIPT_TEXTS : batch->default_quota;
 }
@@ -195,8 +195,8 @@ void apply_next_level(struct machine *machine) {
     tables_note(&machine->tables, STATEMENT_LEVEL_PUT);
 }
 
-/* From this entry on the rules of that level hold. Levels rise one at a time, so that each one's
- * beginnings happen; an entry that asks for what holds already was proposed twice. */
+/* The new level's rules apply from this entry on. Levels rise one at a time, so that each level's
+ * initialization runs. An entry for a level that is already active is a duplicate proposal. */
 enum error_code apply_raise_level(const struct batch_context *batch, const struct command *command,
                                   struct result *result, struct error *error) {
     (void)result;
@@ -242,7 +242,7 @@ enum error_code apply_command(const struct batch_context *batch, const struct co
 }
 
 struct result_sink {
-    machine_result_cb call; /* NULL: nobody wants to know */
+    machine_result_cb call; /* may be NULL */
     void *data;
 };
 
@@ -250,7 +250,7 @@ static enum error_code apply_next(const struct batch_context *batch, struct comm
                                   const struct command *command, const struct result_sink *sink,
                                   struct error *error) {
     if (*batch->script_lost && project_is_of_scripts(command->project)) {
-        return ERROR_NONE; /* the text of a script that was refused, or comes again */
+        return ERROR_NONE; /* the text of a script that was rejected or will be retried */
     }
     struct result result = {0};
     struct machine_work *work = batch->machine->work;
@@ -350,7 +350,7 @@ static enum error_code apply_entries(struct machine *machine, const struct machi
     return code;
 }
 
-/* Counts what a crash would cost: see machine_apply(). */
+/* Updates the estimated replay time: see machine_apply(). */
 static void note_replay(struct machine *machine, unsigned n, uint64_t change_us_before) {
     uint64_t change_us = machine_change_us(machine);
     change_us = change_us > change_us_before ? change_us - change_us_before : 0;

@@ -1,8 +1,7 @@
-/* ATOMIC: reads, checks and writes of several keys, all of them or none.
+/* ATOMIC reads, checks and writes several keys as one all-or-nothing command.
  *
- * First every part is gone through in memory, where each key stands once with what the parts before
- * made of it. Only when none was refused and the quota allows all of it together are rows written,
- * one for each key that differs. */
+ * The parts are first evaluated in memory, against one planned state per key. If no part is
+ * rejected and the total fits the quota, one row is written for each key that has changed. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,14 +12,14 @@
 #include "base/number.h"
 #include "node/machine/apply.h"
 
-enum { INTEGER_TEXT_MAX = 20 }; /* of a value that is a number */
+enum { INTEGER_TEXT_MAX = 20 }; /* the longest integer in decimal */
 
-/* A key on its way through the parts. */
+/* The state of a key after the parts evaluated so far. */
 struct planned {
     struct slice key;
     struct row before;
     bool exists;
-    bool has_value; /* that of a part, in `value`; else the row's */
+    bool has_value; /* a part has set `value`; otherwise the stored value applies */
     uint64_t expires_at_ms;
     struct slice value; /* points into the command or to `sum` */
     char sum[INTEGER_TEXT_MAX + 4];
@@ -39,8 +38,8 @@ struct atomic {
     struct part *parts;
     struct planned *keys;
     uint32_t n_keys;
-    uint64_t added;   /* what the rows of the keys take after the parts so far ... */
-    uint64_t removed; /* ... and took before */
+    uint64_t added;   /* size of the keys' rows after the parts so far */
+    uint64_t removed; /* their size before the command */
     struct result answers;
     struct result *result;
 };
@@ -71,7 +70,7 @@ enum error_code read_check(struct machine *machine, const struct project *projec
     return code;
 }
 
-/* Puts the part's number before the refusal that the result holds. */
+/* Prefixes the result's error message with the part's number. */
 static void name_part(struct result *result, uint32_t number) {
     ASSERT(result->kind == RESULT_ERROR);
     enum error_code code = result->code;
@@ -89,7 +88,7 @@ static int compare_parts(const void *a, const void *b) {
     return slice_compare((*x)->key, (*y)->key);
 }
 
-/* Gives each part its key, those with the same one the same. */
+/* Links each part to its planned key. Parts with the same key share one. */
 static enum error_code find_keys(struct atomic *atomic, struct error *error) {
     uint32_t n = atomic->command->n_args;
     struct part **order = mem_zalloc(n, sizeof *order);
@@ -131,7 +130,7 @@ static uint64_t version_of(const struct atomic *atomic, const struct planned *pl
     return !planned->exists ? 0 : differs(planned) ? atomic->batch->index : planned->before.version;
 }
 
-/* The value as the parts so far left it; `stored` is for one that the row has. */
+/* Gets the key's value after the parts so far. An unchanged value is read into `stored`. */
 static enum error_code value_of(const struct atomic *atomic, const struct planned *planned,
                                 struct buffer *stored, struct slice *value, struct error *error) {
     struct target target;
@@ -143,7 +142,7 @@ static enum error_code value_of(const struct atomic *atomic, const struct planne
     return code;
 }
 
-/* --- the parts: each fills the result when it is refused -------------------------------------- */
+/* ---- single parts, which set an error result if they are rejected ---- */
 
 static enum error_code plan_get(struct atomic *atomic, const struct part *part,
                                 struct error *error) {
@@ -173,7 +172,7 @@ static void remove_key(struct planned *planned) {
     planned->has_value = false;
 }
 
-/* The key gets this expiry, or goes when that has passed. */
+/* Sets the key's expiry time, or removes the key if that time has passed. */
 static void time_key(const struct atomic *atomic, const struct part *part, uint64_t expires_at_ms) {
     part->planned->expires_at_ms = expires_at_ms;
     if (apply_is_past(atomic->batch, &part->command, expires_at_ms)) {
@@ -253,10 +252,10 @@ static enum error_code plan_part(struct atomic *atomic, const struct part *part,
     return code;
 }
 
-/* --- all of them ------------------------------------------------------------------------------ */
+/* ---- the whole command ---- */
 
-/* Takes the commands apart, and looks at the checks. When one does not hold, its number is the
- * result, and *hold false. */
+/* Decodes the parts and evaluates the checks. If one fails, *hold is false and the result is its
+ * part number. */
 static enum error_code check_parts(struct atomic *atomic, bool *hold, struct error *error) {
     const struct command *command = atomic->command;
     const struct project *project = apply_existing_project(atomic->batch, command);
@@ -266,7 +265,7 @@ static enum error_code check_parts(struct atomic *atomic, bool *hold, struct err
     for (uint32_t i = 0; i < command->n_args && code == ERROR_NONE && *hold; i++) {
         struct part *part = &atomic->parts[i];
         code = command_decode_nested(command, command_next_arg(&args), &part->command, error);
-        ASSERT(code == ERROR_NONE); /* checked with the command around it */
+        ASSERT(code == ERROR_NONE); /* validated with the enclosing command */
         struct reader words = reader_make(part->command.args);
         part->key = command_next_arg(&words);
         part->number = i + 1;
@@ -282,8 +281,8 @@ static enum error_code check_parts(struct atomic *atomic, bool *hold, struct err
     return code;
 }
 
-/* Counts what the part changed. The quota has to allow what all of them leave; the part that is
- * named otherwise is the one that went beyond it for good. */
+/* Accounts for the part's change in size. Only the final total must fit the quota. The error names
+ * the part from which the total stayed above it. */
 static enum error_code check_quota(struct atomic *atomic, const struct part *part,
                                    uint64_t bytes_before, struct result *refusal,
                                    struct error *error) {
@@ -352,7 +351,7 @@ static enum error_code write_keys(const struct atomic *atomic, struct error *err
         if (!differs(&atomic->keys[i])) {
             continue;
         }
-        /* There is none yet where this is the first write: nothing was written when it fails. */
+        /* The project may be created only before the first write, so a failure changes nothing. */
         project = project != NULL ? project
                                   : apply_project(atomic->batch, atomic->command, atomic->result);
         if (project == NULL) {

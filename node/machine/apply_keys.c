@@ -1,4 +1,4 @@
-/* Commands that delete, move and time keys. */
+/* Commands that delete, rename, copy and expire keys. */
 #include "node/machine/apply.h"
 
 enum error_code apply_delete(const struct batch_context *batch, const struct command *command,
@@ -19,7 +19,7 @@ enum error_code apply_delete(const struct batch_context *batch, const struct com
     return ERROR_NONE;
 }
 
-/* Gives an existing key another expiry; one that has passed deletes it. */
+/* Changes the expiry time of an existing key. A time in the past deletes the key. */
 static enum error_code move_expiry(const struct batch_context *batch, const struct command *command,
                                    const struct target *target, uint64_t expires_at_ms,
                                    struct error *error) {
@@ -55,7 +55,7 @@ enum error_code apply_getex(const struct batch_context *batch, const struct comm
     return move_expiry(batch, command, &target, expires_at_ms, error);
 }
 
-/* A key without expiry counts as one that expires last of all. */
+/* A key without an expiry time compares as if its TTL were infinite. */
 static bool may_expire(const struct command *command, const struct row *row,
                        uint64_t expires_at_ms) {
     uint64_t old_ms = row->expires_at_ms != 0 ? row->expires_at_ms : UINT64_MAX;
@@ -101,7 +101,7 @@ enum error_code apply_persist(const struct batch_context *batch, const struct co
     return move_expiry(batch, command, &target, 0, error);
 }
 
-/* Writes what `from` holds under the key of `to`, expiry and all. */
+/* Copies the value and expiry time of `from` to the key of `to`. */
 static enum error_code copy_row(const struct batch_context *batch, const struct command *command,
                                 const struct target *from, const struct target *to,
                                 struct error *error) {

@@ -11,7 +11,7 @@
 #include "base/number.h"
 #include "node/machine/apply.h"
 
-enum { FLOAT_TEXT_MAX = 5 * 1024 }; /* the largest long double has 4933 digits in front */
+enum { FLOAT_TEXT_MAX = 5 * 1024 }; /* the largest long double has 4933 integer digits */
 
 static enum error_code store_text(const struct batch_context *batch, const struct command *command,
                                   const struct target *target, const char *text, uint64_t limit,
@@ -77,7 +77,7 @@ static bool add_floats(const struct target *target, struct slice value, struct s
     return true;
 }
 
-/* Seventeen digits behind the point without the zeros at their end, and no exponent. */
+/* Writes up to 17 decimal places, without trailing zeros or an exponent. */
 static void format_float(long double number, char text[FLOAT_TEXT_MAX]) {
     int size = snprintf(text, FLOAT_TEXT_MAX, "%.17Lf", number);
     ASSERT(size > 18 && size < FLOAT_TEXT_MAX);

@@ -1,9 +1,9 @@
-/* What scripts did: the leader ran them, see node/scripts/scripts.h. */
+/* Applies the effects of scripts that the leader has run (node/scripts/scripts.h). */
 #include "node/machine/apply.h"
 
 #include "base/assert.h"
 
-/* A script is for the shard's leader, and never proposed as it is. */
+/* The leader runs a script and proposes its effects, never the EVAL itself. */
 enum error_code apply_eval(const struct batch_context *batch, const struct command *command,
                            struct result *result, struct error *error) {
     (void)batch;
@@ -16,19 +16,20 @@ enum error_code apply_eval(const struct batch_context *batch, const struct comma
 static struct command next_nested(const struct command *command, struct reader *args) {
     struct command nested;
     enum error_code code = command_decode_nested(command, command_next_arg(args), &nested, NULL);
-    ASSERT(code == ERROR_NONE); /* checked with the command around it */
+    ASSERT(code == ERROR_NONE); /* validated with the enclosing command */
     return nested;
 }
 
-/* More than the project has: keys come twice. The process that runs scripts is not trusted. */
+/* Removing more than the project holds means that keys are repeated. This is checked because the
+ * script process is not trusted. */
 static bool removes_too_much(const struct batch_context *batch, const struct command *command,
                              uint64_t removed) {
     const struct project *project = apply_existing_project(batch, command);
     return removed > (project != NULL ? project->used_bytes : 0);
 }
 
-/* Whether the quota allows all of it together; otherwise fills the result. Each key is written once
- * at most, so what the rows take now can be added up before any is changed. */
+/* Sets an error result unless all writes together fit the quota. Each key is written at most once,
+ * so the sizes can be summed before any row changes. */
 static enum error_code check_quota(const struct batch_context *batch, const struct command *command,
                                    struct reader args, uint32_t n_nested, bool *fits,
                                    struct result *result, struct error *error) {
@@ -59,7 +60,7 @@ static enum error_code check_quota(const struct batch_context *batch, const stru
     return code;
 }
 
-/* The quota was checked for all writes together: on the way they may exceed it. */
+/* The quota was checked for all writes together. Intermediate states may exceed it. */
 static enum error_code store(const struct batch_context *batch, const struct command *set,
                              struct project *project, struct error *error) {
     struct reader words = reader_make(set->args);
@@ -75,7 +76,7 @@ static enum error_code store(const struct batch_context *batch, const struct com
     if (!is_time || apply_is_past(batch, set, expires_at_ms)) {
         return target.row.exists ? apply_remove(batch, &target, error) : ERROR_NONE;
     }
-    /* The key as the script left it, also with the expiry that it had before. */
+    /* The command holds the key's final state, so its expiry time may be unchanged. */
     bool is_timed = expires_at_ms != 0 && expires_at_ms != target.row.expires_at_ms;
     return row_put(batch->machine, project, key, &target.row, value, expires_at_ms, batch->index,
                    is_timed ? MACHINE_EVENT_SET_TIMED : MACHINE_EVENT_SET, error);

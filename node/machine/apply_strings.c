@@ -4,8 +4,8 @@
 #include "base/mem.h"
 #include "node/machine/apply.h"
 
-/* Reads the condition that follows in `args`, if the command has one. The value of the row is
- * needed only where it could be equal. */
+/* Evaluates the command's condition in `args`, if any. The stored value is read only if it could be
+ * equal. */
 static enum error_code check_condition(const struct batch_context *batch,
                                        const struct command *command, struct reader *args,
                                        const struct target *target, bool *holds,
@@ -38,7 +38,7 @@ static bool is_blocked(const struct command *command, const struct row *old) {
            ((command->flags & COMMAND_FLAG_XX) && !old->exists);
 }
 
-/* Stores the key once nothing stands against it. */
+/* Stores the key after all conditions have passed. */
 static enum error_code set_value(const struct batch_context *batch, const struct command *command,
                                  const struct target *target, struct slice value,
                                  struct result *result, struct error *error) {
@@ -53,7 +53,7 @@ static enum error_code set_value(const struct batch_context *batch, const struct
     return apply_store(batch, command, target, value, expires_at_ms, result, error);
 }
 
-/* What SET answers when nothing goes wrong; GET has put the old value there already. */
+/* Sets the result of a SET without errors. With GET, it already contains the old value. */
 static void answer_set(const struct command *command, const struct row *old, bool blocked,
                        struct result *result) {
     if (command->flags & COMMAND_FLAG_GET) {
@@ -119,7 +119,7 @@ enum error_code apply_getdel(const struct batch_context *batch, const struct com
     return apply_remove(batch, &target, error);
 }
 
-/* Stores a changed value under the expiry that the key has, and answers its length. */
+/* Stores a modified value with the key's existing expiry time. The result is the new length. */
 static enum error_code store_changed(const struct batch_context *batch,
                                      const struct command *command, const struct target *target,
                                      const struct buffer *value, struct result *result,
@@ -152,7 +152,7 @@ enum error_code apply_append(const struct batch_context *batch, const struct com
     return code;
 }
 
-/* Puts `patch` at `offset`, with zeros in front of it where the value is shorter. */
+/* Writes `patch` at `offset`, and pads a shorter value with zeros. */
 static void overwrite(struct buffer *value, size_t offset, struct slice patch) {
     size_t end = offset + patch.size;
     if (end > value->size) {
@@ -195,7 +195,7 @@ enum error_code apply_setrange(const struct batch_context *batch, const struct c
     return code;
 }
 
-/* Many keys at once: all of them are written or none. */
+/* One pair of a multi-key write, which is all-or-nothing. */
 
 struct pair {
     struct slice key;
@@ -214,7 +214,7 @@ static int compare_pairs(const void *a, const void *b) {
     return x->position < y->position ? -1 : x->position > y->position;
 }
 
-/* The pairs in order of their keys; of several with one key the last stays. */
+/* Returns the pairs sorted by key. For a repeated key, the last pair wins. */
 static struct pair *take_pairs(const struct command *command, uint32_t *count) {
     uint32_t given = command->n_args / 2;
     struct pair *pairs = mem_zalloc(given, sizeof(pairs[0]));
@@ -235,7 +235,7 @@ static struct pair *take_pairs(const struct command *command, uint32_t *count) {
     return pairs;
 }
 
-/* Looks all keys up, and adds up what their rows take now and then. */
+/* Looks up all keys, and sums the sizes of their old and new rows. */
 static enum error_code measure_pairs(const struct batch_context *batch,
                                      const struct project *project, struct pair *pairs,
                                      uint32_t count, uint64_t *added, uint64_t *removed,

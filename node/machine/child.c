@@ -1,18 +1,16 @@
-/* The files of a shard that a split makes: a copy of its parent's small database, and a second name
- * for each file with rows, whatever their size. Compactions drop the other's rows later, on both
- * sides.
+/* Creates the files of a split's child shard: a copy of the parent's metadata database, and a hard
+ * link to each data file. Later compactions in each shard drop the other shard's rows.
  *
- * Clients wait for all this, so nothing is taken out of the copy: it holds the entry SPLIT in a
- * table `birth`, and whoever opens it applies that, until its first flush.
+ * Clients wait during these steps, so nothing is deleted from the copy. Instead, its table `birth`
+ * holds the SPLIT entry, which is applied whenever the child is opened before its first flush.
  *
- *     | step                                          | a crash after it leaves                  |
- *     |-----------------------------------------------|------------------------------------------|
- *     | the copy `CHILD.incoming-split` gets SPLIT    | that, which the parent makes again       |
- *     | it is renamed `CHILD.born`                    | the child's state, whole                 |
- *     | the parent applies SPLIT                      | the same: the parent cannot make it now  |
- *     | the rows get the child's names as well        | the same                                 |
- *     | the database is renamed `CHILD`               | the child, and names that are not needed |
- */
+ *     | step                                          | state after a crash                    |
+ *     |-----------------------------------------------|----------------------------------------|
+ *     | the copy `CHILD.incoming-split` gets SPLIT    | the parent creates the copy again      |
+ *     | the copy is renamed `CHILD.born`              | the child's state is complete          |
+ *     | the parent applies SPLIT                      | the same, but it cannot be recreated   |
+ *     | the data files are linked to the child's name | the same                               |
+ *     | the database is renamed `CHILD`               | the child exists, with leftover links  | */
 #include <stdio.h>
 
 #include "base/assert.h"
@@ -41,7 +39,7 @@ bool machine_read_split(struct slice payload, struct slot_map *told) {
     return slot_map_decode(command_next_arg(&args), told);
 }
 
-/* ---- making it ---- */
+/* ---- creating the child's state ---- */
 
 struct lsm_metadata *machine_open_spares(struct machine *parent) {
     return lsm_copy_metadata(parent->lsm);
@@ -61,7 +59,7 @@ static enum error_code put_entry(const struct database *database, const struct m
     return code;
 }
 
-/* Gives the copy the child's number and the entry. */
+/* Stores the child's shard number and the SPLIT entry in the copy. */
 static enum error_code mark(const struct machine_options *child, const struct machine_entry *entry,
                             struct error *error) {
     struct database database = {.path = mem_strdup(child->path)};
@@ -83,7 +81,7 @@ static enum error_code mark(const struct machine_options *child, const struct ma
     code = code == ERROR_NONE ? database_execute(&database, sql, error) : code;
     code = code == ERROR_NONE ? put_entry(&database, entry, error) : code;
     code = code == ERROR_NONE ? checksum_end_transaction(&database, &transaction, error) : code;
-    /* Closing does that too, but tells of no error. */
+    /* Closing would also checkpoint, but would not report errors. */
     code = code == ERROR_NONE
                ? database_execute(&database, "PRAGMA wal_checkpoint(TRUNCATE)", error)
                : code;
@@ -135,7 +133,7 @@ enum error_code machine_make_child(struct machine *parent, const char *path,
     return code;
 }
 
-/* ---- taking it up ---- */
+/* ---- installing the child's state ---- */
 
 bool machine_is_born(const char *path) {
     return files_exists(path, born_suffix);

@@ -81,7 +81,7 @@ enum error_code expiry_advance(struct machine *machine, uint64_t now_ms, struct 
     }
     left_ms = expiry_earlier(left_ms, expiry_earlier(session_left_ms, token_left_ms));
     uint64_t clock_ms = left_ms != 0 ? left_ms - 1 : now_ms;
-    /* What was alive before expires after the old clock, so the clock cannot move back. */
+    /* Every remaining key expires after the old clock, so the clock cannot move back. */
     if (clock_ms < machine->state.clock_ms) {
         return expiry_index_is_corrupt(machine, error);
     }

@@ -98,7 +98,7 @@ enum error_code machine_end_flush(struct machine *machine, bool is_written, stru
         machine->flush_config = before;
         machine->replay_us -= machine->flush.replay_us;
         machine->unflushed_bytes -= machine->flush.bytes;
-        code = expiry_settle(machine, error); /* files have a new list of it */
+        code = expiry_settle(machine, error); /* the new SSTables have new expiry lists */
     }
     return code;
 }
@@ -137,7 +137,7 @@ enum error_code machine_flush_all(struct machine *machine, struct error *error) 
 static enum error_code compact_while_behind(struct machine *machine, struct error *error) {
     enum error_code code = ERROR_NONE;
     bool did = true;
-    while (lsm_settle(machine->lsm)) { /* before that, compactions do not forget what was cleared */
+    while (lsm_settle(machine->lsm)) { /* range tombstones are dropped only after this */
     }
     while (code == ERROR_NONE && did && lsm_compaction_is_behind(machine->lsm)) {
         code = machine_compact(machine, false, &did, error);
@@ -151,7 +151,7 @@ enum error_code machine_flush_anyway(struct machine *machine, struct error *erro
     return code == ERROR_NONE ? compact_while_behind(machine, error) : code;
 }
 
-/* Without files there are the small tables all the same, which recounts read. */
+/* An in-memory machine still has metadata tables, which recounts read. */
 static enum error_code flush_in_memory(struct machine *machine, struct error *error) {
     freeze_tables(machine);
     enum error_code code = tables_write(&machine->tables, error);

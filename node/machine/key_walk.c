@@ -1,4 +1,4 @@
-/* The keys of a project in their order. */
+/* Iterates over the keys of a project in sorted order. */
 #include "base/threshold.h"
 #include "node/machine/machine_internal.h"
 

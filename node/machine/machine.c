@@ -1,4 +1,4 @@
-/* Opening, closing, and memory. */
+/* Opens and closes a state machine, and manages its memory. */
 #include "node/machine/machine.h"
 
 #include <errno.h>
@@ -9,10 +9,10 @@
 #include "node/machine/machine_internal.h"
 #include "os/files.h"
 
-/* Of the files that flushes and compactions write: a compaction needs the room of a few. */
+/* The target size of an SSTable. A compaction needs free space for a few of them. */
 #define FILE_BYTES (64 * MIB)
 
-/* Changed rows may always have so much. */
+/* The minimum memory for unflushed rows. */
 #define ROWS_LEAST (256 * KIB)
 
 /* ---- opening ---- */
@@ -85,7 +85,7 @@ static enum error_code open_files(struct machine *machine, const struct machine_
     if (code == ERROR_NONE) {
         code = child_apply_birth(machine, error);
     }
-    /* A fresh file must be in its directory before anybody relies on it. */
+    /* A new file's directory entry must be durable before the file is used. */
     if (code == ERROR_NONE && !options->is_in_memory && machine->state.applied_index == 0) {
         code = files_sync_directory_of(options->path, error);
     }
@@ -123,7 +123,7 @@ enum error_code machine_open(struct machine **machine, const struct machine_opti
 }
 
 void machine_abandon(struct machine *machine) {
-    machine->ownership = NULL; /* nobody else may use it any more */
+    machine->ownership = NULL; /* the event loop may no longer borrow the machine */
     recount_cancel(&machine->scrub_recount);
     recount_cancel(&machine->legacy_recount);
     if (machine->lsm != NULL) {
@@ -149,7 +149,7 @@ void machine_abandon(struct machine *machine) {
 
 void machine_close(struct machine *machine) {
     if (machine != NULL) {
-        (void)machine_flush_all(machine, NULL); /* the log has what is lost otherwise */
+        (void)machine_flush_all(machine, NULL); /* on failure, the log is replayed */
         machine_abandon(machine);
     }
 }
@@ -182,8 +182,8 @@ struct machine_state machine_state(const struct machine *machine) {
     uint64_t limit =
         machine->rows_limit > THRESHOLD(ROWS_LEAST) ? machine->rows_limit : THRESHOLD(ROWS_LEAST);
     state.unwritten = memory.n_changed;
-    /* What leaves and what changes meanwhile need their room side by side. A throttled flush
-     * takes a third of the time in which its rows came, and is hurried before memory is full. */
+    /* Rows being flushed and new changes need memory at the same time. A throttled flush takes a
+     * third of the time in which its rows were written, and speeds up before memory is full. */
     uint64_t both = memory.changed_bytes + memory.frozen_bytes;
     state.has_many_rows = memory.changed_bytes > limit - limit / 4 || both > limit;
     state.is_full = both > limit + limit / 4;
@@ -212,8 +212,8 @@ struct slice machine_config(const struct machine *machine) {
 
 /* ---- memory ---- */
 
-/* When other machines want more, the limit falls from call to call: to let many rows go at once
- * would hold up the shard. */
+/* If other machines need memory, the limit falls gradually, because evicting many rows at once
+ * would stall the shard. */
 static void follow_share(struct machine *machine, uint64_t bytes) {
     enum { FALL_BYTES = 64 * KIB };
     row_share_note(&machine->share, bytes);
@@ -223,8 +223,8 @@ static void follow_share(struct machine *machine, uint64_t bytes) {
     machine->rows_limit = limit > lowest ? limit : lowest;
 }
 
-/* While somebody else writes the tables, nothing may go: what comes next was found to be in memory.
- */
+/* Nothing is evicted while the worker writes the tables, because the event loop relies on the rows
+ * of its next commands staying in memory. */
 void machine_hold_to_limit(struct machine *machine) {
     if (!machine->is_busy) {
         (void)lsm_settle(machine->lsm);
@@ -233,7 +233,8 @@ void machine_hold_to_limit(struct machine *machine) {
     }
 }
 
-/* Not on the loop, which has made sure that the rows of all its commands are in memory. */
+/* The event loop does not evict, because it relies on the rows of its commands staying in
+ * memory. */
 void machine_make_room(struct machine *machine) {
     if (!machine->is_busy && !ownership_is_lent(machine->ownership)) {
         lsm_make_room(machine->lsm, machine->rows_limit);

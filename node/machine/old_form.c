@@ -1,6 +1,6 @@
-/* Databases with the rows in a table `kv` beside the small tables. Earlier releases kept a shard
- * so, and it can be exported as one: every release reads that, and so does plain SQLite.
- */
+/* The legacy single-file format, with the rows in a table `kv` next to the metadata tables. Earlier
+ * releases stored shards this way. Exports still use it, because every release and plain SQLite can
+ * read it. */
 
 #include <stdio.h>
 
@@ -8,7 +8,7 @@
 #include "node/machine/machine_internal.h"
 #include "os/files.h"
 
-/* Rows that were cleared and not removed yet. */
+/* Creates range tombstones for rows that were cleared but not yet deleted. */
 static enum error_code clear_garbage(struct machine *machine, const struct database *old,
                                      struct error *error) {
     sqlite3_stmt *get = NULL;
@@ -75,7 +75,7 @@ static enum error_code copy(const struct machine *machine, const struct database
     return code == ERROR_NONE ? database_execute(to, "COMMIT", error) : code;
 }
 
-/* Fills the new database beside the old one. */
+/* Builds the new database at `unfinished` from the legacy one. */
 static enum error_code fill(struct machine *machine, const struct machine_options *options,
                             const struct database *old, const char *unfinished,
                             struct error *error) {

@@ -1,7 +1,7 @@
-/* Exactly-once writes: what the commands mean. docs/guarantees.md has the rules.
+/* The commands for idempotent writes. docs/guarantees.md describes the rules.
  *
- * The log orders a retry behind the attempt before it, wherever the two were sent to, so looking
- * into the table when the retry is applied is all that is needed. */
+ * The log orders a retry after the earlier attempt, whichever nodes received them. It is therefore
+ * enough to check the session table when the retry is applied. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -12,11 +12,11 @@
 #include "node/machine/once_stamp.h"
 #include "node/machine/project_name.h"
 
-/* Sessions that wait for their end are no keys, so they have a budget of their own, counted in rows
- * that go. A session goes as a whole. */
+/* Expired sessions have their own purge budget, separate from that of keys and counted in deleted
+ * rows. A session is always purged whole. */
 enum { PURGE_ROWS = MACHINE_PURGE_STEP };
 
-/* Stands for the services and administrators, whose sessions write in many projects: no project can
+/* The payer for services and administrators, whose sessions write to many projects. No project can
  * have this name. */
 static const char service_name[] = "\x01";
 
@@ -26,7 +26,7 @@ static bool has_shares(const struct machine *machine) {
     return machine->state.level >= MACHINE_LEVEL_2;
 }
 
-/* Whose share the sessions of the command's client come from. */
+/* Returns the payer that is charged for this client's sessions. */
 static struct slice payer_of(const struct command *command) {
     return command->token == COMMAND_TOKEN_SERVICE ? slice_of(service_name) : command->project;
 }
@@ -77,8 +77,8 @@ static bool may_keep(const struct once *once, struct slice payer, const struct o
     return true;
 }
 
-/* The share that a write of this session needs; otherwise fills the result. A session that is older
- * than the rule belongs to the first who writes with it under the rule. */
+/* Sets an error result unless the payer's fair share allows another write. A session from before
+ * fair shares is charged to the first payer that writes with it. */
 static bool has_share(struct once *once, struct once_session *session,
                       const struct command *command, struct result *result) {
     const struct once_payer *payer = session->payer;
@@ -99,7 +99,7 @@ static bool has_share(struct once *once, struct once_session *session,
 
 /* --- commands -------------------------------------------------------------------------------- */
 
-/* When a session that is used now expires; 0 when that lies beyond the range of times. */
+/* Returns the expiry time of a session that is used now, or 0 on overflow. */
 static uint64_t deadline_of(const struct batch_context *batch, uint64_t ttl_ms) {
     return ttl_ms <= INT64_MAX - batch->now_ms ? batch->now_ms + ttl_ms : 0;
 }
@@ -111,7 +111,7 @@ static void answer_id(struct result *result, struct slice id) {
     }
 }
 
-/* NULL, with the result filled, when there is no room for it. */
+/* Returns NULL and sets an error result if a session limit is reached. */
 static struct once_session *add_session(struct machine *machine, const struct command *command,
                                         struct slice id, uint64_t ttl_ms, uint64_t expires_at_ms,
                                         struct result *result) {
@@ -137,7 +137,8 @@ static struct once_session *add_session(struct machine *machine, const struct co
     return session;
 }
 
-/* What the id says while other shards may take the session up, else nothing: see once_stamp.h. */
+/* Returns the ID's stamp while other shards may adopt the session, otherwise zero
+ * (once_stamp.h). */
 static struct once_stamp stamp_in_force(const struct batch_context *batch, const uint8_t *id) {
     const struct machine *machine = batch->machine;
     const struct once_stamp stamp = once_stamp_of(id);
@@ -148,12 +149,13 @@ static struct once_stamp stamp_in_force(const struct batch_context *batch, const
     return is_in_force ? stamp : (struct once_stamp){0};
 }
 
-/* It stays as long as its stamp is in force. */
+/* A closed session is kept until its stamp expires. */
 static bool is_closed(const struct once_session *session) {
     return session->low == INT64_MAX && once_stamp_of(session->id).until_ms != 0;
 }
 
-/* The open session of this id, which may be taken up now; NULL, with the result filled: none. */
+/* Finds the open session with this ID, or adopts it. Otherwise returns NULL with an error
+ * result. */
 static struct once_session *find_open(const struct batch_context *batch,
                                       const struct command *command, struct slice id,
                                       struct result *result) {
@@ -222,7 +224,7 @@ enum error_code apply_once_close(const struct batch_context *batch, const struct
     return ERROR_NONE;
 }
 
-/* Coarse, so that a busy session's row is not written with every transaction. */
+/* Renews only after half the TTL, so that a busy session's row is not written by every flush. */
 static void renew(const struct batch_context *batch, struct once_session *session) {
     uint64_t deadline_ms = deadline_of(batch, session->ttl_ms);
     if (deadline_ms > session->expires_at_ms &&
@@ -248,7 +250,7 @@ static enum error_code answer_again(const struct batch_context *batch,
     return code;
 }
 
-/* Whether a write that was not carried out yet may be; otherwise fills the result. */
+/* Whether a write that has no recorded result may run. If not, sets an error result. */
 static bool may_run(struct machine *machine, struct once_session *session,
                     const struct command *command, uint64_t sequence, struct result *result) {
     if (sequence < session->low) {

@@ -1,18 +1,18 @@
-/* Sessions of exactly-once writes in the database.
+/* Stores idempotency sessions in the database.
  *
- * The column `id` of once_sessions holds the session's id and behind it the name of its payer,
- * which sessions of feature level 1 do not have.
+ * The column `id` of once_sessions holds the session's ID followed by its payer's name. Sessions
+ * from feature level 1 have no payer.
  *
- * A row of once_results holds the results of one chunk, in the order of their numbers:
+ * A row of once_results holds the results of one chunk, ordered by sequence number:
  *
- *     u8   place in the chunk
+ *     u8   slot in the chunk
  *     u64  hash, see once_hash()
  *     u32  size of the encoded result
  *     ...  up to ONCE_APART_MAX: the encoded result; else u64, the number of its row
  *
- * Results below the session's `low` are forgotten, though they may stand in a row until it is
- * written again for another reason: a client that says DONE with every write would have two rows
- * written each time. */
+ * Results below the session's `low` are ignored, but stay in their row until it is rewritten for
+ * another reason. Otherwise a client that sends DONE with every write would cause two row writes
+ * each time. */
 #include <inttypes.h>
 
 #include "base/assert.h"
@@ -32,7 +32,7 @@ static enum error_code damaged(const struct machine *machine, struct error *erro
 
 /* --- loading ---------------------------------------------------------------------------------- */
 
-/* Sessions in the order of their rows, to find those that rows of results belong to. */
+/* Lists the sessions by row ID, to find the session of each row of results. */
 struct loading {
     struct machine *machine;
     struct once *once;
@@ -70,7 +70,7 @@ static struct once_session *find_by_row(const struct loading *loading, uint64_t 
     return low < loading->count && loading->by_row[low]->row == row ? loading->by_row[low] : NULL;
 }
 
-/* Puts one result of a row in its place; false when it is not as it was written. */
+/* Loads one result into its slot. Returns false if it is corrupt. */
 static bool load_result(struct once *once, struct once_session *session, struct once_chunk *chunk,
                         struct reader *reader) {
     unsigned place = reader_u8(reader);
@@ -242,9 +242,9 @@ void once_settle(struct machine *machine) {
 
 /* --- results ---------------------------------------------------------------------------------- */
 
-/* Large ones are rows of no project. */
+/* Large results are stored in the LSM tree, as rows without a project. */
 static struct row_place place_of_large(const uint64_t *number, uint8_t key[sizeof(uint64_t)]) {
-    bytes_put_u64(key, __builtin_bswap64(*number)); /* in the order of their numbers */
+    bytes_put_u64(key, __builtin_bswap64(*number)); /* big-endian, to sort by number */
     return (struct row_place){.key = slice_make(key, sizeof *number)};
 }
 

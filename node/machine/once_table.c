@@ -1,4 +1,3 @@
-/* Sessions of exactly-once writes in memory. */
 #include "node/machine/once_table.h"
 
 #include <string.h>
@@ -11,7 +10,7 @@ enum { BUCKETS = 16384 };
 
 static_assert(sizeof(struct once_result) == 32, "most results fit into their place");
 static_assert(sizeof(struct once_chunk) <= ONCE_CHUNK_BYTES + 64, "a chunk counts for its memory");
-/* A session that is done with everything but a full window still has room to go on. */
+/* A session must be able to continue with a full window of unacknowledged results. */
 static_assert((LIMIT_ONCE_WINDOW / ONCE_CHUNK + 1) * ONCE_CHUNK_BYTES < LIMIT_ONCE_SESSION_BYTES,
               "a full window of small results stays within the bound of its session");
 
@@ -63,7 +62,7 @@ static void heap_place(struct once *once, size_t at, struct once_session *sessio
     session->heap_at = at;
 }
 
-/* Moves the session to where its expiry belongs. */
+/* Restores the heap order after the session's expiry time has changed. */
 static void heap_settle(struct once *once, struct once_session *session) {
     size_t at = session->heap_at;
     while (at > 1 && expires_before(session, once->heap[at / 2 - 1])) {
@@ -112,7 +111,7 @@ static uint64_t seed_of(struct slice id) {
     return digest_bytes(SESSION_SEED, id);
 }
 
-/* What a session adds to the digest besides its results. */
+/* Returns the session's contribution to the digest, excluding its results. */
 static uint64_t header_hash(const struct once_session *session) {
     uint64_t hash = digest_mix(session->seed ^ digest_mix(session->ttl_ms));
     hash ^= session->payer != NULL ? session->payer->seed : 0;
@@ -196,7 +195,7 @@ void once_set(struct once *once, struct once_session *session, uint64_t expires_
 
 /* --- chunks ---------------------------------------------------------------------------------- */
 
-/* So many bytes more, or less, in memory and in `large`. */
+/* Adjusts the sizes of in-memory and large results by signed byte counts. */
 static void count_bytes(struct once *once, struct once_session *session, int64_t memory,
                         int64_t large) {
     session->bytes += (uint64_t)(memory + large);
@@ -208,7 +207,8 @@ static void count_bytes(struct once *once, struct once_session *session, int64_t
     }
 }
 
-/* Index of the first chunk whose number is not below `number`. The newest is asked for most. */
+/* Returns the index of the first chunk at or above `number`. Searches backward, because most
+ * lookups are for the newest chunk. */
 static unsigned find_place(const struct once_session *session, uint64_t number) {
     unsigned at = session->n_chunks;
     while (at > 0 && session->chunks[at - 1]->number >= number) {
@@ -274,7 +274,7 @@ struct slice once_bytes(const struct once_result *result) {
                       result->size);
 }
 
-/* Counts a result besides its place in the chunk; `sign` is 1 when it comes, -1 when it goes. */
+/* Accounts for a result's bytes outside its slot. `sign` is 1 to add it and -1 to remove it. */
 static void count_result(struct once *once, struct once_session *session,
                          const struct once_result *result, int sign) {
     int64_t size = result->size > ONCE_HERE_MAX ? sign * (int64_t)result->size : 0;

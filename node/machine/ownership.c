@@ -13,7 +13,7 @@ void ownership_destroy(struct ownership *ownership) {
     pthread_mutex_destroy(&ownership->mutex);
 }
 
-/* By now the loop may not borrow it anew. */
+/* The caller has already prevented the event loop from borrowing the machine again. */
 static void wait_for_return(struct ownership *ownership) {
     while (ownership->is_lent) {
         pthread_cond_wait(&ownership->returned, &ownership->mutex);
@@ -53,7 +53,7 @@ void ownership_join(struct ownership *ownership) {
 
 bool ownership_borrow(struct ownership *ownership, bool has_job) {
     pthread_mutex_lock(&ownership->mutex);
-    /* A job that waits for the end of tidying comes first. */
+    /* A job that is waiting for the worker to finish tidying has priority. */
     ownership->is_lent = has_job ? ownership->is_apart && !ownership->is_tidying
                                  : ownership->is_apart || !ownership->is_tidying;
     bool is_lent = ownership->is_lent;

@@ -11,11 +11,11 @@
 #include "base/assert.h"
 #include "node/lsm/memtable/pool.h"
 
-/* A block has room for a database's page with what SQLite's cache notes of it; smaller and larger
- * blocks come from malloc(). */
+/* A block holds one database page and SQLite's cache header for it. Other sizes come from
+ * malloc(). */
 enum { BLOCK = 4096 + 384, PAGE = 4096 };
 
-/* Before each block. */
+/* The header that precedes each block. */
 struct head {
     alignas(16) bool is_pooled;
 };

@@ -25,7 +25,7 @@ enum error_code project_name_check(struct slice name, struct error *error) {
                              LIMIT_PROJECT_CHARACTERS);
         }
         if (name.data[at] >= ' ' && name.data[at] < 0x7f) {
-            at++; /* nearly all */
+            at++; /* the common case */
             continue;
         }
         bool is_cut;

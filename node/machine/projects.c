@@ -14,7 +14,7 @@ static void free_project(struct project *project) {
     mem_free(project);
 }
 
-/* What was removed and is still on the dirty list. */
+/* Frees the removed projects that are still on the dirty list. */
 static void free_gone(struct projects *projects) {
     struct project *project = projects->dirty;
     while (project != NULL) {
@@ -106,7 +106,7 @@ static void grow(struct projects *projects) {
     link_all(projects);
 }
 
-/* Projects that use scripts are not half as many for that. */
+/* Hidden projects are counted separately, so that using scripts does not halve the limit. */
 bool projects_have_room(const struct projects *projects, struct slice name) {
     return (project_is_hidden(name) ? projects->n_hidden : projects->count - projects->n_hidden) <
            LIMIT_PROJECTS;
@@ -155,7 +155,7 @@ struct project *projects_take_dirty(struct projects *projects) {
     return NULL;
 }
 
-/* But for its places in by_id and in its bucket. */
+/* The caller removes the project from by_id and from its hash bucket. */
 static void forget(struct projects *projects, struct project *project) {
     ASSERT(project->n_tokens == 0);
     projects->n_hidden -= project_is_hidden(project_name(project));

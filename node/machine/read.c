@@ -141,7 +141,7 @@ enum error_code read_strlen(struct machine *machine, const struct project *proje
     return code;
 }
 
-/* Position of an index that may count from the end, in [0, size] or -1 in front of it. */
+/* Resolves an index that may count from the end to [0, size], or to -1 if it precedes the start. */
 static int64_t position_of(int64_t index, int64_t size) {
     int64_t position = index < 0 ? (index < -size ? -1 : index + size) : index;
     return position < size ? position : size;
@@ -164,7 +164,7 @@ enum error_code read_getrange(struct machine *machine, const struct project *pro
     }
     code = code == ERROR_NONE ? row_get(machine, project, key, &row, &value, error) : code;
     int64_t size = (int64_t)value.size;
-    /* As Redis: counted from the end, the end before the start is empty before any clamping. */
+    /* As in Redis, a reversed range of negative indexes is empty before any clamping. */
     bool crossed = first < 0 && last < 0 && first > last;
     int64_t from = position_of(first, size);
     int64_t to = position_of(last, size);
@@ -206,7 +206,7 @@ enum error_code read_version(struct machine *machine, const struct project *proj
     return code;
 }
 
-/* How Redis would keep the value. */
+/* Returns the encoding that Redis would use for the value. */
 static const char *encoding_of(const struct row *row, struct slice value) {
     enum { EMBEDDED_MAX = 44 };
     int64_t number;
@@ -316,7 +316,7 @@ static const read_handler handlers[] = {
 #include "protocol/commands.h"
 };
 
-/* Those who look at a project do not count as its use. */
+/* Inspecting a project does not count toward its request rate. */
 static void count_request(const struct machine *machine, struct project *project,
                           enum command_kind kind) {
     if (project != NULL && kind != COMMAND_PROJECT_INFO && kind != COMMAND_TOKEN_LIST) {

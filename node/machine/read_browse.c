@@ -1,12 +1,12 @@
-/* BROWSE: the keys of a project from any place on, as a tree. What lies below a folder is passed
- * over, so a page costs as much as it shows, however many keys there are. */
+/* BROWSE lists a project's keys as a tree, starting at any position. It skips the contents of
+ * folders, so the cost of a page depends on its entries and not on the number of keys. */
 #include "base/glob.h"
 #include "base/limits.h"
 #include "node/machine/machine_internal.h"
 
-/* A folder costs a search where a key costs a step. */
+/* A folder needs a seek, so it counts as several keys. */
 enum { FOLDER_STEPS = 8, ENTRIES_MAX = 1000 };
-/* A page with values ends before this, unless its first one is larger. */
+/* The limit on the values in a page. A single larger value is still returned. */
 #define VALUES_MAX (4 * MIB)
 
 struct browsing {
@@ -14,15 +14,16 @@ struct browsing {
     const struct project *project;
     struct slice prefix;
     struct slice delimiter; /* empty: no folders */
-    struct slice pattern;   /* of whole keys */
-    struct slice from;      /* the first key is not before it */
-    struct slice to;        /* the last key is; empty: there is no end */
+    struct slice pattern;   /* matched against the full key */
+    struct slice from;      /* inclusive lower bound */
+    struct slice to;        /* exclusive upper bound; empty if there is none */
     struct buffer end;      /* the lower of `to` and the end of the prefix */
     bool is_reverse;
     bool has_values;
-    uint64_t most;       /* entries */
-    struct buffer place; /* the first key that is not before it comes next; backwards the last one
-                          * that is, where an empty place is the end of all keys */
+    uint64_t most; /* limit on entries */
+    /* The next key is the first at or after this position or, in reverse, the last before it. In
+     * reverse, an empty position is the end of all keys. */
+    struct buffer place;
     struct buffer found; /* for each entry: u8 1 for a folder, u32+ bytes */
     uint64_t n_found;
     uint64_t steps;
@@ -31,7 +32,7 @@ struct browsing {
     bool is_done;
 };
 
-/* The folder below the prefix that the key is in; false when it is in none. */
+/* Finds the folder below the prefix that contains the key. Returns false if there is none. */
 static bool find_folder(const struct browsing *browsing, struct slice key, struct slice *folder) {
     struct slice delimiter = browsing->delimiter;
     size_t begin = browsing->prefix.size;
@@ -66,9 +67,9 @@ static bool has_room(const struct browsing *browsing) {
            (browsing->steps == 0 || !key_walk_should_stop(browsing->machine));
 }
 
-/* Takes keys up to the next folder, the end of the page or that of the prefix. */
+/* Collects keys until the next folder, the end of the page or the end of the prefix. */
 static enum error_code walk(struct browsing *browsing, struct error *error) {
-    struct buffer from = browsing->place; /* stays as it is while the walk lasts */
+    struct buffer from = browsing->place; /* must not change during the walk */
     struct key_walk walk;
     struct slice key, folder;
     enum error_code code;
@@ -103,7 +104,7 @@ static enum error_code walk(struct browsing *browsing, struct error *error) {
     return code;
 }
 
-/* The same backwards: the last key before the place, again and again. */
+/* The reverse of walk(), which repeatedly seeks the last key before the position. */
 static enum error_code walk_back(struct browsing *browsing, struct error *error) {
     struct buffer last = {0};
     uint64_t expires_at_ms = 0;
@@ -132,8 +133,8 @@ static enum error_code walk_back(struct browsing *browsing, struct error *error)
     return code;
 }
 
-/* An entry of the page: [folder], or [key, bytes of its value, milliseconds left, version] and the
- * value. *fits is false when a value is too much for the page. */
+/* Adds an entry to the page: [folder], or [key, value size, TTL in milliseconds, version] and
+ * optionally the value. *fits is false if the value would exceed the page's limit. */
 static enum error_code describe(const struct browsing *browsing, bool is_folder, struct slice name,
                                 struct result *page, bool *fits, struct error *error) {
     struct machine *machine = browsing->machine;
@@ -164,7 +165,7 @@ static enum error_code describe(const struct browsing *browsing, bool is_folder,
     return code;
 }
 
-/* Describes what was found, up to where the page is full: the place is there then. */
+/* Adds the collected entries to the page. If it fills up, the next page starts at that entry. */
 static enum error_code fill(struct browsing *browsing, struct result *page, struct error *error) {
     struct reader found = reader_make(buffer_slice(&browsing->found));
     struct slice last = {0};
@@ -223,7 +224,6 @@ static struct browsing begin(struct machine *machine, const struct project *proj
     return browsing;
 }
 
-/* Where the first page begins. */
 static void set_first_place(struct browsing *browsing) {
     struct buffer *end = &browsing->end;
     key_prefix_end(browsing->prefix, end);

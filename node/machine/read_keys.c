@@ -13,11 +13,11 @@
 
 /* ---- SCAN ----
  *
- * Keys come in their order, and a cursor stands for the last key that was looked at: 53 bits of its
- * hash, so that clients which keep numbers as doubles can hold it. The place behind that key is
- * remembered; when it is not (another leader, a restart), the first key with that hash is looked
- * for, over several calls when there are many. When there is none, since that key was deleted
- * meanwhile, the scan begins anew. In no case is a key left out that is there all the time. */
+ * Keys are returned in sorted order. A cursor is 53 bits of the hash of the last key examined, so
+ * it fits in clients that store numbers as doubles. The position after that key is cached. If a
+ * failover or restart has lost it, the scan searches for the first key with that hash, which can
+ * take several calls. If the key has been deleted, the scan restarts. A key that exists throughout
+ * the scan is never missed. */
 
 #define CURSOR_BITS 53
 #define CURSOR_SALT UINT64_C(0x5CA4C0DE5CA4C0DE)
@@ -32,14 +32,14 @@ static struct scan_owner owner_of(const struct project *project) {
 }
 
 struct page {
-    struct buffer place;    /* the first key that is not before it comes next */
+    struct buffer place;    /* the scan resumes at or after this position */
     uint64_t cursor;        /* for the next call; 0 at the end */
     struct result elements; /* array of the keys that match */
     uint32_t count;
 };
 
-/* Looks from the page's place on for the key with this cursor, and leaves the place behind it; the
- * beginning when there is none. After LIMIT_SEARCH_KEYS the next call has to go on. */
+/* Searches from the page's position for the cursor's key, and moves the position after it, or to
+ * the start if there is no such key. After LIMIT_SEARCH_KEYS keys, the next call must continue. */
 static enum error_code search_cursor(struct machine *machine, const struct project *project,
                                      uint64_t cursor, struct page *page, struct error *error) {
     struct buffer from = page->place;
@@ -67,7 +67,7 @@ static enum error_code search_cursor(struct machine *machine, const struct proje
     return code;
 }
 
-/* Where the scan goes on. page->cursor is set when that is not known yet. */
+/* Finds the position at which the scan resumes. Sets page->cursor if the search is unfinished. */
 static enum error_code find_place(struct machine *machine, const struct project *project,
                                   uint64_t cursor, struct page *page, struct error *error) {
     bool is_found = false;
@@ -84,7 +84,7 @@ static enum error_code find_place(struct machine *machine, const struct project 
     return code;
 }
 
-/* The page ends between two keys: remembers the shortest place there. */
+/* Ends the page, and caches the shortest position between `last` and `next`. */
 static void end_page(struct machine *machine, const struct project *project, struct slice last,
                      struct slice next, struct page *page) {
     page->cursor = cursor_of(project, last);
@@ -161,11 +161,11 @@ enum error_code read_scan(struct machine *machine, const struct project *project
 
 /* ---- RANDOMKEY ----
  *
- * Keys cannot be counted off in constant time. So this walks down the tree that their common
- * prefixes form, and takes one of the branches at each fork: any key can come, though not all with
- * the same probability. */
+ * The nth key cannot be found in constant time. This code instead descends the tree of common
+ * prefixes and picks a random branch at each fork. Every key can be chosen, but not with equal
+ * probability. */
 
-enum { FORKS_MAX = 64 }; /* then any key below will do */
+enum { FORKS_MAX = 64 }; /* at this depth, any key of the branch is accepted */
 
 /* The first key that is not before `from`. */
 static enum error_code fetch_first(struct machine *machine, const struct project *project,
@@ -195,10 +195,10 @@ static enum error_code fetch_last(struct machine *machine, const struct project 
     return code;
 }
 
-/* Makes *first the prefix of a branch that lies between the two keys, by chance; false when *first
- * itself is chosen. */
+/* Sets *first to the prefix of a random branch between the two keys. Returns false if *first itself
+ * is chosen. */
 static bool choose_branch(struct buffer *first, struct slice last, struct prng *prng) {
-    enum { STOP = 8 }; /* one in so many stays at a key that is the prefix of others */
+    enum { STOP = 8 }; /* a key that is a prefix of others is chosen 1 in STOP times */
     size_t fork = key_common(buffer_slice(first), last);
     bool is_prefix = first->size == fork;
     ASSERT(fork < last.size && (is_prefix || first->data != NULL));

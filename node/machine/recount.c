@@ -44,7 +44,7 @@ static enum error_code count_expiry(struct recount *recount, const struct row *r
     return ERROR_NONE;
 }
 
-/* Memory, where it knows the row, has it the same. */
+/* Checks that the cached copy of the row, if any, matches the stored one. */
 static enum error_code compare_kept(const struct recount *recount, struct row_place place,
                                     const struct row *row, struct error *error) {
     const struct kept_row *kept = lsm_get_cached(recount->machine->lsm, place);

@@ -128,7 +128,8 @@ static bool array_is_valid(struct slice data) {
     return left == 0 && reader_done(&reader);
 }
 
-/* The fields as result_encode() wrote them, unchecked; false when the bytes do not hold them. */
+/* Reads the fields of result_encode() without validating them. Returns false if the size is
+ * wrong. */
 static bool read_result(struct slice bytes, struct result_view *view) {
     struct reader reader = reader_make(bytes);
     view->kind = (enum result_kind)reader_u8(&reader);

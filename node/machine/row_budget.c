@@ -2,14 +2,14 @@
 
 #include <stddef.h>
 
-/* Splits make more machines than the parts were made for. */
+/* Splits can create more machines than the allowances were sized for. */
 static uint64_t own_part(const struct row_share *share) {
     unsigned n = atomic_load(&share->budget->n_machines);
     uint64_t even = n > 0 ? atomic_load(&share->budget->total_bytes) / n : UINT64_MAX;
     return share->own_bytes < even ? share->own_bytes : even;
 }
 
-/* With so little left of it, a machine wants more than its own part. */
+/* A machine needs more memory once it has used seven eighths of its allowance. */
 static bool wants_more(const struct row_share *share) {
     uint64_t own = own_part(share);
     return share->taken_bytes >= own - own / 8;

@@ -1,4 +1,4 @@
-/* One row: key, value and what stands beside them. */
+/* Reads and writes single keys, and maintains the totals of the project and the shard. */
 #include "base/assert.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
@@ -22,7 +22,7 @@ static bool is_sound(const struct project *project, struct slice key, const stru
     return digest_row(project->seed, key, value, row->expires_at_ms) == row->hash;
 }
 
-/* While entries are applied, what is looked for in vain is mostly written next. */
+/* A miss is not cached while entries are applied, because the key is usually written next. */
 static inline enum error_code find_stored(struct machine *machine, const struct project *project,
                                           struct slice key, struct kept_row **kept,
                                           struct error *error) {
@@ -87,7 +87,7 @@ enum error_code row_get(struct machine *machine, const struct project *project, 
                : damaged_value(project, key, error);
 }
 
-/* Counts a row in, or out when `sign` is -1; unsigned wrap-around makes both the same sum. */
+/* Adds a row to the totals or, if `sign` is -1, subtracts it by unsigned wraparound. */
 static void count_row(struct machine *machine, struct project *project, struct slice key,
                       const struct row *row, int sign) {
     uint64_t factor = (uint64_t)(int64_t)sign;

@@ -7,10 +7,10 @@
 
 enum {
     BUCKETS = 4096, /* of cursors, and of projects */
-    STEM_MIN = 256  /* places that have less in common are kept whole */
+    STEM_MIN = 256  /* shorter prefixes are not worth sharing */
 };
 
-/* The beginning of one or more places. */
+/* A prefix that one or more positions share. */
 struct stem {
     struct list_node link;
     unsigned uses;
@@ -25,21 +25,21 @@ struct entry {
     uint64_t epoch;
     uint64_t cursor;
     bool is_found;
-    unsigned scans;    /* that were given the cursor and have not come back with it */
+    unsigned scans;    /* scans that received this cursor and have not used it yet */
     struct stem *stem; /* NULL: none */
-    size_t stem_size;  /* of it, so much */
-    size_t size;       /* of what follows it */
+    size_t stem_size;  /* bytes of the stem that the position uses */
+    size_t size;       /* bytes of the position after the stem */
     uint8_t data[];
 };
 
-/* What a project has. */
+/* The cursors of one project. */
 struct scan_share {
     struct list_node link;   /* in table->shares */
     struct list_node bucket; /* in table->projects */
     struct scan_table *table;
     uint64_t project;
-    struct list_node fresh; /* those that scans will come back with, the oldest first */
-    struct list_node used;  /* the same for the others */
+    struct list_node fresh; /* cursors that scans still need, oldest first */
+    struct list_node used;  /* all other cursors, oldest first */
     struct list_node stems;
     uint64_t bytes;
 };
@@ -47,7 +47,7 @@ struct scan_share {
 struct scan_table {
     struct list_node cursors[BUCKETS];
     struct list_node projects[BUCKETS];
-    struct list_node shares; /* the one that scanned longest ago first */
+    struct list_node shares; /* least recently used first */
     uint64_t bytes;
 };
 
@@ -109,14 +109,14 @@ static void entry_free(struct entry *entry) {
     mem_free(entry);
 }
 
-/* The entry to part with next; NULL when there is none. */
+/* Returns the next entry to evict, or NULL. */
 static struct entry *oldest(const struct scan_share *share) {
     struct list_node *node = list_first(&share->used);
     node = node != NULL ? node : list_first(&share->fresh);
     return node != NULL ? LIST_ENTRY(node, struct entry, link) : NULL;
 }
 
-/* Parts with its next entry, or with the share when it has none. */
+/* Evicts one entry, or frees the share if it is empty. */
 static void share_shrink(struct scan_share *share) {
     struct entry *entry = oldest(share);
     if (entry != NULL) {
@@ -154,7 +154,8 @@ static struct entry *find(const struct scan_share *share, uint64_t epoch, uint64
     return NULL;
 }
 
-/* One that the place shares all but its last STEM_MIN bytes with; a new one when there is none. */
+/* Finds or creates a stem that covers all but the last STEM_MIN bytes of the position. Returns NULL
+ * for a short position. */
 static struct stem *stem_for(struct scan_share *share, struct slice place) {
     if (place.size <= 2 * STEM_MIN) {
         return NULL;
@@ -204,7 +205,7 @@ static bool is_before(const struct entry *entry, struct slice place) {
     return before;
 }
 
-/* The share of a project that scans. */
+/* Finds or creates the project's share, and marks it as recently used. */
 static struct scan_share *share_for(struct scan_cursors *cursors, uint64_t project) {
     cursors->table = cursors->table != NULL ? cursors->table : table_new();
     struct scan_share *share = share_find(cursors->table, project);

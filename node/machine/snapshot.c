@@ -1,4 +1,4 @@
-/* Snapshots: a shard as its files, or as one of the old form; and either in place of a shard. */
+/* Creates, verifies and installs snapshots, either as a set of files or as one legacy database. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -15,7 +15,7 @@
 struct machine_export {
     struct machine_snapshot about;
     struct machine_state state;
-    struct database tables; /* reads the small tables as they were */
+    struct database tables; /* reads the metadata as of the snapshot */
     struct lsm_snapshot *rows;
     struct machine_options options; /* for machines that read the export; without a path */
 };
@@ -44,7 +44,7 @@ enum error_code machine_export_begin(struct machine *machine, struct machine_exp
     if (code == ERROR_IO && access(tables->path, F_OK) != 0) {
         code = files_read_error(tables->path, errno, error);
     }
-    /* The first read says as of when it reads on. */
+    /* The first read fixes the state that the transaction sees. */
     code =
         code == ERROR_NONE ? database_query(tables, "SELECT count(*) FROM meta", &n, error) : code;
     if (code != ERROR_NONE) {
@@ -71,7 +71,7 @@ static enum error_code fill(struct machine_export *export, const struct database
         code = checksum_verify(&export->tables, error);
         code = code == ERROR_NONE ? checksum_create(to, error) : code;
     }
-    database_close(&export->tables); /* the WAL grows as long as somebody reads it as it was */
+    database_close(&export->tables); /* an open read transaction makes the WAL grow */
     return code == ERROR_NONE ? lsm_snapshot_export(export->rows, to->handle, error) : code;
 }
 
@@ -116,7 +116,7 @@ enum error_code machine_export_write(struct machine_export *export, const char *
 enum error_code machine_export_link(struct machine_export *export, const char *path,
                                     struct bundle_parts *parts, bool *is_linked,
                                     struct error *error) {
-    /* A node of the release before could be the one who gets it. */
+    /* Below this level, the receiver may run a release that supports only single-file snapshots. */
     *is_linked =
         export->state.level >= MACHINE_LEVEL_3 && lsm_snapshot_link(export->rows, path, parts);
     if (!*is_linked) {
@@ -258,7 +258,7 @@ enum error_code machine_verify(const struct machine_options *options, bool recou
 
 /* ---- replacing ---- */
 
-/* A received file from when it is complete until it has the old database's place. */
+/* Marks a complete snapshot that has not replaced the old database yet. */
 static const char received_suffix[] = ".received";
 
 bool machine_exists(const struct machine_options *options) {
@@ -284,9 +284,9 @@ static enum error_code remove_journals(const char *path, struct error *error) {
     return code;
 }
 
-/* Files with rows are the old ones for as long as the old database is there, and received ones
- * after that. Its WAL goes behind it: without that it may be damaged, and beside the new file it
- * would be replayed into it. */
+/* While the old database exists, all data files belong to it. After that they belong to the
+ * snapshot. The WAL is removed after the old database, which may be corrupt without it, and before
+ * the new one arrives, into which SQLite would replay it. */
 static enum error_code put_in_place(const char *received, const char *path, struct error *error) {
     enum error_code code = ERROR_NONE;
     if (files_exists(path, "")) {
@@ -314,8 +314,8 @@ enum error_code machine_replace(const struct machine_options *options, const cha
     return code;
 }
 
-/* As long as the old database is there it is whole. It is ahead where an earlier release, which
- * does not look for a received one, went on with it. */
+/* The old database is intact as long as it exists. It can be ahead of the snapshot if an earlier
+ * release, which ignores received snapshots, has continued to use it. */
 static enum error_code is_ahead(const struct machine_options *options, const char *received,
                                 bool *ahead, struct error *error) {
     struct machine *old = NULL;
@@ -338,7 +338,7 @@ static enum error_code is_ahead(const struct machine_options *options, const cha
     return *ahead ? ERROR_NONE : code;
 }
 
-/* Files that a crash left unfinished: see above, and old_form.c. */
+/* Removes the files of an export or a conversion (old_form.c) that a crash interrupted. */
 static enum error_code remove_unfinished(const char *path, struct error *error) {
     static const char *const suffixes[] = {".written", ".converted", ".converted-wal",
                                            ".converted-shm", ".converted-journal"};
@@ -370,8 +370,8 @@ enum error_code machine_finish_replacement(const struct machine_options *options
     return code;
 }
 
-/* Without the database nothing else counts: SQLite drops a WAL beside a new one, and files with
- * rows that no list names go when it is opened. */
+/* Removing the database is the commit point. When a new one is created, SQLite discards the old
+ * WAL, and data files that are not in the manifest are deleted. */
 enum error_code machine_remove(const struct machine_options *options, const char *leftovers,
                                struct error *error) {
     enum error_code code = remove_durably(options->path, "", error);
@@ -379,7 +379,7 @@ enum error_code machine_remove(const struct machine_options *options, const char
     return code == ERROR_NONE ? lsm_move_files(options->path, leftovers, error) : code;
 }
 
-/* ---- the beginning of another cluster ---- */
+/* ---- bootstrapping a new cluster ---- */
 
 enum error_code machine_adopt(const struct machine_options *options, struct slice config,
                               struct error *error) {

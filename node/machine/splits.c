@@ -1,15 +1,15 @@
-/* Splits as the state machine has them: docs/splits.md.
+/* The state machine's part in splits (docs/splits.md).
  *
- * Shard 0 keeps the list and so gives them their order. The parent's entry SPLIT brings the list
- * along, and is applied twice: to the parent, and to a copy of it that has the child's number
- * (child.c). Each drops the projects that are the other's. */
+ * Shard 0 keeps the list of splits, which defines their order. The parent's SPLIT entry carries
+ * that list and is applied twice: to the parent, and to a copy with the child's shard number
+ * (child.c). Each drops the projects that belong to the other. */
 #include "base/mem.h"
 #include "node/machine/apply.h"
 #include "node/machine/project_name.h"
 
 /* ---- the table ---- */
 
-/* Only a shard that has heard of a split has it. */
+/* The table exists only in shards that know of a split. */
 enum error_code splits_load(struct machine *machine, struct error *error) {
     struct tables *tables = &machine->tables;
     bool found = false;
@@ -44,7 +44,7 @@ const struct slot_map *machine_slots(const struct machine *machine) {
     return &machine->slots;
 }
 
-/* ---- whose project it is ---- */
+/* ---- project ownership ---- */
 
 static bool is_own(const struct machine *machine, struct slice project) {
     if (project_is_of_credentials(project)) {
@@ -69,7 +69,7 @@ bool splits_refuse(const struct machine *machine, const struct command *command,
 
 /* ---- shard 0: the list ---- */
 
-/* False, with the result filled, when it cannot be. */
+/* Returns false and sets an error result if the split is not possible. */
 static bool check_plan(const struct slot_map *slots, uint64_t child, const struct split *split,
                        struct result *result) {
     unsigned all = slot_map_count(slots, split->parent, 0, SLOT_COUNT - 1);
@@ -117,7 +117,8 @@ static enum error_code read_list(const struct command *command, struct slot_map 
                : error_set(error, ERROR_CORRUPT, "the list of splits is invalid");
 }
 
-/* It brings the whole list: after `recover` this shard may lack a plan that the parent has. */
+/* The command carries the whole list, because after `recover` this shard may lack a planned split
+ * that the parent knows. */
 enum error_code apply_note_split(const struct batch_context *batch, const struct command *command,
                                  struct result *result, struct error *error) {
     (void)result;
@@ -144,7 +145,7 @@ bool splits_is_due(const struct machine *machine, const struct slot_map *told) {
            (planned->parent == machine->shard || slot_map_newest(told) == machine->shard);
 }
 
-/* Nothing happens to their keys: subscribers hear nothing. */
+/* The dropped projects continue to exist in the other shard, so no change events are emitted. */
 static void drop_others(const struct batch_context *batch) {
     struct machine *machine = batch->machine;
     struct projects *projects = &machine->projects;
@@ -163,7 +164,7 @@ static void drop_others(const struct batch_context *batch) {
     mem_free(goes);
 }
 
-/* A second entry for the same split, of another leader, does nothing. */
+/* A duplicate entry for the same split, proposed by another leader, has no effect. */
 enum error_code apply_split(const struct batch_context *batch, const struct command *command,
                             struct result *result, struct error *error) {
     (void)result;

@@ -11,7 +11,7 @@ enum {
     /* Another process that opens, reads or closes the database has some locks for a moment. */
     LOCKED_MS = 10000,
     APPLICATION_ID = 0x494b5653, /* "IKVS", invoke-kv shard */
-    FORMAT_OF_LEVEL_0 = 1,       /* of a file of the old form: it grows with the feature level */
+    FORMAT_OF_LEVEL_0 = 1,       /* a legacy file's format is this plus its feature level */
     FORMAT_WITHOUT_ROWS = 4,
     FORMAT_WITH_CHECKSUM = 5
 };
@@ -68,8 +68,7 @@ static enum error_code create(const struct tables *tables, const struct tables_o
     return code;
 }
 
-/* SQLite's allocation statistics take one mutex for the whole process, which the machines' threads
- * would meet at. */
+/* SQLite's allocation statistics use a process-wide mutex, on which the workers would contend. */
 static void configure_sqlite(void) {
     (void)sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0);
 }
@@ -83,7 +82,7 @@ static enum error_code refuse_version(const struct tables *tables, int64_t forma
                      FORMAT_WITH_CHECKSUM, level_max);
 }
 
-/* Notes which form and level the file has. */
+/* Validates and records the file's format and feature level. */
 static enum error_code check_format(struct tables *tables, unsigned level_max,
                                     struct error *error) {
     const struct database *database = &tables->database;
@@ -166,7 +165,7 @@ enum error_code tables_open(struct tables *tables, const struct tables_options *
     int64_t n_tables = 0;
     enum error_code code = open_handle(tables, options, error);
     if (code == ERROR_NONE) {
-        /* Files that a transaction replaced are removed behind it: so it has to be durable. */
+        /* Transactions must be durable, because the files that they replace are then deleted. */
         code = database_execute(&tables->database,
                                 "PRAGMA page_size = 4096; PRAGMA temp_store = MEMORY;"
                                 "PRAGMA foreign_keys = OFF; PRAGMA trusted_schema = OFF;"
@@ -238,7 +237,7 @@ static enum error_code copy_table(const struct database *from, const struct data
             (void)sqlite3_bind_value(put, i + 1, sqlite3_column_value(get, i));
         }
         (void)sqlite3_step(put);
-        rc = sqlite3_reset(put); /* tells how that went */
+        rc = sqlite3_reset(put); /* returns the result of the step */
     }
     sqlite3_finalize(get);
     sqlite3_finalize(put);

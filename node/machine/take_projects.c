@@ -1,13 +1,13 @@
-/* Projects go from one machine to another, as they are. */
+/* Copies projects unchanged from one machine to another. */
 #include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
 #include "node/machine/project_name.h"
 #include "node/machine/tokens.h"
 #include "protocol/slot.h"
 
-/* Versions are indices of entries, and none may be given again: so the
- * latest index. The earliest clock expires no key early. It could revive keys and tokens that
- * have expired but are not purged yet, so those are left out. */
+/* Takes the highest applied index, because versions are log indexes and must not be reused. Takes
+ * the earliest clock, so that no key expires early. That could revive expired keys and tokens that
+ * are not purged yet, so those are not copied. */
 static void take_state(struct machine *machine, const struct machine_state *other) {
     struct machine_state *state = &machine->state;
     if (state->applied_index == 0 || other->clock_ms < state->clock_ms) {
@@ -109,6 +109,6 @@ enum error_code machine_take_projects(struct machine *machine, struct machine *f
         }
     }
     code = code == ERROR_NONE ? machine_flush_anyway(machine, error) : code;
-    /* Closing would do so too, but tell nobody of a full disk. */
+    /* Closing would also checkpoint, but would not report a full disk. */
     return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
 }

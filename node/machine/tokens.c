@@ -61,8 +61,8 @@ static void note_expiry(struct machine *machine, const struct project *project,
               (struct token_expiry){token->expires_at_ms, project->id, token->id});
 }
 
-/* Tokens that were revoked leave their place in the heap behind: it is made anew before those are
- * most of it. That visits every project, so at least as many revocations must lie in between. */
+/* Revoked tokens leave stale heap entries, so the heap is rebuilt before they dominate it. A
+ * rebuild visits every project, and therefore waits for at least that many revocations. */
 static void limit_heap(struct machine *machine) {
     enum { SPARE = 64 };
     struct tokens *tokens = &machine->tokens;
@@ -80,7 +80,7 @@ static void limit_heap(struct machine *machine) {
     }
 }
 
-/* The first token to expire that is still there, NULL when there is none. */
+/* Returns the earliest expiry of an existing token, or NULL. */
 static const struct token_expiry *first_expiring(struct machine *machine) {
     struct tokens *tokens = &machine->tokens;
     while (tokens->heap_count > 0) {
@@ -184,7 +184,7 @@ static enum error_code damaged(const struct machine *machine, struct error *erro
                      machine->tables.database.path);
 }
 
-/* The current row of STATEMENT_TOKEN_ALL; false when it cannot be one. */
+/* Decodes the current row of STATEMENT_TOKEN_ALL. Returns false if it is invalid. */
 static bool read_row(const struct machine *machine, const struct project *project,
                      struct token *token) {
     const struct tables *tables = &machine->tables;
@@ -210,7 +210,7 @@ static bool read_row(const struct machine *machine, const struct project *projec
 typedef bool (*row_visitor)(struct machine *machine, struct project *project,
                             const struct token *token, void *data);
 
-/* Visits every row of the table; one that the visitor does not accept is damage. */
+/* Visits every row of the table. A row that the visitor rejects is reported as corruption. */
 static enum error_code walk_table(struct machine *machine, row_visitor visit, void *data,
                                   struct error *error) {
     struct tables *tables = &machine->tables;

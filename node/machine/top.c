@@ -15,7 +15,7 @@ static void find_least(struct machine_top *top) {
     }
 }
 
-/* Where an entry of so many bytes goes; NULL when it is too small. */
+/* Returns the slot for a project of this size, or NULL if it is too small for the list. */
 static struct machine_top_entry *place_for(struct machine_top *top, uint64_t used_bytes) {
     if (top->n < top->most) {
         return &top->entries[top->n++];

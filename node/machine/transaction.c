@@ -1,9 +1,9 @@
-/* Several commands as one step, if the watched keys are as they were. */
+/* Runs several commands atomically, provided that the watched keys are unchanged. */
 #include "base/assert.h"
 #include "base/limits.h"
 #include "node/machine/apply.h"
 
-/* INCRBYFLOAT answers the text of a number, never longer than this. */
+/* The maximum size of a reply to INCRBYFLOAT. */
 enum { FLOAT_ANSWER_MAX = 8 * 1024 };
 
 static uint64_t version_of(const struct row *row) {
@@ -35,7 +35,8 @@ static void refuse_answer(struct result *result) {
                      (unsigned long long)LIMIT_TRANSACTION_ANSWER);
 }
 
-/* The most bytes that a write's answer may have besides a number or a word. */
+/* Computes an upper bound for the data in a write's reply. Integers and status replies count as
+ * 0. */
 static enum error_code answer_size(const struct batch_context *batch, const struct command *command,
                                    uint64_t *size, struct error *error) {
     *size = command->kind == COMMAND_INCREMENT_FLOAT ? FLOAT_ANSWER_MAX : 0;
@@ -49,12 +50,12 @@ static enum error_code answer_size(const struct batch_context *batch, const stru
     return code;
 }
 
-/* Whether an answer of this size finds room behind what is answered already. */
+/* Whether another reply of this size fits in the transaction's reply. */
 static bool has_room(const struct result *results, uint64_t size) {
     return size == 0 || results->data.size + size <= LIMIT_TRANSACTION_ANSWER;
 }
 
-/* A write without room for its answer is not carried out. */
+/* A write is not executed if its reply would not fit. */
 static enum error_code carry_out(const struct batch_context *batch, const struct command *command,
                                  const struct result *results, struct result *answer,
                                  struct error *error) {
@@ -73,8 +74,8 @@ static enum error_code carry_out(const struct batch_context *batch, const struct
     return apply_command(batch, command, answer, error);
 }
 
-/* Without room the answer of a read becomes an error, and an error shrinks to its code, which the
- * front end has words for. */
+/* A read's reply that does not fit becomes an error. An error that does not fit is reduced to its
+ * code, for which the front end supplies a message. */
 static void add_answer(struct result *results, struct result *answer) {
     bool fits = has_room(results, answer->data.size);
     if (!fits && answer->kind != RESULT_ERROR) {
@@ -92,7 +93,7 @@ enum error_code apply_nested(const struct batch_context *batch, const struct com
                              struct slice bytes, struct result *result, struct error *error) {
     struct command nested;
     enum error_code code = command_decode_nested(outer, bytes, &nested, error);
-    ASSERT(code == ERROR_NONE); /* checked with the command around it */
+    ASSERT(code == ERROR_NONE); /* validated with the enclosing command */
     return apply_command(batch, &nested, result, error);
 }
 
@@ -114,7 +115,7 @@ static enum error_code run_transaction(struct machine *machine, const struct bat
         struct result answer = {0};
         struct command nested;
         code = command_decode_nested(command, command_next_arg(&args), &nested, error);
-        ASSERT(code == ERROR_NONE); /* checked with the command around it */
+        ASSERT(code == ERROR_NONE); /* validated with the enclosing command */
         code = batch != NULL ? carry_out(batch, &nested, result, &answer, error)
                              : read_command(machine, &nested, &answer, error);
         add_answer(result, &answer);

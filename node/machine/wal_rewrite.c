@@ -10,15 +10,15 @@
 enum {
     WAL_HEADER_SIZE = 32,
     FRAME_SIZE = 24 + 4096,
-    FRAMES_AT_ONCE = 30 /* SQLite's own VFS takes no write of 128 KiB */
+    FRAMES_AT_ONCE = 30 /* SQLite's default VFS needs writes below 128 KiB */
 };
 
-/* Frames name the salts of the header under which they were written. */
+/* Each frame repeats the salts of the header under which it was written. */
 static bool is_of(const uint8_t *frame, const uint8_t *header) {
     return memcmp(frame + 8, header + 16, 8) == 0;
 }
 
-/* How many of the `n` frames, from the first on, are of the newest generation. */
+/* Counts the leading frames that belong to the newest generation. */
 static int count_current(const uint8_t *frames, int n, const uint8_t *header) {
     int current = 0;
     while (current < n && is_of(frames + (size_t)current * FRAME_SIZE, header)) {
@@ -81,7 +81,7 @@ static int open_and_rewrite(sqlite3_vfs *vfs, const char *path, const char *name
     if (rc == SQLITE_OK) {
         rc = rewrite(wal);
     }
-    /* A file that has methods is to be closed, also when opening it failed. */
+    /* SQLite requires xClose whenever pMethods is set, even if xOpen failed. */
     if (wal->pMethods != NULL) {
         (void)wal->pMethods->xClose(wal);
     }
@@ -97,7 +97,7 @@ int wal_rewrite(const char *path) {
     size_t size = strlen(path) + sizeof "-wal";
     char *wal_name = mem_alloc(size);
     snprintf(wal_name, size, "%s-wal", path);
-    /* A VFS may look for parameters behind the name. */
+    /* A VFS may read URI parameters that are stored after the name. */
     sqlite3_filename names = sqlite3_create_filename(path, "", wal_name, 0, NULL);
     int rc =
         names != NULL ? open_and_rewrite(vfs, path, sqlite3_filename_wal(names)) : SQLITE_NOMEM;
