@@ -17,7 +17,7 @@ volatile sig_atomic_t cli_interrupted;
 static void note_signal(int number) {
     (void)number;
     if (cli_interrupted) {
-        _exit(EXIT_INTERRUPTED); /* the second one means it */
+        _exit(EXIT_INTERRUPTED); /* a second signal exits immediately */
     }
     cli_interrupted = 1;
 }
@@ -153,7 +153,7 @@ int cli_call_node(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply
 
 /* --- errors ----------------------------------------------------------------------------------- */
 
-/* On a terminal what is told takes the place of a bar of progress. */
+/* On a terminal, a message first erases the progress bar. */
 static const char *line_start(void) {
     return isatty(STDERR_FILENO) == 1 ? "\r\033[K" : "";
 }
@@ -327,7 +327,7 @@ void cli_put_readable(struct cli *cli, struct slice bytes) {
     bool is_text = utf8_is_valid(bytes);
     for (size_t i = 0; i < bytes.size; i++) {
         uint8_t c = bytes.data[i];
-        /* The control characters above U+007F could steer a terminal as well. */
+        /* Terminals also interpret the C1 control characters above U+007F. */
         bool is_c1 = c == 0xC2 && i + 1 < bytes.size && bytes.data[i + 1] < 0xA0;
         if (c == '\n' || c == '\t' || (c >= 0x20 && c < 0x7F) || (c >= 0x80 && is_text && !is_c1)) {
             cli_put(cli, &c, 1);

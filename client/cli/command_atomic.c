@@ -1,4 +1,5 @@
-/* atomic: several keys, all or none. The words are those of the server's ATOMIC. */
+/* The `atomic` command, an all-or-nothing operation on several keys. Its arguments are those of the
+ * server's ATOMIC. */
 #include <inttypes.h>
 
 #include "base/json.h"
@@ -18,7 +19,7 @@ static int print_unmet(struct cli *cli, int64_t number) {
     return EXIT_NO;
 }
 
-/* A version, or the value and version that GET answers. */
+/* Prints a part's result: a version, or for GET a value and its version. */
 static void print_part(struct cli *cli, const ikv_value *part) {
     bool has_value = part->type == IKV_ARRAY && part->size == 2;
     int64_t version = has_value ? part->elements[1].integer : part->integer;

@@ -1,5 +1,5 @@
-/* bench: keeps a number of requests under way. Each answer starts the next request, on the client's
- * thread, which therefore owns the figures while the load runs. */
+/* The `bench` command keeps a fixed number of requests in flight. Each reply starts the next
+ * request on the client's thread, which therefore owns the statistics during the run. */
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -33,7 +33,7 @@ struct options {
 struct bench {
     struct cli *cli;
     struct options options;
-    char run[24]; /* sets the keys of this run apart */
+    char run[24]; /* makes this run's keys unique */
     uint8_t *value;
     struct prng prng;
     pthread_mutex_t mutex;
@@ -48,7 +48,7 @@ struct bench {
     struct histogram writes;
 };
 
-/* One request after the other. */
+/* A sender has one request in flight at a time. */
 struct sender {
     struct bench *bench;
     bool is_read;
@@ -62,7 +62,7 @@ static ikv_bytes key_of(const struct bench *bench, uint64_t number, char *key) {
 
 static void take_answer(void *data, ikv_reply *reply);
 
-/* With the mutex held. */
+/* The caller holds the mutex. */
 static int send_next(struct sender *sender) {
     struct bench *bench = sender->bench;
     char text[KEY_SIZE];
@@ -95,7 +95,7 @@ static void take_answer(void *data, ikv_reply *reply) {
     } else {
         note_failure(bench, error, ikv_reply_message(reply));
     }
-    /* Where every request fails at once, starting the next one would only spin. */
+    /* A sender stops after an error, because requests that fail immediately would make it spin. */
     bool goes_on = !bench->stopping && error == IKV_OK;
     if (goes_on) {
         error = send_next(sender);
@@ -121,7 +121,7 @@ static void tell(struct bench *bench, struct progress *progress, uint64_t elapse
     progress_tell(progress, &state);
 }
 
-/* Runs the load; elapsed time in milliseconds. */
+/* Runs the load, and returns the elapsed time in milliseconds. */
 static uint64_t run_load(struct bench *bench, struct progress *progress) {
     size_t n = (size_t)bench->options.parallel;
     struct sender *senders = mem_zalloc(n, sizeof *senders);
@@ -200,7 +200,7 @@ static int delete_keys(struct bench *bench) {
     return EXIT_OK;
 }
 
-/* --- figures ---------------------------------------------------------------------------------- */
+/* ---- results ---- */
 
 static const struct {
     const char *name;
@@ -339,7 +339,8 @@ int run_bench(struct cli *cli, const struct arguments *arguments) {
         cli_catch_signals();
         prng_seed(&bench->prng, seed);
         snprintf(bench->run, sizeof bench->run, "%016" PRIx64, seed);
-        /* Random bytes: a network or disk that compresses would flatter itself otherwise. */
+        /* Values are random, so that compression in the network or disk cannot inflate the
+         * results. */
         bench->value = mem_alloc((size_t)bench->options.size + 1);
         for (uint64_t i = 0; i < bench->options.size; i++) {
             bench->value[i] = (uint8_t)prng_next(&bench->prng);

@@ -1,4 +1,4 @@
-/* export: keys in portions, each key's value and expiry read at one instant. */
+/* The `export` command reads keys in batches. Each key's value and TTL are read atomically. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -16,13 +16,13 @@
 
 enum { BATCH_KEYS = 200, FLUSH_SIZE = 1024 * 1024 };
 
-/* What a transaction answers is bounded by the server (60 MiB); with values of a usual size two
- * hundred fit. Those that do not are read one by one. */
+/* The server limits a transaction's reply to 60 MiB, which holds a batch of typical values. Values
+ * that do not fit are read one at a time. */
 
 struct target {
     int file;
     char *path;      /* NULL: standard output */
-    char *temporary; /* beside it */
+    char *temporary; /* in the same directory as `path` */
     struct buffer out;
 };
 
@@ -37,7 +37,7 @@ struct exporting {
     uint64_t n_dropped_expiries;
 };
 
-/* --- where it goes ---------------------------------------------------------------------------- */
+/* ---- the output file ---- */
 
 static int open_target(const struct cli *cli, struct target *target, const char *path) {
     target->file = STDOUT_FILENO;
@@ -63,7 +63,7 @@ static int flush_target(struct cli *cli, struct target *target) {
     return EXIT_OK;
 }
 
-/* The usual permissions of a new file, which mkstemp-like modes do not have. */
+/* Returns the default permissions of a new file, which replace the temporary file's 0600. */
 static mode_t usual_mode(void) {
     mode_t mask = umask(0);
     umask(mask);
@@ -96,7 +96,7 @@ static void close_target(struct target *target) {
     buffer_free(&target->out);
 }
 
-/* --- what it holds ---------------------------------------------------------------------------- */
+/* ---- the entries ---- */
 
 static int write_entry(struct exporting *exporting, const struct buffer *key,
                        const ikv_value *value, const ikv_value *ttl) {
@@ -127,7 +127,7 @@ static int write_entry(struct exporting *exporting, const struct buffer *key,
                                                    : flush_target(cli, &exporting->target);
 }
 
-/* Value and expiry of n keys at one instant. */
+/* Reads the values and TTLs of `n` keys in one transaction. */
 static int read_keys(struct exporting *exporting, const struct buffer *keys, size_t n,
                      ikv_reply **reply) {
     struct cli *cli = exporting->cli;
@@ -215,7 +215,8 @@ static int export_keys(struct exporting *exporting, const char *prefix) {
     return code;
 }
 
-/* What a file's name promises; form AUTO: nothing that is written here. */
+/* The format that each file extension implies. ENTRIES_AUTO marks those that export cannot
+ * write. */
 static const struct {
     const char *suffix;
     enum entries_form form;
@@ -275,7 +276,7 @@ static void report(struct exporting *exporting, const char *path) {
     }
 }
 
-/* How many keys there will be about, for the bar; 0 when a prefix or the server hides it. */
+/* Estimates the number of keys for the progress bar. Returns 0 with a prefix or on failure. */
 static uint64_t count_keys(struct cli *cli, const char *prefix) {
     enum { TIMEOUT_MS = 500 }; /* This request needs a leader, and an eventual export does not. */
     ikv_usage usage;

@@ -1,4 +1,4 @@
-/* import: merge in portions, or replace in one transaction. */
+/* The `import` command merges in batches, or replaces all keys in one transaction. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,14 +12,15 @@
 #include "client/cli/redis_url.h"
 
 enum {
-    /* Bounds of a transaction: commands of the library's, words of the server's. FLUSHDB and MSET
-     * are one command each, MSET takes two words for a key, SET with an expiry five. */
+    /* The client library limits a transaction's commands, and the server limits its arguments.
+     * FLUSHDB and MSET are one command each. MSET needs two arguments per key, and a SET with a TTL
+     * needs five. */
     REPLACE_EXPIRING = 9000,
     REPLACE_WORDS = 65000
 };
 
-/* No server takes a longer request; the usual limit, max_value + 512 KiB, is the server's to tell.
- */
+/* No server accepts a larger request. Only the server knows its actual limit, max_value + 512
+ * KiB. */
 #define REPLACE_BYTES (LIMIT_VALUE_SIZE_MAX + MIB)
 
 struct importing {
@@ -78,8 +79,8 @@ static int compare_kept(const void *a, const void *b) {
     return order != 0 ? order : (first->order > second->order) - (first->order < second->order);
 }
 
-/* Of several values for a key the last one stays, as in a merge. With one of each the sum of bytes
- * is exactly what the project will hold. */
+/* The last value of a repeated key wins, as in a merge. The total size is then exactly what the
+ * project will use. */
 static void drop_repeated(struct replacement *all) {
     size_t n = 0;
     if (all->count > 0) {
@@ -141,8 +142,8 @@ static int read_all(struct importing *importing, struct replacement *all) {
     return code;
 }
 
-/* Nothing at all is what an export that failed leaves in a pipe, and no reason to delete every key.
- * An empty project's export says that it is whole. */
+/* A failed export leaves an empty pipe, which must not delete every key. The export of an empty
+ * project differs, because it is marked as complete. */
 static int check_whole(const struct importing *importing, const struct replacement *all) {
     if (all->count > 0 || importing->file.n_refused > 0 || importing->file.entries.is_whole) {
         return EXIT_OK;
@@ -370,7 +371,7 @@ static int import(struct importing *importing, const struct arguments *arguments
     return code;
 }
 
-/* An option that is for the other kind of source would do nothing, against all expectation. */
+/* Rejects options for the other kind of source instead of silently ignoring them. */
 static int check_options(const struct cli *cli, const struct arguments *arguments, bool is_server) {
     static const struct {
         const char *name;

@@ -164,7 +164,7 @@ static int add_condition(const struct cli *cli, const struct arguments *argument
     return EXIT_OK;
 }
 
-/* The argument, --file or standard input. */
+/* Reads the value from the argument, --file or standard input. */
 static int read_value(const struct cli *cli, const struct arguments *arguments,
                       struct buffer *value) {
     const char *file = argument_option(arguments, "file");

@@ -11,10 +11,10 @@
 #include "os/clock.h"
 
 enum {
-    LOOK_MS = 500, /* between two looks at the nodes */
+    LOOK_MS = 500, /* polling interval */
     ADD_MS = 600000,
     MOVES_MS = 3600000,  /* until all shards of a node have moved */
-    ASK_AGAIN_MS = 20000 /* a command that nothing came of is given again */
+    ASK_AGAIN_MS = 20000 /* a command without effect is resent after this time */
 };
 
 static int parse_id(struct cli *cli, const char *text, uint64_t *id) {
@@ -27,9 +27,9 @@ static int parse_id(struct cli *cli, const char *text, uint64_t *id) {
     return EXIT_OK;
 }
 
-/* --- changes of members ----------------------------------------------------------------------- */
+/* ---- membership changes ---- */
 
-/* Refusals that pass by themselves. */
+/* Whether the error is transient. */
 static bool is_passing(int error, const ikv_reply *reply) {
     enum reason_code reason = cli_reason(reply);
     return error == IKV_ERR_BUSY || error == IKV_ERR_NO_LEADER || error == IKV_ERR_TIMEOUT ||
@@ -37,7 +37,7 @@ static bool is_passing(int error, const ikv_reply *reply) {
            reason == REASON_NODE_NOT_CONNECTED;
 }
 
-/* The address of a node of the cluster other than `id`; NULL: none answers now. */
+/* Returns the address of a reachable member other than `id`, or NULL. */
 static const char *choose_other(const struct cluster_info *cluster, uint64_t id) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
@@ -48,8 +48,8 @@ static const char *choose_other(const struct cluster_info *cluster, uint64_t id)
     return NULL;
 }
 
-/* Gives a command to a node other than `id`. What passes by itself is no failure before the
- * deadline: *given tells whether it was taken. */
+/* Sends the command to a node other than `id`, and sets *given if it was accepted. A transient
+ * error is not a failure before the deadline. */
 static int give(struct cli *cli, const struct cluster_info *cluster, const char *change,
                 uint64_t id, int64_t deadline_ms, bool *given) {
     char text[24];
@@ -74,24 +74,24 @@ static int give(struct cli *cli, const struct cluster_info *cluster, const char 
     return code;
 }
 
-/* What a node is to be in a shard. */
+/* The membership states in a shard that satisfy a goal. */
 struct range {
     enum membership least;
     enum membership most;
 };
 
 struct goal {
-    const char *change; /* word of the command */
+    const char *change; /* the CLUSTER subcommand */
     const char *done;   /* the result, for people */
     const char *code;   /* the result, for programs: see docs/reasons.md */
     struct range root;  /* in shard 0 */
     struct range others;
     bool is_given_once;
     bool may_rejoin;   /* the node may pass through these states between two polls */
-    int64_t within_ms; /* unless --within says it */
-    /* What else it takes once all shards are so; NULL: nothing. */
+    int64_t within_ms; /* the default for --within */
+    /* An optional condition that must also hold once all shards have reached the goal. */
     bool (*is_settled)(struct cli *cli, const struct cluster_info *cluster, uint64_t id);
-    /* In its place for a reader, and else in a placed cluster; NULL: it is the same. */
+    /* Optional replacement goals for a read replica, and otherwise for a cluster with placement. */
     const struct goal *of_reader;
     const struct goal *when_placed;
 };
@@ -122,7 +122,7 @@ static bool has_joined(const struct cluster_info *cluster, uint64_t id) {
            !is_refused(cluster, id);
 }
 
-/* Shards where it is so, or where it does not matter. */
+/* Counts the shards that have reached the goal, or in which any state is acceptable. */
 static unsigned count_done(const struct cluster_info *cluster, const struct goal *goal,
                            uint64_t id) {
     bool is_back = goal->may_rejoin && has_joined(cluster, id);
@@ -137,7 +137,7 @@ static unsigned count_done(const struct cluster_info *cluster, const struct goal
     return n;
 }
 
-/* Whether the plan of another node has one of these two states for the node. */
+/* Whether another node's CLUSTER PLAN shows the node in one of these two states. */
 static bool is_planned_as(struct cli *cli, const struct cluster_info *cluster, uint64_t id,
                           const char *one, const char *other) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("PLAN")};
@@ -172,12 +172,12 @@ static bool is_replaced(struct cli *cli, const struct cluster_info *cluster, uin
     return true;
 }
 
-/* A node that was drained is a member all along. */
+/* A drained node remains a member, so the plan must also show that the drain has ended. */
 static bool is_welcome(struct cli *cli, const struct cluster_info *cluster, uint64_t id) {
     return is_accepted(cli, cluster, id) && is_planned_as(cli, cluster, id, "up", "away");
 }
 
-/* It has dropped its files, unless it is down, and will be given no others. */
+/* Whether the node has removed its replicas (unless it is down) and will receive no new ones. */
 static bool is_drained(struct cli *cli, const struct cluster_info *cluster, uint64_t id) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
@@ -207,17 +207,17 @@ struct following {
     const struct goal *wanted;
     uint64_t id;
     int64_t began_ms;
-    int64_t within_ms; /* 0: the goal's */
-    int64_t given_ms;  /* 0: not yet */
+    int64_t within_ms; /* 0 uses the goal's default */
+    int64_t given_ms;  /* when the command was sent, or 0 */
 
-    /* Of the newest look. */
+    /* The results of the latest poll. */
     const struct goal *goal;
     int64_t deadline_ms;
     unsigned n_shards, n_done;
     bool is_placed, is_reached;
 };
 
-/* A command that got lost with whoever knew it is given again. */
+/* Evaluates one poll. The command is resent, because it is lost if the node that holds it fails. */
 static int look(struct cli *cli, const struct cluster_info *cluster, struct following *change) {
     const struct goal *goal = choose_goal(cluster, change->wanted, change->id);
     bool is_outdated = goal->is_given_once && change->given_ms == 0; /* `cluster` predates it */
@@ -257,7 +257,7 @@ static int fail_late(struct cli *cli, const struct following *change) {
         change->id, change->n_done, change->n_shards, change->is_placed ? "plan" : "status");
 }
 
-/* Looks at the nodes until the goal is reached. */
+/* Polls the nodes until the goal is reached. */
 static int follow(struct cli *cli, struct following *change) {
     unsigned said = UINT32_MAX;
     for (;;) {
@@ -340,7 +340,7 @@ int run_cluster_remove(struct cli *cli, const struct arguments *arguments) {
     return run_change(cli, arguments, &goal);
 }
 
-/* A replaced node comes back into the configuration at once, as a standby. */
+/* A replaced node immediately rejoins the configuration as a learner. */
 int run_cluster_replace(struct cli *cli, const struct arguments *arguments) {
     static const struct goal goal = {
         .change = "REPLACE",
@@ -357,7 +357,7 @@ int run_cluster_replace(struct cli *cli, const struct arguments *arguments) {
 
 /* --- leaderships ------------------------------------------------------------------------------ */
 
-/* Whoever asked looks again: another node may lead by now. */
+/* "Not the leader" is no failure, because the caller polls again and finds the new leader. */
 static int transfer_one(struct cli *cli, unsigned shard, const char *address, const char *to,
                         int64_t deadline_ms) {
     char number[16];
@@ -381,7 +381,7 @@ static int transfer_one(struct cli *cli, unsigned shard, const char *address, co
     }
 }
 
-/* The shard has another leader than before, or the wanted one. */
+/* Whether `to` leads the shard or, if `to` is 0, any node other than `from`. */
 static bool has_moved(const struct cluster_info *cluster, unsigned shard, uint64_t from,
                       uint64_t to, uint64_t *leader_id) {
     const struct node_info *leader = cluster_leader(cluster, shard);
@@ -397,7 +397,7 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
         uint64_t leader_id = 0;
         int code = cluster_gather(cli, &cluster);
         const struct node_info *leader = code == EXIT_OK ? cluster_leader(&cluster, shard) : NULL;
-        leader = leader != NULL && leader->is_reached ? leader : NULL; /* else it may be gone */
+        leader = leader != NULL && leader->is_reached ? leader : NULL; /* it may be down */
         if (leader != NULL && from == 0) {
             from = leader->id;
         }
@@ -424,8 +424,8 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
     }
 }
 
-/* The shards of a placed cluster that the node has no vote in, and so cannot lead. None when
- * it has no vote anywhere: the server is to say that. */
+/* Returns the shards that the node cannot lead, because placement gives it no vote in them. If it
+ * has no vote anywhere, the set is empty so that the server reports the error. */
 static struct shard_set shards_without(const struct cluster_info *cluster, uint64_t id) {
     struct shard_set shards = {0};
     bool votes_somewhere = false;

@@ -1,4 +1,4 @@
-/* cluster plan: which node is to have which shards, and what moves until it is so. */
+/* The `cluster plan` command shows the target placement of shards and the moves that lead to it. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -8,9 +8,12 @@
 #include "client/cli/commands.h"
 #include "client/cli/units.h"
 
-enum { SHARDS_TEXT_SIZE = LIMIT_FEW_SHARDS * 4, MOVES_OF_MANY = 20 /* are listed */ };
+enum {
+    SHARDS_TEXT_SIZE = LIMIT_FEW_SHARDS * 4,
+    MOVES_OF_MANY = 20 /* limit on listed moves if there are many shards */
+};
 
-/* An array of the map; an empty one when it is missing. */
+/* Returns the map's array with this name, or an empty array. */
 static const ikv_value *list_of(const ikv_value *map, const char *name) {
     static const ikv_value none = {.type = IKV_ARRAY};
     const ikv_value *list = cli_field(map, name);
@@ -24,7 +27,7 @@ static uint64_t number_at(const ikv_value *list, size_t i) {
 
 /* --- as text ---------------------------------------------------------------------------------- */
 
-/* A column, and the blank behind it. */
+/* Prints a padded table cell and the space after it. */
 static void print_word(struct cli *cli, struct slice word, size_t width) {
     word = word.size > 0 ? word : slice_of("-");
     cli_put_readable(cli, word);
@@ -40,7 +43,7 @@ static struct shard_set shards_of(const ikv_value *node, const char *name) {
     return shards;
 }
 
-/* Then they are counted, not listed. */
+/* With many shards, the output shows counts instead of lists. */
 static bool has_many_shards(const ikv_value *nodes) {
     for (size_t i = 0; i < nodes->size; i++) {
         const struct shard_set shards = shards_of(&nodes->elements[i], "shards");
@@ -51,7 +54,7 @@ static bool has_many_shards(const ikv_value *nodes) {
     return false;
 }
 
-/* `shards` has the moves under way in it, not those to come. */
+/* The node's `shards` field reflects the running moves, so only planned ones change it. */
 static struct shard_set shards_in_the_end(const ikv_value *node, const ikv_value *moves) {
     uint64_t id = cli_field_number(node, "id");
     struct shard_set shards = shards_of(node, "shards");

@@ -21,7 +21,7 @@ static void add(struct words *words, const char *text) {
     words->argv[words->argc++] = ikv_text(text);
 }
 
-/* NULL, with a message, when it is no access. */
+/* Prints an error and returns NULL if the access level is invalid. */
 static const char *access_word(const struct cli *cli, const char *text) {
     if (strcmp(text, "readwrite") == 0) {
         return "READWRITE";
@@ -33,7 +33,7 @@ static const char *access_word(const struct cli *cli, const char *text) {
     return NULL;
 }
 
-/* EXPIRES and its number, when the option is there. `number` is NUMBER_SIZE bytes. */
+/* Adds the EXPIRES argument if --expires is set. `number` has NUMBER_SIZE bytes. */
 static int add_expires(const struct cli *cli, const struct arguments *arguments,
                        struct words *words, char *number) {
     const char *text = argument_option(arguments, "expires");
@@ -241,7 +241,7 @@ int run_project_list(struct cli *cli, const struct arguments *arguments) {
         code = list_page(cli, cursor, &skipped);
     } while (code == EXIT_OK && strcmp(cursor, "0") != 0);
     if (code != EXIT_OK) {
-        cli->out.size = 0; /* half of a list would look like all of it */
+        cli->out.size = 0; /* a partial list would look complete */
     } else if (skipped.size > 0) {
         buffer_put_u8(&skipped, '\0');
         const char *shards = (const char *)skipped.data;

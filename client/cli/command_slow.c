@@ -1,4 +1,4 @@
-/* slowlog, hotkeys: what was slow in the project, and which of its keys are asked most. */
+/* The `slowlog` and `hotkeys` commands list a project's slow operations and busiest keys. */
 #include <inttypes.h>
 #include <time.h>
 

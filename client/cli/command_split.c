@@ -7,7 +7,7 @@
 #include "os/clock.h"
 #include "protocol/slot_map.h"
 
-enum { LOOK_MS = 100 /* between two looks at the nodes */ };
+enum { LOOK_MS = 100 /* polling interval */ };
 
 struct splitting {
     const char *verb;
@@ -15,14 +15,14 @@ struct splitting {
     bool isolates; /* `word` is a project */
     bool is_given;
     bool is_done;
-    unsigned shard;        /* once it is given: the child */
-    bool was_alone;        /* the project had that shard before */
-    struct slot_map slots; /* as a node told last */
+    unsigned shard;        /* the child shard, once the command is accepted */
+    bool was_alone;        /* the project was already isolated */
+    struct slot_map slots; /* as last reported by a node */
 };
 
-/* --- what the nodes know ---------------------------------------------------------------------- */
+/* ---- reading the nodes' state ---- */
 
-/* The one that knows of most shards; NULL: none takes part. */
+/* Returns the active member that knows the most splits, or NULL. */
 static const struct node_info *choose_node(const struct cluster_info *cluster) {
     const struct node_info *best = NULL;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
@@ -34,7 +34,7 @@ static const struct node_info *choose_node(const struct cluster_info *cluster) {
     return best;
 }
 
-/* So that the next command may name the child, whichever node it meets. */
+/* All nodes must know the child, so that the next command can name it on any of them. */
 static bool is_done_for_all(const struct cluster_info *cluster, unsigned child) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
@@ -58,7 +58,7 @@ static void take_split(struct slot_map *slots, const ikv_value *told) {
     (void)slot_map_note(slots, child, split);
 }
 
-/* False: the node does not tell now. */
+/* Returns false if the node does not answer. */
 static bool read_slots(struct cli *cli, const struct node_info *node, struct slot_map *slots) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("SPLITS")};
     ikv_reply *reply = NULL;
@@ -76,10 +76,10 @@ static unsigned count_slots(const struct slot_map *slots, unsigned shard) {
     return slot_map_count(slots, shard, 0, SLOT_COUNT - 1);
 }
 
-/* --- giving the command ----------------------------------------------------------------------- */
+/* ---- sending the command ---- */
 
-/* A split whose answer was lost is not asked for again, for that may be a second one. A project is
- * isolated only once. */
+/* A split with an unknown outcome is not retried, because that could split twice. Isolating a
+ * project is idempotent. */
 static bool may_try_again(const struct splitting *splitting, int error) {
     return error == IKV_ERR_BUSY || error == IKV_ERR_NO_LEADER || error == IKV_ERR_TIMEOUT ||
            error == IKV_ERR_UNREACHABLE ||
@@ -105,7 +105,7 @@ static int give(struct cli *cli, const struct node_info *node, struct splitting 
     return code;
 }
 
-/* Each shard of the founding has many slots. */
+/* Whether the project's shard has a single slot, which is possible only after a split. */
 static bool is_alone(struct cli *cli, const struct node_info *node, struct splitting *splitting) {
     if (!read_slots(cli, node, &splitting->slots) || splitting->slots.n_splits == 0) {
         return false;

@@ -1,4 +1,5 @@
-/* watch: prints changes as the library tells them, on its thread; the main thread waits. */
+/* The `watch` command prints changes on the client library's thread, while the main thread
+ * waits. */
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -32,7 +33,7 @@ static void print_line(struct cli *cli, const ikv_event *event, const char *kind
         cli_put_readable(cli, key);
         cli_put(cli, "\n", 1);
     }
-    /* Whoever reads a pipe wants each line as it comes. */
+    /* Flush each line, so that the reader of a pipe sees it immediately. */
     (void)cli_flush(cli);
 }
 
@@ -73,7 +74,7 @@ static void on_event(void *data, const ikv_event *event) {
     pthread_mutex_unlock(&watching->mutex);
 }
 
-/* Waits in portions, since a signal may come to any thread. */
+/* Waits in short intervals, because a signal may be delivered to another thread. */
 static void wait_for_end(struct watching *watching, int64_t limit_ms) {
     uint64_t until =
         limit_ms > 0 ? clock_monotonic_ns() + (uint64_t)limit_ms * 1000000u : UINT64_MAX;
@@ -93,7 +94,7 @@ static int watch_keys(struct watching *watching, const struct buffer *prefix, ui
                       int64_t limit_ms) {
     struct cli *cli = watching->cli;
     ikv_watch *watch = NULL;
-    cli_catch_signals(); /* before the watch's thread can say that it has begun */
+    cli_catch_signals(); /* before the watch's thread announces that it has started */
     int error = ikv_watch_open(cli->project, key_bytes(prefix), from, on_event, watching, &watch);
     if (error != IKV_OK) {
         return cli_fail_reply(cli, error, NULL, "cannot start the watch");

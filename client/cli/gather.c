@@ -10,8 +10,8 @@
 #include "os/clock.h"
 
 enum {
-    NODE_TIMEOUT_MS = 2000, /* a node that needs longer for a few lines is as good as down */
-    REPORT_OLD_MS = 2000    /* nodes tell each other every second */
+    NODE_TIMEOUT_MS = 2000, /* a slower node is treated as down */
+    REPORT_OLD_MS = 2000    /* nodes exchange reports every second */
 };
 
 struct gathering {
@@ -19,11 +19,11 @@ struct gathering {
     pthread_mutex_t mutex;
     pthread_cond_t answered;
     unsigned n_open;
-    bool is_refused;    /* the user may not ask */
-    bool takes_hearsay; /* what nodes tell of others */
+    bool is_refused;    /* the user lacks permission */
+    bool takes_hearsay; /* accept reports that a node relays for its peers */
 };
 
-/* To one node, or to whichever answers. */
+/* A health request to one node, or to any node. */
 struct question {
     struct gathering *gathering;
     struct node_info *node; /* NULL: any */
@@ -32,7 +32,7 @@ struct question {
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
-/* The text says whose it is: another node than expected may have the address. */
+/* Uses the node ID in the report, because an unexpected node may have answered at the address. */
 static void take_text(const struct cluster_info *cluster, struct slice text, bool is_reached) {
     struct node_info *fresh = mem_zalloc(1, sizeof *fresh);
     node_info_parse(fresh, text);
@@ -50,7 +50,8 @@ static void take_text(const struct cluster_info *cluster, struct slice text, boo
     mem_free(fresh);
 }
 
-/* CLUSTER HEALTH. A node that was asked itself knows best how it is. */
+/* Processes a CLUSTER HEALTH reply. A node's direct answer takes precedence over relayed
+ * reports. */
 static void take_health(const struct gathering *gathering, const ikv_value *value) {
     const struct cluster_info *cluster = gathering->cluster;
     const ikv_value *nodes = cli_field(value, "nodes");
@@ -96,13 +97,13 @@ static void take_answer(void *data, ikv_reply *reply) {
     pthread_mutex_unlock(&gathering->mutex);
 }
 
-/* Asks all questions with `is_asked` at once, and waits for the answers. */
+/* Sends all requests with `is_asked` concurrently, and waits for the replies. */
 static void ask(struct cli *cli, struct gathering *gathering, struct question *questions) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("HEALTH")};
     unsigned n = gathering->cluster->n_nodes + 1;
     int64_t timeout_ms =
         cli->connection.timeout_ms < NODE_TIMEOUT_MS ? cli->connection.timeout_ms : NODE_TIMEOUT_MS;
-    /* An answer tells of all nodes, also of those that are still to be asked. */
+    /* The lock is held while sending, because a reply can update nodes that were not asked yet. */
     pthread_mutex_lock(&gathering->mutex);
     for (unsigned i = 0; i < n; i++) {
         const char *address = questions[i].node != NULL ? questions[i].node->address : NULL;
@@ -130,7 +131,7 @@ struct listed {
     int64_t port;
 };
 
-/* Nodes as [id, host, port, alive] each, behind the *n that are there. */
+/* Parses an array of [id, host, port, alive], and appends it to the *n nodes in `list`. */
 static bool list_nodes(const ikv_value *nodes, struct listed list[INFO_NODES], unsigned *n) {
     if (nodes == NULL || nodes->type != IKV_ARRAY || nodes->size == 0 ||
         nodes->size > INFO_NODES - *n) {
@@ -204,8 +205,8 @@ static int learn_topology(struct cli *cli, struct cluster_info *cluster) {
     return code;
 }
 
-/* Every node for itself; then, where some cannot be reached from here, the others about them.
- * False: the user may not ask. */
+/* Asks each node for its own report, and then asks the others about any unreachable node. Returns
+ * false if the user lacks permission. */
 static bool ask_nodes(struct cli *cli, struct cluster_info *cluster) {
     struct gathering gathering = {.cluster = cluster};
     struct question questions[INFO_NODES + 1];
@@ -225,7 +226,7 @@ static bool ask_nodes(struct cli *cli, struct cluster_info *cluster) {
     }
     if (n_reached < cluster->n_nodes) {
         questions[cluster->n_nodes].is_asked = n_reached == 0;
-        gathering.takes_hearsay = true; /* what they told before the wait is too old */
+        gathering.takes_hearsay = true; /* reports relayed before the wait are stale */
         ask(cli, &gathering, questions);
     }
     pthread_cond_destroy(&gathering.answered);
@@ -241,7 +242,7 @@ int cluster_gather(struct cli *cli, struct cluster_info *cluster) {
             cli, EXIT_REFUSED,
             "a project token cannot read the cluster status; use --user and --secret-file");
     }
-    cluster_count_shards(cluster, cluster->n_shards); /* the topology's is that of the founding */
+    cluster_count_shards(cluster, cluster->n_shards); /* the topology has only the initial shards */
     return code;
 }
 
@@ -251,7 +252,7 @@ bool cluster_is_outsider(const struct cluster_info *cluster, const struct node_i
            cluster_member(cluster, 0, node->id) == NULL;
 }
 
-/* Its own word is not enough: a removed node goes on naming the leader that it heard last. */
+/* The node's own report is not enough, because a removed node keeps naming its last leader. */
 bool cluster_takes_part(const struct cluster_info *cluster, const struct node_info *node) {
     bool is_led = cluster_leader(cluster, 0) != NULL || cluster_has_unseen_leader(cluster, 0);
     return node->is_reached && node_info_shard(node, 0)->leader != 0 && is_led &&
@@ -265,7 +266,7 @@ static enum membership membership_of(const struct cluster_info *cluster,
     if (member->votes) {
         return MEMBERSHIP_VOTER;
     }
-    /* With nothing it may have come again a moment ago. */
+    /* A member with an empty log may have just been added again. */
     if (member->behind > BEHIND_MAX || member->behind >= shard->commit) {
         return MEMBERSHIP_STANDBY;
     }

@@ -12,11 +12,11 @@
 /* A batch may have to wait for a new leader, or carry a value of many MiB. */
 enum { BATCH_TIMEOUT_MS = 60000 };
 
-/* --- what the command line says --------------------------------------------------------------- */
+/* ---- options ---- */
 
 static const struct {
     const char *name;
-    const char *suffix; /* of files that are read so by default; NULL: none */
+    const char *suffix; /* the file extension that selects this format, or NULL */
     enum entries_form form;
     enum table_form table;
 } forms[] = {{"auto", NULL, ENTRIES_AUTO, TABLE_NONE},
@@ -37,7 +37,7 @@ static bool has_suffix(const char *path, const char *suffix) {
     return size >= suffix_size && strcasecmp(path + size - suffix_size, suffix) == 0;
 }
 
-/* The place in `forms`; FORMS: there is no such name. */
+/* Returns the index in `forms`, or FORMS if the name is unknown. */
 static size_t find_form(const char *name, const char *path) {
     bool is_auto = name == NULL || strcmp(name, "auto") == 0;
     for (size_t i = 0; i < FORMS; i++) {
@@ -198,7 +198,7 @@ static int check_sizes(struct import_file *file, const struct entry *entry, bool
                                     entry->value.size);
 }
 
-/* Rows of Keyv's tables expire when their values say so, whether --keyv is there or not. */
+/* The expiry time in the values of a Keyv table applies even without --keyv. */
 static int convert(struct import_file *file, struct entry *entry, bool *is_wanted) {
     enum entries_form form = file->entries.form;
     if (file->keyv.kind == KEYV_NONE && (form == ENTRIES_TABLE || form == ENTRIES_ARRAY)) {
@@ -239,7 +239,7 @@ int import_file_next(struct import_file *file, struct entry *entry, bool *found)
                : code;
 }
 
-/* Names of columns, with commas between them. */
+/* Appends the column names as a comma-separated list. */
 static void put_columns(const struct key_set *names, struct buffer *out) {
     struct slice name;
     for (size_t at = 0; key_set_next(names, &at, &name);) {

@@ -12,12 +12,12 @@
 
 enum {
     GROUP_BYTES = 1024 * 1024,
-    GROUP_TIMEOUT_MS = 60000, /* a new leader may have to be waited for, or a value of many MiB */
+    GROUP_TIMEOUT_MS = 60000, /* allows for an election, or a value of many MiB */
     LISTEN_MS = 200,
     PING_EVERY = 50 /* idle waits */
 };
 
-/* Names of changed keys that wait: more means that the source is written to faster than copied. */
+/* The memory limit for pending changed keys. Beyond it, the source changes faster than the copy. */
 #define BACKLOG_MAX (256 * MIB)
 
 struct moving {
@@ -29,13 +29,13 @@ struct moving {
     struct left_out left_out;
     struct keyv keyv;
     uint32_t timeout_ms;
-    uint64_t changes; /* copied behind the scan ... */
-    uint64_t written; /* ... of which these are no deletions or expiries */
+    uint64_t changes; /* changes copied after the scan */
+    uint64_t written; /* those that were not deletions or expirations */
     bool is_dry;
     bool replaces;
-    bool follows;  /* until interrupted; else until caught up */
-    bool is_blind; /* the server does not tell what changes */
-    bool is_whole; /* all was copied once */
+    bool follows;  /* run until interrupted, instead of until caught up */
+    bool is_blind; /* the server does not report changes */
+    bool is_whole; /* the initial copy is complete */
 };
 
 static int fail_source(const struct moving *moving, const struct error *error) {
@@ -66,11 +66,11 @@ static int add_delete(ikv_transaction *transaction, struct slice key) {
     return ikv_transaction_add(transaction, 2, words);
 }
 
-/* What is gone, or of a kind that cannot be copied, is deleted: an older value must not stay. */
+/* A key that is missing or has an unsupported type is deleted, so that no older value remains. */
 static int add_item(struct moving *moving, ikv_transaction *transaction, struct redis_item *item) {
     struct entry entry = item->entry;
     if (item->kind == REDIS_STRING && moving->keyv.kind != KEYV_NONE) {
-        /* Redis itself knows the expiry. */
+        /* The TTL comes from Redis, not from Keyv's wrapper. */
         keyv_from_redis(&moving->keyv, &entry.key);
         enum keyv_result result = keyv_convert(&moving->keyv, &entry, 0);
         if (result == KEYV_EXPIRED) {
@@ -156,8 +156,8 @@ static int write_group(struct moving *moving, struct redis_item *items, size_t c
 
 /* --- from the source -------------------------------------------------------------------------- */
 
-/* As many items as are read and written at once; a large value goes alone, since with others it
- * could be more than a transaction holds. */
+/* Returns how many items to copy in one batch. A large value is copied alone, because with others
+ * it could exceed the size limit of a transaction. */
 static size_t group_size(const struct redis_item *items, size_t count) {
     size_t bytes = 0;
     size_t n = 0;
@@ -265,7 +265,7 @@ static int listen_for(struct moving *moving, int wait_ms) {
     return EXIT_OK;
 }
 
-/* Copies what is known to have changed; what changes meanwhile is noted. */
+/* Copies the keys that are known to have changed. Further changes are collected meanwhile. */
 static int copy_changed(struct moving *moving) {
     struct redis_item *items = mem_zalloc(SOURCE_PORTION, sizeof *items);
     struct key_set changed = moving->source.changed;
@@ -287,8 +287,8 @@ static int copy_changed(struct moving *moving) {
     return code;
 }
 
-/* Until what waits is one portion, which is then copied as well: all that was written before the
- * last look is in the project. */
+/* Copies changes until a round has at most one batch. The project then contains every write from
+ * before that round. */
 static int catch_up(struct moving *moving) {
     struct error error = {0};
     size_t waited = SOURCE_PORTION + 1;
@@ -342,9 +342,9 @@ static int copy_all(struct moving *moving) {
     return code == EXIT_OK && cli_interrupted ? EXIT_INTERRUPTED : code;
 }
 
-/* --- until the switch ------------------------------------------------------------------------- */
+/* ---- following changes until the cutover ---- */
 
-/* A server that is emptied names no keys. */
+/* FLUSHALL and FLUSHDB do not report which keys they delete. */
 static int check_emptied(const struct moving *moving) {
     if (!moving->source.was_emptied) {
         return EXIT_OK;
@@ -384,8 +384,8 @@ static int follow(struct moving *moving) {
     return code == EXIT_OK ? catch_up(moving) : code;
 }
 
-/* Whether something still writes to the source. Keys that expire do not count, hence the last
- * changes are looked at once more. */
+/* Finds out whether the source still receives writes. Expirations do not count, so the latest
+ * changes must be read to distinguish them. */
 static int look_back(struct moving *moving, bool *is_written) {
     struct error error = {0};
     uint64_t before = moving->written;

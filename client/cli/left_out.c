@@ -8,7 +8,7 @@ enum { NAMES_TOLD = 5, NAME_BYTES = 64 };
 
 static const struct {
     const char *name;  /* in JSON */
-    const char *words; /* for people */
+    const char *words; /* in text output */
 } reasons[REDIS_KINDS] = {[REDIS_HASH] = {"hash", "hashes"},
                           [REDIS_LIST] = {"list", "lists"},
                           [REDIS_SET] = {"set", "sets"},
@@ -37,14 +37,14 @@ uint64_t left_out_count(const struct left_out *left_out) {
     return count;
 }
 
-/* The first names, cut to a length that people read. */
+/* Appends the first few keys, truncated to a readable length. */
 static void put_names(const struct key_set *keys, struct buffer *out) {
     size_t at = 0;
     struct slice key;
     for (size_t i = 0; i < NAMES_TOLD && key_set_next(keys, &at, &key); i++) {
         struct slice cut = slice_make(key.data, key.size < NAME_BYTES ? key.size : NAME_BYTES);
         while (cut.size < key.size && cut.size > 0 && (key.data[cut.size] & 0xC0) == 0x80) {
-            cut.size--; /* not within a character */
+            cut.size--; /* do not split a UTF-8 character */
         }
         buffer_put_text(out, i > 0 ? ", " : "");
         json_append_string(out, utf8_is_valid(cut) ? cut : slice_of("(not UTF-8)"));

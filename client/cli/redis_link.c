@@ -27,7 +27,7 @@ static void set_timeout(int handle, int seconds) {
     setsockopt(handle, SOL_SOCKET, SO_SNDTIMEO, &time, sizeof time);
 }
 
-/* Leaves the socket, or -1 and errno. */
+/* Returns the socket, or -1 with errno set. */
 static int connect_to(int family, const struct sockaddr *address, socklen_t size) {
     int handle = socket(family, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (handle < 0) {
@@ -114,7 +114,7 @@ static enum error_code start_tls(struct redis_link *link, const struct redis_url
 
 /* --- bytes ------------------------------------------------------------------------------------ */
 
-/* Whether a call that moved nothing is to be made again: a signal came, which a user may mean. */
+/* Whether a signal, possibly from the user, interrupted a call before it transferred anything. */
 static bool was_signal(const struct redis_link *link, int n) {
     if (link->ssl != NULL) {
         int reason = SSL_get_error(link->ssl, n);
@@ -187,7 +187,7 @@ void redis_link_add_text(struct redis_link *link, const char *words) {
     redis_link_add(link, argc, argv);
 }
 
-/* What has come already; NULL: not a whole reply. */
+/* Takes a reply from the input buffer. *reply is NULL if none is complete. */
 static enum error_code take_reply(struct redis_link *link, redisReply **reply,
                                   struct error *error) {
     void *taken = NULL;

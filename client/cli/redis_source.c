@@ -43,7 +43,7 @@ enum error_code redis_source_count(struct redis_source *source, uint64_t *count,
     return code;
 }
 
-/* False as well when the server does not tell. */
+/* Whether an INFO section contains the line. Returns false if the command fails. */
 static bool info_says(struct redis_source *source, const char *section, const char *line) {
     redisReply *reply;
     if (redis_link_call(&source->data, section, &reply, NULL) != ERROR_NONE) {
@@ -237,7 +237,7 @@ static enum error_code take_kind(struct redis_item *item, const redisReply *repl
         return refuse("TYPE", reply, error);
     }
     item->kind = kind_named(text_of(reply));
-    /* It was none a moment ago; that it changed is told, too. */
+    /* The key was not a string a moment ago. Change tracking will report it again. */
     item->kind = item->kind == REDIS_STRING ? REDIS_MISSING : item->kind;
     return ERROR_NONE;
 }
@@ -290,7 +290,7 @@ static enum error_code take_value(struct redis_source *source, struct redis_item
     int64_t ttl_ms = left->integer;
     bool has_ttl = left->type == REDIS_REPLY_INTEGER;
     freeReplyObject(left);
-    /* Gone, or another kind since it was measured. */
+    /* The key was deleted, or changed its type, after it was measured. */
     bool is_gone = item->reply->type == REDIS_REPLY_NIL || has_prefix(item->reply, "WRONGTYPE");
     if (is_gone || (has_ttl && (ttl_ms == -2 || ttl_ms == 0))) {
         item->kind = REDIS_MISSING;

@@ -25,8 +25,8 @@ bool redis_url_is(const char *text) {
     return scheme_of(text) != SCHEMES;
 }
 
-/* What stands before host or path, with its @; size 0: nothing. An @ of the password may have been
- * left as it is, hence the last one counts. */
+/* Returns the user information including its @, or an empty slice. The last @ is used, because the
+ * password may contain an unescaped one. */
 static struct slice login_of(struct slice rest) {
     size_t size = 0;
     for (size_t i = 0; i < rest.size && rest.data[i] != '/'; i++) {
@@ -89,7 +89,7 @@ static bool read_socket(struct slice path, struct redis_url *url) {
     return path.size >= 2 && path.data[0] == '/' && percent_decode(path, url->host, REDIS_URL_TEXT);
 }
 
-/* db=DB. *is_unknown: there is something else. */
+/* Parses db=DB. Sets *is_unknown for any other parameter. */
 static bool read_query(struct slice query, struct redis_url *url, bool *is_unknown) {
     while (query.size > 0) {
         struct slice value = slice_cut(&query, '&');

@@ -99,7 +99,7 @@ enum error_code settings_parse(struct settings *settings, const char *name, stru
     return settings_text_each(name, file, take, settings, error);
 }
 
-/* A whole small file. ERROR_IO with errno in *missing when it cannot be opened. */
+/* Reads a whole small file. If it cannot be opened, *open_errno holds the errno value. */
 static enum error_code read_small_file(const char *path, size_t max, struct buffer *out,
                                        struct stat *status, int *open_errno, struct error *error) {
     int file = open(path, O_RDONLY | O_CLOEXEC);
@@ -139,7 +139,7 @@ static enum error_code read_file(struct settings *settings, const char *path, bo
     struct stat status = {0};
     int open_errno = 0;
     enum error_code code = read_small_file(path, FILE_MAX, &text, &status, &open_errno, error);
-    /* runuser and su leave the home of another user, which this one may not look into. */
+    /* runuser and su keep the previous user's HOME, which this user may be unable to access. */
     bool is_closed = open_errno == EACCES && stat(path, &status) != 0;
     if (may_miss && (open_errno == ENOENT || open_errno == ENOTDIR || is_closed)) {
         return ERROR_NONE;
@@ -200,7 +200,7 @@ void settings_write_environment(const struct settings *settings) {
     for (int i = 0; i < SETTING_COUNT; i++) {
         char variable[VARIABLE_SIZE];
         name_variable(i, variable);
-        /* Of two that say the same thing, the one that counts. */
+        /* Of `token` and `token-file`, export only the one with the higher precedence. */
         bool is_outdone =
             (i == SETTING_TOKEN && origins[SETTING_TOKEN_FILE] > origins[SETTING_TOKEN]) ||
             (i == SETTING_TOKEN_FILE && origins[SETTING_TOKEN] > origins[SETTING_TOKEN_FILE]);
@@ -270,7 +270,7 @@ static enum error_code read_secret(const char *path, char **secret, struct error
     return code;
 }
 
-/* A token has no quotes: they were saved with it. */
+/* A token never contains quotes, so any in the file were saved by mistake. */
 static enum error_code read_token(const char *path, char **token, struct error *error) {
     enum error_code code = read_secret(path, token, error);
     if (code == ERROR_NONE && strpbrk(*token, "\"'") != NULL) {
@@ -281,7 +281,7 @@ static enum error_code read_token(const char *path, char **token, struct error *
     return code;
 }
 
-/* Token and token-file say the same thing: the one with the higher precedence counts. */
+/* `token` and `token-file` are alternatives. The one with the higher precedence is used. */
 static enum error_code resolve_token(const struct settings *settings,
                                      struct connection_settings *out, struct error *error) {
     enum settings_origin direct = settings->origins[SETTING_TOKEN];

@@ -13,7 +13,7 @@ struct unit {
     uint64_t factor;
 };
 
-/* Digits at *text, moved behind them; false when there are none or they do not fit. */
+/* Parses digits and advances *text. Returns false if there are none or the number overflows. */
 static bool read_digits(const char **text, uint64_t *number) {
     struct slice rest = slice_of(*text);
     bool is_number = number_take_digits(&rest, number);
@@ -22,7 +22,7 @@ static bool read_digits(const char **text, uint64_t *number) {
 }
 
 static bool read_part(const char **text, int64_t *ms) {
-    /* "ms" stands before "m". */
+    /* "ms" must be tried before "m". */
     static const struct unit list[] = {
         {"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", 3600000}, {"d", 86400000}};
     uint64_t number = 0;

@@ -11,8 +11,8 @@ enum {
     OF_PROCESS = 64, /* standard streams, the loop's own, data directory, log and its spares */
     HTTP_CONNECTIONS_MIN = 128,
     OF_HTTP = HTTP_CONNECTIONS_MIN + 16,
-    OF_SHARD = 16,        /* small database, first files with rows, a snapshot */
-    OF_FURTHER_SHARD = 8, /* of many, few have a snapshot or a merge at a time */
+    OF_SHARD = 16,        /* metadata database, first SSTables, a snapshot */
+    OF_FURTHER_SHARD = 8, /* only a few shards snapshot or compact at a time */
     OF_NODE = 16,         /* links, queues and handshakes in both directions */
     OF_SEGMENTS = 256,
     CONNECTIONS_MIN = 16
@@ -34,7 +34,7 @@ static uint64_t reserve_of_shards(const struct config *config) {
     return OF_SHARD * few + OF_FURTHER_SHARD * (config->shards - few);
 }
 
-/* Connections that are refused or closed keep theirs until the end of a turn. */
+/* Rejected and closed connections keep their descriptors until the end of the loop iteration. */
 uint64_t descriptors_reserve(const struct config *config) {
     return OF_PROCESS + OF_HTTP + OF_SEGMENTS + reserve_of_shards(config) +
            (uint64_t)OF_NODE * config->n_nodes + ACCEPTOR_PER_ITERATION + 64;
@@ -48,8 +48,8 @@ unsigned descriptors_for_file_cache(unsigned n_replicas) {
     return (unsigned)(left < most ? left : most);
 }
 
-/* All that the process may have, since shards open more files the more rows they hold; where that
- * is less than `needed`, more of it if it can be. */
+/* Raises the soft limit to the hard limit, because shards open more files as they grow. Also tries
+ * to raise the hard limit if it is below `needed`. */
 static rlim_t raise_limit(uint64_t needed) {
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0) {

@@ -13,7 +13,7 @@ static enum error_code refuse_foreign(const struct backup_shard *shard, struct e
                      shard->file);
 }
 
-/* Adds the shard's list to `all`. */
+/* Adds the shard's list of splits to `all`. */
 static enum error_code read_list(const char *dir, const struct backup_manifest *manifest,
                                  unsigned shard, struct slot_map *all, struct error *error) {
     const struct backup_shard *described = &manifest->shards[shard];
@@ -29,7 +29,7 @@ static enum error_code read_list(const char *dir, const struct backup_manifest *
         code = all->n_founded == own.n_founded ? code : refuse_foreign(described, error);
     }
     slot_map_free(&own);
-    /* Damage is the likelier cause, and the checksum tells it best. */
+    /* Corruption is the most likely cause, and the checksum gives the clearest error. */
     struct error damage = {0};
     if (code != ERROR_NONE && backup_check_file(dir, described, &damage) != ERROR_NONE) {
         return error_set(error, damage.code, "%s", damage.message);
@@ -37,7 +37,7 @@ static enum error_code read_list(const char *dir, const struct backup_manifest *
     return code;
 }
 
-/* The parent has given the slots away exactly when the child is there. */
+/* The backup must contain the child if and only if its copy of the parent has applied the split. */
 static enum error_code follow(const struct backup_manifest *manifest, const struct split *split,
                               unsigned child, struct layout *layout, struct error *error) {
     bool has_given = backup_has_shard(manifest, split->parent) &&

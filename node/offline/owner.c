@@ -28,10 +28,10 @@ struct owner owner_of(const char *dir) {
     return owner;
 }
 
-/* nftw() hands nothing through. */
+/* nftw() passes no user data to its callback. */
 static const struct owner *new_owner;
 
-/* A second name of a file may stand outside, where it is not ours to give. */
+/* Files with several hard links are skipped, because another link may be outside the directory. */
 static int give(const char *path, const struct stat *status, int kind, struct FTW *walk) {
     bool is_ours = status->st_uid == 0 && (S_ISDIR(status->st_mode) || status->st_nlink == 1);
     (void)kind;

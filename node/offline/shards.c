@@ -1,5 +1,5 @@
-/* invoke-kvd export and downgrade: shards as databases of the old form, each one file with all rows
- * in a table (node/machine/old_form.c). Plain SQLite reads them, and so do level 2 releases. */
+/* `invoke-kvd export` and `downgrade` write shards in the legacy single-file format
+ * (node/machine/old_form.c), which plain SQLite and releases of feature level 2 can read. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -46,7 +46,7 @@ unsigned offline_count_shards(const char *dir, unsigned n_founded) {
     return n;
 }
 
-/* For the time of `work`, no node runs on the directory. */
+/* Runs `work` under the data directory's lock, so that no node uses it meanwhile. */
 static int run_locked(const char *dir,
                       enum error_code (*work)(const char *dir, const struct identity *identity,
                                               const void *data, struct error *error),
@@ -110,7 +110,7 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
                              : "");
     }
     code = machine_open(&machine, options, error);
-    /* A founder has every shard of the founding until it gives one up. */
+    /* An initial member has every initial shard until its replica is removed. */
     bool has_it = shard < identity->n_shards && identity->standing == IDENTITY_FOUNDER &&
                   identity->floors[shard].index == 0;
     if (code == ERROR_NONE && machine_state(machine).applied_index == 0 && !has_it) {
@@ -134,9 +134,10 @@ int offline_export(const char *dir, const char *shard, const char *file) {
     return run_locked(dir, export_shard, &wish);
 }
 
-/* --- going back ------------------------------------------------------------------------------- */
+/* ---- downgrade ---- */
 
-/* One that an earlier call has written, or that this release has never opened. */
+/* Whether the shard is in the legacy format, because it was downgraded already or never
+ * converted. */
 static bool is_old(const struct machine_options *options) {
     struct machine *machine = NULL;
     bool is_old = !files_exists(options->path, ".received") &&
@@ -217,7 +218,8 @@ static enum error_code check_levels(const struct config *config, const struct id
 
 static enum error_code write_old(const struct machine_options *options, struct error *error) {
     struct machine *machine = NULL;
-    (void)files_remove_all(options->path, SNAPSHOT_SUFFIX, NULL); /* only this release would */
+    /* Earlier releases would keep these. */
+    (void)files_remove_all(options->path, SNAPSHOT_SUFFIX, NULL);
     if (is_old(options)) {
         /* Remove what a crash may have left. */
         enum error_code code = files_remove_all(options->path, ".converted", error);

@@ -11,16 +11,16 @@
 
 enum { YEAR_MIN = 2000, YEAR_MAX = 2999, HOUR_S = 3600, MINUTE_S = 60, NO_DAY = -1, ZONE = 6 };
 
-/* What the text says so far. Each part may stand there once. */
+/* The parts parsed so far. Each may occur only once. */
 struct moment {
     struct tm date;
     unsigned ms;
-    int weekday; /* NO_DAY: not said */
+    int weekday; /* NO_DAY if not given */
     bool has_year, has_month, has_day, has_time;
     bool has_half; /* AM or PM */
     bool has_offset;
     int offset_s;
-    char zone[ZONE]; /* of this machine, by its name; empty: not said */
+    char zone[ZONE]; /* an abbreviation of the host's time zone; empty if not given */
 };
 
 static enum error_code refuse(const char *text, struct error *error) {
@@ -44,7 +44,7 @@ static int number_of(const char *text, size_t digits) {
     return number;
 }
 
-/* Two digits that stand for 0 to `most`. */
+/* Parses a two-digit number from 0 to `most`. */
 static bool take_pair(const char **at, int most, int *number) {
     if (!isdigit((unsigned char)(*at)[0]) || !isdigit((unsigned char)(*at)[1])) {
         return false;
@@ -62,7 +62,8 @@ static bool take_mark(const char **at, const char *marks) {
     return true;
 }
 
-/* .250 or ,250 behind seconds. False: a mark without digits. */
+/* Parses an optional fraction, such as .250 or ,250. Returns false for a separator without
+ * digits. */
 static bool take_fraction(const char **at, unsigned *ms) {
     unsigned weight = 100;
     if (!take_mark(at, ".,")) {
@@ -87,7 +88,7 @@ static bool set_year(struct moment *moment, int year) {
     return good;
 }
 
-/* From 1 on. */
+/* January is 1. */
 static bool set_month(struct moment *moment, int month) {
     bool good = !moment->has_month && month >= 1 && month <= 12;
     moment->has_month = true;
@@ -102,7 +103,7 @@ static bool set_day(struct moment *moment, int day) {
     return good;
 }
 
-/* 14:03:07.250, or 140307 after a date without marks. What follows is left. */
+/* Parses 14:03:07.250, or 140307 after a date without separators. Leaves *at after the time. */
 static bool take_time(const char **at, bool has_marks, struct moment *moment) {
     struct tm *date = &moment->date;
     if (moment->has_time || !take_pair(at, 23, &date->tm_hour)) {
@@ -160,7 +161,7 @@ static bool take_zone(const char *text, struct moment *moment) {
     return true;
 }
 
-/* Numbers from 0 on, as struct tm has them; -1: no such name. */
+/* Returns the zero-based number of the name, as in struct tm, or -1. */
 static int find_name(const char *text, const char *names, size_t size) {
     for (int i = 0; names[3 * i] != '\0'; i++) {
         if (size == 3 && strncasecmp(text, names + (size_t)3 * (size_t)i, 3) == 0) {
@@ -170,7 +171,7 @@ static int find_name(const char *text, const char *names, size_t size) {
     return -1;
 }
 
-/* Sun, Dec, PM, CET */
+/* Parses a name such as Sun, Dec, PM or CET. */
 static bool take_name(const char *text, struct moment *moment) {
     size_t size = strlen(text);
     int month = find_name(text, "JanFebMarAprMayJunJulAugSepOctNovDec", size);
@@ -215,7 +216,7 @@ static bool take_date(const char *text, struct moment *moment) {
            (*text == '\0' || take_zone(text, moment));
 }
 
-/* A word between blanks. */
+/* Parses one space-separated word. */
 static bool take_word(const char *text, struct moment *moment) {
     size_t digits = count_digits(text);
     char next = text[digits];
@@ -234,9 +235,9 @@ static bool take_word(const char *text, struct moment *moment) {
     return ((digits == 4 && next == '-') || digits == 8) && take_date(text, moment);
 }
 
-/* --- the whole -------------------------------------------------------------------------------- */
+/* ---- the whole timestamp ---- */
 
-/* Words in any order: ISO 8601, PostgreSQL and `date` print them so, each in its own. */
+/* Accepts the words in any order, because ISO 8601, PostgreSQL and `date` each use their own. */
 static bool take_words(const char *text, struct moment *moment) {
     enum { WORD = 64 };
     while (*(text += strspn(text, " ")) != '\0') {
@@ -256,8 +257,7 @@ static bool take_words(const char *text, struct moment *moment) {
     return moment->has_year && moment->has_month && moment->has_day && moment->has_time;
 }
 
-/* Since the Unix epoch, as `date +%s` and programs tell it: 1797771787, 1797771787.25 or, in
- * milliseconds, 1797771787250. */
+/* Parses a Unix time: 1797771787, 1797771787.25 or, in milliseconds, 1797771787250. */
 static bool take_epoch(const char *text, uint64_t *ms) {
     enum { SECONDS = 10, MILLISECONDS = 13 };
     text += *text == '@';
@@ -299,7 +299,7 @@ static enum error_code refuse_local(const char *text, const char *zone, unsigned
         text);
 }
 
-/* Clocks that are set back show some times twice, and others never when they are set forward. */
+/* A daylight saving change makes some local times ambiguous and skips others. */
 static enum error_code from_local(const char *text, const struct moment *moment, time_t *seconds,
                                   struct error *error) {
     const struct tm *date = &moment->date;
@@ -320,7 +320,7 @@ static enum error_code from_local(const char *text, const struct moment *moment,
     return n == 1 ? ERROR_NONE : refuse_local(text, zone, n, error);
 }
 
-/* False: there is no such day, or it is another weekday. */
+/* Returns false if the date does not exist or does not match the given weekday. */
 static bool is_day(const struct moment *moment, time_t *as_utc) {
     struct tm copy = moment->date;
     struct tm shown;

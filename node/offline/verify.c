@@ -1,7 +1,7 @@
-/* invoke-kvd verify: what a node's data directory is worth, without starting the node.
+/* `invoke-kvd verify` checks a data directory without starting the node.
  *
- * After a failed sync the page cache holds what the disk does not. So the disk itself is asked,
- * where the file system lets one read past the cache. */
+ * After a failed sync, the page cache can hold data that the disk lacks. The check therefore uses
+ * direct I/O where the file system supports it. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -23,13 +23,13 @@ enum { SOUND = 0, UNKNOWN = 1, DAMAGED = 2 };
 
 enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, CACHE = 16 << 20, PIECE = 1 << 20, ALIGNMENT = 4096 };
 
-/* Direct reads want such a place. */
+/* Direct I/O requires an aligned buffer. */
 static _Alignas(ALIGNMENT) uint8_t piece[PIECE];
-/* Some file could be read through the page cache only. */
+/* Set if any file did not support direct I/O. */
 static bool trusted_cache;
 
-/* Only damage is a reason to rebuild the node: a database of another release is none, nor is a file
- * that cannot be opened. */
+/* Only corruption is a reason to rebuild the node. A database of another release, or a file that
+ * cannot be opened, is not. */
 static int report(const char *what, const struct error *error) {
     bool is_damage = error->code == ERROR_CORRUPT;
     printf("%s: %s: %s\n", what, is_damage ? "CORRUPT" : "NOT CHECKED", error->message);
@@ -68,7 +68,7 @@ static ssize_t read_direct(int file, uint64_t offset, void *data, size_t size) {
     return (ssize_t)done;
 }
 
-/* Compares what programs read of an open file with what the disk has of it. */
+/* Compares a file's contents in the page cache with those on the disk. */
 static enum error_code compare_open(const char *path, int cached, int direct, struct error *error) {
     uint8_t *expected = mem_alloc(PIECE);
     enum error_code code = ERROR_NONE;
@@ -125,7 +125,7 @@ static int verify_log(const char *dir, const struct identity *identity, struct l
     return SOUND;
 }
 
-/* Terms must not fall, and none is larger than the current one. */
+/* Terms must not decrease or exceed the current term. */
 static enum error_code check_terms(const struct log_index *index, unsigned shard,
                                    const struct log_group_state *state, struct error *error) {
     uint64_t before = 0;
@@ -141,7 +141,8 @@ static enum error_code check_terms(const struct log_index *index, unsigned shard
     return ERROR_NONE;
 }
 
-/* Ends what a start would: then the files alone have to be on the disk. */
+/* Opening the shard completes the recovery that a start would do. The resulting files are then
+ * compared with the disk. */
 static enum error_code check_database(const struct machine_options *options,
                                       struct machine_state *state, struct error *error) {
     struct machine *machine = NULL;
@@ -157,7 +158,7 @@ static enum error_code check_database(const struct machine_options *options,
     return code == ERROR_NONE ? files_visit(options->path, "", check_on_disk, NULL, error) : code;
 }
 
-/* The state that a split has made for a child, and the next start takes up or removes. */
+/* Verifies the pending state of a split's child, which the next start installs or removes. */
 static int verify_birth(const char *name, struct machine_options options) {
     struct error error = {0};
     struct machine_state state = {0};
@@ -197,7 +198,7 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
         return birth;
     }
     if (log.last == 0 && !machine_exists(&options)) {
-        printf("%s: empty: OK\n", name); /* or it is on other nodes */
+        printf("%s: empty: OK\n", name); /* the shard may be placed on other nodes */
         return SOUND;
     }
     options.must_exist = log.first > 1;

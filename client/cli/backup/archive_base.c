@@ -13,9 +13,10 @@
 
 enum { LOOK_MS = 60000, AGAIN_MS = 600000 };
 
-/* --- what is there ---------------------------------------------------------------------------- */
+/* ---- existing backups ---- */
 
-/* A shard that is younger than the backup comes from its parent's entries. */
+/* Whether the archive continues the backup without a gap. A shard that is newer than the backup is
+ * restored from its parent's entries. */
 static bool reaches(const struct backup_manifest *backup, const struct archive_file *archived,
                     const struct source_state *state) {
     for (unsigned i = 0; i < archived->n_shards; i++) {
@@ -28,7 +29,7 @@ static bool reaches(const struct backup_manifest *backup, const struct archive_f
     return true;
 }
 
-/* *found: archived entries follow the newest whole backup without a gap. */
+/* Sets *found if the archive continues the newest complete backup without a gap. */
 static enum error_code find(struct store *store, const char *cluster,
                             const struct archive_file *archived, const struct source_state *state,
                             bool *found, struct error *error) {
@@ -62,9 +63,9 @@ static bool has_partial_base(struct cli *cli, struct store *store, const char *c
     return found;
 }
 
-/* --- a new one -------------------------------------------------------------------------------- */
+/* ---- making a base backup ---- */
 
-/* This program once more, with the settings that this process has. */
+/* Executes `invoke-kv backup` with this process's settings. */
 static void run(const struct cli *cli, const char *place) {
     char *words[] = {(char *)"invoke-kv", (char *)"backup", (char *)place, NULL};
     settings_write_environment(&cli->settings);
@@ -72,7 +73,7 @@ static void run(const struct cli *cli, const char *place) {
     _exit(EXIT_LOCAL);
 }
 
-/* A directory as a URL: `backup DIR` would make a single backup of it. */
+/* Converts a directory to a URL, because `backup DIR` would treat it as a single backup. */
 static const char *url_of(const char *place, char url[PATH_MAX + 8]) {
     struct stat there;
     char path[PATH_MAX];
@@ -95,7 +96,7 @@ static void begin(struct archive_base *base, const struct cli *cli, const char *
     base->child = base->child > 0 ? base->child : 0;
 }
 
-/* Whether one is being made. */
+/* Whether the backup process is still running. */
 static bool is_at_work(struct archive_base *base, const struct cli *cli, uint64_t now_ms) {
     int status = 0;
     if (base->child == 0 || waitpid(base->child, &status, WNOHANG) == 0) {

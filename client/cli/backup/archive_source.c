@@ -11,9 +11,9 @@
 #include "os/clock.h"
 
 enum {
-    STATE_MS = 2000, /* a node that needs longer for a few lines is as good as down */
-    READ_MS = 20000, /* for a piece that has to be read from its disk, and large values */
-    OLD_MS = 5000,   /* a node that has heard nothing for so long is cut off */
+    STATE_MS = 2000, /* a slower node is treated as down */
+    READ_MS = 20000, /* allows for disk reads and large values */
+    OLD_MS = 5000,   /* a node whose state is older is considered partitioned */
     PAUSE_MS = 2,
     NUMBER_SIZE = 24
 };
@@ -23,7 +23,7 @@ static bool fails(struct source *source, const char *what, const char *why) {
     return false;
 }
 
-/* False: it refused, or does not answer. */
+/* Returns false if the node rejects the command or does not answer. */
 static bool call(struct source *source, unsigned node, size_t argc, const ikv_bytes *words,
                  uint32_t timeout_ms, ikv_reply **reply) {
     *reply = NULL;
@@ -41,7 +41,7 @@ static bool call(struct source *source, unsigned node, size_t argc, const ikv_by
 
 /* --- nodes ------------------------------------------------------------------------------------ */
 
-/* The node that the settings name first, most likely that of this host. */
+/* Returns the first node among the seeds, which is probably on this host. */
 static unsigned find_first(const struct source *source) {
     const char *seeds = source->cli->connection.seeds;
     const char *earliest = NULL;
@@ -154,8 +154,9 @@ struct answer {
     struct source_state state;
 };
 
-/* Whoever has heard enough leaves it, so that nodes that are down hold nobody up: it is freed by
- * the last of the asker and the questions, which end on the client's thread. */
+/* A concurrent query of all nodes. The caller may leave once it has enough answers, so that a
+ * failed node causes no delay. The round is freed when the caller has left and all requests have
+ * completed on the client's thread. */
 struct round {
     pthread_mutex_t mutex;
     pthread_cond_t answered;
@@ -206,7 +207,7 @@ static struct round *begin_round(const struct source *source, unsigned without) 
     return round;
 }
 
-/* Waits for it. NULL: no more will come. */
+/* Waits for the next answer. Returns NULL if no more will come. */
 static const struct source_state *next_answer(struct round *round) {
     pthread_mutex_lock(&round->mutex);
     while (round->n_taken == round->n_good && round->n_open > 0) {
@@ -224,7 +225,7 @@ static void leave_round(struct round *round) {
     unlock_round(round);
 }
 
-/* --- who is read from ------------------------------------------------------------------------- */
+/* ---- choosing a source node ---- */
 
 static bool ask_first(struct source *source, struct source_state *state) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("STATE")};
@@ -274,12 +275,12 @@ bool source_ask(struct source *source, struct source_state *state) {
     return quickest != NULL;
 }
 
-/* Of a node for one shard, from the worst to the best. */
+/* How useful a node is as the source of one shard, from worst to best. */
 enum use {
     USE_NONE,  /* it does not have the shard now */
-    USE_IDLE,  /* it is cut off, and has nothing new */
-    USE_LATER, /* its log begins behind the next entry */
-    USE_SOME,  /* it is cut off, but has the next entry */
+    USE_IDLE,  /* it is partitioned, and has nothing new */
+    USE_LATER, /* its log starts after the next entry */
+    USE_SOME,  /* it is partitioned, but has the next entry */
     USE_ALL
 };
 
@@ -298,7 +299,8 @@ static bool is_better(const struct source_shard *a, const struct source_shard *b
     if (use != use_of(b, next)) {
         return use > use_of(b, next);
     }
-    /* The shortest gap. Else who serves stays: it is the nearest. */
+    /* Prefer the shortest gap or the freshest state. A good source is kept, as it is the
+     * nearest. */
     return use == USE_LATER ? a->first < b->first : use != USE_ALL && a->age_ms < b->age_ms;
 }
 
@@ -343,7 +345,7 @@ bool source_complete(struct source *source, const uint64_t *next, unsigned witho
 
 /* --- entries ---------------------------------------------------------------------------------- */
 
-/* Entries without a gap from `index` on, as they were committed. */
+/* Checks that the entries are valid and consecutive from `index` on. */
 static bool check(struct source *source, unsigned node, struct slice entries, uint64_t index,
                   uint64_t *last) {
     struct reader reader = reader_make(entries);
@@ -386,7 +388,7 @@ bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t 
         if (is_here) {
             return good;
         }
-        clock_sleep_ms(PAUSE_MS); /* it is on its way from the disk */
+        clock_sleep_ms(PAUSE_MS); /* the node is still reading from disk */
     }
     return fails(source, source->nodes[node],
                  "timed out waiting for the node to read Raft log entries from its disk");
@@ -400,7 +402,7 @@ static void was_told(void *data, ikv_reply *reply) {
 }
 
 void source_tell(struct source *source, const struct source_report *report) {
-    enum { NUMBERS = 4, FIXED = 3 + NUMBERS }; /* words */
+    enum { NUMBERS = 4, FIXED = 3 + NUMBERS }; /* argument counts */
     static const char *const command[] = {"CLUSTER", "ARCHIVE", "REPORT"};
     char numbers[NUMBERS + LIMIT_SHARDS][NUMBER_SIZE];
     ikv_bytes words[FIXED + LIMIT_SHARDS];

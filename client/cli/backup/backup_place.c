@@ -47,7 +47,7 @@ int place_find_cluster(struct cli *cli, const struct backup_settings *settings,
     return code;
 }
 
-/* --- is it mounted? --------------------------------------------------------------------------- */
+/* ---- detecting an unmounted target ---- */
 
 uint64_t place_number(const struct store *store) {
     const char *path = store_path(store);
@@ -80,7 +80,7 @@ int place_check_mounted(struct cli *cli, struct store *store) {
     struct source_state *state = mem_zalloc(1, sizeof *state);
     struct error error;
     source->cli = cli;
-    /* Nodes of an earlier release know of no archive. */
+    /* Nodes of earlier releases do not support archives. */
     bool knows = place_number(store) != 0 && source_find_nodes(source) && source_ask(source, state);
     bool good = !knows || place_check(store, state->place, &error) == ERROR_NONE;
     mem_free(source);
@@ -88,9 +88,9 @@ int place_check_mounted(struct cli *cli, struct store *store) {
     return good ? EXIT_OK : fail(cli, &error);
 }
 
-/* --- making ----------------------------------------------------------------------------------- */
+/* ---- creating a backup ---- */
 
-/* Without one the backup is a full one. */
+/* Finds the base for an incremental backup. Without one, the backup is full. */
 static void find_earlier(struct earlier_backup *earlier, const char *cluster) {
     struct backups backups;
     bool is_listed = backups_list(earlier->store, cluster, &backups, NULL) == ERROR_NONE;
@@ -136,7 +136,7 @@ int place_put(struct cli *cli, struct store *store, const struct scratch *scratc
     backups_cluster(manifest, cluster);
     snprintf(dir, sizeof dir, "%s/backup", scratch->path);
     int64_t now_ms = (int64_t)clock_wall_ms();
-    /* Others see from now on that somebody is at work. */
+    /* backups_begin() shows other hosts that a backup is in progress. */
     if (backups_new_path(cluster, now_ms, path, &error) != ERROR_NONE ||
         backups_begin(store, path, &error) != ERROR_NONE) {
         return fail(cli, &error);
@@ -186,7 +186,7 @@ static void tell(struct cli *cli, const struct backups_entry *backup) {
     }
 }
 
-/* Whether the newest one can be read: with a wrong key none can. */
+/* Reads the newest backup's manifest, which detects a wrong encryption key. */
 static enum error_code try_newest(struct store *store, const struct backups *backups,
                                   struct error *error) {
     enum error_code code = ERROR_NONE;
@@ -237,7 +237,7 @@ int place_list(struct cli *cli, const char *place) {
 
 /* --- checking --------------------------------------------------------------------------------- */
 
-/* The newest whole one, "" when the place itself is one. */
+/* Chooses the newest complete backup. The path is "" if the target is itself a single backup. */
 static int choose(const struct cli *cli, struct store *store, char path[BACKUPS_PATH_SIZE],
                   struct backup_manifest *manifest) {
     struct backups backups;

@@ -57,7 +57,7 @@ static int put_proof(const struct job *job, const char *path, int64_t begun_s, u
     return code == ERROR_NONE ? EXIT_OK : fail(job, &error);
 }
 
-/* One that turns out not to be good goes, so that the next look makes another. */
+/* A backup that fails verification is removed, so that the next run makes a new one. */
 static int verify_or_remove(const struct job *job, const struct scratch *scratch, const char *path,
                             uint64_t *size) {
     const struct verifier verifier = {job->cli, job->store, scratch, job->options->program};
@@ -87,7 +87,7 @@ static int prove(struct job *job, const struct scratch *scratch, const char *pat
     return code;
 }
 
-/* A partial backup gets no proof, so that no release counts it as the backup of the day. */
+/* A partial backup is not marked as verified, so that no release counts it as the day's backup. */
 static int finish_partial(const struct job *job, const struct scratch *scratch, const char *path,
                           const struct backup_manifest *manifest) {
     uint64_t size;
@@ -152,7 +152,8 @@ static void wait_for_level(struct cli *cli) {
     }
 }
 
-/* What it took over may have been damaged in the place, and would be taken over again. */
+/* If an incremental backup is corrupt, the files that it reused may be the cause. The retry is a
+ * full backup, so that it does not reuse them again. */
 static int make(struct job *job, const struct scratch *scratch) {
     struct placed_backup placed = {.is_full = false};
     wait_for_level(job->cli);
@@ -232,7 +233,8 @@ static int prune(const struct job *job) {
                : fail(job, &error);
 }
 
-/* What hosts left that died while they made a backup, and old versions. Some stores cannot tell. */
+/* Removes the incomplete uploads of crashed hosts, and old object versions. Some stores cannot list
+ * them. */
 static void tidy(const struct job *job) {
     static const char *const folders[] = {"backups", "archive"};
     struct error error = {0};
@@ -251,7 +253,7 @@ static void tidy(const struct job *job) {
     }
 }
 
-/* --- telling the nodes ------------------------------------------------------------------------ */
+/* ---- reporting to the nodes ---- */
 
 static void send_trouble(struct cli *cli, const char *task, const char *host, const char *reason) {
     struct source *source = mem_zalloc(1, sizeof *source);
@@ -309,7 +311,7 @@ static int tell(const struct job *job, const struct backups *backups) {
     return backup_tell(job->cli, 6, words);
 }
 
-/* Nodes of older releases refuse it, which does no harm. */
+/* Nodes of earlier releases reject this command, which is harmless. */
 static int tell_plan(const struct job *job, const struct backups *backups) {
     enum { DAY = 24 * 3600 };
     int64_t now_s = clock_wall_s();
@@ -326,9 +328,9 @@ static int tell_plan(const struct job *job, const struct backups *backups) {
     return backup_tell(job->cli, 5, words);
 }
 
-/* --- all -------------------------------------------------------------------------------------- */
+/* ---- a scheduled run ---- */
 
-/* Whether a proved backup is there that was begun when it was due. */
+/* Whether a verified backup exists that started at or after the latest scheduled time. */
 static bool is_done(const struct job *job, const struct backups *backups) {
     int64_t now_s = clock_wall_s();
     const struct backups_entry *newest = schedule_newest(backups, now_s);
@@ -373,7 +375,7 @@ static int run_steps(struct job *job, bool *done) {
     return code;
 }
 
-/* *done: there is nothing left to do until the next backup is due. */
+/* Sets *done if nothing is left to do until the next backup is due. */
 static int run(struct job *job, bool *done) {
     struct cli *cli = job->cli;
     int code = place_find_cluster(cli, &job->settings, job->cluster);
@@ -396,7 +398,7 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
     cli->failure = failure;
     if (backup_settings_read(options->settings, &job.settings, &error) != ERROR_NONE) {
         code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
-        (void)place_connect(cli, &job.settings); /* for those who are told */
+        (void)place_connect(cli, &job.settings); /* to report the failure to the nodes */
     } else if (job.settings.target == NULL) {
         cli_note(cli, "invoke-kv: %s does not set a backup target: backups are disabled",
                  options->settings);
@@ -404,7 +406,7 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
         code = run(&job, &done);
     }
     cli->failure = NULL;
-    /* Neither while another host is at work: it may come to the same end. */
+    /* A failure is not cleared while another host is making the backup, which may fail too. */
     if ((code != EXIT_OK || done) && !cli_interrupted) {
         backup_tell_trouble(cli, "backup", code != EXIT_OK ? failure : NULL);
     }
@@ -454,7 +456,7 @@ int backup_timer_forget(struct cli *cli, const char *settings) {
     return code;
 }
 
-/* --- what nodes hear -------------------------------------------------------------------------- */
+/* ---- sending reports ---- */
 
 int backup_tell(struct cli *cli, size_t argc, const ikv_bytes *argv) {
     struct cluster_info cluster;

@@ -15,9 +15,9 @@
 
 /* --- one backup ------------------------------------------------------------------------------- */
 
-enum { PATH_SIZE = PATH_MAX, DAMAGED = 2 /* what invoke-kvd ends with */ };
+enum { PATH_SIZE = PATH_MAX, DAMAGED = 2 /* exit status of invoke-kvd */ };
 
-/* One node that never starts: what it says of addresses does not matter. */
+/* Writes the configuration of a node that is never started, so its addresses do not matter. */
 static int write_config(const struct cli *cli, const char *path, const char *data,
                         const struct backup_manifest *manifest) {
     struct buffer text = {0};
@@ -30,8 +30,8 @@ static int write_config(const struct cli *cli, const char *path, const char *dat
     return good ? EXIT_OK : cli_fail(cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
 }
 
-/* Runs the server's program; what it prints goes to standard error. Its environment is empty, since
- * variables could name the data directory of a node that is in use. */
+/* Runs invoke-kvd with its output on standard error. The environment has only PATH, because other
+ * variables could select the data directory of a running node. */
 static int run_server(const struct cli *cli, char *const words[]) {
     char path[PATH_SIZE];
     char *environment[] = {path, NULL};

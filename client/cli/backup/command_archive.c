@@ -1,6 +1,6 @@
-/* archive: carries committed entries from the nodes to the place of the backups, every few seconds
- * and as long as it runs. It runs on several hosts, and one of them writes: nodes tell since when
- * nobody has reported, and then the next one takes over. Two at once do no harm. */
+/* The `archive` command copies committed entries from the nodes to the backup target every few
+ * seconds. It runs on several hosts, of which one is active. The nodes track the time since the
+ * last report, so that another archiver can take over. Two active archivers do no harm. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -20,16 +20,16 @@
 #include "os/clock.h"
 
 enum {
-    TURN_MS = 2000,       /* between two looks for new entries */
-    TAKEOVER_MS = 5000,   /* after the newest report of another archiver */
-    SPREAD_MS = 1000,     /* ... and up to this, so that not all take over at once */
-    SETTLED_S = 2,        /* a settings file that changed just now may be written still */
-    IDLE_MS = 30000,      /* without new entries, a file tells so often that there were none */
-    SAY_MS = 60000,       /* the same trouble is told again */
+    TURN_MS = 2000,       /* polling interval for new entries */
+    TAKEOVER_MS = 5000,   /* silence of the active archiver before a takeover */
+    SPREAD_MS = 1000,     /* maximum jitter, to avoid simultaneous takeovers */
+    SETTLED_S = 2,        /* a newer settings file may still be incomplete */
+    IDLE_MS = 30000,      /* interval of the empty files that record idle periods */
+    SAY_MS = 60000,       /* interval for repeating the same error */
     GAP_DELAY_MS = 60000, /* for a node that is down and may have the missing entries */
     PATIENCE_MS = 8000    /* another host may reach a store that this one does not */
 };
-/* When the files changed that say where the archive and the cluster are. */
+/* The modification times of the backup settings and the client configuration. */
 struct changes {
     struct timespec settings;
     struct timespec client;
@@ -38,32 +38,32 @@ struct changes {
 struct archiver {
     struct cli *cli;
     const char *place;
-    bool is_told; /* the place is a settings file, which names it */
+    bool is_told; /* `place` is a settings file that names the target */
     struct changes changes;
-    char *client;        /* the file that says how to reach the cluster; NULL */
+    char *client;        /* the client configuration file, or NULL */
     struct store *store; /* NULL: no target is named */
-    uint64_t look_ms;    /* when the settings are read again although they did not change; 0: not */
+    uint64_t look_ms;    /* when to reread unchanged settings, or 0 */
     struct source source;
     struct archive_base base;
     char cluster[ARCHIVED_DIR_SIZE]; /* name and id */
     uint32_t writer;
-    bool writes; /* this archiver, not one on another host */
+    bool writes; /* this is the active archiver */
     uint64_t gaps;
     uint64_t missing_ms; /* since when no reachable node has some next entry; 0: none is missing */
-    uint64_t whole_ms;   /* what was committed by then is archived */
-    uint64_t told_ms;    /* the newest report */
-    uint64_t said_ms;    /* the newest line about trouble ... */
-    uint64_t troubles;   /* ... which lasts; 0: none */
+    uint64_t whole_ms;   /* all entries committed by this time are archived */
+    uint64_t told_ms;    /* time of the last report to the nodes */
+    uint64_t said_ms;    /* time of the last error message */
+    uint64_t troubles;   /* number of errors in the current failure, or 0 */
 
     struct archive_writer files;
-    uint64_t joining_said_ms; /* the newest line about joining them */
+    uint64_t joining_said_ms; /* time of the last error message about merging files */
     bool kept_was_said;
 
-    /* What is not written yet. */
+    /* The next archive file, which is not written yet. */
     struct archive_file file;
     struct buffer entries[LIMIT_SHARDS];
-    uint64_t bytes;  /* of these */
-    uint64_t put_ms; /* the newest file; 0: never */
+    uint64_t bytes;  /* total size of `entries` */
+    uint64_t put_ms; /* when the last file was written, or 0 */
     bool put_was_new;
 };
 
@@ -107,7 +107,7 @@ static bool put_file(struct archiver *archiver) {
     struct error error = {0};
     uint64_t now = clock_monotonic_ms();
     bool is_new = archiver->bytes > 0 || archiver->put_ms == 0;
-    /* What was new may be younger than the time that its file covers: the next one covers it. */
+    /* New entries may be later than the time that their file covers, so one more file follows. */
     if (!is_new && !archiver->put_was_new && now < archiver->put_ms + IDLE_MS) {
         return true;
     }
@@ -116,7 +116,7 @@ static bool put_file(struct archiver *archiver) {
     }
     if (archive_writer_put(&archiver->files, &archiver->file, &error) != ERROR_NONE) {
         say_trouble(archiver, "cannot write to the archive", error.message);
-        stop_writing(archiver); /* another host may reach it, or it is not there any more */
+        stop_writing(archiver); /* another host may reach the target, or it is gone */
         return false;
     }
     archiver->put_ms = now;
@@ -125,7 +125,7 @@ static bool put_file(struct archiver *archiver) {
     return true;
 }
 
-/* Nothing is lost when that fails, but there are more and more files. */
+/* A failed merge loses no data, but the number of files keeps growing. */
 static void join_files(struct archiver *archiver) {
     struct error error = {0};
     uint64_t now = clock_monotonic_ms();
@@ -143,9 +143,9 @@ static void join_files(struct archiver *archiver) {
     }
 }
 
-/* --- who writes ------------------------------------------------------------------------------- */
+/* ---- choosing the active archiver ---- */
 
-/* With the oldest entries that the nodes have which are read from. */
+/* Starts an archive at the oldest entries that the source nodes have. */
 static void begin_anew(struct archive_file *file, uint64_t number,
                        const struct source_state *state) {
     *file = (struct archive_file){
@@ -157,8 +157,8 @@ static void begin_anew(struct archive_file *file, uint64_t number,
     }
 }
 
-/* Goes on behind the newest file. If that is damaged, what the logs still have of it is archived
- * again. */
+/* Resumes after the newest archive file. If that is corrupt, its entries are archived again as far
+ * as the logs still have them. */
 static enum error_code find_place(struct archiver *archiver, const struct source_state *state,
                                   struct error *error) {
     struct store_list list = {0};
@@ -205,12 +205,12 @@ static bool begin_writing(struct archiver *archiver, const struct source_state *
     return true;
 }
 
-/* Whether this archiver is the one that writes, from now on. */
+/* Decides whether this archiver is now the active one. */
 static bool has_turn(struct archiver *archiver, const struct source_state *state) {
     bool others_write =
         state->writer != 0 && state->writer != archiver->writer && state->silence_ms < TAKEOVER_MS;
     if (archiver->writes && archiver->file.cluster_id != state->cluster_id) {
-        stop_writing(archiver); /* restored meanwhile: it is another history */
+        stop_writing(archiver); /* the cluster was restored, and has a new history */
     }
     if (archiver->writes && others_write &&
         (state->writer > archiver->writer ||
@@ -227,8 +227,8 @@ static bool has_turn(struct archiver *archiver, const struct source_state *state
 
 /* --- collecting ------------------------------------------------------------------------------- */
 
-/* A child's entries begin behind its split. The node that was asked may know fewer shards than the
- * archive has: others are asked for those. */
+/* A child shard's entries start after its split. The node that answered may know fewer shards than
+ * the archive, in which case other nodes are asked for the rest. */
 static void follow_splits(struct archive_file *file, struct source_state *state) {
     for (; file->n_shards < state->n_shards; file->n_shards++) {
         uint64_t split = state->shards[file->n_shards].split;
@@ -240,7 +240,7 @@ static void follow_splits(struct archive_file *file, struct source_state *state)
     }
 }
 
-/* For each shard a node that has it, and its next entries. Returns as source_complete(). */
+/* Finds a node with the next entries of each shard. Returns the result of source_complete(). */
 static bool find_sources(struct archiver *archiver, unsigned without, struct source_state *state) {
     uint64_t next[LIMIT_SHARDS];
     for (unsigned i = 0; i < state->n_shards; i++) {
@@ -249,7 +249,7 @@ static bool find_sources(struct archiver *archiver, unsigned without, struct sou
     return source_complete(&archiver->source, next, without, state);
 }
 
-/* No node has them: from here on the archive is of use to newer backups only. */
+/* Skips entries that no node has. The archive after the gap is useful only with a newer backup. */
 static bool leave_gap(struct archiver *archiver, unsigned shard, uint64_t first) {
     struct archive_part *part = &archiver->file.parts[shard];
     if (archiver->bytes > 0 && !put_file(archiver)) {
@@ -306,12 +306,12 @@ static bool leave_gaps(struct archiver *archiver, const struct source_state *sta
     return true;
 }
 
-/* Reads on until this shard has all that is committed, or the file is full. */
+/* Reads the shard's committed entries until none remain or the file is full. */
 static bool collect_shard(struct archiver *archiver, unsigned shard,
                           const struct source_shard *there) {
     struct archive_part *part = &archiver->file.parts[shard];
     if (archiver->file.parts[there->parent].last < there->split) {
-        return true; /* a restore needs the entry that makes the child before those of the child */
+        return true; /* a restore needs the parent's SPLIT before the child's entries */
     }
     while (part->last < there->commit && archiver->bytes < ARCHIVED_SIZE && !cli_interrupted) {
         uint64_t before = archiver->entries[shard].size;
@@ -327,7 +327,7 @@ static bool collect_shard(struct archiver *archiver, unsigned shard,
     return true;
 }
 
-/* The shard may have moved away since the node told of it, or the node has died. */
+/* Retries on another node, because the shard may have moved or the node may have failed. */
 static bool collect_elsewhere(struct archiver *archiver, unsigned shard,
                               struct source_state *state) {
     struct source_shard *there = &state->shards[shard];
@@ -339,8 +339,8 @@ static bool collect_elsewhere(struct archiver *archiver, unsigned shard,
     return there->commit > 0 && collect_shard(archiver, shard, there);
 }
 
-/* *age_ms: everything that was committed so long before `state` was told is here then; UINT64_MAX:
- * not known. */
+/* Afterwards, all entries that were committed *age_ms before `state` was reported have been
+ * collected. *age_ms is UINT64_MAX if that time is unknown. */
 static bool collect(struct archiver *archiver, struct source_state *state, uint64_t *age_ms) {
     *age_ms = 0;
     for (unsigned i = 0; i < state->n_shards; i++) {
@@ -353,7 +353,7 @@ static bool collect(struct archiver *archiver, struct source_state *state, uint6
         uint64_t own_ms = has_all ? there->age_ms : UINT64_MAX;
         *age_ms = own_ms > *age_ms ? own_ms : *age_ms;
     }
-    /* Every node has shard 0: who serves that best is asked first from now on. */
+    /* Every node has shard 0, so its best source becomes the preferred node. */
     archiver->source.at = state->shards[0].node;
     return true;
 }
@@ -372,9 +372,9 @@ static void report(struct archiver *archiver) {
     archiver->told_ms = now;
 }
 
-/* --- turns ------------------------------------------------------------------------------------ */
+/* ---- one iteration ---- */
 
-/* *more: there is more to archive at once. */
+/* Sets *more if further entries are waiting to be archived. */
 static void take_turn(struct archiver *archiver, struct source_state *state, bool *more) {
     uint64_t age_ms;
     uint64_t asked_ms = clock_monotonic_ms();
@@ -409,7 +409,7 @@ static void take_turn(struct archiver *archiver, struct source_state *state, boo
 
 /* --- settings --------------------------------------------------------------------------------- */
 
-/* 0: it is no file. */
+/* Returns the modification time, or 0 if the path is not a regular file. */
 static struct timespec changed_at(const char *path) {
     struct stat there;
     bool is_file =
@@ -444,8 +444,7 @@ static int open_place(struct archiver *archiver, struct store **store) {
     return EXIT_OK;
 }
 
-/* What the settings file says now, which also tells how to reach the cluster. After a failure all
- * is as before. */
+/* Reloads the settings, including the connection to the cluster. A failure changes nothing. */
 static int read_settings(struct archiver *archiver) {
     struct backup_settings settings = {.target = NULL};
     struct store *store = NULL;
@@ -454,7 +453,7 @@ static int read_settings(struct archiver *archiver) {
     if (archiver->is_told &&
         backup_settings_read(archiver->place, &settings, &error) != ERROR_NONE) {
         code = cli_fail(archiver->cli, EXIT_USAGE, "%s", error.message);
-        if (archiver->client == NULL) { /* the nodes are to hear of it */
+        if (archiver->client == NULL) { /* connect in order to report the error */
             (void)place_connect(archiver->cli, &settings);
         }
     }
@@ -481,7 +480,7 @@ static int read_settings(struct archiver *archiver) {
     return code;
 }
 
-/* Nodes hear why it cannot be done as the settings say. */
+/* Reloads the settings, and reports a failure to the nodes. */
 static int take_settings(struct archiver *archiver) {
     char failure[CLI_FAILURE_SIZE] = "";
     archiver->cli->failure = failure;
@@ -493,7 +492,7 @@ static int take_settings(struct archiver *archiver) {
     return code;
 }
 
-/* A file that is wrong for a moment, or is not there while it is replaced, ends nothing. */
+/* The archiver keeps running if a settings file is briefly invalid or missing. */
 static void follow_settings(struct archiver *archiver) {
     const struct changes now = {.settings = changed_at(archiver->place),
                                 .client = changed_at(archiver->client)};
@@ -513,9 +512,9 @@ static void follow_settings(struct archiver *archiver) {
     }
 }
 
-/* --- all -------------------------------------------------------------------------------------- */
+/* ---- the command ---- */
 
-/* Until a signal comes. */
+/* Runs until a signal arrives. */
 static void run_turns(struct archiver *archiver) {
     struct source_state *state = mem_alloc(sizeof *state);
     while (!cli_interrupted) {

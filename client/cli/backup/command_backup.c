@@ -1,4 +1,4 @@
-/* backup: into a directory, or to a place that has all backups of a cluster. */
+/* The `backup` command writes to a directory, or to a target with all backups of a cluster. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/random.h>
@@ -15,12 +15,11 @@
 
 /* --- --check ---------------------------------------------------------------------------------- */
 
-/* Whether backups can be made as a settings file says, tried in a moment: for whoever has just
- * written one. */
+/* --check quickly tests whether backups would work with a new settings file. */
 
 enum { TRIAL_MAX = 4096 };
 
-/* What to do about it, where the place's own words do not say so. */
+/* Returns advice for errors whose message from the target gives none. */
 static const char *cure(enum error_code code) {
     switch (code) {
     case ERROR_NOPERM:
@@ -36,7 +35,8 @@ static int fail(const struct cli *cli, const char *what, const struct error *err
     return cli_fail(cli, EXIT_LOCAL, "%s: %s%s", what, error->message, cure(error->code));
 }
 
-/* A file beside the backups, where they may be written. No reader of theirs looks at its name. */
+/* Writes a test file under the backups' prefix, where writes are permitted. Readers of backups
+ * ignore its name. */
 static int try_place(const struct cli *cli, struct store *store, const char *cluster) {
     char name[BACKUPS_PATH_SIZE];
     char words[64];
@@ -68,7 +68,7 @@ static int try_place(const struct cli *cli, struct store *store, const char *clu
     return code;
 }
 
-/* Where backups are made and proved. */
+/* Tests the scratch directory, in which backups are assembled and verified. */
 static int try_scratch(const struct cli *cli, const char *base) {
     struct scratch scratch = {0};
     int code = scratch_open(cli, base, &scratch);
@@ -111,7 +111,7 @@ static int check(struct cli *cli, const char *path, const struct backup_settings
     return code;
 }
 
-/* 0 with a line that says where backups go and when, else an exit code with the reason printed. */
+/* Prints the target and schedule and returns 0, or prints the error and returns an exit code. */
 static int backup_check(struct cli *cli, const char *path) {
     struct backup_settings settings;
     struct error error;
@@ -132,7 +132,7 @@ static int backup_check(struct cli *cli, const char *path) {
     }
     cli->failure = NULL;
     if (code != EXIT_OK ||
-        settings.target != NULL) { /* from now on nodes know that backups are wanted */
+        settings.target != NULL) { /* the nodes now learn that backups are expected */
         backup_tell_trouble(cli, "backup", code != EXIT_OK ? failure : NULL);
     }
     backup_settings_free(&settings);
@@ -208,14 +208,14 @@ static int put_into(struct cli *cli, struct store *store, const char *base,
     return code;
 }
 
-/* A settings file also tells how fast, and where there is room. */
+/* A settings file also supplies the rate limit and the scratch directory. */
 static int to_place(struct cli *cli, const char *place, struct fetch_options *options,
                     struct backup_manifest *manifest) {
     struct backup_settings settings = {.rate = 0};
     struct store *store;
     int code = place_open(cli, place, &store);
     if (code == EXIT_OK && !store_is_url(place)) {
-        (void)backup_settings_read(place, &settings, NULL); /* it was just read */
+        (void)backup_settings_read(place, &settings, NULL); /* place_open() validated it */
     }
     options->rate = options->rate != 0 ? options->rate : settings.rate;
     options->reserve = SCRATCH_RESERVE;

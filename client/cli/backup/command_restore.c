@@ -1,7 +1,7 @@
-/* project restore: a project as it was, into a new one, or in the place of one that is there. The
- * server's program knows backups and archives, and writes what import reads.
+/* `project restore` restores an earlier state of a project into a new or an existing project.
+ * invoke-kvd reads the backup and the archive, and its output is imported.
  *
- * restore: hands a backup to that program, which alone knows a node's directory. */
+ * `restore` delegates to invoke-kvd, because only that program knows a node's data directory. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -32,13 +32,13 @@ static int create(struct cli *cli, const char *project, const char *quota) {
     return cli_call_node(cli, quota != NULL ? 5 : 3, words, NULL);
 }
 
-/* Nobody shall take half a project for a whole one. */
+/* A partly restored project is deleted, so that it is not mistaken for a complete one. */
 static void remove_project(struct cli *cli, const char *project) {
     ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("DELETE"), ikv_text(project)};
     (void)cli_call_node(cli, 3, words, NULL);
 }
 
-/* Starts the server's program, which writes to `to`. */
+/* Starts invoke-kvd with its standard output on the descriptor `to`. */
 static int start_restore(struct cli *cli, const struct arguments *arguments, const char *target,
                          const char *cluster, const char *option, const char *value, int to,
                          pid_t *child) {
@@ -64,7 +64,7 @@ static int start_restore(struct cli *cli, const struct arguments *arguments, con
         return cli_fail(cli, EXIT_LOCAL, "cannot run %s: %s", program, strerror(errno));
     }
     if (*child == 0) {
-        (void)dup2(to, STDOUT_FILENO); /* the other ends close as it starts */
+        (void)dup2(to, STDOUT_FILENO); /* the other descriptors close on exec */
         execvp(program, words);
         fprintf(stderr, "invoke-kv: cannot run %s: %s; it is part of the server package\n", program,
                 strerror(errno));
@@ -106,7 +106,7 @@ static int open_project(struct cli *cli, const char *project) {
                : cli_fail_reply(cli, error, NULL, "cannot open the project to restore into");
 }
 
-/* As the command line `import -` would. */
+/* Runs the equivalent of `import -`. */
 static int import(struct cli *cli) {
     char *words[] = {"-"};
     struct arguments arguments = {.words = words, .n_words = 1};
@@ -154,14 +154,14 @@ static int into_new(struct cli *cli, const struct arguments *arguments) {
     return code;
 }
 
-/* --- in the place of one that is there -------------------------------------------------------- */
+/* ---- replacing an existing project ---- */
 
 static int clear(struct cli *cli) {
     ikv_bytes words[] = {ikv_text("FLUSHDB")};
     return cli_call(cli, 1, words, NULL);
 }
 
-/* A file without a name, where there is room. */
+/* Opens an unlinked temporary file. /var/tmp is the default because the file can be large. */
 static int open_temporary(const struct cli *cli) {
     const char *folder = getenv("TMPDIR");
     char path[PATH_MAX];
@@ -175,7 +175,7 @@ static int open_temporary(const struct cli *cli) {
     return file;
 }
 
-/* The keys are all here before the project loses any. */
+/* Fetches all keys into a temporary file before it clears the project. */
 static int replace(struct cli *cli, const struct arguments *arguments) {
     const char *project = arguments->words[2];
     pid_t child = -1;

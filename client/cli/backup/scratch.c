@@ -26,7 +26,7 @@ void scratch_remove(const char *path) {
     (void)nftw(path, remove_entry, FILES, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
 }
 
-/* The lock of a directory ends with the process that works in it. */
+/* The lock is released when the process that uses the directory exits. */
 static int lock(const char *path) {
     int file = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (file >= 0 && flock(file, LOCK_EX | LOCK_NB) != 0) {
@@ -65,7 +65,7 @@ static bool make(const char *base, struct scratch *scratch) {
     return size > 0 && (size_t)size < sizeof scratch->path && mkdtemp(scratch->path) != NULL;
 }
 
-/* Until it was locked, another process could take it for abandoned. */
+/* Another process may have removed the directory as abandoned before it was locked. */
 static bool is_kept(const struct scratch *scratch) {
     struct stat status;
     return scratch->lock >= 0 && fstat(scratch->lock, &status) == 0 && status.st_nlink > 0;

@@ -1,4 +1,4 @@
-/* Reads the command line by the table of commands. Options may stand anywhere; -- ends them. */
+/* Parses the command line with the command table. Options may appear anywhere before "--". */
 #include <string.h>
 
 #include "base/assert.h"
@@ -26,7 +26,7 @@ struct reading {
     int n_seen;
 };
 
-/* Command whose name the words begin with, the longest one; *used: how many words it takes. */
+/* Finds the longest command name at the start of `words`. *used is its number of words. */
 static const struct command *find_command(char **words, int n_words, int *used) {
     const struct command *best = NULL;
     for (size_t i = 0; i < command_count; i++) {
@@ -48,8 +48,8 @@ static const struct command *find_command(char **words, int n_words, int *used) 
     return best;
 }
 
-/* Which command it is decides what an option means, and whether it takes the next word. Words that
- * name the command come before its options, or else the options are common ones. */
+/* The command determines what an option means and whether it takes a value. Only common options may
+ * therefore precede the command's name. */
 static const struct option *find_option(const struct command *command, const char *name,
                                         size_t size, char letter) {
     const struct option *option =
@@ -73,7 +73,7 @@ static void try_options(struct nearest *nearest, const struct option *options, s
     }
 }
 
-/* `size`: of the name in `text`, without what follows it. */
+/* `size` is the length of the option's name in `text`. */
 static int unknown_option(const struct reading *reading, const struct command *command,
                           const char *text, size_t size) {
     struct nearest nearest = {.word = slice_make(text, size)};
@@ -90,7 +90,7 @@ static int unknown_option(const struct reading *reading, const struct command *c
                           text, command != NULL ? command->name : "", command != NULL ? " " : "");
 }
 
-/* --name, --name=value, --name value. *next: the word behind it, moved when it is used. */
+/* Parses --name, --name=value or --name value. Advances *next if it uses the next argument. */
 static int read_long(struct reading *reading, const struct command *command, const char *text,
                      char ***next) {
     const char *equals = strchr(text, '=');
@@ -139,7 +139,7 @@ static int read_short(struct reading *reading, const struct command *command, co
     return EXIT_OK;
 }
 
-/* A lone - and negative numbers are words. */
+/* A single "-" and negative numbers are positional arguments. */
 static bool is_option(const char *text) {
     return text[0] == '-' && text[1] != '\0' &&
            !(text[1] >= '0' && text[1] <= '9' &&
@@ -219,7 +219,7 @@ int command_line_read(struct cli *cli, int argc, char **argv, struct invocation 
         int code = EXIT_OK;
         if (ended || !is_option(text)) {
             words[n_words++] = text;
-            /* Up to the longest name; behind it further words are arguments. */
+            /* Words after the longest possible command name are arguments. */
             if (n_words <= COMMAND_WORDS_MAX) {
                 invocation->command = find_command(words, n_words, &used);
             }

@@ -7,7 +7,8 @@
 
 enum { WIDTH = 80, OPTION_COLUMN = 26 };
 
-/* Text in lines of WIDTH, each behind `indent` blanks but the first, which stands at `column`. */
+/* Wraps text at WIDTH. The first line starts at `column`, and later lines are indented by
+ * `indent`. */
 static void print_wrapped(struct cli *cli, const char *text, size_t indent, size_t column) {
     while (*text != '\0') {
         size_t size = strcspn(text, " \n");
@@ -111,7 +112,7 @@ void help_print(struct cli *cli, const struct command *command) {
 
 /* --- the manual page -------------------------------------------------------------------------- */
 
-/* Text for roff: a dash that is one in ASCII, and no line that begins like a request. */
+/* Escapes text for roff, so that hyphens stay ASCII and no line is taken for a request. */
 static void print_roff(struct cli *cli, const char *text) {
     bool begins = true;
     for (; *text != '\0'; text++) {
@@ -223,7 +224,7 @@ static void print_manual(struct cli *cli) {
 
 /* --- completion ------------------------------------------------------------------------------- */
 
-/* First words, or the second ones behind a first. Each once. */
+/* Prints each distinct word that can follow `before` in a command name. */
 static void print_words(struct cli *cli, const char *before) {
     size_t skip = strlen(before);
     const char *last = "";
@@ -278,8 +279,8 @@ static void bash_case(struct cli *cli, const struct command *command) {
     cli_print(cli, " ;;\n");
 }
 
-/* Options of several commands may share a name; the values of --format differ, so those of a
- * command are asked for before the common ones. */
+/* Several commands may have an option of the same name, such as --format, with different values.
+ * Those are therefore completed per command. */
 static void bash_values(struct cli *cli) {
     cli_print(cli, "    case \"$previous\" in\n");
     for (const struct option *option = setting_options; option->name != NULL; option++) {
@@ -344,7 +345,7 @@ static void complete_bash(struct cli *cli) {
                    "complete -o filenames -F _invoke_kv invoke-kv\n");
 }
 
-/* Text within single quotes. */
+/* Escapes text for use inside single quotes. */
 static void print_quoted(struct cli *cli, const char *text) {
     for (; *text != '\0'; text++) {
         if (*text == '\'') {

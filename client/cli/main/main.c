@@ -1,4 +1,4 @@
-/* invoke-kv, the command line of invoke-kv. */
+/* The entry point of the invoke-kv command-line tool. */
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
