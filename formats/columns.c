@@ -190,7 +190,7 @@ static bool find_ttl(struct columns *columns, const struct row *row, char reason
     return false;
 }
 
-/* ---- the header row ---- */
+/* --- the header row --------------------------------------------------------------------------- */
 
 bool columns_take_names(struct columns *columns, const struct row *row,
                         char reason[COLUMNS_REASON]) {

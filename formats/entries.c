@@ -630,7 +630,7 @@ static enum error_code next_of_wrangler(struct entries *entries, struct entry *e
     return code;
 }
 
-/* ---- detecting and reading any format ---- */
+/* --- detecting and reading any format --------------------------------------------------------- */
 
 static bool is_lines(struct slice text) {
     struct json_cursor cursor = json_cursor_make(text, true);

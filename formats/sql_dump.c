@@ -443,7 +443,7 @@ static enum row_status read_copied(struct reading *reading) {
     return status;
 }
 
-/* ---- the whole dump ---- */
+/* --- the whole dump --------------------------------------------------------------------------- */
 
 bool sql_dump_is(struct slice text) {
     static const char *const first[] = {"PRAGMA", "BEGIN", "CREATE",  "INSERT",  "COPY",

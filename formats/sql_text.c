@@ -38,7 +38,7 @@ static bool pass_through(struct sql_text *text, struct slice end) {
     return found != NULL;
 }
 
-/* ---- detecting the dialect ---- */
+/* --- detecting the dialect -------------------------------------------------------------------- */
 
 void sql_writer_name(struct sql_writer *writer, const char *format) {
     writer->is_plain_else = strcmp(format, "sql") == 0;
@@ -99,7 +99,7 @@ static void learn_from_psql(struct sql_writer *writer, struct slice line) {
     }
 }
 
-/* ---- white space, words and symbols ---- */
+/* --- white space, words and symbols ----------------------------------------------------------- */
 
 bool sql_is_word(int c) {
     return c >= 0x80 || c == '_' || c == '$' || (c >= 0 && isalnum(c));
@@ -157,7 +157,7 @@ bool sql_take_sign(struct sql_text *text, char sign) {
     return found;
 }
 
-/* ---- names and strings ---- */
+/* --- names and strings ------------------------------------------------------------------------ */
 
 /* Decodes the MySQL escape that consists of a backslash and `c`. */
 static void put_escaped(struct buffer *out, uint8_t c) {

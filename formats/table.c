@@ -372,7 +372,7 @@ void table_free(struct table *table) {
     buffer_free(&table->value);
 }
 
-/* ---- detecting the format ---- */
+/* --- detecting the format --------------------------------------------------------------------- */
 
 static bool is_sure(const struct row *row) {
     return columns_are_names(row) || (row->count == 2 && is_keyv(row_cell(row, 1)));

@@ -31,7 +31,7 @@ uint64_t text_input_file_bytes(const struct text_input *input, uint64_t text_byt
                : (uint64_t)((double)text_bytes * (double)input->n_read / (double)input->n_given);
 }
 
-/* ---- detecting the file type and encoding ---- */
+/* --- detecting the file type and encoding ----------------------------------------------------- */
 
 static const struct {
     const char *bytes;

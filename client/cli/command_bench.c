@@ -200,7 +200,7 @@ static int delete_keys(struct bench *bench) {
     return EXIT_OK;
 }
 
-/* ---- results ---- */
+/* --- results ---------------------------------------------------------------------------------- */
 
 static const struct {
     const char *name;

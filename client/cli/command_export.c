@@ -37,7 +37,7 @@ struct exporting {
     uint64_t n_dropped_expiries;
 };
 
-/* ---- the output file ---- */
+/* --- the output file -------------------------------------------------------------------------- */
 
 static int open_target(const struct cli *cli, struct target *target, const char *path) {
     target->file = STDOUT_FILENO;
@@ -96,7 +96,7 @@ static void close_target(struct target *target) {
     buffer_free(&target->out);
 }
 
-/* ---- the entries ---- */
+/* --- the entries ------------------------------------------------------------------------------ */
 
 static int write_entry(struct exporting *exporting, const struct buffer *key,
                        const ikv_value *value, const ikv_value *ttl) {

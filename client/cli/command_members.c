@@ -27,7 +27,7 @@ static int parse_id(struct cli *cli, const char *text, uint64_t *id) {
     return EXIT_OK;
 }
 
-/* ---- membership changes ---- */
+/* --- membership changes ----------------------------------------------------------------------- */
 
 /* Whether the error is transient. */
 static bool is_passing(int error, const ikv_reply *reply) {

@@ -20,7 +20,7 @@ struct splitting {
     struct slot_map slots; /* as last reported by a node */
 };
 
-/* ---- reading the nodes' state ---- */
+/* --- reading the nodes' state ----------------------------------------------------------------- */
 
 /* Returns the active member that knows the most splits, or NULL. */
 static const struct node_info *choose_node(const struct cluster_info *cluster) {
@@ -76,7 +76,7 @@ static unsigned count_slots(const struct slot_map *slots, unsigned shard) {
     return slot_map_count(slots, shard, 0, SLOT_COUNT - 1);
 }
 
-/* ---- sending the command ---- */
+/* --- sending the command ---------------------------------------------------------------------- */
 
 /* A split with an unknown outcome is not retried, because that could split twice. Isolating a
  * project is idempotent. */

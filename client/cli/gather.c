@@ -164,7 +164,7 @@ static bool take_nodes(struct cluster_info *cluster, const ikv_value *map) {
         (more != NULL && !list_nodes(more, list, &n))) {
         return false;
     }
-    if (more != NULL) { /* then leaders come first */
+    if (more != NULL) { /* this form of the reply lists leaders first */
         qsort(list, n, sizeof list[0], compare_listed);
     }
     cluster->nodes = mem_zalloc(n, sizeof *cluster->nodes);

@@ -12,7 +12,7 @@
 /* A batch may have to wait for a new leader, or carry a value of many MiB. */
 enum { BATCH_TIMEOUT_MS = 60000 };
 
-/* ---- options ---- */
+/* --- options ---------------------------------------------------------------------------------- */
 
 static const struct {
     const char *name;

@@ -342,7 +342,7 @@ static int copy_all(struct moving *moving) {
     return code == EXIT_OK && cli_interrupted ? EXIT_INTERRUPTED : code;
 }
 
-/* ---- following changes until the cutover ---- */
+/* --- following changes until the cutover ------------------------------------------------------ */
 
 /* FLUSHALL and FLUSHDB do not report which keys they delete. */
 static int check_emptied(const struct moving *moving) {

@@ -142,7 +142,7 @@ static enum error_code value_of(const struct atomic *atomic, const struct planne
     return code;
 }
 
-/* ---- single parts, which set an error result if they are rejected ---- */
+/* --- single parts, which set an error result if they are rejected ----------------------------- */
 
 static enum error_code plan_get(struct atomic *atomic, const struct part *part,
                                 struct error *error) {
@@ -252,7 +252,7 @@ static enum error_code plan_part(struct atomic *atomic, const struct part *part,
     return code;
 }
 
-/* ---- the whole command ---- */
+/* --- the whole command ------------------------------------------------------------------------ */
 
 /* Decodes the parts and evaluates the checks. If one fails, *hold is false and the result is its
  * part number. */

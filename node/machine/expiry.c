@@ -10,7 +10,7 @@
  *     the write fits.
  *   - The leader lists the key in a purge entry. The leader has to choose, because the cost of
  *     finding expired keys depends on each replica's files (node/lsm/expiry_index.h): a step that
- * is bounded by work would end at a different key on each replica.
+ *     is bounded by work would end at a different key on each replica.
  *
  * A purge entry also carries a *watermark*, the time up to which all keys have been purged. It only
  * lets searches skip old index entries. A lower watermark gives the same results.

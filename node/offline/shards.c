@@ -134,7 +134,7 @@ int offline_export(const char *dir, const char *shard, const char *file) {
     return run_locked(dir, export_shard, &wish);
 }
 
-/* ---- downgrade ---- */
+/* --- downgrade -------------------------------------------------------------------------------- */
 
 /* Whether the shard is in the legacy format, because it was downgraded already or never
  * converted. */

@@ -235,7 +235,7 @@ static bool take_word(const char *text, struct moment *moment) {
     return ((digits == 4 && next == '-') || digits == 8) && take_date(text, moment);
 }
 
-/* ---- the whole timestamp ---- */
+/* --- the whole timestamp ---------------------------------------------------------------------- */
 
 /* Accepts the words in any order, because ISO 8601, PostgreSQL and `date` each use their own. */
 static bool take_words(const char *text, struct moment *moment) {

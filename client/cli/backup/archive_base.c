@@ -13,7 +13,7 @@
 
 enum { LOOK_MS = 60000, AGAIN_MS = 600000 };
 
-/* ---- existing backups ---- */
+/* --- existing backups ------------------------------------------------------------------------- */
 
 /* Whether the archive continues the backup without a gap. A shard that is newer than the backup is
  * restored from its parent's entries. */
@@ -63,7 +63,7 @@ static bool has_partial_base(struct cli *cli, struct store *store, const char *c
     return found;
 }
 
-/* ---- making a base backup ---- */
+/* --- making a base backup --------------------------------------------------------------------- */
 
 /* Executes `invoke-kv backup` with this process's settings. */
 static void run(const struct cli *cli, const char *place) {

@@ -225,7 +225,7 @@ static void leave_round(struct round *round) {
     unlock_round(round);
 }
 
-/* ---- choosing a source node ---- */
+/* --- choosing a source node ------------------------------------------------------------------- */
 
 static bool ask_first(struct source *source, struct source_state *state) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("STATE")};

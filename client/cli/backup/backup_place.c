@@ -47,7 +47,7 @@ int place_find_cluster(struct cli *cli, const struct backup_settings *settings,
     return code;
 }
 
-/* ---- detecting an unmounted target ---- */
+/* --- detecting an unmounted target ------------------------------------------------------------ */
 
 uint64_t place_number(const struct store *store) {
     const char *path = store_path(store);
@@ -88,7 +88,7 @@ int place_check_mounted(struct cli *cli, struct store *store) {
     return good ? EXIT_OK : fail(cli, &error);
 }
 
-/* ---- creating a backup ---- */
+/* --- creating a backup ------------------------------------------------------------------------ */
 
 /* Finds the base for an incremental backup. Without one, the backup is full. */
 static void find_earlier(struct earlier_backup *earlier, const char *cluster) {

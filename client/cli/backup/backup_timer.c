@@ -253,7 +253,7 @@ static void tidy(const struct job *job) {
     }
 }
 
-/* ---- reporting to the nodes ---- */
+/* --- reporting to the nodes ------------------------------------------------------------------- */
 
 static void send_trouble(struct cli *cli, const char *task, const char *host, const char *reason) {
     struct source *source = mem_zalloc(1, sizeof *source);
@@ -328,7 +328,7 @@ static int tell_plan(const struct job *job, const struct backups *backups) {
     return backup_tell(job->cli, 5, words);
 }
 
-/* ---- a scheduled run ---- */
+/* --- a scheduled run -------------------------------------------------------------------------- */
 
 /* Whether a verified backup exists that started at or after the latest scheduled time. */
 static bool is_done(const struct job *job, const struct backups *backups) {
@@ -456,7 +456,7 @@ int backup_timer_forget(struct cli *cli, const char *settings) {
     return code;
 }
 
-/* ---- sending reports ---- */
+/* --- sending reports -------------------------------------------------------------------------- */
 
 int backup_tell(struct cli *cli, size_t argc, const ikv_bytes *argv) {
     struct cluster_info cluster;

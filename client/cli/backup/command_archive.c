@@ -143,7 +143,7 @@ static void join_files(struct archiver *archiver) {
     }
 }
 
-/* ---- choosing the active archiver ---- */
+/* --- choosing the active archiver ------------------------------------------------------------- */
 
 /* Starts an archive at the oldest entries that the source nodes have. */
 static void begin_anew(struct archive_file *file, uint64_t number,
@@ -372,7 +372,7 @@ static void report(struct archiver *archiver) {
     archiver->told_ms = now;
 }
 
-/* ---- one iteration ---- */
+/* --- one iteration ---------------------------------------------------------------------------- */
 
 /* Sets *more if further entries are waiting to be archived. */
 static void take_turn(struct archiver *archiver, struct source_state *state, bool *more) {
@@ -512,7 +512,7 @@ static void follow_settings(struct archiver *archiver) {
     }
 }
 
-/* ---- the command ---- */
+/* --- the command ------------------------------------------------------------------------------ */
 
 /* Runs until a signal arrives. */
 static void run_turns(struct archiver *archiver) {

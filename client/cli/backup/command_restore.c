@@ -154,7 +154,7 @@ static int into_new(struct cli *cli, const struct arguments *arguments) {
     return code;
 }
 
-/* ---- replacing an existing project ---- */
+/* --- replacing an existing project ------------------------------------------------------------ */
 
 static int clear(struct cli *cli) {
     ikv_bytes words[] = {ikv_text("FLUSHDB")};

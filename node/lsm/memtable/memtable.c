@@ -378,7 +378,7 @@ struct kept_row *memtable_touch(struct memtable *memtable, struct kept_row *kept
     return kept;
 }
 
-/* ---- frozen rows ---- */
+/* --- frozen rows ------------------------------------------------------------------------------ */
 
 void memtable_freeze(struct memtable *memtable) {
     ASSERT(memtable->frozen.count == 0);
