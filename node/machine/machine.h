@@ -263,10 +263,10 @@ enum error_code machine_close_to_file(struct machine *machine, struct error *err
 enum error_code machine_open_to_read(struct machine **machine,
                                      const struct machine_options *options, struct error *error);
 bool machine_is_old_form(const struct machine *machine);
-/* Verifies a snapshot before it may replace a shard: its identity, and the structure and checksums
- * of all its files. `recount` adds machine_recount(). The snapshot is not changed. */
-enum error_code machine_verify(const struct machine_options *options, bool recount,
-                               struct machine_state *state, struct error *error);
+/* Runs machine_check() on a snapshot before it may replace a shard. Its identity is checked too,
+ * unless options->cluster is NULL. The snapshot is not changed. */
+enum error_code machine_verify(const struct machine_options *options, struct machine_state *state,
+                               struct error *error);
 /* Replaces the closed database at `options->path` with the snapshot `staged`, which is in the same
  * directory. After a crash or an error, machine_open() finds either the complete old state or the
  * complete new one. */

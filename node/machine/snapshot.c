@@ -82,7 +82,7 @@ static enum error_code verify_output(const struct machine_export *export, const 
     struct machine_options options = export->options;
     struct machine_state state;
     options.path = path;
-    return machine_verify(&options, true, &state, error);
+    return machine_verify(&options, &state, error);
 }
 
 enum error_code machine_export_write(struct machine_export *export, const char *path,
@@ -242,14 +242,13 @@ bool machine_is_old_form(const struct machine *machine) {
     return machine->tables.is_old_form;
 }
 
-enum error_code machine_verify(const struct machine_options *options, bool recount,
-                               struct machine_state *state, struct error *error) {
+enum error_code machine_verify(const struct machine_options *options, struct machine_state *state,
+                               struct error *error) {
     struct machine *machine;
     enum error_code code = machine_open_to_read(&machine, options, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    (void)recount;
     code = machine_check(machine, error);
     *state = machine_state(machine);
     machine_abandon(machine);
@@ -332,7 +331,7 @@ static enum error_code is_ahead(const struct machine_options *options, const cha
     uint64_t index = machine_state(old).applied_index;
     machine_close(old);
     other.path = received;
-    code = machine_verify(&other, false, &state, error);
+    code = machine_verify(&other, &state, error);
     *ahead = code == ERROR_NONE ? index > state.applied_index
                                 : code == ERROR_CORRUPT || code == ERROR_VERSION;
     return *ahead ? ERROR_NONE : code;

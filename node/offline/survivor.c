@@ -77,7 +77,7 @@ static enum error_code replace_with_staged(struct gathering *all, unsigned shard
     const struct machine_options copy = options_of(all, shard, staged);
     const struct log *log = all->survivor->tool->log;
     struct machine_state state = {0};
-    enum error_code code = machine_verify(&copy, true, &state, error);
+    enum error_code code = machine_verify(&copy, &state, error);
     code = code == ERROR_NONE ? machine_peek_state(staged, &state, error) : code;
     if (code != ERROR_NONE) {
         return code;

@@ -167,7 +167,7 @@ static int verify_birth(const char *name, struct machine_options options) {
     }
     char *path = machine_birth_path(options.path);
     options.path = path;
-    enum error_code code = machine_verify(&options, true, &state, &error);
+    enum error_code code = machine_verify(&options, &state, &error);
     code = code == ERROR_NONE ? files_visit(path, "", check_on_disk, NULL, &error) : code;
     mem_free(path);
     if (code != ERROR_NONE) {

@@ -294,7 +294,7 @@ static void run_verify(struct job *job, const struct machine_options *options) {
     staged.path = job->path;
     job->code = bundle_unpack(job->path, &job->error);
     if (job->code == ERROR_NONE) {
-        job->code = machine_verify(&staged, false, &job->state, &job->error);
+        job->code = machine_verify(&staged, &job->state, &job->error);
     }
 }
 

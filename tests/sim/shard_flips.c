@@ -55,7 +55,7 @@ static void flip_once(const struct disk *disk, const struct machine_options *opt
     uint8_t mask = (uint8_t)(1U << kernel_random(8));
     struct machine_state state;
     inode_bytes(file.inode)[offset] ^= mask;
-    if (machine_verify(options, true, &state, &(struct error){0}) != ERROR_NONE) {
+    if (machine_verify(options, &state, &(struct error){0}) != ERROR_NONE) {
         cover("bit flips in shard files reported");
     } else if (!is_same(&state, intact)) {
         sim_fail("UNNOTICED a bit flip at %" PRIu64 " of %s changes the state", offset, file.path);
@@ -71,7 +71,7 @@ static void flip_bits(void *disk) {
         .path = path, .cluster = "sim", .shard = shard, .filter_bytes = MIB};
     struct machine_state intact;
     struct error error = {0};
-    if (machine_verify(&options, true, &intact, &error) != ERROR_NONE) {
+    if (machine_verify(&options, &intact, &error) != ERROR_NONE) {
         sim_fail("RECOUNT %s", error.message);
     }
     for (unsigned i = 0; i < FLIPS && intact.level >= CHECKSUM_LEVEL; i++) {

@@ -87,7 +87,7 @@ static void verify_on_pool(void *data) {
                                             .cluster = config->cluster,
                                             .shard = verifier->staged_shard,
                                             .level_max = release_level()};
-    error->code = machine_verify(&options, true, &state, error);
+    error->code = machine_verify(&options, &state, error);
     if (error->code == ERROR_CORRUPT) {
         (void)files_rename(path, aside, error); /* A failure replaces the error. */
     }

@@ -173,7 +173,7 @@ static void check_file(const char *path, uint64_t index) {
     struct machine_options options = f.options;
     struct machine_state state;
     options.path = path;
-    if (machine_verify(&options, true, &state, &f.error) != ERROR_NONE) {
+    if (machine_verify(&options, &state, &f.error) != ERROR_NONE) {
         sim_fail("EXPECTED %s to be sound: %s", path, f.error.message);
     }
     EXPECT(state.applied_index == index && state.digest == digests[index]);

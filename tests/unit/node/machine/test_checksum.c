@@ -116,9 +116,9 @@ TEST(the_receiver_refuses_a_corrupt_database_of_either_format) {
         machine_close(f.machine);
         f.machine = NULL;
         assert_int_equal(machine_adopt(&f.options, slice_of("members"), NULL), ERROR_NONE);
-        assert_int_equal(machine_verify(&f.options, false, &found, NULL), ERROR_NONE);
+        assert_int_equal(machine_verify(&f.options, &found, NULL), ERROR_NONE);
         run_sql(f.path, corruption);
-        assert_int_equal(machine_verify(&f.options, false, &found, NULL), ERROR_CORRUPT);
+        assert_int_equal(machine_verify(&f.options, &found, NULL), ERROR_CORRUPT);
         teardown(NULL);
     }
 }
@@ -130,6 +130,6 @@ TEST_WITH(a_corrupt_write_version_is_reported_as_corruption, setup_filled, teard
     assert_int_equal(fseek(file, 18, SEEK_SET), 0);
     assert_int_equal(fputc(3, file), 3);
     assert_int_equal(fclose(file), 0);
-    assert_int_equal(machine_verify(&f.options, false, &found, NULL), ERROR_CORRUPT);
+    assert_int_equal(machine_verify(&f.options, &found, NULL), ERROR_CORRUPT);
     expect_open_error(ERROR_CORRUPT);
 }

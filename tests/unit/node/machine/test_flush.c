@@ -249,7 +249,7 @@ TEST_WITH(threads_share_a_machine, setup, teardown) {
         end_part(round % 8 != 7);
         check(machine_save_manifest(f.machine, &f.error), &f.error);
         assert_int_equal(pthread_join(exporter, NULL), 0);
-        check(machine_verify(&options, true, &verified, &f.error), &f.error);
+        check(machine_verify(&options, &verified, &f.error), &f.error);
         assert_int_equal(verified.applied_index, exported.applied_index);
         assert_true(verified.digest == exported.digest);
     }

@@ -204,9 +204,9 @@ TEST_WITH(damage_of_a_received_file_is_found, setup, teardown) {
     make_some_of_all();
     for (size_t i = 0; i < sizeof(damage) / sizeof(damage[0]); i++) {
         assert_int_equal(machine_export(f.machine, staged, &f.error), ERROR_NONE);
-        assert_int_equal(machine_verify(&options, true, &verified, &f.error), ERROR_NONE);
+        assert_int_equal(machine_verify(&options, &verified, &f.error), ERROR_NONE);
         run_sql(staged, damage[i]);
-        if (machine_verify(&options, true, &verified, &f.error) != ERROR_CORRUPT) {
+        if (machine_verify(&options, &verified, &f.error) != ERROR_CORRUPT) {
             fail_msg("not found: %s", damage[i]);
         }
     }
@@ -237,15 +237,15 @@ TEST_WITH(verify_refuses_damaged_files, setup, teardown) {
     options.path = staged;
     struct machine_state verified;
     uint64_t size = (uint64_t)file.st_size;
-    assert_int_not_equal(machine_verify(&options, false, &verified, &f.error), ERROR_NONE);
+    assert_int_not_equal(machine_verify(&options, &verified, &f.error), ERROR_NONE);
     copy_bytes(image, staged, 0);
-    assert_int_equal(machine_verify(&options, false, &verified, &f.error), ERROR_CORRUPT);
+    assert_int_equal(machine_verify(&options, &verified, &f.error), ERROR_CORRUPT);
     copy_bytes(image, staged, size - 4096);
-    assert_int_equal(machine_verify(&options, false, &verified, &f.error), ERROR_CORRUPT);
+    assert_int_equal(machine_verify(&options, &verified, &f.error), ERROR_CORRUPT);
     copy_bytes(image, staged, size);
-    assert_int_equal(machine_verify(&options, true, &verified, &f.error), ERROR_NONE);
+    assert_int_equal(machine_verify(&options, &verified, &f.error), ERROR_NONE);
     options.shard++;
-    assert_int_equal(machine_verify(&options, false, &verified, &f.error), ERROR_MISMATCH);
+    assert_int_equal(machine_verify(&options, &verified, &f.error), ERROR_MISMATCH);
     options.shard--;
     /* One flipped bit in any page of rows: cells fill a page from its end. */
     for (uint64_t page = 11; page < size / 4096; page += 7) {
@@ -257,7 +257,7 @@ TEST_WITH(verify_refuses_damaged_files, setup, teardown) {
         byte ^= 4;
         assert_int_equal(pwrite(fd, &byte, 1, offset), 1);
         close(fd);
-        if (machine_verify(&options, true, &verified, &f.error) != ERROR_CORRUPT) {
+        if (machine_verify(&options, &verified, &f.error) != ERROR_CORRUPT) {
             fail_msg("a bit of page %" PRIu64 " is not missed", page + 1);
         }
     }
@@ -301,7 +301,7 @@ TEST_WITH(a_snapshot_is_the_flush_that_it_was_begun_after, setup, teardown) {
     machine_export_end(export);
 
     /* The file is whole by itself, and plain SQLite reads it. */
-    assert_int_equal(machine_verify(&options, true, &verified, &f.error), ERROR_NONE);
+    assert_int_equal(machine_verify(&options, &verified, &f.error), ERROR_NONE);
     assert_same_state(verified, expected);
     run_sql(staged, "CREATE TEMP TABLE t (n CHECK (n = 3000));"
                     "INSERT INTO t SELECT count(*) FROM kv WHERE value = CAST('before' AS BLOB)");

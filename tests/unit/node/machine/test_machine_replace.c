@@ -320,7 +320,7 @@ static bool is_whole_file(void) {
     }
     bool is_old_form = machine_is_old_form(machine);
     machine_abandon(machine);
-    return is_old_form && machine_verify(&f.options, true, &state, &f.error) == ERROR_NONE &&
+    return is_old_form && machine_verify(&f.options, &state, &f.error) == ERROR_NONE &&
            state.applied_index == OLD;
 }
 

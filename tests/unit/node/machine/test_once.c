@@ -306,7 +306,7 @@ TEST_WITH(a_snapshot_remembers, setup, teardown) {
     struct machine_options options = f.options;
     options.path = staged;
     struct machine_state verified;
-    assert_int_equal(machine_verify(&options, true, &verified, &f.error), ERROR_NONE);
+    assert_int_equal(machine_verify(&options, &verified, &f.error), ERROR_NONE);
     machine_close(f.machine);
     assert_int_equal(machine_replace(&f.options, staged, &f.error), ERROR_NONE);
     fixture_open(&f);

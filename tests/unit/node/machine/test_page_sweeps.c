@@ -298,7 +298,7 @@ static bool send_single_file(void) {
 
 static bool receive_snapshot(void) {
     struct machine_state state;
-    return succeeds(machine_verify(&f.options, false, &state, &f.error));
+    return succeeds(machine_verify(&f.options, &state, &f.error));
 }
 
 static bool split(void) {

@@ -60,7 +60,7 @@ static void expect_every_check_to_fail(void) {
     machine_export_end(export);
     machine_close(f.machine);
     f.machine = NULL;
-    assert_int_equal(machine_verify(&f.options, false, &state, NULL), ERROR_CORRUPT);
+    assert_int_equal(machine_verify(&f.options, &state, NULL), ERROR_CORRUPT);
     mem_free(path);
 }
 

@@ -151,11 +151,11 @@ TEST_WITH(the_receiver_verifies_every_file, setup, teardown) {
         const struct bundle_part *part = &parts->items[i == 5 ? parts->n - 1 : 0];
         char *path = bundle_path(staged(), part->kind, part->number);
         damage_table(path, tables[i]);
-        assert_int_equal(machine_verify(&options, false, &found, &f.error), ERROR_CORRUPT);
+        assert_int_equal(machine_verify(&options, &found, &f.error), ERROR_CORRUPT);
         damage_table(path, tables[i]);
         mem_free(path);
     }
-    assert_int_equal(machine_verify(&options, false, &found, &f.error), ERROR_NONE);
+    assert_int_equal(machine_verify(&options, &found, &f.error), ERROR_NONE);
     snapshot_file_close(file);
     assert_int_equal(lsm_remove_files(staged(), &f.error), ERROR_NONE);
 }
@@ -227,7 +227,7 @@ TEST_WITH(locks_stay, setup, teardown) {
     assert_int_equal(machine_export_write(export, staged(), &f.error), ERROR_NONE);
     machine_export_end(export);
     assert_locked("snapshot");
-    assert_int_equal(machine_verify(&options, true, &verified, &f.error), ERROR_NONE);
+    assert_int_equal(machine_verify(&options, &verified, &f.error), ERROR_NONE);
     assert_locked("verify");
     assert_int_equal(machine_check(f.machine, &f.error), ERROR_NONE);
     assert_locked("check");

@@ -127,7 +127,7 @@ static void go_on_with_export(struct storage *storage) {
     check(storage, machine_export_write(storage->export, path, &fixture->error), "snapshot");
     machine_export_end(storage->export);
     storage->export = NULL;
-    check(storage, machine_verify(&options, true, &verified, &fixture->error), "verify");
+    check(storage, machine_verify(&options, &verified, &fixture->error), "verify");
     assert_same(verified, storage->exported);
     storage_reached.exports++;
 }
@@ -176,7 +176,7 @@ static void convert(struct storage *storage) {
     struct machine_state verified;
     storage_finish(storage);
     check(storage, machine_close_to_file(fixture->machine, &fixture->error), "close to a file");
-    check(storage, machine_verify(&fixture->options, true, &verified, &fixture->error), "verify");
+    check(storage, machine_verify(&fixture->options, &verified, &fixture->error), "verify");
     assert_same(verified, state);
     open_again(storage, state);
     forget_flushed(storage);
