@@ -36,6 +36,12 @@ static void put_number(struct buffer *out, const char *name, uint64_t number, co
     buffer_put_text(out, end);
 }
 
+/* The shard's file cannot confirm the wall time, and a corrupt one could make a restore start from
+ * a backup that is too new. The manifest therefore repeats it as a distance from cluster time. */
+static uint64_t clock_offset_ms(const struct backup_shard *shard) {
+    return shard->lag_ms < 0 ? 0 - (uint64_t)shard->lag_ms : (uint64_t)shard->lag_ms;
+}
+
 static void put_shard(struct buffer *out, const struct backup_shard *shard, unsigned number) {
     buffer_put_text(out, number > 0 ? ",\n    {" : "\n    {");
     put_number(out, "shard", number, ", ");
@@ -49,6 +55,7 @@ static void put_shard(struct buffer *out, const struct backup_shard *shard, unsi
     put_number(out, "clock_ms", shard->clock_ms, ", ");
     if (shard->lag_ms != 0) {
         put_number(out, "wall_ms", backup_wall_ms(shard), ", ");
+        put_number(out, "offset_ms", clock_offset_ms(shard), ", ");
     }
     put_number(out, "keys", shard->keys, ", ");
     put_number(out, "used_bytes", shard->used_bytes, ", ");
@@ -162,6 +169,10 @@ static bool parse_shard(struct slice object, unsigned number, struct backup_shar
     }
     uint64_t wall_ms = 0;
     backup_set_wall_ms(shard, get_number(object, "wall_ms", &wall_ms) ? wall_ms : 0);
+    uint64_t offset_ms = 0;
+    if ((get_number(object, "offset_ms", &offset_ms) ? offset_ms : 0) != clock_offset_ms(shard)) {
+        return false;
+    }
     if (get_number(object, "parts_size", &shard->parts_size) &&
         !get_text(object, "parts_sha256", shard->parts_sha256, sizeof shard->parts_sha256)) {
         return false;
