@@ -5,11 +5,14 @@
 
 enum { BUFFERED_MAX = 1024 * 1024 /* a longer response is streamed */ };
 
+enum { EVICTION_CHECK_BYTES = 32 * 1024 };
+
 struct rest {
     struct exchange *exchange;
     struct rest_commands commands;
     size_t rejected_at;    /* the next entry of commands.rejected */
     struct buffer project; /* empty if the login selects it */
+    size_t checked_part;   /* see abandon_if_evicted() */
     bool is_base64;
     bool is_resp;
     bool is_abandoned; /* the rest of the response cannot be sent */
@@ -153,8 +156,21 @@ static bool stream_body(struct exchange *exchange) {
     return is_sent;
 }
 
+/* The reply of an evicted session no longer counts for its project, so its memory must not stay in
+ * use until the socket is full. */
+static void abandon_if_evicted(struct rest *rest) {
+    struct exchange *exchange = rest->exchange;
+    size_t part = exchange->reply.body.size / EVICTION_CHECK_BYTES;
+    if (part != rest->checked_part && !tunnel_charge(exchange->link.tunnel, 0)) {
+        exchange->connection->socket.is_broken = true;
+        rest->is_abandoned = true;
+    }
+    rest->checked_part = part;
+}
+
 static bool stream_if_long(void *data) {
     struct rest *rest = data;
+    abandon_if_evicted(rest);
     if (rest->exchange->reply.body.size > BUFFERED_MAX && !stream_body(rest->exchange)) {
         rest->is_abandoned = true;
     }

@@ -236,7 +236,10 @@ static bool return_replies(struct tunnel *tunnel) {
     pthread_mutex_lock(&bridge->mutex);
     output_append(&tunnel->replies, &replies);
     tunnel->shared_state = tunnel->state;
-    tunnel->is_evicted = tunnel->is_evicted || is_evicted;
+    if (is_evicted) {
+        tunnel->is_evicted = true;
+        output_free(&tunnel->replies);
+    }
     if (!tunnel->is_closed) {
         list_move(&bridge->to_http, &tunnel->to_http);
     }
