@@ -271,6 +271,9 @@ void verb_watchkeys(struct call *call) {
                    "this node's change feed is not receiving updates from the shard's leader; try "
                    "another node");
     } else if (session_limits_may_subscribe(call)) {
+        /* The prefix is charged like a channel while the leader checks the token. The limits of a
+         * connection do not apply to its watch. */
+        (void)subscriptions_reserve(call->session, CHANNEL_PLAIN, call->argv + 1, 1);
         ask_or_begin(call, &wanted, 1);
     }
 }

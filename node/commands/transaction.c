@@ -146,7 +146,9 @@ void transaction_run(struct call *call, const struct verb *verb) {
     if (leaf == NULL) {
         transaction_break(transaction);
     } else if ((verb->flags & VERB_CONTROL) != 0) {
-        leaf->handler(call);
+        if (!is_exec(verb) || session_limits_admit(call, leaf)) {
+            leaf->handler(call);
+        }
     } else if (!verb_may_be_queued(verb)) {
         transaction_break(transaction);
         refuse_to_queue(call, leaf);

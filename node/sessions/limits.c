@@ -1,5 +1,7 @@
 #include "node/sessions/limits.h"
 
+#include <string.h>
+
 #include "node/lsm/row/digest.h"
 #include "node/sessions/call.h"
 #include "node/sessions/project_limits.h"
@@ -154,6 +156,34 @@ static bool admit_rate(const struct call *call, const struct verb *verb, uint64_
     return true;
 }
 
+static bool admit_operation(struct call *call, uint64_t bytes) {
+    struct session *session = call->session;
+    struct session_host *host = session->host;
+    if (project_limits_may_begin(host->projects, session->project_key, bytes)) {
+        return true;
+    }
+    struct slice project = session_project(session);
+    call_error(call, "BUSY",
+               "project '%.*s' has %u operations in flight, its fair share while the node is "
+               "near its limit (max_memory_inflight); try again",
+               shown_size(project), (const char *)project.data,
+               project_limits_ops(host->projects, session->project_key));
+    session_limits_reached(host, BOUND_INFLIGHT, session->peer, project, NULL);
+    return false;
+}
+
+/* EXEC submits all queued commands at once. Like any other failure of EXEC, a refusal ends the
+ * transaction. */
+static bool admit_exec(struct call *call) {
+    struct transaction *transaction = &call->session->transaction;
+    if (call->session->project_key == 0 || transaction->is_broken ||
+        admit_operation(call, transaction_size(transaction))) {
+        return true;
+    }
+    transaction_end(transaction);
+    return false;
+}
+
 static bool admit_project(struct call *call, const struct verb *verb) {
     struct session *session = call->session;
     struct session_host *host = session->host;
@@ -167,13 +197,7 @@ static bool admit_project(struct call *call, const struct verb *verb) {
         call_error(call, error_prefix(error.code), "%s", error.message);
         return false;
     }
-    if (!project_limits_may_begin(host->projects, session->project_key, bytes_of(call))) {
-        call_error(call, "BUSY",
-                   "project '%.*s' has %u operations in flight, its fair share while the node is "
-                   "near its limit (max_memory_inflight); try again",
-                   shown_size(project), (const char *)project.data,
-                   project_limits_ops(host->projects, session->project_key));
-        session_limits_reached(host, BOUND_INFLIGHT, session->peer, project, NULL);
+    if (!admit_operation(call, bytes_of(call))) {
         return false;
     }
     if (admit_rate(call, verb, &wait_us)) {
@@ -260,7 +284,8 @@ static void note_watch(const struct call *call, bool is_admitted) {
 
 bool session_limits_admit(struct call *call, const struct verb *verb) {
     if (!is_of_project(verb)) {
-        return true;
+        bool is_exec = call->session->transaction.is_open && strcmp(verb->name, "exec") == 0;
+        return !is_exec || admit_exec(call);
     }
     bool is_admitted = admit_memory(call, verb) && admit_project(call, verb);
     if (is_watch(verb)) {

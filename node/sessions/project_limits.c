@@ -173,10 +173,18 @@ void project_limits_borrow(struct project_limits *limits, uint64_t key, uint64_t
         (entry->full_at_ns > now_ns ? entry->full_at_ns : now_ns) + limits->interval_ns;
 }
 
+/* A project holds at most three times what it leaves free. The fair share alone would let its last
+ * operation take nearly all of the rest. Its first operation only has to fit. */
+static bool has_room(const struct project_limits *limits, const struct entry *entry,
+                     uint64_t bytes) {
+    uint64_t for_others = entry->ops > 0 ? (entry->op_bytes + bytes) / 3 : 0;
+    return limits->taken.op_bytes + bytes + for_others <= limits->all.op_bytes;
+}
+
 bool project_limits_may_begin(const struct project_limits *limits, uint64_t key, uint64_t bytes) {
     const struct entry *entry = find(limits, key);
-    bool fits = limits->all.op_bytes == 0 || limits->taken.ops == 0 ||
-                limits->taken.op_bytes + bytes <= limits->all.op_bytes;
+    bool fits =
+        limits->all.op_bytes == 0 || limits->taken.ops == 0 || has_room(limits, entry, bytes);
     return fits && has_share(limits->all.ops, limits->taken.ops, entry->ops) &&
            has_share(limits->all.op_bytes, limits->taken.op_bytes, entry->op_bytes);
 }

@@ -38,8 +38,6 @@ API_ROUTES = {
 
 
 class Tenants(ClusterTest):
-    quiet_value = b"q" * 100_000
-
     def start(self, n=1, **settings):
         cluster = self.make_cluster(n, **{**SETTINGS, **settings})
         cluster.require_authentication()
@@ -125,7 +123,7 @@ class Tenants(ClusterTest):
         self.assertEqual(len(last.recv(20, socket.MSG_PEEK)), 20)
 
     def check_quiet(self):
-        value = self.quiet_value
+        value = b"q" * 100_000
         with self.node.client(credentials=self.quiet) as client:
             self.assertEqual(client.pipeline([("SET", "k", value), ("GET", "k")]), ["OK", value])
         rest = Rest(self, self.node, ":".join(self.quiet))
@@ -189,6 +187,26 @@ class ReplyMemoryTest(Tenants):
         self.send("rest", "SET", "k", b"value", connections=62, withheld=1)
         self.await_refusal(b"fair share of concurrent requests")
         self.check_quiet()
+
+
+class BurstTest(Tenants):
+    @asan
+    def test_watches_that_start_together_leave_room(self):
+        self.start(2, max_memory_inflight="1MiB")
+        clients = [self.enterContext(self.node.client(credentials=self.loud)) for _ in range(60)]
+        follower = self.cluster.others(self.node)[0]
+        follower.pause()  # The leader cannot check tokens without it.
+        try:
+            for client in clients:
+                client.send("WATCHKEYS", "p" * 15000)
+                self.admin[self.node.id].call("PING")
+        finally:
+            follower.resume()
+        with self.assertRaisesRegex(ReplyError, "the subscriptions of project"):
+            for client in clients:
+                client.read()
+        for command in ("WATCHKEYS", "SUBSCRIBE"):
+            self.assertEqual(self.node.call(command, "c", credentials=self.quiet)[1], b"c")
 
 
 class RetryTest(Tenants):
@@ -301,7 +319,6 @@ class EachLimitTest(Tenants):
     @big
     def test_operations_in_flight(self):
         self.start(3, max_memory_inflight="2MiB")
-        self.quiet_value = b"q" * 1000  # The share that remains is about 1% of the limit.
 
         def action(protocol):
             self.node.pause()  # All requests then arrive at once.

@@ -109,13 +109,13 @@ TEST(projects_share_what_is_under_way) {
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
     project_limits_share(limits,
                          &(struct project_shares){.ops = 100, .op_bytes = UINT64_C(16) * GIB});
-    for (unsigned i = 0; i < 14; i++) {
+    for (unsigned i = 0; i < 12; i++) {
         assert_true(project_limits_may_begin(limits, greedy, 1));
         project_limits_begin(limits, greedy, GIB, 0);
     }
     assert_false(project_limits_may_begin(limits, greedy, 1));
     assert_true(project_limits_may_begin(limits, other, 1));
-    for (unsigned i = 0; i < 14; i++) {
+    for (unsigned i = 0; i < 12; i++) {
         project_limits_end(limits, greedy, GIB);
     }
     while (project_limits_may_begin(limits, greedy, 1)) {
@@ -136,8 +136,10 @@ TEST(large_operations_leave_room) {
         project_limits_begin(limits, greedy, 300000, 0);
         n++;
     }
-    assert_int_equal(n, 6);
-    assert_true(project_limits_may_begin(limits, other, 1000));
+    assert_int_equal(n, 5);
+    assert_true(project_limits_may_begin(limits, other, MIB / 2));
+    project_limits_begin(limits, other, 100000, 0);
+    assert_true(project_limits_may_begin(limits, other, 100000));
     project_limits_free(limits);
 }
 
@@ -437,6 +439,32 @@ TEST(one_project_leaves_room_for_others) {
     assert_non_null(strstr(ask(greedy[0], ""), "-BUSY project 'default' has 35 operations"));
     assert_null(strstr(ask(other, ""), "BUSY"));
     for (unsigned i = 0; i < 9; i++) {
+        session_free(greedy[i]);
+    }
+    session_free(other);
+    end();
+}
+
+TEST(transactions_leave_room_for_others) {
+    begin(false, 0, 0);
+    project_limits_share(t.host.projects, &(struct project_shares){.op_bytes = 32 * KIB});
+    struct session *greedy[3], *other = dial();
+    char command[11000];
+    snprintf(command, sizeof command, "MULTI\r\nSET k %010000d\r\n", 0);
+    for (unsigned i = 0; i < 3; i++) {
+        greedy[i] = dial();
+        assert_string_equal(ask(greedy[i], command), "+OK\r\n+QUEUED\r\n");
+    }
+    assert_string_equal(ask(greedy[0], "EXEC\r\n"), "");
+    assert_string_equal(ask(greedy[1], "EXEC\r\n"), "");
+    assert_non_null(strstr(ask(greedy[2], "EXEC\r\n"), "-BUSY project 'default'"));
+    (void)ask(other, "AUTH other x\r\n");
+    assert_string_equal(ask(other, command), "+OK\r\n+QUEUED\r\n");
+    assert_string_equal(ask(other, "EXEC\r\n"), "");
+    complete_all();
+    assert_string_equal(ask(greedy[2], command), "+OK\r\n+QUEUED\r\n");
+    assert_string_equal(ask(greedy[2], "EXEC\r\n"), "");
+    for (unsigned i = 0; i < 3; i++) {
         session_free(greedy[i]);
     }
     session_free(other);
