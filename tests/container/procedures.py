@@ -7,12 +7,14 @@ import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from unittest import SkipTest
 
 from chart import MANIFEST, find, parse, render
 from checks import ADMIN, basic, check_http, create_project, read, request, start_staggered, write
 from kubelet import Release
-from runtime import HOST, ROOT, output_of, run, say
+from runtime import HOST, ROOT, attempt, output_of, run, say
 
+PREVIOUS_RELEASE = "74194130"
 SETTINGS = "/etc/invoke-kv/backup/backup.conf"
 FEATURES = (
     "tls.secretName=kv-tls",
@@ -118,6 +120,30 @@ def check_rolling_update(release, objects):
             finished.set()
     assert counting.result() > 0
     say(f"    a rolling update fails none of {counting.result()} writes")
+
+
+def upgrade(engine):
+    """kubernetes.yaml: a rolling upgrade from the server of the previous release"""
+    if attempt("git", "-C", ROOT, "cat-file", "-e", PREVIOUS_RELEASE).returncode != 0:
+        raise SkipTest("the previous release is not in the git history")
+    server = run(ROOT / "scripts/lib/build-release", PREVIOUS_RELEASE)
+    release = Release(engine, parse(MANIFEST.read_text()), {"kv-secrets": {"admin": ADMIN}})
+    for pod in release.create_missing_pods():
+        pod.spec.mounts.append((server, "/usr/bin/invoke-kvd", True))
+        pod.start()
+    release.wait()
+    first = release.pods[0]
+
+    def versions():
+        status = first.execute("invoke-kv", "cluster", "status", "--json")
+        return {node["version"] for node in json.loads(status.stdout)["nodes"]}
+
+    current = first.cli("--version").split()[1]
+    assert current not in versions()
+    create_project(first)
+    check_rolling_update(release, release.objects)
+    release.wait()
+    assert versions() == {current} and read(first) == "hello"
 
 
 def check_scaling(release):
