@@ -3,7 +3,7 @@
 #include <stddef.h>
 
 bool rescue_log_continues(const struct log *log, unsigned number, uint64_t applied_index,
-                     uint64_t applied_term) {
+                          uint64_t applied_term) {
     uint64_t term = 0;
     enum log_entry_kind kind;
     struct log_group_state state = log_state(log, number);
