@@ -108,16 +108,20 @@ static uint64_t held_by_all(const struct shard *shard, uint64_t first) {
     return least;
 }
 
-/* Entries that a follower has missed which is away, for as long as they are less than the snapshot
- * that it would need otherwise, and the node has room for them. */
+/* Returns the number of entries to keep within `catch_up_log` and the free disk space. A leader
+ * keeps those that an absent follower has missed, while they are smaller than a snapshot. A corrupt
+ * replica without a healthy peer keeps all, because a repair replays them on top of a backup. */
 static uint64_t missed(struct shard *shard, uint64_t durable_index) {
     const struct shard_options *options = &shard->options;
-    uint64_t held = held_by_all(shard, log_state(options->log, options->number).first);
+    uint64_t first = log_state(options->log, options->number).first;
+    bool may_replay = shard_is_quarantined(shard) && shard->repair == REPAIR_NO_COPY;
+    uint64_t held = may_replay ? first : held_by_all(shard, first);
     uint64_t others = options->replay->missed_bytes - shard->retention->missed_bytes;
     uint64_t bytes = held < durable_index ? shard_log_cost(shard, held) : 0;
-    bool keeps = bytes > 0 && shard->room.file_bytes >= THRESHOLD(LARGE_BYTES) &&
-                 bytes <= shard->room.file_bytes && others + bytes <= options->catch_up_log &&
-                 !shard->is_short_of_room &&
+    bool beats_snapshot =
+        shard->room.file_bytes >= THRESHOLD(LARGE_BYTES) && bytes <= shard->room.file_bytes;
+    bool keeps = bytes > 0 && (may_replay || beats_snapshot) &&
+                 others + bytes <= options->catch_up_log && !shard->is_short_of_room &&
                  others + bytes <= options->port.room_bytes(options->port.data) / 4;
     shard->retention->missed_bytes = keeps ? bytes : 0;
     options->replay->missed_bytes = others + shard->retention->missed_bytes;

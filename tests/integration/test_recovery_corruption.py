@@ -175,6 +175,28 @@ class CorruptEverywhereTest(Damaged):
         self.assertEqual(counts, sorted(set(counts)))
         self.assert_data(cluster[3])
 
+    def test_writes_do_not_truncate_the_log_that_a_repair_needs(self):
+        cluster = self.corrupt_everywhere(n=1, snapshot_log_bytes="1MiB")
+        node = cluster[1]
+        plan = self.plan(*self.source(node, self.backup))
+        self.assertEqual(self.planned(plan, "repair"), (True,))
+        with node.client(self.project) as client:
+            for _ in range(200):
+                client.call("MSET", *(word for i in range(50) for word in (i, b"x" * 500)))
+        self.confirm(plan)
+        self.assert_data(node)
+
+    def test_the_repair_of_shard_0_reports_the_remaining_shards(self):
+        cluster = self.prepare(shard=0)
+        for node in cluster.nodes:
+            for path in Path(node.data).glob("shard-*.db"):
+                overwrite(path, 0, b"not a database")
+        self.start(*cluster.nodes)
+        source = self.source(cluster[3], self.backup)
+        self.assertIn("recover again", self.confirm(self.plan(*source), expect=NO))
+        self.confirm(self.plan(*source))
+        self.assert_data(cluster[1])
+
     def test_a_serving_shard_goes_back_to_an_older_backup(self):
         cluster = self.corrupt_everywhere(trailing_entries=2)
         follower = cluster.others(cluster.leader_of(self.project))[0]

@@ -377,8 +377,10 @@ static int show_plan(const struct recovery *recovery) {
         return code;
     }
     return cli_fail(recovery->cli, EXIT_NO,
-                    "the plan has not been carried out. Make sure that the lost nodes are stopped, "
-                    "and repeat this command with --confirm %s",
+                    "the plan has not been carried out. %s this command with --confirm %s",
+                    list_of(recovery, "lost")->size > 0
+                        ? "Make sure that the lost nodes are stopped, and repeat"
+                        : "Repeat",
                     recovery->id);
 }
 
@@ -444,6 +446,16 @@ static void print_outcome(const struct recovery *recovery) {
     }
 }
 
+/* A recovered log may have contained a split, whose child starts with the old voters. After a
+ * repair of shard 0, only the repaired node may know enough to make the next plan. */
+static int report_remaining(struct recovery *recovery) {
+    if (find_coordinator(recovery) == IKV_OK) {
+        return cli_fail(recovery->cli, EXIT_NO,
+                        "a shard still has no quorum; run invoke-kv cluster recover again");
+    }
+    return EXIT_OK;
+}
+
 static int carry_out(struct recovery *recovery, const char *id) {
     ikv_reply *reply = NULL;
     int error = ask(recovery, recovery->coordinator, (const char *[]){"CONFIRM", id, NULL}, &reply);
@@ -456,12 +468,7 @@ static int carry_out(struct recovery *recovery, const char *id) {
     }
     print_outcome(recovery);
     code = cli_flush(recovery->cli);
-    /* A recovered log may have contained a split, whose child starts with the old voters. */
-    if (code == EXIT_OK && ask_for_plan(recovery) == IKV_OK) {
-        code = cli_fail(recovery->cli, EXIT_NO,
-                        "a shard still has no quorum; run invoke-kv cluster recover again");
-    }
-    return code;
+    return code == EXIT_OK ? report_remaining(recovery) : code;
 }
 
 int run_cluster_recover(struct cli *cli, const struct arguments *arguments) {
