@@ -238,6 +238,8 @@ class BackupRemedies(Places):
     def test_a_missing_archive_target(self):
         cluster = self.start_cluster(1, shards=1)
         self.use(cluster)
+        # The nodes ignore the first error, because another archiver has just reported progress.
+        cluster[1].call("CLUSTER", "ARCHIVE", "REPORT", 1, 0, 0, 0, 0)
         self.spawn("archive", self.configure(target=self.path("all")))
         expect_remedy(self, cluster, "archive_failing")
         os.mkdir(self.path("all"))

@@ -26,6 +26,7 @@ enum {
     SETTLED_S = 2,        /* a newer settings file may still be incomplete */
     IDLE_MS = 30000,      /* interval of the empty files that record idle periods */
     SAY_MS = 60000,       /* interval for repeating the same error */
+    TROUBLE_MS = 10000,   /* interval for reporting it to the nodes */
     GAP_DELAY_MS = 60000, /* for a node that is down and may have the missing entries */
     PATIENCE_MS = 8000    /* another host may reach a store that this one does not */
 };
@@ -53,6 +54,7 @@ struct archiver {
     uint64_t whole_ms;   /* all entries committed by this time are archived */
     uint64_t told_ms;    /* time of the last report to the nodes */
     uint64_t said_ms;    /* time of the last error message */
+    uint64_t trouble_ms; /* time of the last error report to the nodes */
     uint64_t troubles;   /* number of errors in the current failure, or 0 */
 
     struct archive_writer files;
@@ -75,6 +77,10 @@ static void say_trouble(struct archiver *archiver, const char *what, const char 
     if (archiver->troubles++ == 0 || now >= archiver->said_ms + SAY_MS) {
         archiver->said_ms = now;
         cli_note(archiver->cli, "invoke-kv: %s: %s", what, why);
+    }
+    /* The nodes ignore an error that closely follows a progress report, as the first one does. */
+    if (archiver->troubles == 1 || now >= archiver->trouble_ms + TROUBLE_MS) {
+        archiver->trouble_ms = now;
         backup_tell_trouble(archiver->cli, "archive", why);
     }
 }
