@@ -16,6 +16,7 @@
 enum {
     BATCH = 256,
     LAG_MS = 60000, /* a shard that ends this much before the others is lagging */
+    JUMP_MS = 1000, /* smaller steps of the wall clocks are not reported */
     LOOKS = 5,      /* for files that an archiver joined while they were read ... */
     LOOK_S = 1      /* ... so far apart */
 };
@@ -138,6 +139,23 @@ static enum error_code apply_batch(struct replaying *all, struct replayed *shard
     return code;
 }
 
+/* If the clocks jumped over the requested time, they were wrong before or after the jump, and the
+ * archive does not say which. `batch` is the first one that is too late. */
+static void warn_of_jump(const struct replaying *all, const struct replayed *shard,
+                         const struct command_batch *batch) {
+    char from[UNTIL_TEXT_SIZE];
+    char to[UNTIL_TEXT_SIZE];
+    uint64_t from_ms = batch->time_ms + (uint64_t)shard->described->lag_ms;
+    if (from_ms + JUMP_MS < all->until_ms) {
+        until_format(from, from_ms);
+        until_format(to, batch->time_ms + (uint64_t)batch->lag_ms);
+        fprintf(stderr,
+                "invoke-kvd: warning: the clocks of shard %u jumped from %s to %s, past the "
+                "requested time; writes after that jump are not restored\n",
+                shard->number, from, to);
+    }
+}
+
 /* Advances the shard's time to that of the entry, or sets is_done if the entry is too late. */
 static enum error_code take_time(const struct replaying *all, struct replayed *shard,
                                  const struct archive_entry *entry, struct error *error) {
@@ -151,7 +169,9 @@ static enum error_code take_time(const struct replaying *all, struct replayed *s
     }
     uint64_t wall_ms = batch.time_ms + (uint64_t)batch.lag_ms;
     shard->is_done = wall_ms > all->until_ms;
-    if (!shard->is_done) {
+    if (shard->is_done) {
+        warn_of_jump(all, shard, &batch);
+    } else {
         shard->time_ms = wall_ms;
         shard->described->lag_ms = batch.lag_ms;
     }

@@ -74,6 +74,23 @@ class ClockOffsetTest(Archives):
     def test_restore_after_fast_clocks_were_corrected(self):
         self.check_restore(600)
 
+    def test_a_restore_warns_if_the_clocks_jumped_past_its_time(self):
+        cluster = self.make_cluster(1, shards=1)
+        walls, node = Walls(cluster), cluster[1]
+        cluster.start().wait_newest_level()
+        place = os.path.join(cluster.directory, "place")
+        Archiver(self, cluster, place)
+        self.wait_backups(place, 1)
+        for offset_s in (HOUR_S, 0):
+            walls.set(node, offset_s)
+            wait_for(lambda: abs(metric(node, ERROR) - offset_s) < 10, "the step")
+            node.call("INCR", "counter")
+        self.wait_archived(cluster)
+        config = self.make_cluster(1, shards=1, name=cluster.name)[1].config_path
+        moment = f"{time.time() + 60:.3f}"
+        _, _, err = run_server("restore", place, "--until", moment, "--config", config)
+        self.assertIn("writes after that jump are not restored", err)
+
     def test_correcting_the_clocks_ends_the_warning(self):
         cluster, walls = self.start_and_step(0, (0, 600, 600))
         expect_remedy(self, cluster, "clock_offset")
