@@ -1,4 +1,4 @@
-/* Every node stores its whole name, so adding or removing a branch relabels no other node. A node
+/* Every node stores its whole name, so adding or removing a branch renames no other node. A node
  * without members has at least two children. */
 #include "node/feed/trie.h"
 
@@ -7,21 +7,32 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
+enum { LABEL_MAX = 5, PREFETCHED_EDGES = 16 };
+
+/* Every write searches a tree whose nodes are scattered over the heap, so cache misses dominate the
+ * cost. An edge therefore repeats what a search needs from its child. Edges are sorted by label. */
 struct trie_edge {
     struct trie_node *child;
-    uint8_t byte; /* follows the parent's name in the child's name; edges are sorted by it */
+    const struct trie_edge *child_edges;
+    uint16_t n_child_edges;
+    uint8_t label_size;
+    uint8_t label[LABEL_MAX]; /* the first bytes that the child's name adds to its parent's */
 };
 
-/* Unlike LOWER_BOUND(), this search has no unpredictable branch. Every write runs it once for each
- * level of the tree. */
-static unsigned edge_position(const struct trie_node *node, struct slice name) {
-    uint8_t byte = name.data[node->name.size];
+/* Unlike LOWER_BOUND(), this search has no unpredictable branch, and its cache misses overlap. */
+static unsigned search_edges(const struct trie_edge *edges, unsigned n, uint8_t byte) {
     unsigned at = 0;
-    unsigned n = node->n_edges;
-    for (; n > 1; n -= n / 2) {
-        at += n / 2 * (unsigned)(node->edges[at + n / 2].byte < byte);
+    for (unsigned i = 0; i < n && i < PREFETCHED_EDGES; i += 2) {
+        __builtin_prefetch(edges[i].label);
     }
-    return n == 0 ? 0 : at + (unsigned)(node->edges[at].byte < byte);
+    for (; n > 1; n -= n / 2) {
+        at += n / 2 * (unsigned)(edges[at + n / 2].label[0] < byte);
+    }
+    return n == 0 ? 0 : at + (unsigned)(edges[at].label[0] < byte);
+}
+
+static unsigned edge_position(const struct trie_node *node, struct slice name) {
+    return search_edges(node->edges, node->n_edges, name.data[node->name.size]);
 }
 
 /* `name` starts with the node's name. A NULL node stands for the parent of the root. */
@@ -34,7 +45,7 @@ static struct trie_node *child_toward(const struct trie *trie, const struct trie
         return NULL;
     }
     unsigned at = edge_position(node, name);
-    return at < node->n_edges && node->edges[at].byte == name.data[node->name.size]
+    return at < node->n_edges && node->edges[at].label[0] == name.data[node->name.size]
                ? node->edges[at].child
                : NULL;
 }
@@ -49,15 +60,69 @@ static size_t shared_size(const struct trie_node *node, struct slice name) {
     return at;
 }
 
+/* Returns whether `text` starts with the node's name, given that `known` bytes are equal. */
+static bool is_prefix(const struct trie_node *node, struct slice text, size_t known) {
+    return node->name.size == known ||
+           (node->name.size <= text.size &&
+            memcmp(node->name.data + known, text.data + known, node->name.size - known) == 0);
+}
+
+static bool label_matches(const struct trie_edge *edge, struct slice text, size_t offset) {
+    if (edge->label_size > text.size - offset) {
+        return false;
+    }
+    for (unsigned i = 0; i < edge->label_size; i++) {
+        if (edge->label[i] != text.data[offset + i]) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Returns the deepest node, with or without members, whose name is a prefix of `text`. */
 static struct trie_node *descend(const struct trie *trie, struct slice text) {
-    struct trie_node *node = NULL;
-    struct trie_node *child = trie->root;
-    while (child != NULL && shared_size(child, text) == child->name.size) {
-        node = child;
-        child = child_toward(trie, node, text);
+    struct trie_node *node = trie->root;
+    if (node == NULL || !is_prefix(node, text, 0)) {
+        return NULL;
+    }
+    const struct trie_edge *edges = node->edges;
+    unsigned n_edges = node->n_edges;
+    for (size_t matched = node->name.size; matched < text.size;) {
+        unsigned at = search_edges(edges, n_edges, text.data[matched]);
+        if (at == n_edges || !label_matches(&edges[at], text, matched)) {
+            break;
+        }
+        const struct trie_edge *edge = &edges[at];
+        matched += edge->label_size;
+        if (edge->label_size == LABEL_MAX) {
+            if (!is_prefix(edge->child, text, matched)) {
+                break;
+            }
+            matched = edge->child->name.size;
+        }
+        node = edge->child;
+        edges = edge->child_edges;
+        n_edges = edge->n_child_edges;
     }
     return node;
+}
+
+static struct trie_edge edge_to(struct trie_node *child) {
+    size_t offset = child->parent->name.size;
+    size_t added = child->name.size - offset;
+    struct trie_edge edge = {.child = child,
+                             .child_edges = child->edges,
+                             .n_child_edges = (uint16_t)child->n_edges,
+                             .label_size = (uint8_t)(added < LABEL_MAX ? added : LABEL_MAX)};
+    memcpy(edge.label, child->name.data + offset, edge.label_size);
+    return edge;
+}
+
+/* Call this whenever the node gains or loses an edge. */
+static void update_incoming_edge(struct trie_node *node) {
+    if (node->parent != NULL) {
+        node->parent->edges[edge_position(node->parent, node->name)] = edge_to(node);
+    }
 }
 
 /* Replaces the parent's child in that direction, if there is one. */
@@ -73,8 +138,9 @@ static void set_child(struct trie *trie, struct trie_node *parent, struct trie_n
         memmove(parent->edges + at + 1, parent->edges + at,
                 (parent->n_edges - at) * sizeof *parent->edges);
         parent->n_edges++;
+        update_incoming_edge(parent);
     }
-    parent->edges[at] = (struct trie_edge){child, child->name.data[parent->name.size]};
+    parent->edges[at] = edge_to(child);
 }
 
 static struct trie_node *add_node(struct trie *trie, struct trie_node *parent, struct slice name) {
@@ -107,6 +173,7 @@ static void remove_edge(struct trie_node *node, unsigned at) {
     node->n_edges--;
     memmove(node->edges + at, node->edges + at + 1, (node->n_edges - at) * sizeof *node->edges);
     node->edges = mem_realloc(node->edges, (node->n_edges + 1) * sizeof *node->edges);
+    update_incoming_edge(node);
 }
 
 void trie_remove(struct trie *trie, struct trie_member *member) {

@@ -3,7 +3,7 @@
 #include "node/feed/trie.h"
 #include "tests/unit/test.h"
 
-enum { ENTRIES = 60, NAME_SIZE = 5 };
+enum { ENTRIES = 60, NAME_SIZE = 20 };
 
 static struct entry {
     struct trie_member member;
@@ -11,9 +11,10 @@ static struct entry {
     struct slice name;
 } entries[ENTRIES];
 
+/* Most bytes are equal, so names also differ beyond the label of an edge. */
 static void draw_name(struct prng *prng, struct entry *entry) {
     for (unsigned i = 0; i < NAME_SIZE; i++) {
-        entry->bytes[i] = (uint8_t)(127 * prng_below(prng, 3));
+        entry->bytes[i] = (uint8_t)(prng_below(prng, 6) == 0 ? 127 * prng_below(prng, 3) : 127);
     }
     entry->name = slice_make(entry->bytes, prng_below(prng, NAME_SIZE + 1));
 }
