@@ -1,5 +1,7 @@
 /* CONFIG: settings under their Redis names. notify-keyspace-events belongs to the project. The
  * others are fixed or come from the configuration file. */
+#include "node/commands/config.h"
+
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
@@ -18,6 +20,8 @@
 #define EVENTS "notify-keyspace-events"
 #define HTTP_URL "http-url"
 #define SLOWER_THAN "slowlog-log-slower-than"
+
+enum { LEVEL_WAIT_US = 5000000 };
 
 static const struct {
     const char *name;
@@ -42,8 +46,8 @@ static bool has_events(const struct session *session) {
 }
 
 /* Returns ERROR_NONE if the cluster can store the flags, and ERROR_NOLEADER if that is unknown. */
-static enum error_code check_level(const struct session *session, struct error *error) {
-    return session_host_require_level(session->host, command_rules[COMMAND_SET_NOTIFICATIONS].level,
+static enum error_code check_level(struct session_host *host, struct error *error) {
+    return session_host_require_level(host, command_rules[COMMAND_SET_NOTIFICATIONS].level,
                                       "config", error);
 }
 
@@ -111,6 +115,29 @@ static unsigned settings_matching(struct slice pattern) {
     return found;
 }
 
+static bool pending_needs_level(const struct session *session) {
+    const struct verb *verb = session->pending_leaf;
+    return session->has_pending && verb != NULL && session->access.role != ROLE_NONE &&
+           (verb->handler == verb_config_set || verb->handler == verb_config_get) &&
+           session->pending.argc > 2 && slice_equal_nocase(session->pending.argv[2], EVENTS);
+}
+
+bool config_command_must_wait(const struct session *session) {
+    struct error error;
+    return pending_needs_level(session) && check_level(session->host, &error) == ERROR_NOLEADER &&
+           session_host_now_us(session->host) < session->pending_us + LEVEL_WAIT_US;
+}
+
+bool config_command_wake_all(struct session_host *host) {
+    struct error error;
+    LIST_EACH(struct session, session, &host->sessions, link) {
+        if (pending_needs_level(session)) {
+            session_notify(session);
+        }
+    }
+    return check_level(host, &error) == ERROR_NONE;
+}
+
 static void write_settings(const struct session *session, unsigned wanted, unsigned flags,
                            struct buffer *out) {
     resp_write_map(out, (size_t)__builtin_popcount(wanted), session->version);
@@ -146,7 +173,7 @@ void verb_config_get(struct call *call) {
     }
     if ((wanted & events) == 0 || !has_events(session)) {
         write_settings(session, wanted, 0, call_reply(call));
-    } else if (check_level(session, &error) == ERROR_NONE) {
+    } else if (check_level(session->host, &error) == ERROR_NONE) {
         read_flags(call, (struct config_step){.base.done = finish_get, .wanted = wanted});
     } else if (error.code != ERROR_NOLEADER) {
         write_settings(session, wanted, NOTIFY_DEFAULT, call_reply(call));
@@ -226,7 +253,7 @@ void verb_config_set(struct call *call) {
             return;
         }
     }
-    if (check_level(call->session, &error) == ERROR_NONE) {
+    if (check_level(call->session->host, &error) == ERROR_NONE) {
         read_flags(call, (struct config_step){.base.done = continue_set, .wanted = flags});
     } else if (error.code == ERROR_NOLEADER) {
         call_error(call, error_prefix(error.code), "%s", error.message);

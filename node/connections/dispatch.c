@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "node/commands/commands.h"
+#include "node/commands/config.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/reply_memory.h"
@@ -166,7 +167,7 @@ static bool session_may_dispatch(const struct session *session) {
         return false;
     }
     if ((flags & VERB_READONLY) == 0) {
-        return true;
+        return (flags & VERB_WRITE) != 0 || !config_command_must_wait(session);
     }
     /* The index that the read has to see is known when the writes before it are done. */
     bool sees_writes = session->consistency != READ_SESSION || session->writes == 0;

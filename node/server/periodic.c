@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "node/cluster/relay/census.h"
+#include "node/commands/config.h"
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/keyring.h"
@@ -85,6 +86,9 @@ static void run_period(struct server *server, uint64_t now_ms) {
     shards_reclaim_memory(server->shards);
     disk_update_reserve(server->disk);
     subscriptions_tick(&server->sessions, now_ms);
+    if (!server->has_config_level) {
+        server->has_config_level = config_command_wake_all(&server->sessions);
+    }
     if (!server->local.is_started) {
         join_retry(server->join); /* a write may have failed the last time */
     } else {

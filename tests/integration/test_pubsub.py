@@ -160,6 +160,21 @@ class PubSubTest(ClusterTest):
         self.assertEqual(notifications("a"), everything)
         self.assertEqual(node.call("CONFIG", "GET", EVENTS, project="a")[1], b"g$xKE")
 
+    def test_notification_setting_waits_for_the_feature_level_of_a_new_cluster(self):
+        cluster = self.make_cluster(shards=1)
+        cluster[1].start()
+        wait_for(cluster[1].client, "the node to listen").close()
+        writer, reader = self.connect(cluster[1]), self.connect(cluster[1], project="other")
+        # The cluster cannot form without the other nodes, so this wait reaches its limit.
+        self.assert_refused("NOLEADER", writer, "CONFIG", "SET", EVENTS, "KEA")
+        writer.send("CONFIG", "SET", EVENTS, "Ex")
+        writer.send("CONFIG", "GET", EVENTS)
+        reader.send("CONFIG", "GET", EVENTS)
+        cluster.start()
+        self.assertEqual(writer.read(), "OK")
+        self.assertEqual(writer.read()[1], b"xE")
+        self.assertEqual(reader.read()[1], b"g$xKE")
+
     def test_100000_subscriptions_fit_but_not_beyond_the_share_of_memory(self):
         node = self.start_cluster(1, shards=1)[1]
         client = self.connect(node)
