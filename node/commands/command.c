@@ -55,15 +55,25 @@ static unsigned count_subcommands(const struct verb *verb) {
     return count;
 }
 
+/* Redis reports sharded channels as keys, because cluster clients route by them. The command table
+ * does not, because they name no stored key. */
+static void write_key_positions(struct buffer *out, const struct verb *verb) {
+    bool has_channels = strcmp(verb->name, "spublish") == 0 ||
+                        strcmp(verb->name, "ssubscribe") == 0 ||
+                        strcmp(verb->name, "sunsubscribe") == 0;
+    int last_channel = verb->arity > 0 ? 1 : -1;
+    resp_write_integer(out, has_channels ? 1 : verb->first_key);
+    resp_write_integer(out, has_channels ? last_channel : verb->last_key);
+    resp_write_integer(out, has_channels ? 1 : verb->key_step);
+}
+
 /* The ten fields of COMMAND INFO in Redis 7; tips and key specifications stay empty. */
 static void write_verb_info(struct buffer *out, const struct verb *verb) {
     resp_write_array(out, 10);
     resp_write_bulk(out, slice_of(verb->name));
     resp_write_integer(out, verb->arity);
     write_flags(out, verb->flags, false);
-    resp_write_integer(out, verb->first_key);
-    resp_write_integer(out, verb->last_key);
-    resp_write_integer(out, verb->key_step);
+    write_key_positions(out, verb);
     write_flags(out, verb->flags, true);
     resp_write_array(out, 0);
     resp_write_array(out, 0);
