@@ -53,7 +53,8 @@ class HistoryTest(ClusterTest):
         leads = [mark for mark in answer["marks"] if mark["kind"] == "leads" and mark["node"] != 3]
         self.assertEqual({shard for mark in leads for shard in mark["shards"]}, {0, 1, 2})
         third.start()
-        answer = self.wait_for_history(first, lambda answer: "up" in marks(answer, 3), "a mark")
+        # Each node keeps its own history, and the outage may have been too short for the other.
+        answer = self.wait_for_history(second, lambda answer: "up" in marks(answer, 3), "a mark")
         self.assertIn("started", marks(answer, 3))
 
     def test_it_survives_kills_and_what_becomes_of_its_file(self):
