@@ -10,6 +10,7 @@ from harness.segments import flip_bit
 from harness.server import Server
 
 SETTINGS = {"scrub_interval": "2s", "scrub_rate": "64MiB", "quarantine_size": "16MiB"}
+ACTIONS = ["flip", "flip a row ID of", "truncate", "remove"]
 TABLE_LEAF = 13
 # File 0 is a legacy file, which has a documented gap in its checksums.
 SHARD_FILE = re.compile(r"shard-\d+\.db(-(rows|values)-[1-9]\d*)?")
@@ -33,7 +34,7 @@ def strike(data: str, rng: random.Random) -> str:
         name = rng.choice(sorted(filter(SHARD_FILE.fullmatch, os.listdir(data))))
         path = os.path.join(data, name)
         offset = rng.randrange(max(os.path.getsize(path), 1))
-        action = "flip" if name.endswith(".db") else rng.choice(["flip", "flip a row ID of", "truncate", "remove"])
+        action = "flip" if name.endswith(".db") else rng.choice(ACTIONS)
         if action == "flip a row ID of":
             offset = row_id_offset(path, rng)
         if action.startswith("flip"):

@@ -106,10 +106,11 @@ class CorruptionTest(ClusterTest):
         cluster = self.start_with_cold_data(3, scrub_interval=0)
         node = cluster[1]
         trigger = Path(cluster.directory, "unreadable")
-        node.environment = {**DiskFaults(cluster.directory).environment(), "UNREADABLE_FILE": str(trigger)}
-        for count, pattern in enumerate(["shard-0.db", "shard-0.db-rows-*", "shard-0.db-values-*"], 1):
+        node.environment = DiskFaults(cluster.directory).environment()
+        node.environment["UNREADABLE_FILE"] = str(trigger)
+        for count, suffix in enumerate(["", "-rows-*", "-values-*"], 1):
             node.stop()
-            os.link(next(Path(node.data).glob(pattern)), trigger)
+            os.link(next(Path(node.data).glob(f"shard-0.db{suffix}")), trigger)
             node.start()
             self.wait_for_rebuilds(node, count)
             trigger.unlink()

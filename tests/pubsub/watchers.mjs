@@ -6,8 +6,8 @@ const [token, ...lists] = process.argv.slice(2);
 await Promise.all(
   lists.map(async (list, number) => {
     const store = await connect({ nodes: list.split(',') });
-    for await (const { type, key } of store.project('shop', { token }).watch('')) {
-      console.log(JSON.stringify([number, type, key]));
+    for await (const event of store.project('shop', { token }).watch('')) {
+      console.log(JSON.stringify([number, event.type, event.type === 'change' ? event.key : null]));
     }
   }),
 );
