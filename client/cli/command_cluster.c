@@ -1,4 +1,4 @@
-/* cluster status, once, again and again, or until the cluster is healthy. */
+/* The `cluster status` command, which runs once, repeatedly, or until the cluster is healthy. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <time.h>
@@ -12,9 +12,9 @@
 #include "protocol/cluster_health.h"
 
 enum {
-    LOOK_MS = 500, /* between two looks at a cluster that is not healthy yet */
-    /* Of many shards the text has a line for so many ... */
-    SHOWN_WRONG = 15, /* that need a look */
+    LOOK_MS = 500, /* polling interval while the cluster is unhealthy */
+    /* With many shards, the text output lists only this many of each kind. */
+    SHOWN_WRONG = 15, /* shards that need attention */
     SHOWN_LARGEST = 5
 };
 
@@ -49,7 +49,7 @@ static void list_led(const struct cluster_info *cluster, const struct node_info 
     }
 }
 
-/* The column is there only where shards are placed. */
+/* The zone column appears only in a cluster with placement. */
 static void print_zone(struct cli *cli, const struct cluster_info *cluster, const char *zone) {
     if (cluster_replicas(cluster) > 0) {
         cli_print(cli, "%-12s ", zone[0] != '\0' ? zone : "-");
@@ -77,7 +77,7 @@ static void print_node(struct cli *cli, const struct cluster_info *cluster,
     cli_print(cli, "%s\n", led);
 }
 
-/* Its voters, and with a plus who is being filled. */
+/* Prints the shard's voters, and its learners with a plus sign. */
 static void print_holders(struct cli *cli, const struct cluster_info *cluster, unsigned shard) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct member_info *member =
@@ -123,7 +123,7 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
     }
 }
 
-/* Without a leader, or a replica is missing, behind or on its way. */
+/* Whether the shard has no leader, or a replica that is down, lagging or being added. */
 static bool needs_look(const struct cluster_info *cluster, unsigned shard) {
     const struct node_info *leader = cluster_leader(cluster, shard);
     bool is_wrong = leader == NULL || node_info_shard(leader, shard)->is_changing;
@@ -138,7 +138,7 @@ static bool needs_look(const struct cluster_info *cluster, unsigned shard) {
     return is_wrong;
 }
 
-/* Of those that are not shown yet; n_shards: they are all empty. */
+/* Returns the largest shard that is not shown yet, or n_shards if the rest are empty. */
 static unsigned find_largest(const struct cluster_info *cluster, const struct shard_set *shown) {
     unsigned largest = cluster->n_shards;
     uint64_t most = 0;
@@ -179,7 +179,8 @@ static void print_shard_heads(struct cli *cli, const struct cluster_info *cluste
               cluster_replicas(cluster) > 0 ? "CLOCK (UTC)          NODES" : "CLOCK (UTC)");
 }
 
-/* Those without a leader, others that need a look, the largest. Returns their number. */
+/* Selects leaderless shards, then others that need attention, then the largest. Returns the
+ * count. */
 static unsigned choose_shown(const struct cluster_info *cluster, const struct shard_set *wrong,
                              unsigned order[SHOWN_WRONG + SHOWN_LARGEST]) {
     struct shard_set shown = {0};
@@ -229,12 +230,12 @@ static void print_shards(struct cli *cli, const struct cluster_info *cluster) {
     }
 }
 
-/* In brackets what is no fault (yet). */
+/* Notices that do not affect health are printed in parentheses. */
 static void print_problem(void *data, const struct health_problem *problem) {
     cli_print(data, problem->health == HEALTH_GOOD ? "  (%s)\n" : "  %s\n", problem->text);
 }
 
-/* No fault of the cluster: the way from here may lead to some of its nodes only. */
+/* This is not a cluster fault, because this host may have a route to only some nodes. */
 static void print_unreached(struct cli *cli, const struct cluster_info *cluster) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
@@ -247,7 +248,7 @@ static void print_unreached(struct cli *cli, const struct cluster_info *cluster)
     }
 }
 
-/* No fault either: operators decide when that ends. */
+/* A pending upgrade is not a fault, because operators decide when to finalize it. */
 static void print_level(struct cli *cli, const struct cluster_info *cluster) {
     const struct node_info *waits = NULL;
     uint64_t level = 0;
@@ -271,7 +272,7 @@ static void print_level(struct cli *cli, const struct cluster_info *cluster) {
     cli_print(cli, "; rollback is still possible, see invoke-kv cluster level)\n");
 }
 
-/* Whether there are any, as long as somebody wants them. */
+/* Prints the backup status if backups are enabled. */
 static void print_backups(struct cli *cli, const struct cluster_info *cluster) {
     struct backup_summary backups = cluster_backups(cluster);
     char age[UNITS_TEXT_SIZE];
@@ -330,7 +331,7 @@ static void json_problems(struct buffer *out, const struct cluster_info *cluster
     json_close(out, ']');
 }
 
-/* null: nobody wants any. */
+/* Writes null if backups are not enabled. */
 static void json_backups(struct buffer *out, const struct cluster_info *cluster) {
     struct backup_summary backups = cluster_backups(cluster);
     if (!backups.is_wanted) {
@@ -449,8 +450,8 @@ static void sleep_ms(int64_t ms) {
     }
 }
 
-/* Moves hand leaderships over all the time, and between the answers of two nodes nobody may seem to
- * lead. An outage is still there a moment later. */
+/* Shard moves transfer leadership often, so a shard can appear leaderless between two nodes'
+ * answers. A real outage is still present on a second attempt. */
 static int gather_calmly(struct cli *cli, struct cluster_info *cluster) {
     int code = cluster_gather(cli, cluster);
     if (code != EXIT_OK || cluster_replicas(cluster) == 0 ||
@@ -490,7 +491,7 @@ static int watch_status(struct cli *cli, int64_t interval_ms, int64_t count) {
         }
         if (!cli_interrupted) {
             int shown = show_once(cli, clears);
-            code = cli_interrupted ? code : shown; /* it may have been cut short */
+            code = cli_interrupted ? code : shown; /* the signal may have caused the failure */
             cli_print(cli, "%s", clears || cli->json ? "" : "\n");
             (void)cli_flush(cli);
         }

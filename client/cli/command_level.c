@@ -1,4 +1,4 @@
-/* cluster level: the feature level that the cluster uses, and when it uses the next one. */
+/* The `cluster level` command shows the feature level and controls when it is raised. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -9,11 +9,11 @@
 #include "client/cli/units.h"
 #include "os/clock.h"
 
-enum { LOOK_MS = 500 /* between two looks at the nodes */ };
+enum { LOOK_MS = 500 /* polling interval */ };
 
 /* --- asking ----------------------------------------------------------------------------------- */
 
-/* An error of the server that says so: its release is older than the command. */
+/* Whether the server's release predates the command. */
 static bool is_unknown(const ikv_reply *reply) {
     return cli_reason(reply) == REASON_UNKNOWN_SUBCOMMAND;
 }
@@ -80,7 +80,7 @@ static int64_t signed_field(const ikv_value *map, const char *name) {
     return value != NULL && cli_number(value, &number) ? number : -1;
 }
 
-/* Calls `tell` for each member that does not know the level, or is not there to say so. */
+/* Calls `tell` for each member that does not support the level or has not reported. */
 static unsigned each_lacking(const ikv_value *map, uint64_t level,
                              void (*tell)(struct cli *cli, const ikv_value *member, unsigned n),
                              struct cli *cli) {
@@ -163,7 +163,7 @@ static int show(struct cli *cli) {
     return code;
 }
 
-/* --- saying when ------------------------------------------------------------------------------ */
+/* --- finalizing an upgrade -------------------------------------------------------------------- */
 
 static int set_after(struct cli *cli, const char *text) {
     char number[24] = "NEVER";
@@ -183,7 +183,7 @@ static int set_after(struct cli *cli, const char *text) {
     return code;
 }
 
-/* Every member that answers uses it. */
+/* Sets *used if every reachable member has enabled the level. */
 static int is_used(struct cli *cli, uint64_t level, bool *used) {
     struct cluster_info cluster;
     int code = cluster_gather(cli, &cluster);

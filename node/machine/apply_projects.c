@@ -64,7 +64,7 @@ enum error_code apply_project_create(const struct batch_context *batch,
     return ERROR_NONE;
 }
 
-/* The rows stay for a while under the project's number, which no other project will ever have. */
+/* The rows remain until compaction, under a project ID that is never reused. */
 void apply_empty_project(const struct batch_context *batch, struct project *project) {
     struct machine *machine = batch->machine;
     apply_drop_rows(batch, project);
@@ -79,7 +79,7 @@ void apply_remove_project(const struct batch_context *batch, struct project *pro
     projects_remove(&batch->machine->projects, project);
 }
 
-/* The one with the texts of its scripts, NULL: there is none. */
+/* Returns the hidden project that holds this project's scripts, or NULL. */
 static struct project *find_scripts(const struct batch_context *batch,
                                     const struct command *command) {
     struct buffer name = project_of_scripts(command->project);

@@ -12,21 +12,20 @@ enum { BATCH_TIME_AT = 1, BATCH_COUNT_AT = 1 + 8 + 8, ORIGIN_SIZE = 4 + 8 + 8 };
 static_assert(COMMAND_FRAME_SIZE == 4 + ORIGIN_SIZE, "a frame is its size and its origin");
 static_assert(LIMIT_BATCH_COMMANDS <= UINT16_MAX, "the header counts commands in 16 bits");
 
-/* Of an operation. */
 enum operation_trait {
     GROWS = 2,           /* may make the state larger */
     EXPIRES = 4,         /* takes an expiry */
-    REPEATS = 8,         /* the arguments may come any number of times, but once */
+    REPEATS = 8,         /* the arguments may repeat, and occur at least once */
     PROJECTLESS = 16,    /* belongs to the shard, not to a project */
     NESTS = 32,          /* the arguments are those of a transaction */
-    ALONE = 64,          /* not within another command */
-    UNSTEADY = 128,      /* not within a transaction that writes */
+    ALONE = 64,          /* cannot be nested in another command */
+    UNSTEADY = 128,      /* not allowed in a transaction that writes */
     ADMINISTERS = 256,   /* is about projects and tokens, not about keys */
-    ANSWERS_VALUE = 512, /* a write that answers a value of a key */
-    /* Wants no more than the rows of its keys, and makes them no longer than rows in memory are. */
+    ANSWERS_VALUE = 512, /* a write that returns a key's value */
+    /* Needs only the rows of its keys, and does not grow them beyond the size of cached rows. */
     IN_MEMORY = 1024,
     COPIES = 2048,   /* copies a stored value, so its cost does not follow from its size */
-    LEVEL_SHIFT = 16 /* the bits from here on are a feature level, 0 the first one */
+    LEVEL_SHIFT = 16 /* the higher bits hold the required feature level; 0: the first */
 };
 
 #define SINCE_LEVEL(level) ((level) << LEVEL_SHIFT)
@@ -58,7 +57,7 @@ bool command_answers_value(const struct command *command) {
            (command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_GET) != 0);
 }
 
-/* Reads the header of an encoded command; the reader is at the arguments then. */
+/* Reads the header of an encoded command, and leaves the reader at the arguments. */
 static struct command read_header(struct reader *reader, unsigned *kind, unsigned *mode) {
     struct command command = {0};
     struct slice fixed = reader_take(reader, 3 + 2 * sizeof(uint64_t));
@@ -78,8 +77,8 @@ static struct command read_header(struct reader *reader, unsigned *kind, unsigne
     return command;
 }
 
-/* Reads the number of watched keys, which is the first argument of a transaction. False when there
- * cannot be as many. */
+/* Reads the number of watched keys, a transaction's first argument. Returns false if it is
+ * invalid. */
 static bool read_watch_count(struct reader *args, uint32_t n_args, uint32_t *n_watched) {
     struct slice number = reader_bytes(args);
     if (args->failed || n_args == 0 || number.size != sizeof(uint64_t) ||
@@ -90,8 +89,8 @@ static bool read_watch_count(struct reader *args, uint32_t n_args, uint32_t *n_w
     return true;
 }
 
-/* A script's reply stands before what it has in common with a transaction. Returns the number of
- * arguments behind it. */
+/* Skips the reply that precedes a SCRIPT's transaction arguments. Returns how many arguments
+ * remain. */
 static uint32_t skip_reply(struct reader *args, unsigned kind, uint32_t n_args) {
     if (kind != COMMAND_SCRIPT || n_args == 0) {
         return n_args;
@@ -118,7 +117,7 @@ static bool transaction_has(struct slice bytes, bool (*matches)(struct slice nes
     return false;
 }
 
-/* The write within a ONCE, its last argument; empty when there is none, or another ONCE. */
+/* Returns the write in a ONCE, its last argument. It is empty if missing or itself a ONCE. */
 static struct slice numbered_write(struct slice bytes) {
     struct reader args = reader_make(bytes);
     unsigned kind, mode;
@@ -164,7 +163,7 @@ bool command_may_grow(struct slice bytes) {
     if (rule == NULL) {
         return false;
     }
-    /* What nests does not stand in its own kind, so this ends. */
+    /* No command nests inside its own kind, so the recursion ends. */
     switch (rule->kind) {
     case COMMAND_TRANSACTION:
     case COMMAND_SCRIPT:
@@ -379,7 +378,7 @@ static enum error_code check_arg(char letter, struct slice arg, struct error *er
     }
 }
 
-/* The letters of one round of arguments, with those that flags add. */
+/* Gets the type letters for one repetition of the arguments, including those that flags add. */
 static void expected_args(const struct command *command, const struct command_rule *rule,
                           char letters[8]) {
     size_t n = strlen(rule->args);
@@ -408,7 +407,7 @@ uint64_t command_words(enum command_kind kind, uint32_t n_args) {
     return 1 + (uint64_t)n_args + (walks ? LIMIT_TRANSACTION_WALK : 0);
 }
 
-/* Whether a command of a kind that ATOMIC has among its parts is one in all else. */
+/* Checks the flags and argument count of a command whose kind is allowed as a part of ATOMIC. */
 static bool is_part(const struct command *command) {
     unsigned flags = command->kind == COMMAND_CHECK ? CONDITIONS
                      : command->kind == COMMAND_SET ? COMMAND_FLAG_KEEPTTL
@@ -419,7 +418,7 @@ static bool is_part(const struct command *command) {
 
 enum error_code command_decode_nested(const struct command *outer, struct slice bytes,
                                       struct command *nested, struct error *error) {
-    /* The kind is looked at first: so that input cannot nest as deep as it likes. */
+    /* Checking the kind before decoding bounds the nesting depth. */
     unsigned kind = bytes.size > 0 ? bytes.data[0] : 0;
     if (!command_may_nest(outer->kind, (enum command_kind)kind)) {
         return error_set(error, ERROR_INVALID,
@@ -465,7 +464,7 @@ static enum error_code check_transaction(const struct command *command, struct e
     }
     uint32_t n_nested = n_args - 1 - 2 * n_watched;
     bool may_be_empty = command->kind == COMMAND_SCRIPT;
-    /* A read may be about the watched keys alone. */
+    /* A read-only transaction may consist only of watched keys. */
     if (n_nested == 0 && !may_be_empty &&
         (n_watched == 0 || command->kind == COMMAND_TRANSACTION)) {
         return error_set(error, ERROR_INVALID, "the transaction has no commands");
@@ -652,8 +651,8 @@ size_t command_batch_size_without_wall(struct slice batch) {
     return has_wall ? batch.size - BATCH_WALL_SIZE : batch.size;
 }
 
-/* Walks the frames, so that the later walk through the commands cannot run past the end or leave
- * bytes behind. */
+/* Validates the framing, so that decoding the commands cannot overrun the batch or leave bytes
+ * unread. */
 static enum error_code check_frames(struct reader frames, unsigned count, struct error *error) {
     for (unsigned i = 0; i < count; i++) {
         struct slice frame = reader_bytes(&frames);

@@ -50,45 +50,44 @@ enum command_kind {
  *     key and version (a number) of each of them; version 0: the key is missing
  *     then nested commands, encoded, with the same project and token
  *
- * When a watched key has another version, nothing is carried out and the answer is nil. Otherwise
- * the commands are carried out one after the other as one step, and each one's result is an element
- * of the answer; an error of one does not keep the others from being carried out. All together they
- * have at most LIMIT_RESP_ARGS watched keys, versions, commands and arguments, where KEYS and SCAN
- * count as LIMIT_TRANSACTION_WALK more.
+ * If a watched key has another version, nothing is executed and the result is nil. Otherwise the
+ * commands run in order as one atomic step, and each contributes an element to the result. An error
+ * in one does not stop the others. Watched keys, versions, commands and arguments total at most
+ * LIMIT_RESP_ARGS, where KEYS and SCAN count as LIMIT_TRANSACTION_WALK more.
  *
- * In a TRANSACTION stand neither KEYS nor SCAN, since what they walk over would hold up the log and
- * cursors are not part of the state, nor GET_VERSION: versions tell states apart that lie between
- * entries, and this one would lie within one. */
+ * A TRANSACTION cannot contain KEYS or SCAN, because they would stall the log and cursors are not
+ * replicated. Nor can it contain GET_VERSION, because a version identifies a state between two
+ * entries, not within one. */
 
-/* Arguments of SCRIPT: the reply in RESP, then those of a TRANSACTION, whose commands may be SET,
- * DELETE, EXPIRE and PERSIST, each key once, and PUBLISH; there may be none. Either all of it takes
- * effect or nothing: when a watched key has another version, and when a SCRIPT before it in the
- * same entry had no effect, since scripts of one entry saw what those before them had done. */
+/* Arguments of SCRIPT: the reply in RESP, then those of a TRANSACTION. It has zero or more
+ * commands: SET, DELETE, EXPIRE and PERSIST, at most one per key, and PUBLISH. It is
+ * all-or-nothing. It has no effect if a watched key has another version, or if an earlier SCRIPT in
+ * the same entry had none, because it may depend on that script's writes. */
 
-/* Arguments of ATOMIC: its parts, which are nested commands: GET_VERSION, CHECK, SET, DELETE of one
- * key, INCREMENT, EXPIRE and PERSIST, with no other flags than SET's KEEPTTL and CHECK's condition.
- * Its answer tells versions, so nothing stands behind it in its entry: what wrote the same key
- * there would leave it the version that was told. */
+/* Arguments of ATOMIC: its parts, which are nested commands: GET_VERSION, CHECK, DELETE of one key,
+ * SET, INCREMENT, EXPIRE and PERSIST. The only flags allowed are SET's KEEPTTL and CHECK's
+ * condition. ATOMIC returns versions, so it must be the last command of its entry: a later write in
+ * that entry would change a key without changing its version. */
 
-/* A flag belongs to the kinds that are named with it: other kinds may use the same bit. */
+/* Each flag applies only to the commands named with it. Other commands may reuse its bit. */
 enum command_flags {
     COMMAND_FLAG_NX = 1,       /* SET, SET_MANY, RENAME: only when the key is missing;
                                 * EXPIRE: only when it has no expiry */
     COMMAND_FLAG_XX = 2,       /* SET: only when the key exists; EXPIRE: only when it has one */
-    COMMAND_FLAG_GET = 4,      /* SET answers the old value */
+    COMMAND_FLAG_GET = 4,      /* SET returns the old value */
     COMMAND_FLAG_KEEPTTL = 8,  /* SET keeps the expiry that the key has */
     COMMAND_FLAG_ROUND_S = 16, /* PTTL, EXPIRETIME answer seconds, rounded like Redis's TTL:
                                 * (ms + 500) / 1000 */
     COMMAND_FLAG_IFEQ = 32,  /* SET, DELETE_MATCHING, CHECK: only when the value equals the one that
                               * follows as one more argument */
     COMMAND_FLAG_IFVER = 64, /* the same with the version, a number; 0: the key is missing */
-    COMMAND_FLAG_COUNT = 128, /* SET answers 1 or 0 instead of OK or nil */
+    COMMAND_FLAG_COUNT = 128, /* SET returns 1 or 0 instead of OK or nil */
     COMMAND_FLAG_GT = 4,      /* EXPIRE: only to a later time; no expiry is the latest */
     COMMAND_FLAG_LT = 8,      /* EXPIRE: only to an earlier time */
     COMMAND_FLAG_PERSIST = 4, /* GETEX removes the expiry */
     COMMAND_FLAG_REPLACE = 4, /* COPY overwrites */
     COMMAND_FLAG_REVERSE = 1, /* BROWSE_RANGE goes backwards */
-    COMMAND_FLAG_VALUES = 4,  /* BROWSE_RANGE answers values, too */
+    COMMAND_FLAG_VALUES = 4,  /* BROWSE_RANGE also returns values */
     COMMAND_FLAG_TOKEN = 1    /* PROJECT_CREATE adds a token, whose arguments follow */
 };
 
@@ -98,13 +97,12 @@ enum command_expiry {
     COMMAND_EXPIRY_AT = 2     /* absolute cluster time in milliseconds */
 };
 
-/* Nobody checks it, and a write creates the project when it is missing. */
+/* No access check applies, and a write creates a missing project. */
 #define COMMAND_TOKEN_OPEN UINT64_C(0)
-/* A service's or administrator's credential was checked by the node that took the command: the
- * project must exist. */
+/* The gateway has authenticated a service or an administrator. The project must exist. */
 #define COMMAND_TOKEN_SERVICE UINT64_MAX
 
-/* What INSPECT tells. */
+/* The property that INSPECT returns. */
 enum command_aspect {
     COMMAND_ASPECT_ENCODING = 0, /* "int", "embstr" or "raw", as Redis would store the value */
     COMMAND_ASPECT_REFCOUNT = 1, /* always 1 */
@@ -113,8 +111,7 @@ enum command_aspect {
     COMMAND_ASPECT_MEMORY = 4    /* what the quota counts for the key */
 };
 
-/* What a token allows. */
-/* What the halves of a shard are to be alike in. */
+/* The measure by which a split balances the two halves of a shard. */
 enum split_weight { SPLIT_BY_BYTES, SPLIT_BY_LOAD, SPLIT_BY_PROJECTS };
 
 enum command_access { COMMAND_ACCESS_READONLY = 1, COMMAND_ACCESS_READWRITE = 2 };
@@ -127,13 +124,13 @@ struct command {
     uint8_t flags;
     enum command_expiry expiry_mode;
     uint64_t expiry_ms;
-    uint64_t token; /* what allows it: a COMMAND_TOKEN_ value or the number of a project's token */
+    uint64_t token; /* authorization: a COMMAND_TOKEN_ value or a project token's ID */
     struct slice project;
     uint32_t n_args;
     struct slice args; /* encoded arguments: n_args times u32 length + bytes */
 };
 
-/* Who waits for a command's result. */
+/* Identifies the gateway request that waits for a command's result. */
 struct command_origin {
     uint32_t node;
     uint64_t boot;
@@ -142,33 +139,33 @@ struct command_origin {
 
 enum { COMMAND_SESSION_SIZE = 16 };
 
-/* What protocol/commands.h says of an operation. */
+/* The properties of an operation, from protocol/commands.h. */
 struct command_rule {
     enum command_kind kind;
     unsigned traits; /* command.c */
     uint8_t flags;   /* enum command_flags that may be set */
-    uint8_t level;   /* feature level since which all members know it; 0: the first one */
+    uint8_t level;   /* the required feature level; 0: the first */
     bool is_write;
-    bool repeats;     /* the arguments may come any number of times, but once */
-    bool in_memory;   /* where its rows are in memory, so is all that it needs; but see SET */
+    bool repeats;     /* the arguments may repeat, and occur at least once */
+    bool in_memory;   /* needs no file access if its rows are cached; but see SET */
     bool copies;      /* see command_may_copy() */
-    const char *args; /* a letter for each */
+    const char *args; /* one type letter per argument */
 };
 
 extern const struct command_rule command_rules[UINT8_MAX + 1]; /* by kind, which is one byte */
 
-/* NULL: there is none of that number. */
+/* Returns NULL for an unknown kind. */
 static inline const struct command_rule *command_rule_of(unsigned kind) {
     return kind <= UINT8_MAX && command_rules[kind].kind != 0 ? &command_rules[kind] : NULL;
 }
 static inline bool command_is_write(enum command_kind kind) {
     return command_rules[(uint8_t)kind].is_write;
 }
-/* A write that answers a value of a key, which may be large. */
+/* Whether a write returns a key's value, which may be large. */
 bool command_answers_value(const struct command *command);
-/* About projects and tokens rather than about keys. */
+/* Whether the command manages projects or tokens rather than keys. */
 bool command_is_administrative(enum command_kind kind);
-/* False: it belongs to a shard. */
+/* Returns false for a command that applies to the whole shard. */
 bool command_has_project(enum command_kind kind);
 /* Whether an encoded write may make the state larger: refused when disks run full. */
 bool command_may_grow(struct slice bytes);
@@ -184,24 +181,24 @@ bool command_ends_entry(struct slice bytes);
 static inline bool command_is(struct slice bytes, enum command_kind kind) {
     return bytes.size > 0 && bytes.data[0] == (uint8_t)kind;
 }
-/* The project of an encoded command; empty when it has none or is damaged. */
+/* Returns the project of an encoded command, or an empty slice if it has none or is malformed. */
 struct slice command_project(struct slice bytes);
 
 /* Appends the encoded command with the given arguments. */
 void command_encode(struct buffer *out, const struct command *command, const struct slice *args,
                     uint32_t n_args);
-/* The same where all are numbers, up to COMMAND_NUMBERS_MAX. */
+/* command_encode_numbers() encodes a command with up to this many numeric arguments. */
 enum { COMMAND_NUMBERS_MAX = 8 };
 void command_encode_numbers(struct buffer *out, const struct command *command,
                             const uint64_t *numbers, uint32_t n);
 /* Decodes and checks everything: kind, flags, project size, argument count and sizes against what
  * the kind takes. Slices point into `bytes`. */
 enum error_code command_decode(struct slice bytes, struct command *command, struct error *error);
-/* The same, without a check, for bytes that have passed it. */
+/* Decodes without validation. The bytes must have passed command_decode() before. */
 struct command command_view(struct slice bytes);
-/* What a nested command with this many arguments counts as in a transaction. */
+/* Returns how much a nested command counts toward a transaction's argument limit. */
 uint64_t command_words(enum command_kind kind, uint32_t n_args);
-/* Whether `kind` may stand among the nested commands of an `outer` one. */
+/* Whether a command of `kind` may be nested in an `outer` one. */
 bool command_may_nest(enum command_kind outer, enum command_kind kind);
 /* Decodes and checks a nested command: an argument of `outer`. */
 enum error_code command_decode_nested(const struct command *outer, struct slice bytes,
@@ -223,13 +220,13 @@ struct command_batch {
 void command_batch_begin(struct buffer *out, uint64_t time_ms, uint64_t default_quota);
 /* `out` must start with command_batch_begin(); keeps the count in the header up to date. */
 void command_batch_add(struct buffer *out, struct command_origin origin, struct slice command);
-/* A finished batch of one command: for large values. `holder` is the payload that the command is,
- * or NULL; where it can be widened the batch is that payload, and the command is not copied. */
+/* Builds a batch of one large command. `holder` is the payload that contains the command, or NULL.
+ * If it can be extended in place, it becomes the batch and the command is not copied. */
 struct payload *command_batch_of_one(uint64_t default_quota, struct command_origin origin,
                                      struct slice command, struct payload *holder);
 /* The project of the next of batch->count commands, whose other parts are not checked. */
 struct slice command_batch_next_project(struct command_batch *batch);
-/* Sets the time of a batch that nobody shares yet: it is known only when the batch is proposed. */
+/* Sets the time, which is known only at proposal. The batch must not be shared yet. */
 void command_batch_set_time(struct payload *batch, uint64_t time_ms);
 /* Returns a copy of a finished batch that also records the wall time. */
 struct payload *command_batch_with_wall(struct slice batch, uint64_t wall_ms);
@@ -276,7 +273,7 @@ struct result {
     struct buffer data; /* owned by the result */
 };
 
-/* A result whose data belongs to somebody else. */
+/* A result that borrows its data. */
 struct result_view {
     enum result_kind kind;
     enum error_code code;
@@ -288,10 +285,9 @@ void result_free(struct result *result);
 struct result_view result_view_of(const struct result *result);
 void result_set_error(struct result *result, enum error_code code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* ERROR_ELSEWHERE, with the newest split that the shard knows to have happened. No client sees it.
- */
+/* Sets ERROR_ELSEWHERE with the shard's latest completed split. Clients never see this error. */
 void result_set_elsewhere(struct result *result, unsigned child, uint64_t index);
-/* False: it is another one. */
+/* Returns false for any other result. */
 bool result_is_elsewhere(const struct result *result, unsigned *child, uint64_t *index);
 /* Makes `result` an array, to be followed by `count` elements. */
 void result_begin_array(struct result *result, uint32_t count);
@@ -303,9 +299,9 @@ void result_add_array(struct result *result, uint32_t count);
 void result_begin_results(struct result *result, uint32_t count);
 /* Copies the element. */
 void result_add_result(struct result *result, const struct result *element);
-/* The next element of a RESULT_RESULTS; call it as often as the count says, on one reader behind
- * the count. The view points into the results. */
+/* Returns the next element of a RESULT_RESULTS. Call it once per element, on a reader that starts
+ * after the count. The view points into the results. */
 struct result_view result_next(struct reader *elements);
 void result_encode(struct buffer *out, const struct result *result);
-/* Copies what it keeps. */
+/* The result owns a copy of its data. */
 enum error_code result_decode(struct slice bytes, struct result *result, struct error *error);

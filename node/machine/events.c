@@ -50,7 +50,7 @@ static void put_project(struct machine_events *events, struct slice name) {
     machine_event_put_project(&events->bytes, name);
 }
 
-/* By its name: an id could be used again. */
+/* Whether this is the last recorded project. Compares names, because an ID could be reused. */
 static bool is_told_project(const struct machine_events *events, struct slice name) {
     return events->bytes.size > 0 &&
            slice_equal(name,
@@ -62,7 +62,7 @@ static void lose(struct machine_events *events) {
     events->lost = true;
 }
 
-/* What the record adds at most. */
+/* Returns the maximum size of an event's records. */
 static size_t size_of(const struct project *project, struct slice key) {
     return INDEX_SIZE + PROJECT_HEADER_SIZE + project->name_size +
            (project->muted != 0 ? MUTED_SIZE : 0) + EVENT_HEADER_SIZE + key.size;
@@ -72,7 +72,7 @@ static bool fits(const struct machine_events *events, size_t size) {
     return size <= events->limit_bytes && events->bytes.size <= events->limit_bytes - size;
 }
 
-/* Whether the project may still tell so much. */
+/* Whether `size` more bytes fit in the project's fair share. */
 static bool has_share(const struct machine_events *events, struct project *project, size_t size) {
     if (project->events_from != events->from) {
         project->events_from = events->from;
@@ -83,7 +83,7 @@ static bool has_share(const struct machine_events *events, struct project *proje
                                      project->events_bytes + size);
 }
 
-/* Whether the last thing told is that something of this entry and project is unknown. */
+/* Whether the last record is already a MACHINE_EVENT_UNKNOWN for this entry and project. */
 static bool is_told_unknown(const struct machine_events *events, struct slice name) {
     return events->bytes.size > 0 && events->told_index == events->index &&
            events->bytes.data[events->last_at] == MACHINE_EVENT_UNKNOWN &&

@@ -24,15 +24,14 @@ struct project;
 enum machine_event_kind {
     MACHINE_EVENT_SET = 1,     /* a new value, also that of an INCR, APPEND, RENAME ... */
     MACHINE_EVENT_DELETE = 2,  /* removed by a command, also by an expiry in the past */
-    MACHINE_EVENT_EXPIRED = 3, /* removed because its time had come */
-    MACHINE_EVENT_EXPIRE = 4,  /* its expiry was set or moved, its value stayed */
-    MACHINE_EVENT_PERSIST = 5, /* its expiry was taken away, its value stayed */
-    MACHINE_EVENT_CLEAR = 6,   /* every key of the project went at once; the key is empty */
-    /* Not for clients: one of the project's tokens is gone, by its time, its owner or with the
-     * project. The key is its number, a u64. */
+    MACHINE_EVENT_EXPIRED = 3, /* removed because it expired */
+    MACHINE_EVENT_EXPIRE = 4,  /* only its expiry time was set or changed */
+    MACHINE_EVENT_PERSIST = 5, /* only its expiry time was removed */
+    MACHINE_EVENT_CLEAR = 6,   /* all keys of the project were deleted; the key is empty */
+    /* Internal: a token expired, was revoked, or was deleted with its project. The key is its ID as
+     * a u64. */
     MACHINE_EVENT_REVOKED = 7,
-    /* Not for clients: more happened to the project in that log entry than may be told. The key is
-     * empty. */
+    /* Internal: the project's events in this log entry exceeded its limit. The key is empty. */
     MACHINE_EVENT_UNKNOWN = 8,
     /* MACHINE_EVENT_SET of a command that gave the key an expiry, too. */
     MACHINE_EVENT_SET_TIMED = 9,
@@ -41,19 +40,19 @@ enum machine_event_kind {
     MACHINE_EVENT_SHARDED_MESSAGE = 11 /* the same for SPUBLISH, from feature level 5 on */
 };
 
-/* Where a machine records. A zeroed struct with `limit_bytes` set is empty and ready. Projects
- * share the limit, see base/fair_share.h: one that has more to tell gets a gap, the others do not.
- */
+/* The buffer in which a machine records events. To initialize it, set `limit_bytes` and zero the
+ * rest. Projects share the limit (base/fair_share.h), so only one that exceeds its share gets a
+ * gap. */
 struct machine_events {
     struct buffer bytes; /* owned */
     size_t limit_bytes;
     uint64_t after; /* entries up to this one were recorded before and are applied once more */
-    bool lost;      /* the limit did not do for all of them: nothing is here, all is unknown */
+    bool lost;      /* the limit was exceeded, and all events were discarded */
 
-    /* The machine's own. */
+    /* The remaining fields are private to the machine. */
     uint64_t index;      /* of the entry being applied */
-    uint64_t from;       /* the first index in the bytes ... */
-    uint64_t told_index; /* ... and the last */
+    uint64_t from;       /* the first index in `bytes` */
+    uint64_t told_index; /* the last index in `bytes` */
     size_t project_at;   /* the last project's name in the bytes */
     size_t project_size;
     size_t last_at; /* the last event in the bytes */
@@ -61,7 +60,7 @@ struct machine_events {
 
 void machine_events_free(struct machine_events *events);
 
-/* Adds an event, or that something is unknown; does nothing without `events`. */
+/* Records an event, or MACHINE_EVENT_UNKNOWN if it does not fit. `events` may be NULL. */
 void machine_event_record(struct machine_events *events, struct project *project,
                           enum machine_event_kind kind, struct slice key);
 
@@ -83,8 +82,8 @@ bool machine_message_decode(struct slice key, struct slice *channel, struct slic
  * notifications. Clients cannot publish there, so subscribers can trust those notifications. */
 bool machine_channel_is_reserved(struct slice name);
 
-/* A place among records, zeroed at their beginning. It holds offsets only, so the bytes may grow
- * and move meanwhile. */
+/* A position in the records, initially zero. It holds only offsets, so the bytes may grow and
+ * move. */
 struct machine_event_cursor {
     size_t offset;
     uint64_t index;
@@ -95,10 +94,10 @@ struct machine_event_cursor {
 /* The next event; false at the end. */
 bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
                         struct machine_event *event);
-/* Puts the event behind others of the same project, whose name the bytes do not tell; with its
- * index, unless the one before has the same. */
+/* Appends an event without a project record. `with_index` is needed unless the previous event has
+ * the same index. */
 void machine_event_copy(struct buffer *bytes, const struct machine_event *event, bool with_index);
-/* Says whose the events are that are put behind. */
+/* Appends the project record for the following events. */
 void machine_event_put_project(struct buffer *bytes, struct slice name);
-/* Whether bytes of another node are such a sequence, with no event behind the entry `last`. */
+/* Checks that bytes from another node are a valid sequence with no event after the entry `last`. */
 bool machine_events_are_sound(struct slice bytes, uint64_t last);

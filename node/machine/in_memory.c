@@ -1,11 +1,12 @@
-/* What can be done without a look at files. */
+/* Determines which commands can run without file access. */
 #include "base/threshold.h"
 #include "node/machine/machine_internal.h"
 
-/* Of values: to copy more would hold up whoever may not wait for the disk. */
+/* Limits on value sizes, because copying more would stall the event loop. */
 enum { READ_BYTES_MAX = 256 << 10, VALUE_BYTES_MAX = 64 << 10 };
 
-/* Whether the row is known, with its value: *kept is NULL where there is none. */
+/* Whether the row and its value are available without blocking. *kept may be NULL if it is
+ * absent. */
 static bool row_is_in_memory(const struct machine *machine, const struct project *project,
                              struct slice key, const struct kept_row **kept) {
     struct row_place place = {.project = project->id, .epoch = project->epoch, .key = key};
@@ -15,7 +16,7 @@ static bool row_is_in_memory(const struct machine *machine, const struct project
     return is_there;
 }
 
-/* Takes the size of their values from *room, and ends when that does not do. */
+/* Subtracts the values' sizes from *room, and returns false if they exceed it. */
 static bool rows_are_in_memory(const struct machine *machine, const struct project *project,
                                const struct command *command, uint64_t *room) {
     struct reader args = reader_make(command->args);
@@ -135,8 +136,8 @@ static bool once_changes_memory_only(const struct machine *machine, const struct
     if (low > sequence || (kept != NULL && once_is_large(kept))) {
         return false;
     }
-    /* What it answers is kept: in memory while it is no value of a key. Its row is fetched before
-     * the session is looked at (ahead.c), so a write that will be refused needs it as well. */
+    /* The stored result stays in memory unless it is a key's value. The row is prefetched before
+     * the session is checked (ahead.c), so even a write that will be rejected needs it. */
     return command_decode_nested(command, command_next_arg(&args), &nested, NULL) == ERROR_NONE &&
            !command_answers_value(&nested) && command_changes_memory_only(machine, &nested);
 }

@@ -1,4 +1,4 @@
-/* What the state machine keeps in memory, read from the file and checked against it. */
+/* Loads the in-memory state from the metadata database, and checks its consistency. */
 #include "node/lsm/row/digest.h"
 #include "node/machine/machine_internal.h"
 #include "node/machine/notifications.h"
@@ -97,7 +97,7 @@ static enum error_code load_project(struct machine *machine, struct error *error
     const enum statement all = STATEMENT_PROJECT_ALL;
     struct slice name = tables_bytes(tables, all, PROJECT_NAME);
     uint64_t id = tables_u64(tables, all, PROJECT_ID);
-    /* They come in the order of their ids, which differ and are positive as signed numbers. */
+    /* Projects are read in order of their IDs, which are unique and positive as signed numbers. */
     if (id == 0 || id > INT64_MAX || !projects_have_room(&machine->projects, name) ||
         name.size > PROJECT_NAME_MAX) {
         return damaged(machine, error, "its list of projects is invalid");
@@ -132,7 +132,7 @@ static enum error_code load_projects(struct machine *machine, struct error *erro
     }
 }
 
-/* The totals of the meta row are redundant: a file put together from two others shows here. */
+/* The totals in the meta row are redundant, so they reveal a file that mixes two states. */
 static enum error_code check_totals(struct machine *machine, struct error *error) {
     uint64_t keys = 0;
     uint64_t used_bytes = 0;

@@ -8,8 +8,8 @@
 #include "base/limits.h"
 #include "protocol/slot.h"
 
-/* The texts of a project's scripts are rows of another project, whose name is the same behind this
- * byte: no client can name it, and nobody is told of it. */
+/* A project's scripts are rows of a hidden project, whose name is this byte followed by the
+ * project's name. Clients can neither name nor list it. */
 enum { PROJECT_OF_SCRIPTS = 0x01, PROJECT_NAME_MAX = LIMIT_PROJECT_NAME + 1 };
 static inline bool project_is_of_scripts(struct slice name) {
     return name.size > 0 && name.data[0] == PROJECT_OF_SCRIPTS;
@@ -39,13 +39,13 @@ static inline struct slice project_owner(struct slice name) {
 static inline unsigned project_slot(struct slice name) {
     return slot_of(project_owner(name));
 }
-/* Its name; the caller frees it. */
+/* Returns the name of the hidden project that holds the scripts. The caller frees it. */
 struct buffer project_of_scripts(struct slice project);
 
 /* ERROR_TOOBIG: too long; ERROR_INVALID: empty, not UTF-8, or with a control character. */
 enum error_code project_name_check(struct slice name, struct error *error);
 
-/* A name for messages: a long one is cut behind a whole character and ends in "...". */
+/* A name for messages. A long one is truncated at a character boundary and ends in "...". */
 enum { PROJECT_LABEL_SIZE = 132 };
 struct project_label {
     char text[PROJECT_LABEL_SIZE];

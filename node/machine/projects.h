@@ -1,8 +1,7 @@
-/* The projects of a shard, all in memory: by name and by id.
+/* The in-memory table of a shard's projects, indexed by name and by ID.
  *
- * LIMIT_PROJECTS bounds them, and as many again that hold scripts: about 200 bytes each, and 80 for
- * each token. What has changed is on the dirty list until the transaction that changed it writes it
- * back. */
+ * It holds up to LIMIT_PROJECTS projects and as many hidden ones. Each takes about 200 bytes, plus
+ * 80 per token. A changed project stays on the dirty list until it is written back. */
 #pragma once
 
 #include <stdbool.h>
@@ -11,16 +10,16 @@
 
 #include "base/bytes.h"
 
-/* How many requests a project gets, as this replica sees it: over the last seconds of the shard's
- * clock. Not part of the state: replicas differ, and a restart begins anew. Pure. */
+/* A project's request rate on this replica, over the last seconds of the shard's clock. It is not
+ * replicated, and a restart resets it. */
 
-enum { REQUEST_RATE_MS = 8192 /* the time that the figure is about */ };
+enum { REQUEST_RATE_MS = 8192 /* the length of a window */ };
 
-/* A zeroed struct has seen none. */
+/* A zeroed struct has counted no requests. */
 struct request_rate {
-    uint64_t window; /* number of the present one, since the Unix epoch */
-    uint32_t count;  /* in it ... */
-    uint32_t before; /* ... and in the one before */
+    uint64_t window; /* number of the current window since the Unix epoch */
+    uint32_t count;  /* requests in the current window */
+    uint32_t before; /* requests in the previous window */
 };
 
 static inline void request_rate_move(struct request_rate *rate, uint64_t now_ms) {
@@ -37,8 +36,8 @@ static inline void request_rate_add(struct request_rate *rate, uint64_t now_ms) 
     rate->count += rate->count < UINT32_MAX;
 }
 
-/* Requests per 1000 seconds: those of the present window, and as many of the one before as bring
- * the time to a whole one. */
+/* Returns the requests per 1000 seconds over a sliding window, which includes a proportional part
+ * of the previous one. */
 static inline uint64_t request_rate_of(struct request_rate rate, uint64_t now_ms) {
     request_rate_move(&rate, now_ms);
     uint64_t left_ms = REQUEST_RATE_MS - now_ms % REQUEST_RATE_MS;
@@ -61,7 +60,7 @@ struct project {
     struct token *tokens; /* in order of their numbers; see tokens.h */
     unsigned n_tokens;
     uint16_t muted; /* the disabled flags of notifications.h */
-    /* Of events.h: what it has in the portion of events that begins with this index. */
+    /* For events.h: the size of the project's events in the buffer that starts at this index. */
     uint64_t events_from;
     size_t events_bytes;
     struct request_rate rate;
@@ -73,9 +72,9 @@ struct project {
 struct projects {
     struct project **by_id; /* in order of their ids */
     size_t count;
-    size_t n_hidden; /* of these, see project_name.h */
+    size_t n_hidden; /* included in `count`; see project_name.h */
     size_t capacity;
-    uint64_t last_id; /* of all that ever were */
+    uint64_t last_id; /* the highest ID ever assigned */
     struct project **buckets;
     size_t n_buckets; /* a power of two */
     struct project *dirty;
@@ -85,23 +84,23 @@ void projects_free(struct projects *projects);
 
 /* NULL when there is none. */
 struct project *projects_find(const struct projects *projects, struct slice name);
-/* Whether two have one name: for many, this is quicker than a search before each is added. */
+/* Whether two projects share a name. For a bulk load, this is faster than checking each
+ * addition. */
 bool projects_have_twins(const struct projects *projects);
 struct project *projects_by_id(const struct projects *projects, uint64_t id);
-/* Place in by_id of the first project with an id greater than this one; `count` when there is none.
- */
+/* Returns the position in by_id of the first project with a greater ID, or `count`. */
 size_t projects_place_after(const struct projects *projects, uint64_t id);
 struct slice project_name(const struct project *project);
 
-/* Whether one of that name can be added. */
+/* Whether the project limit allows adding a project with this name. */
 bool projects_have_room(const struct projects *projects, struct slice name);
 /* Adds a project under an id greater than all there are, with everything but name and seed zero.
  * The name must not exist yet. */
 struct project *projects_add(struct projects *projects, struct slice name, uint64_t id);
-/* Forgets a project and frees it. It must have no tokens. Moves the places of those made later in
- * by_id: a few microseconds for ten thousand. */
+/* Removes and frees a project, which must have no tokens. Shifts the later entries of by_id, which
+ * takes a few microseconds per ten thousand. */
 void projects_remove(struct projects *projects, struct project *project);
-/* The same for many, by their places there. */
+/* Removes each project whose position in by_id is set in `goes`. */
 void projects_remove_some(struct projects *projects, const bool *goes);
 
 void projects_mark_dirty(struct projects *projects, struct project *project);

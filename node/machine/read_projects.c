@@ -5,7 +5,7 @@
 #include "node/machine/notifications.h"
 #include "node/machine/project_name.h"
 
-/* In order of their numbers, which never change: a walk misses none that is there all the time. */
+/* Lists projects by ID. IDs never change, so paging misses no project that exists throughout. */
 enum error_code read_project_list(struct machine *machine, const struct project *project,
                                   const struct command *command, struct result *result,
                                   struct error *error) {
@@ -34,7 +34,7 @@ enum error_code read_project_list(struct machine *machine, const struct project 
             result_add_bulk(result, name);
         }
     }
-    if (has_splits) { /* who asks may not know yet where the other projects are */
+    if (has_splits) { /* the caller may not know of these splits yet */
         result_add_integer(result, slot_map_shards(&machine->slots));
     }
     return ERROR_NONE;
@@ -79,7 +79,8 @@ enum error_code read_token_list(struct machine *machine, const struct project *p
     return ERROR_NONE;
 }
 
-/* The same work, whether the project, the token or the secret is wrong. */
+/* Does the same work whether the project, token or secret is wrong, so that timing reveals
+ * nothing. */
 enum error_code read_authenticate(struct machine *machine, const struct project *project,
                                   const struct command *command, struct result *result,
                                   struct error *error) {

@@ -75,7 +75,7 @@ int offline_verify_partial(const char *dir) {
     return code == ERROR_NONE ? DONE : code == ERROR_CORRUPT ? DAMAGED : NOT_DONE;
 }
 
-/* With `replicas` a node begins with its share of the shards. */
+/* With `replicas`, a node starts with only the shards that are placed on it. */
 static struct shard_set share_of(const struct config *config) {
     struct shard_set share = {0};
     for (unsigned i = 0; i < config->shards; i++) {
@@ -110,7 +110,7 @@ static enum error_code check_backup(const char *backup_dir, const struct config 
         floor->index = index > floor->index ? index : floor->index;
     }
     code = code == ERROR_NONE ? restore_floor_check(*floor, error) : code;
-    /* A backup knows its release, unlike a database. */
+    /* Unlike a database, the manifest records which release wrote it. */
     return code == ERROR_VERSION && manifest->release[0] != '\0'
                ? error_wrap(error, "the backup was made with release %s", manifest->release)
                : code;
@@ -229,7 +229,7 @@ static enum error_code begin_logs(const struct config *config,
     return ERROR_NONE;
 }
 
-/* Locks the directory, which must not be anybody's yet. */
+/* Locks the data directory, which must not belong to a node yet. */
 static enum error_code lock_empty(const struct config *config, int *lock, struct error *error) {
     struct identity identity;
     struct error none = {0};
@@ -248,7 +248,7 @@ static enum error_code lock_empty(const struct config *config, int *lock, struct
     return code == ERROR_NONE ? restore_mark_incomplete(config->data_dir, error) : code;
 }
 
-/* `moves`: the backup is not needed any more. */
+/* With `moves`, the backup's files are moved instead of copied. */
 static enum error_code restore(const char *backup_dir, bool moves, const struct config *config,
                                const struct backup_manifest *manifest, struct restore_floor floor,
                                struct error *error) {
@@ -269,7 +269,7 @@ static enum error_code restore(const char *backup_dir, bool moves, const struct 
     code = code == ERROR_NONE ? begin_logs(config, manifest, &identity, error) : code;
     code = code == ERROR_NONE ? mark_restoring(config, manifest, floor, &identity, error) : code;
     code = code == ERROR_NONE ? identity_boot(config->data_dir, &identity, error) : code;
-    /* The new cluster has no older release to go back to. */
+    /* The new cluster has no earlier release to roll back to. */
     const struct upgrade_timer word = {.known_ms = UPGRADE_FOREVER,
                                        .after_ms = UPGRADE_DEFAULT_AFTER_MS};
     return code == ERROR_NONE
@@ -285,7 +285,7 @@ static enum error_code restore_resharded(const char *backup_dir, const struct co
     snprintf(dir, sizeof dir, "%s/resharding", config->data_dir);
     printf("distributing the projects of %u shards over %u shards\n", manifest->n_shards,
            config->shards);
-    backups_drop_fetched(dir); /* of a restore that was killed */
+    backups_drop_fetched(dir); /* left by an interrupted restore */
     enum error_code code =
         reshard(backup_dir, manifest, layout, dir, share_of(config), config->shards, error);
     code = code == ERROR_NONE ? restore(dir, true, config, manifest, floor, error) : code;
@@ -293,7 +293,8 @@ static enum error_code restore_resharded(const char *backup_dir, const struct co
     return code;
 }
 
-/* Makes `dir` and `manifest` the backup that the place has of that moment. */
+/* Fetches a backup from the target into `dir` and `manifest`, and replays it to the requested
+ * time. */
 static enum error_code bring(const struct source_wish *wish, const struct config *config,
                              const char *dir, struct backup_manifest *manifest, int *lock,
                              struct error *error) {

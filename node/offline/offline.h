@@ -1,6 +1,6 @@
-/* Tools of invoke-kvd for a node that does not run. Each prints what it did or why it could not,
- * blocks, and returns the exit status: 0 done, 1 not done; verify
- * and offline_restore(): 2 damaged. */
+/* The offline tools of invoke-kvd. Each blocks, prints its result or error, and returns the exit
+ * status: 0 for success and 1 for failure. Verification and offline_restore() return 2 for
+ * corruption. */
 #pragma once
 
 #include "node/config/config.h"
@@ -12,13 +12,13 @@
 int offline_restore(const struct source_wish *wish, uint64_t versions_above,
                     const struct config *config);
 
-/* Writes the keys of one project, as of the same moment, to standard output, in lines for
- * `invoke-kv import`. The node may run. */
+/* Writes the restored keys of one project to standard output, in the lines format of `invoke-kv
+ * import`. The node may be running. */
 int offline_restore_project(const struct source_wish *wish, const char *project,
                             const struct config *config);
 
-/* Makes a cluster of this node alone from its data directory, when the majority is lost for good.
- * Everything that is in its log counts as committed; what only the lost nodes had is lost. */
+/* Turns this node into a single-node cluster after a permanent loss of quorum. Its whole log counts
+ * as committed. Entries that only the other nodes had are lost. */
 int offline_recover(const struct config *config, uint64_t versions_above, bool allows_corrupt);
 
 /* Checks identity, log and databases of a data directory. */
@@ -26,11 +26,12 @@ int offline_verify(const char *dir);
 /* Checks and recounts the shards of a partial backup. */
 int offline_verify_partial(const char *dir);
 
-/* Those of the founding, and up to the last child that has a state in the directory. */
+/* Counts the initial shards, plus the children up to the last one that has state in the
+ * directory. */
 unsigned offline_count_shards(const char *dir, unsigned n_founded);
 
-/* Writes a shard's rows and tables to a new file, an SQLite database. As of the last flush, which
- * a node that was stopped in order has all in. */
+/* Writes a shard to a new SQLite file, as of its last flush. After a clean shutdown, that includes
+ * all applied entries. */
 int offline_export(const char *dir, const char *shard, const char *file);
 
 /* Prepares the data directory for the previous release, and fails if this release's feature level

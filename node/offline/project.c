@@ -1,5 +1,5 @@
-/* One project of a backup and its archive, in the lines that `invoke-kv import` reads
- * (formats/entries.h), each key with the time to live that it had at that moment. */
+/* Exports one project from a backup and its archive, in the lines format of `invoke-kv import`
+ * (formats/entries.h). Each key gets the TTL that it had at the restored time. */
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
@@ -64,7 +64,7 @@ static enum error_code put_key(struct exporting *exporting, struct slice key, st
     struct result ttl = {0};
     enum error_code code = read_one(exporting, COMMAND_GET, &key, 1, &value, error);
     code = code == ERROR_NONE ? read_one(exporting, COMMAND_PTTL, &key, 1, &ttl, error) : code;
-    /* 0: its time is over, and only no entry has removed it. */
+    /* A TTL of 0 means that the key has expired but was not purged yet. */
     if (code == ERROR_NONE && value.kind == RESULT_BULK && ttl.integer != 0) {
         buffer_put_text(&exporting->out, "{");
         json_put_bytes(&exporting->out, "key", key);
@@ -137,7 +137,7 @@ static enum error_code put_keys(struct exporting *exporting, struct error *error
     return code == ERROR_NONE ? flush(exporting, error) : code;
 }
 
-/* --- the whole -------------------------------------------------------------------------------- */
+/* --- the command ------------------------------------------------------------------------------ */
 
 static enum error_code export_keys(const char *dir, const struct source *source, unsigned shard,
                                    const char *project, uint64_t until_ms, struct error *error) {

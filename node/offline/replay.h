@@ -1,5 +1,5 @@
-/* Carries a backup on to a later moment, with archived entries: the state machine is deterministic,
- * so the same entries give the state that the cluster had. */
+/* Point-in-time recovery: applies archived entries to a backup. The state machine is deterministic,
+ * so this reproduces the cluster's state. */
 #pragma once
 
 #include <stdint.h>
@@ -8,7 +8,7 @@
 #include "backup/format/backup.h"
 #include "backup/store/store.h"
 
-/* One slot, and the shard that has it: after a split that may be another one. */
+/* A slot and the shard that owns it, which a replayed split may change. */
 struct replay_only {
     unsigned slot;
     unsigned shard;

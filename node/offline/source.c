@@ -31,8 +31,8 @@ static uint64_t clock_of(const struct backup_manifest *manifest) {
     return clock_ms;
 }
 
-/* The cluster's name without its id: one that was restored has its name with another. Size 0: the
- * backup is unfinished. */
+/* Returns the cluster's name without its ID, which a restore changes. The name is empty for an
+ * unfinished backup. */
 static struct slice name_of(const struct backups_entry *entry) {
     enum { ID = 1 + 16 };
     struct slice cluster;
@@ -50,7 +50,7 @@ static bool is_candidate(const struct source *source, const struct backups_entry
            (is_eligible && slice_equal(name_of(entry), slice_of(source->cluster)));
 }
 
-/* --- whose backups ---------------------------------------------------------------------------- */
+/* --- choosing the cluster --------------------------------------------------------------------- */
 
 static bool has(const struct source *source, struct slice name) {
     bool found = false;
@@ -60,7 +60,7 @@ static bool has(const struct source *source, struct slice name) {
     return found;
 }
 
-/* Each name once; returns how many there are. */
+/* Lists the distinct cluster names, and returns their number. */
 static unsigned list_names(const struct source *source, struct buffer *names) {
     enum { SHOWN = 10 };
     unsigned n = 0;
@@ -104,7 +104,7 @@ static enum error_code choose_cluster(struct source *source, const char *wished,
     return code;
 }
 
-/* --- which of them ---------------------------------------------------------------------------- */
+/* --- choosing the backup ---------------------------------------------------------------------- */
 
 static enum error_code refuse(const struct source *source, uint64_t oldest_ms,
                               struct error *error) {
@@ -119,7 +119,7 @@ static enum error_code refuse(const struct source *source, uint64_t oldest_ms,
                      source->cluster, text);
 }
 
-/* The newest one before source->at. */
+/* Chooses the newest suitable backup before source->at. */
 static enum error_code choose(struct source *source, struct error *error) {
     uint64_t oldest_ms = UINT64_MAX;
     while (source->at > 0) {
@@ -153,7 +153,7 @@ static enum error_code choose(struct source *source, struct error *error) {
     return refuse(source, oldest_ms, error);
 }
 
-/* Lists the place itself as the only backup, if it is one. */
+/* Lists the target itself as the only backup, if it is one. */
 static enum error_code find_single(struct source *source, struct error *error) {
     enum error_code code = backups_read_manifest(source->store, "", &source->manifest, error);
     if (code == ERROR_NONE) {
@@ -224,7 +224,8 @@ static enum error_code find_owner(const struct backup_manifest *manifest,
                            manifest->created, only->shard);
 }
 
-/* The last shard's database tells which one it is, without the files with its rows. */
+/* The last shard's metadata database identifies the slot's owner, so its data files are not
+ * needed. */
 static enum error_code fetch_only(const struct source *source, struct replay_only *only,
                                   const char *dir, struct error *error) {
     const struct backup_manifest *manifest = &source->manifest;
@@ -242,7 +243,7 @@ static enum error_code fetch_only(const struct source *source, struct replay_onl
     if (only->shard == last && !backup_has_parts(&manifest->shards[last])) {
         return ERROR_NONE;
     }
-    if (only->shard == last) { /* it comes once more, with its rows */
+    if (only->shard == last) { /* it is fetched again, with its data files */
         char path[PATH_MAX];
         snprintf(path, sizeof path, "%s/%s", dir, database.file);
         (void)fs_unlink(path);

@@ -19,11 +19,11 @@ enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, CACHE = 16 << 20 };
     "shards"
 
 struct found {
-    bool is_given;     /* a child whose parent has the split here, in its state or its log */
-    uint64_t split;    /* that entry, while the parent has not applied it; else 0 */
-    unsigned parent;   /* whose entry it is */
-    bool lacks_state;  /* so far */
-    uint64_t apply_to; /* of a parent: the last entry that makes a child without a state */
+    bool is_given;  /* the parent's state or log on this node has this child's split */
+    uint64_t split; /* index of that entry, or 0 once the parent has applied it */
+    unsigned parent;
+    bool lacks_state;  /* the child's state is not created yet */
+    uint64_t apply_to; /* a parent's last entry that creates a child without state */
 };
 
 struct gathering {
@@ -32,7 +32,7 @@ struct gathering {
     unsigned n_shards;
     struct slot_map slots; /* the splits that the shards so far have applied */
     struct found found[LIMIT_SHARDS];
-    unsigned shard; /* the one that is looked at */
+    unsigned shard; /* the current shard */
     struct machine *machine;
 };
 
@@ -142,7 +142,7 @@ static enum error_code walk(struct gathering *all, uint64_t last, log_tool_visit
     return log_tool_walk(all->survivor->tool, all->shard, first, last, visit, all, error);
 }
 
-/* 0: the entry is no split. */
+/* Returns the child shard of a SPLIT entry, or 0 for any other entry. */
 static unsigned child_of(const struct machine_entry *entry) {
     struct slot_map told;
     if (entry->kind != MACHINE_COMMANDS || !machine_read_split(entry->payload, &told)) {
@@ -153,7 +153,7 @@ static unsigned child_of(const struct machine_entry *entry) {
     return child;
 }
 
-/* --- looking ---------------------------------------------------------------------------------- */
+/* --- inspecting the shards -------------------------------------------------------------------- */
 
 static void note_shards(struct gathering *all, unsigned n_shards) {
     all->n_shards = n_shards > all->n_shards ? n_shards : all->n_shards;
@@ -171,7 +171,7 @@ static void note_applied_splits(struct gathering *all) {
     note_shards(all, slots->n_splits > 0 ? slot_map_shards(slots) : 0);
 }
 
-/* Of several entries for one split the first counts. */
+/* If a split has several entries, only the first takes effect. */
 static enum error_code note_split(void *data, const struct machine_entry *entry,
                                   struct error *error) {
     struct gathering *all = data;
@@ -185,11 +185,11 @@ static enum error_code note_split(void *data, const struct machine_entry *entry,
     return ERROR_NONE;
 }
 
-/* Gives the log what the open shard's state has, and looks for splits in both. */
+/* Reconciles the log with the open shard's state, and looks for splits in both. */
 static enum error_code look_at_state(struct gathering *all, struct error *error) {
     const struct survivor *survivor = all->survivor;
     struct machine_state state = machine_state(all->machine);
-    enum error_code code = machine_flush(all->machine, error); /* the log may be reset behind it */
+    enum error_code code = machine_flush(all->machine, error); /* the log may be reset next */
     if (code != ERROR_NONE) {
         return code;
     }
@@ -208,7 +208,7 @@ static enum error_code look_at_state(struct gathering *all, struct error *error)
     return walk(all, log.last, note_split, error);
 }
 
-/* A child that has never had anything gets its state from its parent. */
+/* A child that has never had state or log entries can be created from its parent. */
 static bool can_be_made(const struct gathering *all, unsigned child) {
     const struct survivor *survivor = all->survivor;
     char path[PATH_SIZE];
@@ -244,8 +244,8 @@ static enum error_code look(struct gathering *all, unsigned shard, struct error 
 
 /* --- splitting -------------------------------------------------------------------------------- */
 
-/* Files with two names are not given to the node's user any more: so before they get the child's.
- */
+/* owner_give() skips files with several hard links, so it must run before they are linked to the
+ * child. */
 static enum error_code make_child(struct gathering *all, const char *path,
                                   const struct machine_entry *entry, struct error *error) {
     const struct config *config = all->survivor->config;

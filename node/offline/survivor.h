@@ -1,5 +1,5 @@
-/* The shards of a node that is to go on alone (`invoke-kvd recover`), for which all that is in its
- * log counts as committed. */
+/* Turns a surviving node's shards into those of a single-node cluster (`invoke-kvd recover`). The
+ * node's whole log counts as committed. */
 #pragma once
 
 #include "node/cluster/join/restore_base.h"

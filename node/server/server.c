@@ -16,8 +16,8 @@
 #include "node/sessions/publish.h"
 
 enum {
-    STOP_TRANSFER_MS = 3000, /* how long a stop waits for leaderships to be taken over */
-    STOP_GRACE_MS = 1000     /* and for replies to leave */
+    STOP_TRANSFER_MS = 3000, /* how long a shutdown waits for leadership transfers */
+    STOP_GRACE_MS = 1000     /* how long it waits for replies to be sent */
 };
 
 enum { LINK_QUEUE_BYTES = 32 << 20, LINK_RECONNECT_MIN_MS = 20, LINK_RECONNECT_MAX_MS = 1000 };

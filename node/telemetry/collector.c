@@ -104,7 +104,7 @@ static enum shard_fault fault_of(const struct collector *collector, unsigned sha
     return status->staleness_ms >= STATUS_STALE_MS ? SHARD_BEHIND : SHARD_FINE;
 }
 
-/* Replicas that do not vote remember a leader that is gone, so their word does not count. */
+/* Non-voting replicas remember a leader that is gone, so their reports are ignored. */
 static bool reaches_leader(const struct node_info *peer, unsigned shard) {
     const struct shard_info *info = node_info_shard(peer, shard);
     const struct link_info *link = node_info_link(peer, info->leader);

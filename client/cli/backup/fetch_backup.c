@@ -23,14 +23,14 @@
 #include "protocol/slot_map.h"
 
 enum {
-    ATTEMPTS = 6,        /* of each shard ... */
-    READER_ATTEMPTS = 2, /* ... the first of them at readers */
-    ROUNDS = 8,          /* over the shards, for those that have split since they were copied */
-    FILES_LEVEL = 3,     /* the feature level from which nodes give a shard's files */
+    ATTEMPTS = 6,        /* per shard */
+    READER_ATTEMPTS = 2, /* how many of the first attempts go to read replicas */
+    ROUNDS = 8,          /* passes, to fetch shards again that split after their copy */
+    FILES_LEVEL = 3,     /* from this feature level on, nodes serve individual files */
     COPY_MS = 3600000,   /* how long a node may take to copy a shard */
-    PIECE_MS = 60000,    /* and to read a piece */
-    LOOK_MS = 50,        /* between two looks at a copy that is being made, at most */
-    VIEW_MS = 5000       /* for which it is taken as known who has which of many shards */
+    PIECE_MS = 60000,    /* how long it may take to read a piece */
+    LOOK_MS = 50,        /* maximum polling interval while a copy is made */
+    VIEW_MS = 5000       /* how long the placement of many shards is cached */
 };
 
 struct backing_up {
@@ -41,8 +41,8 @@ struct backing_up {
     struct progress progress;
     struct progress_state state;
     struct cluster_info cluster;
-    struct slot_map slots; /* what the nodes knew that the copies are from */
-    uint64_t viewed_ns;    /* that was gathered then; 0: it is not to be gone by */
+    struct slot_map slots; /* the splits that the source nodes knew */
+    uint64_t viewed_ns;    /* when `cluster` was gathered; 0 if it is invalid */
     char failure[1024];    /* of the newest attempt */
     struct shard_set omitted;
     struct shard_set unavailable; /* when a shard was last omitted */
@@ -52,7 +52,7 @@ static void path_of(const struct backing_up *all, const char *name, char path[PA
     snprintf(path, PATH_MAX, "%s/%s", all->dir, name);
 }
 
-/* Synced; false with errno. */
+/* Writes and syncs a file. Returns false with errno set on failure. */
 static bool write_file(const struct backing_up *all, const char *name, struct slice text) {
     char path[PATH_MAX];
     path_of(all, name, path);
@@ -61,8 +61,8 @@ static bool write_file(const struct backing_up *all, const char *name, struct sl
 
 /* --- splits ----------------------------------------------------------------------------------- */
 
-/* A copy from behind a split lacks the slots of the child, which so belongs to the backup, with all
- * before it. */
+/* A copy from after a split lacks the child's slots, so the backup must include that child and all
+ * lower shard numbers. */
 static void add_children(struct backing_up *all) {
     struct backup_manifest *manifest = &all->manifest;
     for (unsigned child = manifest->n_shards; child < slot_map_shards(&all->slots); child++) {
@@ -73,7 +73,8 @@ static void add_children(struct backing_up *all) {
     }
 }
 
-/* The entry that a shard's copy must have, or it would have slots of a child in the backup. */
+/* Returns the lowest log index at which a shard's copy overlaps none of its children in the
+ * backup. */
 static uint64_t least_index(const struct backing_up *all, unsigned shard) {
     for (unsigned child = all->manifest.n_shards - 1; child > shard; child--) {
         const struct split *split = slot_map_split(&all->slots, child);
@@ -84,7 +85,7 @@ static uint64_t least_index(const struct backing_up *all, unsigned shard) {
     return 1;
 }
 
-/* The first shard from this one on that has no copy, or too old a one; n_shards: none. */
+/* Returns the first shard from `shard` on whose copy is missing or too old, or n_shards. */
 static unsigned next_wanted(const struct backing_up *all, unsigned shard) {
     while (shard < all->manifest.n_shards &&
            (shard_set_has(&all->omitted, shard) ||
@@ -103,12 +104,12 @@ struct fetching {
     bool wants_files;
     char ticket[24];
     struct backup_parts parts;
-    uint32_t *crcs; /* as the node tells them: of the database, then of each part */
+    uint32_t *crcs; /* reported by the node: the database's, then each part's */
     uint64_t began_us;
     uint64_t fetched_bytes;
 };
 
-/* One of the files that the node has put one behind the other. */
+/* One of the concatenated files that the node serves. */
 struct wanted_file {
     const char *name;
     uint64_t offset;
@@ -235,14 +236,14 @@ static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
             return good;
         }
         long next_ms =
-            waited_ms / 2 + 2 < LOOK_MS ? waited_ms / 2 + 2 : LOOK_MS; /* most are small */
+            waited_ms / 2 + 2 < LOOK_MS ? waited_ms / 2 + 2 : LOOK_MS; /* most shards are small */
         clock_sleep_ms((uint64_t)next_ms);
         waited_ms += next_ms;
     }
     return fails(fetching, NULL, "timed out waiting for the node's snapshot");
 }
 
-/* NULL: there is none. The node answers nil while the piece is not there yet. */
+/* Returns NULL on failure. The node replies with nil until the piece is ready. */
 static ikv_reply *read_piece(struct fetching *fetching, uint64_t offset) {
     char text[24];
     snprintf(text, sizeof text, "%" PRIu64, offset);
@@ -323,7 +324,7 @@ static void note_unreadable(const struct backing_up *all, enum error_code code) 
     }
 }
 
-/* Parts that the earlier backup has get its SHA-256; the others have none yet. */
+/* Copies the SHA-256 of each part that the earlier backup contains. The others have no hash yet. */
 static void find_unchanged(struct fetching *fetching) {
     const struct earlier_backup *earlier = fetching->all->options->earlier;
     struct backup_parts known = {0};
@@ -371,16 +372,16 @@ static void end(struct fetching *fetching) {
     struct backing_up *all = fetching->all;
     char kept[sizeof all->failure];
     ikv_reply *reply;
-    memcpy(kept, all->failure, sizeof kept); /* what matters is what went wrong before this */
+    memcpy(kept, all->failure, sizeof kept); /* preserve the original error */
     if (ask(fetching, "END", fetching->ticket, NULL, &reply)) {
         ikv_reply_free(reply);
     }
     memcpy(all->failure, kept, sizeof kept);
 }
 
-/* --- what takes long: the node would not wait for it ------------------------------------------ */
+/* --- slow steps, for which the node would not keep its copy ----------------------------------- */
 
-/* Reads it back. */
+/* Computes the hash by reading the written file back. */
 static bool hash_file(struct fetching *fetching, const char *name, uint64_t size,
                       char sha256[BACKUP_HASH_SIZE]) {
     char path[PATH_MAX];
@@ -402,7 +403,7 @@ static bool take_over(struct fetching *fetching, const struct backup_part *part)
     if (backups_take_over(earlier->store, earlier->path, earlier->new_path, part, &error) !=
         ERROR_NONE) {
         note_unreadable(fetching->all, error.code);
-        earlier->path[0] = '\0'; /* the next attempt fetches all */
+        earlier->path[0] = '\0'; /* the next attempt fetches all files */
         return fails(fetching, "cannot reuse unchanged files of the previous backup",
                      error.message);
     }
@@ -432,7 +433,7 @@ static bool describe_files(struct fetching *fetching, struct backup_shard *shard
 
 /* --- one shard -------------------------------------------------------------------------------- */
 
-/* Another node has other files under these names. */
+/* The next node uses the same names for different files. */
 static void drop_parts(const struct fetching *fetching) {
     for (size_t i = 0; i < fetching->parts.n; i++) {
         char path[PATH_MAX];
@@ -441,7 +442,7 @@ static void drop_parts(const struct fetching *fetching) {
     }
 }
 
-/* Of a copy that a newer one is to replace, also what it has taken over. */
+/* Removes an outdated copy of a shard, including the files that it reused. */
 static void drop_copy(struct backing_up *all, const struct backup_shard *shard) {
     struct earlier_backup *earlier = all->options->earlier;
     struct backup_parts parts = {0};
@@ -452,7 +453,7 @@ static void drop_copy(struct backing_up *all, const struct backup_shard *shard) 
         path_of(all, parts.items[i].file, path);
         if (fs_unlink(path) != 0 && earlier != NULL) {
             snprintf(path, sizeof path, "%s/%s", earlier->new_path, parts.items[i].file);
-            (void)store_remove(earlier->store, path, NULL); /* no list will name it */
+            (void)store_remove(earlier->store, path, NULL); /* no list refers to it */
             earlier->taken_bytes -= parts.items[i].size;
         }
     }
@@ -487,7 +488,7 @@ static bool fetch_from(struct backing_up *all, unsigned number, const struct nod
     return good;
 }
 
-/* Nodes but the leader that hold the shard as this, and answer. */
+/* Finds the reachable, uncorrupted non-leaders with the given membership in the shard. */
 static unsigned find_members(const struct cluster_info *cluster, unsigned shard,
                              enum membership wanted, const struct node_info *found[INFO_NODES]) {
     const struct node_info *leader = cluster_leader(cluster, shard);
@@ -503,8 +504,9 @@ static unsigned find_members(const struct cluster_info *cluster, unsigned shard,
     return n;
 }
 
-/* Attempt by attempt another node. Readers first, since nobody waits for what they do, and not for
- * ever, since they may be far away; then those that follow, then the leader. */
+/* Each attempt uses another node. Read replicas come first because no write waits for them, but
+ * only for a few attempts because they may be distant. Followers are next, and the leader is
+ * last. */
 static const struct node_info *choose(const struct cluster_info *cluster, unsigned shard,
                                       unsigned attempt) {
     const struct node_info *leader = cluster_leader(cluster, shard);
@@ -523,7 +525,7 @@ static const struct node_info *choose(const struct cluster_info *cluster, unsign
     return n > 0 ? candidates[(shard + attempt) % n] : NULL;
 }
 
-/* To ask about many shards takes longer than to fetch a small one. */
+/* With many shards the status is cached, because gathering it takes longer than a small fetch. */
 static int view_cluster(struct backing_up *all) {
     if (all->manifest.n_shards > LIMIT_FEW_SHARDS && all->viewed_ns != 0 &&
         clock_monotonic_ns() < all->viewed_ns + VIEW_MS * UINT64_C(1000000)) {
@@ -583,7 +585,7 @@ static int fetch_shard(struct backing_up *all, unsigned number) {
                            : cli_fail(all->cli, EXIT_UNREACHABLE, "%s", all->failure);
 }
 
-/* --- the whole -------------------------------------------------------------------------------- */
+/* --- the whole backup ------------------------------------------------------------------------- */
 
 static int make_dir(struct cli *cli, const char *dir) {
     char path[PATH_MAX];
@@ -598,7 +600,7 @@ static int make_dir(struct cli *cli, const char *dir) {
                           dir);
 }
 
-/* False: the node does not tell, or is not part of the cluster yet. */
+/* Returns false if the node does not answer or has not joined the cluster yet. */
 static bool take_cluster(struct cli *cli, const char *address, struct backup_manifest *manifest) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("MEMBERS")};
     ikv_reply *reply = NULL;
@@ -639,8 +641,8 @@ int fetch_description(struct cli *cli, struct backup_manifest *manifest) {
     return code;
 }
 
-/* `end`: "", or "/.." for the directory above, which may have this one since a moment ago. That may
- * be closed to us. */
+/* `end` is "" for the backup directory, or "/.." for its parent, in which it may just have been
+ * created. The parent need not be readable. */
 static int sync_dir(struct backing_up *all, const char *end) {
     char path[PATH_MAX];
     snprintf(path, sizeof path, "%s%s", all->dir, end);
@@ -674,7 +676,7 @@ static int discard_partial(struct backing_up *all) {
     return code == EXIT_OK ? sync_dir(all, "") : code;
 }
 
-/* Last, so that a directory with a manifest is a whole backup. */
+/* The manifest is written last, so that its presence marks a finished backup. */
 static int write_manifest(struct backing_up *all) {
     char path[PATH_MAX];
     struct buffer text = {0};
@@ -708,7 +710,7 @@ static int fetch_wanted(struct backing_up *all) {
     return code;
 }
 
-/* Until every slot is there once. */
+/* Fetches shards until the backup contains every slot exactly once. */
 static int fetch_shards(struct backing_up *all) {
     for (unsigned round = 0; round < ROUNDS; round++) {
         int code = fetch_wanted(all);
