@@ -20,7 +20,7 @@
 #include "node/config/config.h"
 #include "node/config/tls_files.h"
 #include "node/local/descriptors.h"
-#include "node/machine/page_memory.h"
+#include "node/machine/persist/page_memory.h"
 #include "node/offline/audit_note.h"
 #include "node/offline/offline.h"
 #include "node/offline/owner.h"
@@ -32,7 +32,7 @@
 #include "node/sandbox/sandbox.h"
 #include "node/scripts/sandboxes_uv.h"
 #include "node/server/server.h"
-#include "node/sessions/credentials.h"
+#include "node/sessions/auth/credentials.h"
 #include "protocol/slot.h"
 
 /* --- files for this user alone ---------------------------------------------------------------- */

@@ -1,3 +1,3 @@
-file(GLOB PROTOCOL_SOURCES CONFIGURE_DEPENDS *.c)
+file(GLOB_RECURSE PROTOCOL_SOURCES CONFIGURE_DEPENDS *.c)
 add_library(protocol STATIC ${PROTOCOL_SOURCES})
 target_link_libraries(protocol PUBLIC base)

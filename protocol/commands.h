@@ -18,7 +18,7 @@
  *
  *     number     stands in the log and in messages between nodes, and so belongs to it for ever;
  *                the next free ones are 40 for a write and 98 for a read
- *     traits     enum operation_trait in node/machine/command.c. SINCE_LEVEL(n): cluster members of
+ *     traits     enum operation_trait in node/machine/codec/command.c. SINCE_LEVEL(n): cluster members of
  *                an older release do not know it, so it is refused below that feature level
  *     flags      enum command_flags that it may have
  *     arguments  a letter for each. SUBMITS() makes them of the client's words, which it checks:
@@ -31,7 +31,7 @@
  * The comment above an operation says what its arguments are, and after the colon what it answers.
  * A number is a u64 of 8 bytes, signed ones in two's complement. A token as argument is four: its
  * number, its enum command_access, a salt of COMMAND_SALT_SIZE bytes and a hash of
- * COMMAND_HASH_SIZE bytes, see node/machine/tokens.h; its expiry is the command's. */
+ * COMMAND_HASH_SIZE bytes, see node/machine/catalog/tokens.h; its expiry is the command's. */
 
 #ifndef COMMAND
 #define COMMAND(...)
@@ -69,7 +69,7 @@ COMMAND("asking", 1, VERB_FAST | VERB_CONNECTION, NO_KEYS, CONNECTION, "",
         "Has no effect; accepted for compatibility with Redis clients", RUNS(verb_asking))
 COMMAND("atomic", -3, VERB_WRITE | VERB_OWN, SUB_KEY, TRANSACTIONS, "part [part ...]",
         "Checks, reads and writes several keys atomically", RUNS(verb_atomic))
-/* its parts, see node/machine/command.h : the number of the first check that does not hold, or an
+/* its parts, see node/machine/codec/command.h : the number of the first check that does not hold, or an
  * array with an element for each other part: GET_VERSION's answer, or the version of the key that
  * was written, 0 when it is missing now */
 WRITE(ATOMIC, 29, GROWS | REPEATS | ALONE | SINCE_LEVEL(3), 0, "c", apply_atomic)
@@ -198,7 +198,7 @@ COMMAND("config", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Configurat
         NEEDS_SUBCOMMAND)
 COMMAND("config|get", -3, VERB_SETTLED, NO_KEYS, SERVER, "pattern [pattern ...]",
         "Returns settings under their Redis parameter names", RUNS(verb_config_get))
-/* the flags of node/machine/notifications.h, or nil if the project has never set them */
+/* the flags of node/machine/codec/notifications.h, or nil if the project has never set them */
 READ(NOTIFICATIONS, 97, ALONE | SINCE_LEVEL(5), 0, "", read_notifications)
 COMMAND("config|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("config|resetstat", 2, VERB_ADMIN | VERB_ONE_TIME, NO_KEYS, SERVER, "",
@@ -207,7 +207,7 @@ COMMAND("config|set", -4, VERB_ONE_TIME | VERB_SETTLED, NO_KEYS, SERVER,
         "parameter value [parameter value ...]",
         "Sets the project's notify-keyspace-events; other settings are read-only",
         RUNS(verb_config_set))
-/* the flags of node/machine/notifications.h : OK */
+/* the flags of node/machine/codec/notifications.h : OK */
 WRITE(SET_NOTIFICATIONS, 39, GROWS | ALONE | SINCE_LEVEL(5), 0, "n", apply_set_notifications)
 COMMAND("consistency", -1, VERB_FAST | VERB_SETTLED | VERB_OWN | VERB_CONNECTION, NO_KEYS,
         CONNECTION, "[LINEARIZABLE | SESSION [token] | EVENTUAL [MAXSTALE milliseconds]]",
@@ -235,7 +235,7 @@ WRITE(CREDENTIAL_ADD, 35, EXPIRES | PROJECTLESS | ADMINISTERS | ALONE | SINCE_LE
 /* name, ID or 0 for all; for shard 0 : how many were revoked */
 WRITE(CREDENTIAL_REVOKE, 36, PROJECTLESS | ADMINISTERS | ALONE | SINCE_LEVEL(4), 0, "vn",
       apply_credential_revoke)
-/* digest of the table that the caller has; for shard 0 : the table of node/machine/credentials.h,
+/* digest of the table that the caller has; for shard 0 : the table of node/machine/catalog/credentials.h,
  * or nil if it has that digest */
 READ(CREDENTIALS, 94, PROJECTLESS | ADMINISTERS | ALONE | SINCE_LEVEL(4), 0, "n", read_credentials)
 COMMAND("dbsize", 1, VERB_READONLY | VERB_FAST | VERB_QUEUED, NO_KEYS, SERVER, "",
@@ -276,7 +276,7 @@ COMMAND("evalsha_ro", -3, VERB_READONLY | VERB_SCRIPT, NO_KEYS, SCRIPTING,
         "Runs a cached script that does not write", RUNS(verb_evalsha_ro))
 COMMAND("exec", 1, VERB_CONTROL | VERB_CONNECTION, NO_KEYS, TRANSACTIONS, "",
         "Executes the queued transaction, unless a watched key has changed", RUNS(verb_exec))
-/* watches and commands, see node/machine/command.h : RESULT_RESULTS or nil */
+/* watches and commands, see node/machine/codec/command.h : RESULT_RESULTS or nil */
 WRITE(TRANSACTION, 22, NESTS | ALONE, 0, "", apply_transaction)
 /* as TRANSACTION, of reads only */
 READ(READ_TRANSACTION, 83, NESTS | ALONE, 0, "", read_transaction)
@@ -621,11 +621,11 @@ WRITE(SPLIT, 32, PROJECTLESS | ALONE | SINCE_LEVEL(3), 0, "v", apply_split)
 /* enum split_weight : integers: the slot at which the shard's halves are most alike, the
  * weight of the lighter one (0: one slot has it all), that of both */
 READ(SPLIT_POINT, 93, PROJECTLESS | ADMINISTERS | ALONE | SINCE_LEVEL(3), 0, "n", read_split_point)
-/* key ... : OK; removes those that have expired, see node/machine/expiry.c */
+/* key ... : OK; removes those that have expired, see node/machine/keyspace/expiry.c */
 WRITE(PURGE, 33, REPEATS | ALONE | SINCE_LEVEL(4), 0, "k", apply_purge)
 /* the watermark that holds at the end of this entry; the first command of a purge entry : OK */
 WRITE(PURGED_UNTIL, 34, PROJECTLESS | ALONE | SINCE_LEVEL(4), 0, "n", apply_purged_until)
-/* what a script did, see node/machine/command.h : its reply, or RESULT_LOST */
+/* what a script did, see node/machine/codec/command.h : its reply, or RESULT_LOST */
 WRITE(SCRIPT, 28, NESTS | ALONE, 0, "", apply_script)
 /* array of integers: keys, used bytes, quota */
 READ(USAGE, 68, IN_MEMORY, 0, "", read_usage)

@@ -8,7 +8,7 @@
 #include "base/bytes.h"
 #include "client/cli/settings.h"
 #include "client/include/invoke_kv.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 enum { CLI_FAILURE_SIZE = 512 };
 

@@ -9,7 +9,7 @@
 #include "client/cli/gather.h"
 #include "client/cli/units.h"
 #include "os/clock.h"
-#include "protocol/cluster_health.h"
+#include "protocol/health/cluster_health.h"
 
 enum {
     LOOK_MS = 500, /* polling interval while the cluster is unhealthy */

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "client/cli/cli.h"
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 
 /* Fills *cluster with each node's own report or, for an unreachable node, its latest report to its
  * peers. Returns 0, or prints the error and returns an exit code. Call cluster_free() in either

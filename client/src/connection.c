@@ -11,7 +11,7 @@
 #include "client/src/project.h"
 #include "client/src/resolve.h"
 #include "client/src/tls.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 enum {
     READS_PER_EVENT = 16,    /* keeps one connection from starving the others */

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "client/src/value.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 struct prefix_class {
     const char *prefix;

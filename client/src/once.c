@@ -5,7 +5,7 @@
 
 #include "client/src/node.h"
 #include "client/src/project.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 enum {
     ID_SIZE = 64,

@@ -9,7 +9,7 @@
 #include "client/src/project.h"
 #include "client/src/resolve.h"
 #include "client/src/tunnel.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 enum {
     REFRESH_FIRST_MS = 50, /* initial delay between queries; grows while leaders are missing */

@@ -11,7 +11,7 @@
 #include "client/src/errors.h"
 #include "client/src/pipeline.h"
 #include "client/src/project.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 enum { RETRY_FIRST_MS = 20, RETRY_MAX_MS = 2000 };
 /* A node without a leader holds a login for its whole request timeout. In its first pass over the

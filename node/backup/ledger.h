@@ -7,7 +7,7 @@
 #pragma once
 
 #include "node/local/local_node.h"
-#include "node/sessions/status.h"
+#include "node/metrics/status.h"
 
 struct ledger;
 

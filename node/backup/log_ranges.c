@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/number.h"
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 
 static const char target_field[] = "archive_target";
 static const char range_field[] = "archive_range";

@@ -7,7 +7,7 @@
 #pragma once
 
 #include "node/backup/archive.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 /* Whether the node is being removed and has the last copy of unarchived entries. */
 bool unarchived_delays_removal(const struct archive *archive, const struct cluster_view *view,

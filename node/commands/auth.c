@@ -2,13 +2,13 @@
 
 #include "base/mem.h"
 #include "node/commands/commands.h"
+#include "node/metrics/status.h"
+#include "node/sessions/auth/keyring.h"
+#include "node/sessions/auth/logins.h"
+#include "node/sessions/auth/redaction.h"
 #include "node/sessions/call.h"
-#include "node/sessions/keyring.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/logins.h"
-#include "node/sessions/redaction.h"
-#include "node/sessions/status.h"
-#include "node/sessions/subscriptions.h"
+#include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
 
 static_assert(SESSION_CLIENT_NAME <= sizeof((struct hello_rest *)0)->name, "a name fits");

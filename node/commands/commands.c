@@ -3,10 +3,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/commands/other_types.h"
+#include "node/commands/data/other_types.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/subscriptions.h"
+#include "node/sessions/pubsub/subscriptions.h"
 
 #define AT(first, last, step) .first_key = (first), .last_key = (last), .key_step = (step)
 #define GROUP(name, release) .group = (name), .since = (release)

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 #include "node/sessions/transaction.h"
 #include "node/sessions/verb.h"
 

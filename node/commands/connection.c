@@ -5,7 +5,7 @@
 #include "node/commands/commands.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/subscriptions.h"
+#include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
 
 /* The release of Redis whose behaviour clients find here. */

@@ -3,7 +3,7 @@
 
 #include "base/number.h"
 #include "node/commands/commands.h"
-#include "node/machine/project_name.h"
+#include "node/machine/codec/project_name.h"
 #include "node/sessions/call.h"
 #include "node/sessions/position.h"
 #include "protocol/resp.h"

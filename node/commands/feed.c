@@ -9,7 +9,7 @@
 #include "node/router/router.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/subscriptions.h"
+#include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
 
 static const char *const subscribed[CHANNEL_KINDS] = {"subscribe", "psubscribe", "ssubscribe"};

@@ -3,7 +3,7 @@
 #include "node/commands/commands.h"
 #include "node/feed/channel_query.h"
 #include "node/sessions/call.h"
-#include "node/sessions/publish.h"
+#include "node/sessions/pubsub/publish.h"
 #include "protocol/resp.h"
 
 enum { NUMSUB_CHANNELS = 1024, NUMSUB_BYTES = 256 * 1024 };

@@ -5,11 +5,11 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "node/commands/commands.h"
+#include "node/machine/codec/project_name.h"
 #include "node/machine/machine.h"
-#include "node/machine/project_name.h"
+#include "node/metrics/status.h"
 #include "node/scripts/messages.h"
 #include "node/sessions/call.h"
-#include "node/sessions/status.h"
 #include "protocol/resp.h"
 
 /* ---- calls ---- */

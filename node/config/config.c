@@ -12,7 +12,7 @@
 #include "base/number.h"
 #include "base/settings_text.h"
 #include "node/config/config_internal.h"
-#include "node/machine/top.h"
+#include "node/machine/catalog/top.h"
 #include "os/fs.h"
 
 enum value_kind {

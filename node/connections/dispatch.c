@@ -1,12 +1,12 @@
 #include "node/connections/dispatch.h"
 
 #include "base/assert.h"
+#include "node/commands/admin/config.h"
 #include "node/commands/commands.h"
-#include "node/commands/config.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
-#include "node/sessions/subscriptions.h"
 
 /* False when the pending command is too large; it is answered then. */
 static bool session_admit_size(struct call *call) {

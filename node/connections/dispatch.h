@@ -12,7 +12,8 @@
  * level or asks for a token waits for all operations. Behind AUTH, where that asks a shard,
  * everything waits for its answer.
  *
- * Pushes of subscriptions (node/sessions/subscriptions.h) stand between replies, never inside one.
+ * Pushes of subscriptions (node/sessions/pubsub/subscriptions.h) stand between replies, never
+ * inside one.
  *
  * Bounds. A session takes no further command while max_pipeline operations are under way, too many
  * bytes of them are, or max_output bytes of replies are not yet sent; then it stops wanting input,

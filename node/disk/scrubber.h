@@ -3,7 +3,7 @@
 #pragma once
 
 #include "node/local/shards.h"
-#include "node/sessions/status.h"
+#include "node/metrics/status.h"
 
 struct scrubber;
 

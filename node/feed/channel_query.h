@@ -7,7 +7,7 @@
 #pragma once
 
 #include "node/feed/channel_index.h"
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 
 enum channel_query_kind {
     CHANNEL_QUERY_NUMSUB = 1,

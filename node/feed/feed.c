@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/feed/feed_history.h"
-#include "node/machine/project_name.h"
+#include "node/machine/codec/project_name.h"
 
 /* Those who read a project. */
 struct feed_audience {

@@ -16,7 +16,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
-#include "node/machine/events.h"
+#include "node/machine/keyspace/events.h"
 
 enum {
     FEED_KEPT_MS = 5 * 60 * 1000,
@@ -45,7 +45,7 @@ struct feed_block {
     uint64_t last_index; /* of its last event ... */
     uint64_t last_ms;    /* ... and when that came, ... */
     uint64_t taken;      /* ... with others up to this index: it never falls along `aged` */
-    struct buffer bytes; /* records as in machine/events.h, without the project */
+    struct buffer bytes; /* records as in machine/keyspace/events.h, without the project */
 };
 
 struct feed_history {
@@ -96,9 +96,9 @@ void feed_history_restart(struct feed_history *history, uint64_t index);
 void feed_history_move(struct feed_history *from, struct feed_history *to, uint64_t index,
                        bool (*goes)(const void *data, struct slice project), const void *data);
 
-/* Appends the events behind `after` as records of machine/events.h, each project's in their order;
- * where some of a project's were dropped, a MACHINE_EVENT_UNKNOWN stands for them. Returns the
- * index behind which that is all: `after`, or a later one. */
+/* Appends the events behind `after` as records of machine/keyspace/events.h, each project's in
+ * their order; where some of a project's were dropped, a MACHINE_EVENT_UNKNOWN stands for them.
+ * Returns the index behind which that is all: `after`, or a later one. */
 uint64_t feed_history_export(const struct feed_history *history, uint64_t after,
                              struct buffer *out);
 

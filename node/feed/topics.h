@@ -3,7 +3,7 @@
 #pragma once
 
 #include "node/feed/channel_index.h"
-#include "node/machine/events.h"
+#include "node/machine/keyspace/events.h"
 
 /* The channels of keyspace notifications. A key or an event name follows. */
 #define FEED_KEYSPACE "__keyspace@0__:"

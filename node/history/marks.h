@@ -2,7 +2,7 @@
  * state. */
 #pragma once
 
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 
 /* These values are stored in the history file. */
 enum mark_kind {

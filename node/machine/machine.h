@@ -15,7 +15,7 @@
  *
  *   1  the rules of the first release
  *   2  see the uses of MACHINE_LEVEL_2
- *   3  adds ATOMIC (node/machine/command.h) and splits
+ *   3  adds ATOMIC (node/machine/codec/command.h) and splits
  *   4  the database has a checksum (checksum.h), and keys expire before they are purged (expiry.c)
  *   5  see the uses of MACHINE_LEVEL_5; the storage format is that of level 4
  *
@@ -30,9 +30,9 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "node/lsm/row/work_meter.h"
-#include "node/machine/command.h"
-#include "node/machine/events.h"
-#include "node/machine/row_budget.h"
+#include "node/machine/codec/command.h"
+#include "node/machine/keyspace/events.h"
+#include "node/machine/keyspace/row_budget.h"
 #include "protocol/slot_map.h"
 
 struct file_cache;

@@ -7,13 +7,13 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "node/lsm/lsm.h"
+#include "node/machine/catalog/projects.h"
+#include "node/machine/catalog/token_table.h"
+#include "node/machine/exec/once_table.h"
 #include "node/machine/machine.h"
-#include "node/machine/once_table.h"
 #include "node/machine/ownership.h"
-#include "node/machine/projects.h"
-#include "node/machine/scan_cursors.h"
-#include "node/machine/tables.h"
-#include "node/machine/token_table.h"
+#include "node/machine/persist/tables.h"
+#include "node/machine/scan/scan_cursors.h"
 
 /* The state that a flush writes, captured when it began. */
 struct flush {

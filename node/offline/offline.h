@@ -38,7 +38,7 @@ int offline_export(const char *dir, const char *shard, const char *file);
  * is enabled. Only data below level 3 needs converting. Can be repeated, also after a crash. */
 int offline_go_back(const struct config *config);
 
-/* Restores the shard that has this slot as a staged copy (node/machine/recovery.h). The node may be
- * running. */
+/* Restores the shard that has this slot as a staged copy (node/machine/persist/recovery.h). The
+ * node may be running. */
 int offline_stage(const struct source_wish *wish, struct replay_only wanted,
                   const struct config *config);

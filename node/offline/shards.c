@@ -1,5 +1,6 @@
 /* `invoke-kvd export` and `downgrade` write shards in the legacy single-file format
- * (node/machine/old_form.c), which plain SQLite and releases of feature level 2 can read. */
+ * (node/machine/persist/legacy_format.c), which plain SQLite and releases of feature level 2 can
+ * read. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>

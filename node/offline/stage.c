@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "node/machine/recovery.h"
+#include "node/machine/persist/recovery.h"
 #include "node/offline/offline.h"
 #include "node/offline/owner.h"
 #include "node/offline/until.h"

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "node/machine/recovery.h"
+#include "node/machine/persist/recovery.h"
 #include "node/offline/owner.h"
 #include "node/process/release.h"
 #include "node/worker/quarantine_dir.h"

@@ -1,8 +1,9 @@
 /* The leader's expiry steps, which advance the shard's clock and purge expired keys.
  *
  * From feature level 4 on, a step searches for expired keys on the state machine's thread, and then
- * proposes an entry that lists them (node/machine/expiry.c). Below that level, a step is an empty
- * batch. Only one step is in flight, so clients' entries and reads run between any two of them. */
+ * proposes an entry that lists them (node/machine/keyspace/expiry.c). Below that level, a step is
+ * an empty batch. Only one step is in flight, so clients' entries and reads run between any two of
+ * them. */
 #include "base/assert.h"
 #include "node/replica/shard_internal.h"
 

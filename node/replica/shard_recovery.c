@@ -8,7 +8,7 @@
  * (the base) and replay its log. It stays quarantined until it is back at its previous index, so
  * clients never see the older state. A crash leaves a valid replica that is merely behind. */
 #include "base/assert.h"
-#include "node/machine/recovery.h"
+#include "node/machine/persist/recovery.h"
 #include "node/process/logging.h"
 #include "node/replica/shard_internal.h"
 #include "raft/core/rescue.h"

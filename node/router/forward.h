@@ -16,7 +16,7 @@
  *            attached when they are large */
 #pragma once
 
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 #include "raft/transport/peers.h"
 
 enum {

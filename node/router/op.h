@@ -9,7 +9,7 @@
 #include "base/bytes.h"
 #include "base/list.h"
 #include "base/payload.h"
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 
 struct op;
 struct job_read;
@@ -38,7 +38,7 @@ enum read_level {
 
 struct op {
     /* Filled by the front end. */
-    struct buffer command; /* encoded, see node/machine/command.h; freed by the op's owner */
+    struct buffer command; /* encoded, see node/machine/codec/command.h; freed by the op's owner */
     /* Large writes: the payload in which the command lies, and which is sent or proposed itself. */
     struct payload *holder;
     unsigned shard; /* the router makes it the one that has the project by now, ... */

@@ -4,7 +4,7 @@
  * the parent answers ERROR_ELSEWHERE, without an effect. Such operations wait at the gate, with
  * newer ones for the same shard, until no older one is left with another; then they all set out
  * again in the order in which they came. So writes keep their order and happen once. */
-#include "node/machine/project_name.h"
+#include "node/machine/codec/project_name.h"
 #include "node/router/router_internal.h"
 
 enum { BIRTH_MS = 2000 }; /* for so long reads at a replica wait until a new shard has one */

@@ -3,7 +3,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "node/commands/commands.h"
-#include "node/commands/other_types.h"
+#include "node/commands/data/other_types.h"
 #include "node/connections/dispatch.h"
 #include "node/machine/machine.h"
 #include "node/sandbox/keys.h"

@@ -8,7 +8,7 @@
 #pragma once
 
 #include "base/bytes.h"
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 #include "node/scripts/messages.h"
 
 struct stage;
@@ -38,6 +38,6 @@ struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned 
 /* Returns true if stage_call() permits the command, ignoring its argument count. Sets *known to
  * false if the command does not exist. */
 bool stage_allows(const struct stage *stage, const struct slice *argv, unsigned argc, bool *known);
-/* Appends the SCRIPT command, see node/machine/command.h. */
+/* Appends the SCRIPT command, see node/machine/codec/command.h. */
 void stage_end_script(struct stage *stage, struct slice project, uint64_t token, struct slice reply,
                       struct buffer *out);

@@ -3,7 +3,7 @@
 #include <openssl/evp.h>
 
 #include "base/number.h"
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 
 void script_hash(struct slice text, char sha[SCRIPT_SHA_SIZE]) {
     char digits[SCRIPT_SHA_SIZE + 1];

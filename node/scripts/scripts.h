@@ -8,9 +8,9 @@
  *
  * Read-only scripts (EVAL_RO) run on the gateway node, with the connection's read consistency.
  *
- * Script sources are stored by SHA-1 in a companion project (node/machine/project_name.h), and are
- * therefore replicated. When they reach their size limit, all are discarded. Clients resend a
- * source after NOSCRIPT.
+ * Script sources are stored by SHA-1 in a companion project (node/machine/codec/project_name.h),
+ * and are therefore replicated. When they reach their size limit, all are discarded. Clients resend
+ * a source after NOSCRIPT.
  *
  * scripts_run() polls for progress. Event loop only. */
 #pragma once

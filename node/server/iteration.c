@@ -6,7 +6,7 @@
 #include "node/cluster/relay/census.h"
 #include "node/connections/loop_phase_uv.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/keyring.h"
+#include "node/sessions/auth/keyring.h"
 
 enum { ROUNDS_HERE = 4 }; /* rounds in which the loop may run state machine jobs itself */
 

@@ -2,13 +2,13 @@
 #include <inttypes.h>
 
 #include "node/cluster/relay/census.h"
-#include "node/commands/config.h"
+#include "node/commands/admin/config.h"
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/keyring.h"
-#include "node/sessions/subscriptions.h"
+#include "node/sessions/auth/keyring.h"
+#include "node/sessions/pubsub/subscriptions.h"
 #include "os/clock.h"
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 
 enum { IDLE_TICK_MAX_MS = 100, PERIOD_MS = 500, BOOTSTRAP_PERIOD_MS = 50 };
 

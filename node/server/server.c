@@ -11,9 +11,9 @@
 #include "node/history/slow_log.h"
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/keyring.h"
+#include "node/sessions/auth/keyring.h"
 #include "node/sessions/project_limits.h"
-#include "node/sessions/publish.h"
+#include "node/sessions/pubsub/publish.h"
 
 enum {
     STOP_TRANSFER_MS = 3000, /* how long a shutdown waits for leadership transfers */

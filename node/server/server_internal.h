@@ -14,7 +14,7 @@
 #include "node/http/server/http.h"
 #include "node/process/notify.h"
 #include "node/scripts/scripts.h"
-#include "node/sessions/credentials.h"
+#include "node/sessions/auth/credentials.h"
 #include "node/telemetry/collector.h"
 #include "node/telemetry/digests.h"
 #include "node/telemetry/health.h"

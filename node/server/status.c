@@ -3,10 +3,10 @@
 #include <sys/resource.h>
 
 #include "node/cluster/join/restore_base.h"
+#include "node/metrics/readiness.h"
 #include "node/process/release.h"
 #include "node/process/slow_steps.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/readiness.h"
 
 static uint64_t expiry_of(const struct tls_keys *keys) {
     int64_t expiry_s = keys != NULL ? tls_keys_expiry_s(keys) : 0;

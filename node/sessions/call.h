@@ -4,7 +4,7 @@
  * A large value is moved from the result to the socket, never copied. */
 #pragma once
 
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 #include "node/sessions/session.h"
 #include "node/sessions/verb.h"
 

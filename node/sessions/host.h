@@ -11,8 +11,8 @@
 #include "base/list.h"
 #include "node/feed/channel_index.h"
 #include "node/process/memory_ceiling.h"
+#include "node/sessions/auth/logins.h"
 #include "node/sessions/bounds.h"
-#include "node/sessions/logins.h"
 #include "protocol/slot_map.h"
 
 struct audit_log;
@@ -260,7 +260,7 @@ struct session_host {
     uint32_t sample_weight;    /* ... and for how many it stands */
     unsigned level;            /* see session_has_level() */
     struct list_node sessions; /* of struct session */
-    struct list_node watches;  /* for node/sessions/subscriptions.c */
+    struct list_node watches;  /* for node/sessions/pubsub/subscriptions.c */
     struct channel_index channels;
     bool subscribers_need_tick; /* see subscriptions_tick() */
     unsigned n_sessions;

@@ -5,8 +5,8 @@
 #include "base/mem.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
-#include "node/sessions/subscriptions.h"
 
 void session_host_init(struct session_host *host, const struct session_limits *limits,
                        const struct session_port *port) {

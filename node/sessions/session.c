@@ -3,9 +3,9 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "node/sessions/credentials.h"
-#include "node/sessions/status.h"
-#include "protocol/reason.h"
+#include "node/metrics/status.h"
+#include "node/sessions/auth/credentials.h"
+#include "protocol/health/reason.h"
 #include "protocol/slot.h"
 
 uint64_t session_host_now_ms(const struct session_host *host) {

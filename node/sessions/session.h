@@ -2,7 +2,7 @@
 #pragma once
 
 #include "node/router/op.h"
-#include "node/sessions/access.h"
+#include "node/sessions/auth/access.h"
 #include "node/sessions/host.h"
 #include "node/sessions/output.h"
 #include "node/sessions/transaction.h"

@@ -68,7 +68,7 @@ static enum error_code add_words(struct transaction *transaction, uint64_t words
     return ERROR_NONE;
 }
 
-/* Some reads can only be carried out where nothing is written, see node/machine/command.h. */
+/* Some reads can only be carried out where nothing is written, see node/machine/codec/command.h. */
 static enum error_code check_company(const struct transaction *transaction, enum command_kind kind,
                                      struct error *error) {
     bool needs_reads = !command_may_nest(COMMAND_TRANSACTION, kind);

@@ -7,7 +7,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 
 enum {
     TRANSACTION_WATCHED_MAX = 1024,             /* keys that a connection watches */

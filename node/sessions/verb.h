@@ -3,7 +3,7 @@
 #pragma once
 
 #include "base/bytes.h"
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 #include "protocol/verb.h"
 
 struct once_prefix;

@@ -3,8 +3,8 @@
 #include <inttypes.h>
 
 #include "node/local/local_node.h"
-#include "node/machine/project_name.h"
-#include "node/sessions/logins.h"
+#include "node/machine/codec/project_name.h"
+#include "node/sessions/auth/logins.h"
 
 enum { EVERY_MS = 1000 };
 

@@ -8,7 +8,7 @@
 #include "node/process/release.h"
 #include "node/telemetry/health.h"
 #include "os/clock.h"
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 
 enum { FAILOVER_MS = 2000 }; /* allows for the intervals of announcements and status updates */
 enum { SCAN_MS = 10000 };    /* between two scans of a shard's projects */

@@ -1,4 +1,4 @@
-/* Owns the node's status (node/sessions/status.h), and fills in its shards, nodes and projects. The
+/* Owns the node's status (node/metrics/status.h), and fills in its shards, nodes and projects. The
  * collector only reads the other modules. Event loop only; the state machine workers scan the
  * projects in bounded steps. */
 #pragma once

@@ -8,9 +8,9 @@
 #include "node/commands/commands.h"
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
+#include "node/metrics/readiness.h"
 #include "node/process/recent.h"
 #include "node/router/forward.h"
-#include "node/sessions/readiness.h"
 #include "os/clock.h"
 #include "protocol/resp.h"
 

@@ -1,7 +1,7 @@
 /* Describes a job for the log. Keys and values are left out, because they may be secret. */
 #include <stdio.h>
 
-#include "node/machine/project_name.h"
+#include "node/machine/codec/project_name.h"
 #include "node/worker/jobs.h"
 
 static const char *const operation_names[UINT8_MAX + 1] = {

@@ -7,7 +7,7 @@
 #include "base/threshold.h"
 #include "node/lsm/lsm.h"
 #include "node/lsm/row/prefetch.h"
-#include "node/machine/recovery.h"
+#include "node/machine/persist/recovery.h"
 #include "node/worker/quarantine_dir.h"
 #include "os/files.h"
 

@@ -7,9 +7,9 @@
 #include "base/limits.h"
 #include "base/list.h"
 #include "base/payload.h"
+#include "node/machine/catalog/top.h"
 #include "node/machine/machine.h"
-#include "node/machine/scrub.h"
-#include "node/machine/top.h"
+#include "node/machine/persist/scrub.h"
 #include "node/worker/snapshot_file.h"
 
 enum job_kind {

@@ -31,7 +31,7 @@ const AGO_MS = 95_000;
 
 const NO_TROUBLE = { down: [], full: [], kind: "", problems: [] };
 
-/** Codes and texts are those of protocol/reasons.def.
+/** Codes and texts are those of protocol/health/reasons.def.
  * @type {Record<string, {down: number[], full: number[], kind: string, problems: any[]}>} */
 const TROUBLES = {
     none: NO_TROUBLE,

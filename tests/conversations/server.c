@@ -11,7 +11,7 @@
 #include <sys/random.h>
 #include <sys/socket.h>
 
-#include "node/sessions/credentials.h"
+#include "node/sessions/auth/credentials.h"
 #include "tests/unit/node/machine/machine_fixture.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 

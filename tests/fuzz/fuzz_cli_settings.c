@@ -3,7 +3,7 @@
 
 #include "client/cli/settings.h"
 #include "client/cli/units.h"
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

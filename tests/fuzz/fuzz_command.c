@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -2,8 +2,8 @@
  * search for secrets in a client's words. */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/machine/credentials.h"
-#include "node/sessions/redaction.h"
+#include "node/machine/catalog/credentials.h"
+#include "node/sessions/auth/redaction.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

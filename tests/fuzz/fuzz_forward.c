@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "node/machine/events.h"
+#include "node/machine/keyspace/events.h"
 #include "node/router/forward.h"
 #include "node/router/outcomes.h"
 

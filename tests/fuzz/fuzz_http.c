@@ -5,8 +5,8 @@
 #include "base/mem.h"
 #include "node/commands/commands.h"
 #include "node/http/server/page.h"
-#include "node/sessions/metrics.h"
-#include "node/sessions/readiness.h"
+#include "node/metrics/metrics.h"
+#include "node/metrics/readiness.h"
 
 static void expect(bool holds) {
     if (!holds) {

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "node/feed/channel_query.h"
-#include "node/machine/events.h"
+#include "node/machine/keyspace/events.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

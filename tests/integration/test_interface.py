@@ -101,7 +101,7 @@ class InterfaceTest(CliTest):
             self.add_each("event", strings_in(",".join(re.findall(pattern, source, re.S))))
         for kind, path, pattern in (
             ("error", "base/error.h", r'X\(ERROR_\w+, \d+, "(\w+)"'),
-            ("reason", "protocol/reasons.def", r'(?m)^REASON\(\w+, "(\w+)"'),
+            ("reason", "protocol/health/reasons.def", r'(?m)^REASON\(\w+, "(\w+)"'),
             ("alert", "monitoring/alerts.yml", r"- alert: (\w+)"),
             ("variable", "ansible/roles/invoke_kv/meta/argument_specs.yml", r"(invoke_kv_\w+):\n"),
         ):

@@ -41,7 +41,7 @@ def problems_without_a_test(table, scenarios, tests):
 class CoverageTest(unittest.TestCase):
     @quick
     def test_every_problem_has_a_test(self):
-        table = Path(ROOT, "protocol/reasons.def").read_text()
+        table = Path(ROOT, "protocol/health/reasons.def").read_text()
         scenarios = Path(ROOT, "tests/sim/scenarios/remedies.c").read_text()
         tests = "".join(path.read_text() for path in Path(__file__).parent.glob("test_*.py"))
         self.assertEqual(problems_without_a_test(table, scenarios, tests), NEVER_REPORTED)

@@ -56,7 +56,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    port->clock("),
     "script-on-stale-keys": (
         "what a script did takes effect although a key that it saw has changed",
-        "node/machine/apply_scripts.c",
+        "node/machine/exec/script_effects.c",
         "    if (code != ERROR_NONE || !hold || *batch->script_lost) {\n",
         "    if (code != ERROR_NONE || *batch->script_lost) {\n"),
     "script-after-fence": (
@@ -68,13 +68,13 @@ BUGS: dict[str, tuple[str, ...]] = {
         "                            script->ticket >= route->fenced[i].valid_from);\n",
         "        wanted = wanted || script->ticket > 0;\n"),
     "apply-twice": (
-        "the last entry is applied again after a restart", "node/machine/load.c",
+        "the last entry is applied again after a restart", "node/machine/persist/load.c",
         "        .applied_index = tables_u64(tables, get, META_APPLIED_INDEX),\n",
         "        .applied_index = tables_u64(tables, get, META_APPLIED_INDEX) -\n"
         "                         (tables_u64(tables, get, META_APPLIED_INDEX) > 2 "
         "? 1 : 0),\n"),
     "local-clock-expiry": (
-        "a replica expires keys by its own clock", "node/machine/apply.c",
+        "a replica expires keys by its own clock", "node/machine/exec/apply.c",
         "    if (context.now_ms < machine->state.clock_ms) {\n",
         "    struct timespec now;\n    clock_gettime(CLOCK_REALTIME, &now);\n"
         "    context.now_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;\n"
@@ -192,7 +192,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         ""),
     "lost-clock": (
         "the shard's clock is lost with a restart and in snapshots",
-        "scenario/all_were_down", "node/machine/load.c",
+        "scenario/all_were_down", "node/machine/persist/load.c",
         "        .clock_ms = tables_u64(tables, get, META_CLOCK),\n", ""),
     "commit-without-sync": (
         "the log is cut behind a flush that is not on disk",
@@ -231,12 +231,12 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    while (memtable_settle(&lsm->memtable, true)) {\n"),
     "failed-tables-forgotten": (
         "sessions and projects of a flush that failed are not in the next one",
-        "scenario/sessions_survive", "node/machine/tables.c",
+        "scenario/sessions_survive", "node/machine/persist/tables.c",
         "    tables->noted = tables->frozen;\n    tables->frozen = (struct buffer){0};\n",
         "    buffer_free(&tables->frozen);\n"),
     "index-of-later-rows": (
         "a flush has the applied index of a later state than its rows",
-        "scenario/a_machine_keeps", "node/machine/flush.c",
+        "scenario/a_machine_keeps", "node/machine/persist/flush.c",
         "    code = code == ERROR_NONE ? lsm_manifest_write(machine->lsm, error) : code;\n",
         "    char later[64];\n"
         "    (void)sqlite3_snprintf(sizeof later, later, \"UPDATE meta SET"
@@ -260,7 +260,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        }\n    }\n"),
     "received-rows-go": (
         "a start that goes on with a snapshot takes its files for the old ones",
-        "scenario/files_are_put_in_place", "node/machine/snapshot.c",
+        "scenario/files_are_put_in_place", "node/machine/persist/snapshot.c",
         '    if (files_exists(path, "")) {\n        code = lsm_remove_files',
         "    if (path != NULL) {\n        code = lsm_remove_files"),
     "snapshot-cuts-rows": (
@@ -271,7 +271,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "dropping a replica truncates files that the other shard of a split still uses",
         "os/fs.c", "check_unshared(fd, 0)", "check_unshared(fd, 1)"),
     "shard-db-unchecked": (
-        "corruption in shard-N.db goes unnoticed", "node/machine/checksum.c",
+        "corruption in shard-N.db goes unnoticed", "node/machine/persist/checksum.c",
         "code == ERROR_NONE && computed != stored", "false"),
     "restore-reuses-versions": (
         "a restored cluster continues from the log indexes of its backup",
@@ -298,12 +298,12 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        (void)write_last_batch(recover, newest->file);\n"),
     "wal-from-cache": (
         "after a failed sync a start relies on a WAL that is in memory only",
-        "scenario/a_machine_keeps", "node/machine/tables.c",
+        "scenario/a_machine_keeps", "node/machine/persist/tables.c",
         "    int rc = options->is_in_memory ? SQLITE_OK : wal_rewrite(options->path);\n",
         "    int rc = SQLITE_OK;\n"),
     "lost-results": (
         "what exactly-once sessions remember is lost with a restart and in snapshots",
-        "scenario/sessions_survive", "node/machine/once_rows.c",
+        "scenario/sessions_survive", "node/machine/persist/once_rows.c",
         "    if (code == ERROR_NONE) {\n"
         "        code = load_rows(&loading, STATEMENT_RESULTS_ALL, load_chunk, error);\n",
         "    if (code == ERROR_NONE && machine == NULL) {\n"
@@ -334,11 +334,11 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    return op->state == OP_FORWARDED && op->fence < fence;\n",
         "    (void)fence;\n    return op->state == OP_FORWARDED;\n"),
     "revoked-token-reads": (
-        "whether a token is still valid is looked at for writes only", "node/machine/access.c",
+        "whether a token is still valid is looked at for writes only", "node/machine/catalog/access.c",
         "    if (token == NULL || expiry",
         "    if (token == NULL ? command_is_write(command->kind) : expiry"),
     "reader-writes": (
-        "a transaction may write with a token that only reads", "node/machine/access.c",
+        "a transaction may write with a token that only reads", "node/machine/catalog/access.c",
         "    if (writes && token->access != COMMAND_ACCESS_READWRITE) {\n",
         "    if (writes && command->kind != COMMAND_TRANSACTION &&\n"
         "        token->access != COMMAND_ACCESS_READWRITE) {\n"),
@@ -439,7 +439,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    if (machine != NULL) {\n        (void)lsm_settle"),
     "snapshot-of-now": (
         "a snapshot is named after the newest term, not after its own",
-        "scenario/a_snapshot_stays", "node/machine/snapshot.c",
+        "scenario/a_snapshot_stays", "node/machine/persist/snapshot.c",
         ".term = flushed->applied_term", ".term = machine->state.applied_term"),
     "covers-what-it-lacks": (
         "a node that lags behind says that it has all for the archive",
@@ -516,7 +516,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        if (event.index <= had) {\n", "        if (event.index <= had && had == 0) {\n"),
     "messages-replayed": (
         "a new subscription on a lagging replica receives messages that were published before it",
-        "scenario/pubsub_a_lagging", "node/sessions/subscriptions.c",
+        "scenario/pubsub_a_lagging", "node/sessions/pubsub/subscriptions.c",
         "event->index <= name->barrier", "event->index == 0"),
     "commit-of-any-term": (
         "a replica without a leader applies its own entry at an index that another term committed",
@@ -524,7 +524,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "term == entry.term", "term != 0"),
     "older-credentials": (
         "a late read replaces the credentials with an older table",
-        "scenario/an_older_table_of_credentials", "node/sessions/keyring.c",
+        "scenario/an_older_table_of_credentials", "node/sessions/auth/keyring.c",
         "table.index <= keyring->table.index", "table.index == keyring->table.index"),
     "hand-over-before-parent": (
         "subscribers move to the child of a split before the parent has delivered its events",
@@ -577,13 +577,13 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        machine_set_compaction_rate(machine, job->bytes_per_s);\n", ""),
     "parent-keeps-writing": (
         "a parent carries out writes for projects that it has given away",
-        "scenario/pipelined_writes_keep", "node/machine/splits.c",
+        "scenario/pipelined_writes_keep", "node/machine/persist/splits.c",
         "    if (slots->n_splits == 0 || !command_has_project(command->kind) ||\n",
         "    if (slots->n_splits == 0 || !command_has_project(command->kind) ||\n"
         "        command_is_write(command->kind) ||\n"),
     "birth-moves-rows": (
         "the rows of a child lose their old names before its database has its new one",
-        "scenario/a_lone_node_loses_power", "node/machine/child.c",
+        "scenario/a_lone_node_loses_power", "node/machine/persist/child.c",
         "lsm_share_files(born, path, error)", "lsm_move_files(born, path, error)"),
 }
 

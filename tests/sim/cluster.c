@@ -9,7 +9,7 @@
 #include "base/threshold.h"
 #include "node/server/server.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/logins.h"
+#include "node/sessions/auth/logins.h"
 #include "os/clock.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/network.h"

@@ -87,7 +87,7 @@ bool cluster_is_healthy(char *reason, size_t size);
 /* All members have applied the same index of every shard, with the same digest. */
 bool cluster_is_even(void);
 /* The real leader of the shard, or 0. The macro avoids a clash with the function of
- * protocol/node_info.h, which a scenario must include before this header. */
+ * protocol/health/node_info.h, which a scenario must include before this header. */
 #define cluster_leader sim_cluster_leader
 unsigned cluster_leader(unsigned shard);
 bool cluster_transfer(unsigned shard, unsigned to);

@@ -5,7 +5,7 @@
  * when no client could tell. */
 #include <string.h>
 
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 #include "tests/sim/cluster.h"
 
 struct place {

@@ -6,7 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "protocol/cluster_health.h"
+#include "protocol/health/cluster_health.h"
 #include "tests/sim/scenario.h"
 
 static void read_report(struct node_info *node, unsigned id, const char *health) {

@@ -1,7 +1,7 @@
 /* Collects the nodes' health reports, as the command line and the console do. */
 #pragma once
 
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 
 enum { REPORT_OLD_MS = 3000 };
 

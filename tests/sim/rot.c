@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "node/machine/checksum.h"
+#include "node/machine/persist/checksum.h"
 #include "node/server/server_internal.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/nemesis.h"

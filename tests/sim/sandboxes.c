@@ -13,7 +13,7 @@
 
 #include "base/mem.h"
 #include "base/number.h"
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 #include "node/scripts/messages.h"
 #include "node/scripts/sandboxes_uv.h"
 #include "tests/sim/kernel.h"

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "node/lsm/file/page_writer.h"
-#include "node/machine/checksum.h"
 #include "node/machine/machine.h"
+#include "node/machine/persist/checksum.h"
 #include "tests/sim/scenario.h"
 
 enum { FLIPS = 128 };

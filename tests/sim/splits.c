@@ -3,8 +3,8 @@
 #include "tests/sim/splits.h"
 
 #include "base/assert.h"
-#include "node/machine/apply.h"
-#include "node/machine/project_name.h"
+#include "node/machine/codec/project_name.h"
+#include "node/machine/exec/apply.h"
 #include "node/server/server_internal.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/nemesis.h"

@@ -6,8 +6,8 @@
 
 #include "base/assert.h"
 #include "node/http/server/http.h"
+#include "node/metrics/readiness.h"
 #include "node/process/logging.h"
-#include "node/sessions/readiness.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/kernel.h"
 

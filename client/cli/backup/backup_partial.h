@@ -3,7 +3,7 @@
 
 #include "backup/backups.h"
 #include "client/cli/cli.h"
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 
 /* Only an outage excuses a shard. Any other failure to copy it fails the whole backup. */
 bool partial_may_omit(const struct cluster_info *cluster, unsigned shard);

@@ -17,7 +17,7 @@
 #include "client/cli/backup/backup_verify.h"
 #include "client/cli/gather.h"
 #include "os/clock.h"
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 
 enum { PROOF_MAX = 4096, NODE_MS = 2000 };
 

@@ -1,7 +1,7 @@
 // Finds the reason code in an error message from a node. docs/reasons.md lists the codes.
 'use strict';
 
-/** @type {[RegExp, string][]} Messages that have no tag, as in protocol/reasons.def. */
+/** @type {[RegExp, string][]} Messages that have no tag, as in protocol/health/reasons.def. */
 const UNTAGGED = [
   [/^ERR unknown command /, 'unknown_command'],
   [/^ERR unknown subcommand /, 'unknown_subcommand'],

@@ -83,7 +83,7 @@ function compilation() {
     return own.map((source) => ({ source, flags }));
   }
   const root = sources.find();
-  const library = ['client/src', 'base', 'protocol'].flatMap((part) => listC(path.join(root, part)));
+  const library = sources.PARTS.flatMap((part) => listC(path.join(root, part)));
   const foreign = pkgConfig('--cflags', 'hiredis', 'openssl');
   return [
     ...library.map((source) => ({ source, flags: [...common, `-I${root}`, ...foreign] })),

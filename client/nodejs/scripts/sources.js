@@ -8,7 +8,7 @@ const path = require('node:path');
 const PACKAGE = path.dirname(__dirname);
 const TREE = path.resolve(PACKAGE, '../..');
 const COPY = path.join(PACKAGE, 'native');
-const PARTS = ['client/include', 'client/src', 'base', 'protocol'];
+const PARTS = ['client/include', 'client/src', 'base', 'protocol', 'protocol/health'];
 
 // The folder that has client/ and base/; null when there are no sources.
 function find() {
@@ -54,4 +54,4 @@ function copy() {
   PARTS.forEach((part) => copyFiles(path.join(TREE, part), part, /\.([ch]|def)$/));
 }
 
-module.exports = { PACKAGE, TREE, copy, find, findHeaders, remove };
+module.exports = { PACKAGE, PARTS, TREE, copy, find, findHeaders, remove };

@@ -3,7 +3,7 @@
 #include "node/router/forward.h"
 #include "node/worker/quarantine_dir.h"
 #include "os/clock.h"
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 
 enum {
     REQUEST_MS = 500,

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "node/cluster/split/splitter.h"
-#include "node/sessions/status.h"
+#include "node/metrics/status.h"
 
 struct healer;
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "node/process/release.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 enum { LOG_EVERY_MS = 10000 };
 

@@ -8,7 +8,7 @@
 #include "node/cluster/join/initial_members.h"
 #include "node/cluster/placement/controller.h"
 #include "os/clock.h"
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 
 enum { LOG_EVERY_MS = 10000 };
 

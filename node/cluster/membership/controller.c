@@ -4,8 +4,8 @@
 
 #include "base/mem.h"
 #include "node/cluster/placement/moves.h"
-#include "protocol/node_info.h"
-#include "protocol/reason.h"
+#include "protocol/health/node_info.h"
+#include "protocol/health/reason.h"
 #include "raft/core/quorum.h"
 
 static bool records_directories(const struct cluster_view *view, unsigned shard) {

@@ -7,7 +7,7 @@
 #include "node/cluster/placement/controller.h"
 #include "node/cluster/placement/placer.h"
 #include "os/clock.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 enum { WARN_EVERY_MS = 5000 };
 

@@ -7,7 +7,7 @@
 
 #include "node/cluster/placement/moves.h"
 #include "node/cluster/view/view.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 /* Reads the stored map, and adds the present state of nodes and shards. `map` may be view->map. */
 void placement_read(const struct cluster_view *view, struct placement *map);

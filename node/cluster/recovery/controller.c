@@ -5,7 +5,7 @@
 #include "base/number.h"
 #include "base/prng.h"
 #include "node/cluster/join/restore_base.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 #include "raft/core/quorum.h"
 
 /* Halted replicas may hold further elections. */

@@ -6,11 +6,11 @@
 #include "base/mem.h"
 #include "node/cluster/recovery/controller.h"
 #include "node/cluster/recovery/executor.h"
-#include "node/machine/recovery.h"
+#include "node/machine/persist/recovery.h"
 #include "node/process/logging.h"
 #include "node/router/forward.h"
 #include "os/clock.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 #include "protocol/resp.h"
 
 enum {

@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "node/cluster/heal/healer.h"
-#include "node/machine/recovery.h"
+#include "node/machine/persist/recovery.h"
 #include "node/process/logging.h"
 #include "node/process/release.h"
 #include "os/files.h"

@@ -10,7 +10,7 @@
 #include "node/router/forward.h"
 #include "os/clock.h"
 #include "os/whole_file.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 enum {
     ANSWER_TIMEOUTS = 4, /* election timeouts for which a starting node waits for silent peers */

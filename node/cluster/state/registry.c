@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "os/clock.h"
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 #include "raft/core/messages.h"
 
 struct registry {

@@ -10,7 +10,7 @@
 #include "node/cluster/view/marks.h"
 #include "node/cluster/view/view.h"
 #include "node/local/shards.h"
-#include "node/sessions/status.h"
+#include "node/metrics/status.h"
 
 struct registry;
 struct node_info;

@@ -1,6 +1,6 @@
 #include "node/cluster/upgrade/controller.h"
 
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 enum { READER_PATIENCE_MS = 600000 };
 

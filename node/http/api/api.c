@@ -7,7 +7,7 @@
 #include "node/http/api/login_cache.h"
 #include "node/http/api/rest_codec.h"
 #include "os/clock.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 /* --- errors ----------------------------------------------------------------------------------- */
 

@@ -8,7 +8,7 @@
 #include "node/http/api/api.h"
 #include "node/http/server/http_internal.h"
 #include "os/clock.h"
-#include "protocol/cluster_health.h"
+#include "protocol/health/cluster_health.h"
 
 enum {
     REPORT_OLD_MS = 3000, /* nodes tell each other every second */

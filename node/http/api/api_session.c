@@ -6,7 +6,7 @@
 #include "node/http/api/api.h"
 #include "node/http/server/http_internal.h"
 #include "node/process/release.h"
-#include "node/sessions/access.h"
+#include "node/sessions/auth/access.h"
 #include "node/sessions/verb.h"
 #include "os/clock.h"
 

@@ -5,7 +5,7 @@
 #include "node/connections/listener_uv.h"
 #include "node/connections/loop_phase_uv.h"
 #include "node/http/server/fiber.h"
-#include "node/sessions/keyring.h"
+#include "node/sessions/auth/keyring.h"
 #include "node/sessions/reply_memory.h"
 
 enum {

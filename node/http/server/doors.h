@@ -13,7 +13,7 @@
 #include <stdbool.h>
 
 #include "node/http/server/request.h"
-#include "node/sessions/status.h"
+#include "node/metrics/status.h"
 
 /* What this node knows of the cluster's names. */
 struct doors {

@@ -16,7 +16,7 @@
 #include "node/http/server/pass.h"
 #include "node/http/server/sign_outs.h"
 #include "node/http/server/socket_uv.h"
-#include "node/sessions/metrics.h"
+#include "node/metrics/metrics.h"
 
 enum {
     HTTP_SMALL = 16 * 1024,  /* headers and bodies up to this size need no http_hold() */

@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "node/sessions/metrics.h"
-#include "node/sessions/readiness.h"
+#include "node/metrics/metrics.h"
+#include "node/metrics/readiness.h"
 
 enum { OK = 200, NOT_FOUND = 404, NOT_ALLOWED = 405, UNAVAILABLE = 503 };
 

@@ -10,7 +10,7 @@
 #pragma once
 
 #include "base/limits.h"
-#include "node/sessions/credentials.h"
+#include "node/sessions/auth/credentials.h"
 
 enum {
     PASS_ID_SIZE = 8,

@@ -3,10 +3,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "node/metrics/readiness.h"
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/readiness.h"
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/splits.h"

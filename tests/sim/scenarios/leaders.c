@@ -2,7 +2,7 @@
  */
 #include <string.h>
 
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 #include "node/server/server_internal.h"
 #include "os/clock.h"
 #include "tests/sim/messages.h"

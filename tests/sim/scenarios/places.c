@@ -3,10 +3,10 @@
 #include <string.h>
 
 #include "base/threshold.h"
+#include "node/metrics/readiness.h"
 #include "node/router/forward.h"
 #include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/readiness.h"
 #include "protocol/slot.h"
 #include "tests/sim/held.h"
 #include "tests/sim/places.h"

@@ -3,9 +3,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/metrics/readiness.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/readiness.h"
-#include "protocol/node_info.h"
+#include "protocol/health/node_info.h"
 #include "tests/sim/held.h"
 #include "tests/sim/places.h"
 #include "tests/sim/reports.h"

@@ -11,7 +11,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/cluster/state/registry.h"
-#include "protocol/cluster_health.h"
+#include "protocol/health/cluster_health.h"
 #include "protocol/slot.h"
 #include "tests/sim/places.h"
 #include "tests/sim/reports.h"

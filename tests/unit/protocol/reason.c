@@ -1,4 +1,4 @@
-#include "protocol/reason.h"
+#include "protocol/health/reason.h"
 
 #include "tests/unit/docs_table.h"
 

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "protocol/cluster_health.h"
+#include "protocol/health/cluster_health.h"
 #include "tests/unit/test.h"
 
 enum { NODES = 3, SHARDS = 2, TEXT = 4000 };

@@ -9,7 +9,7 @@
 
 #include "base/mem.h"
 #include "node/commands/commands.h"
-#include "node/sessions/access.h"
+#include "node/sessions/auth/access.h"
 #include "tests/unit/docs_table.h"
 #include "tests/unit/test.h"
 

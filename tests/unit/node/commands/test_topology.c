@@ -1,6 +1,6 @@
 #include <stdio.h>
 
-#include "node/commands/topology.h"
+#include "node/commands/admin/topology.h"
 #include "tests/unit/test.h"
 
 #define TAIL "994ad156ee3a2d4ba78d86fed381c5dd"

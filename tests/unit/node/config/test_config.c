@@ -6,7 +6,7 @@
 
 #include "node/config/config.h"
 #include "node/config/secret_file.h"
-#include "node/sessions/credentials.h"
+#include "node/sessions/auth/credentials.h"
 #include "tests/unit/test.h"
 
 #define NODES                                                                                      \

@@ -6,8 +6,8 @@
 #include "base/prng.h"
 #include "node/feed/feed.h"
 #include "node/feed/feed_history.h"
-#include "node/machine/project_name.h"
-#include "node/machine/projects.h"
+#include "node/machine/catalog/projects.h"
+#include "node/machine/codec/project_name.h"
 #include "tests/unit/test.h"
 
 enum { HISTORY = 256 * 1024, TEXT = 64 * 1024, SHOWN = 20 /* characters of a key */ };

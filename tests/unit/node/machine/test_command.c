@@ -1,7 +1,7 @@
 /* Encoding and checked decoding of commands, batches and results. */
 #include "base/limits.h"
 #include "base/mem.h"
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 #include "tests/unit/node/machine/transaction_builder.h"
 #include "tests/unit/test.h"
 

@@ -1,5 +1,5 @@
 /* The files of a state machine: whether they are the right ones and whole, and snapshots. */
-#include "node/machine/project_name.h"
+#include "node/machine/codec/project_name.h"
 #include "tests/unit/node/machine/one_machine.h"
 
 #include <fcntl.h>

@@ -1,8 +1,8 @@
 /* The entry SPLIT, as parent and child apply it. The parent is the last of four founders. */
 #include <fcntl.h>
 
+#include "node/machine/codec/project_name.h"
 #include "node/machine/machine_internal.h"
-#include "node/machine/project_name.h"
 #include "os/files.h"
 #include "tests/unit/node/machine/once_fixture.h"
 

@@ -5,7 +5,7 @@
 
 #include "base/assert.h"
 #include "base/prng.h"
-#include "node/machine/page_memory.h"
+#include "node/machine/persist/page_memory.h"
 #include "tests/unit/test.h"
 
 enum { PAGE_BLOCK = 4096 + 300, CHUNK = 2 << 20, BLOCKS = 3000, THREADS = 3 };

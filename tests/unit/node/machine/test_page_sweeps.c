@@ -7,7 +7,7 @@
 #include <sys/syscall.h>
 
 #include "base/prng.h"
-#include "node/machine/project_name.h"
+#include "node/machine/codec/project_name.h"
 #include "tests/unit/node/machine/corruption_fixture.h"
 
 enum { PAGE_MAX = 4096, FILE_HEADER = 100, PARENT = 3, CHILD = 4 };

@@ -4,7 +4,7 @@
 
 #include "base/limits.h"
 #include "base/mem.h"
-#include "node/machine/project_name.h"
+#include "node/machine/codec/project_name.h"
 #include "tests/unit/test.h"
 
 static struct error error;

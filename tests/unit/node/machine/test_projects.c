@@ -3,8 +3,8 @@
 #include <sqlite3.h>
 
 #include "base/limits.h"
-#include "node/machine/project_name.h"
-#include "node/machine/projects.h"
+#include "node/machine/catalog/projects.h"
+#include "node/machine/codec/project_name.h"
 #include "tests/unit/node/machine/machine_fixture.h"
 #include "tests/unit/test.h"
 

@@ -1,5 +1,5 @@
 /* What machines take of the memory that a node has for rows. */
-#include "node/machine/row_budget.h"
+#include "node/machine/keyspace/row_budget.h"
 #include "tests/unit/test.h"
 
 enum { OWN = 1000, MACHINES = 4 };

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/machine/scan_cursors.h"
+#include "node/machine/scan/scan_cursors.h"
 #include "tests/unit/test.h"
 
 enum { LOUD = 1, QUIET = 5 };

@@ -1,5 +1,5 @@
 /* The scrub and both ends of a snapshot must find what offline verification finds. */
-#include "node/machine/scrub.h"
+#include "node/machine/persist/scrub.h"
 
 #include "node/machine/machine_internal.h"
 #include "os/files.h"

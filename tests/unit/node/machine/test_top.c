@@ -1,5 +1,5 @@
 /* Walks through a shard's projects for those that use most. */
-#include "node/machine/top.h"
+#include "node/machine/catalog/top.h"
 #include "tests/unit/node/machine/one_machine.h"
 #include "tests/unit/test.h"
 

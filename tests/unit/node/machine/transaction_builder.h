@@ -3,7 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/mem.h"
-#include "node/machine/command.h"
+#include "node/machine/codec/command.h"
 
 struct transaction_builder {
     struct buffer watches; /* u32+ each argument */

@@ -6,9 +6,9 @@
 
 #include "base/mem.h"
 #include "node/commands/commands.h"
-#include "node/machine/tokens.h"
-#include "node/sessions/credentials.h"
-#include "node/sessions/logins.h"
+#include "node/machine/catalog/tokens.h"
+#include "node/sessions/auth/credentials.h"
+#include "node/sessions/auth/logins.h"
 #include "node/sessions/session.h"
 #include "protocol/slot.h"
 #include "tests/unit/node/sessions/session_fixture.h"

@@ -8,8 +8,8 @@
 
 #include "base/limits.h"
 #include "node/connections/dispatch.h"
+#include "node/metrics/status.h"
 #include "node/router/op.h"
-#include "node/sessions/status.h"
 #include "protocol/slot.h"
 #include "tests/unit/test.h"
 

@@ -7,13 +7,13 @@
 #include "base/mem.h"
 #include "node/connections/dispatch.h"
 #include "node/local/descriptors.h"
+#include "node/metrics/status.h"
 #include "node/process/memory_ceiling.h"
 #include "node/router/op.h"
+#include "node/sessions/auth/credentials.h"
 #include "node/sessions/bounds.h"
-#include "node/sessions/credentials.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/reply_memory.h"
-#include "node/sessions/status.h"
 #include "tests/unit/test.h"
 
 enum { SECOND_US = 1000000, MAX_OPS = 256 };

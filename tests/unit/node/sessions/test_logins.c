@@ -1,7 +1,7 @@
 /* Budgets of failed logins, with the clock in the test's hand. */
 #include <stdio.h>
 
-#include "node/sessions/logins.h"
+#include "node/sessions/auth/logins.h"
 #include "tests/unit/test.h"
 
 enum { FAILURES = 10, COST_MS = LOGINS_WINDOW_MS / FAILURES };

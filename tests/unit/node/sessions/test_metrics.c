@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "node/commands/commands.h"
-#include "node/sessions/metrics.h"
+#include "node/metrics/metrics.h"
 #include "tests/unit/docs_table.h"
 #include "tests/unit/test.h"
 

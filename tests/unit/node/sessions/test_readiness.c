@@ -1,6 +1,6 @@
 #include <stdio.h>
 
-#include "node/sessions/readiness.h"
+#include "node/metrics/readiness.h"
 #include "tests/unit/test.h"
 
 static void expect_text(const struct status *status, const char *text) {

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "node/commands/commands.h"
-#include "node/sessions/requests.h"
+#include "node/metrics/requests.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 #include "tests/unit/test.h"
 

@@ -6,12 +6,12 @@
 #include "base/mem.h"
 #include "node/connections/dispatch.h"
 #include "node/feed/feed.h"
-#include "node/machine/projects.h"
+#include "node/machine/catalog/projects.h"
+#include "node/metrics/status.h"
 #include "node/router/op.h"
 #include "node/sessions/project_limits.h"
+#include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/session.h"
-#include "node/sessions/status.h"
-#include "node/sessions/subscriptions.h"
 #include "tests/unit/test.h"
 
 enum { HISTORY = 256 * 1024, TEXT = 512 * 1024 };

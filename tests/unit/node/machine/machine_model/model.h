@@ -4,7 +4,7 @@
 #include <inttypes.h>
 
 #include "base/prng.h"
-#include "node/machine/tokens.h"
+#include "node/machine/catalog/tokens.h"
 #include "tests/unit/node/machine/machine_fixture.h"
 
 enum {

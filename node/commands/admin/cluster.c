@@ -1,0 +1,465 @@
+/* CLUSTER and what belongs to it: where the connection's project lives; see docs/clients.md. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/number.h"
+#include "node/commands/admin/topology.h"
+#include "node/commands/commands.h"
+#include "node/history/history.h"
+#include "node/sessions/call.h"
+#include "protocol/resp.h"
+
+static void write_bulk_and_free(struct call *call, struct buffer *text) {
+    resp_write_bulk(call_reply(call), buffer_slice(text));
+    buffer_free(text);
+}
+
+void verb_cluster_slots(struct call *call) {
+    call->session->has_slot_map = true;
+    topology_write_slots(call_reply(call), session_status(call->session),
+                         session_shard(call->session), call_version(call));
+}
+
+void verb_cluster_shards(struct call *call) {
+    call->session->has_slot_map = true;
+    topology_write_shards(call_reply(call), session_status(call->session),
+                          session_shard(call->session), call_version(call));
+}
+
+void verb_cluster_nodes(struct call *call) {
+    struct buffer text = {0};
+    topology_write_nodes(&text, session_status(call->session), session_shard(call->session));
+    write_bulk_and_free(call, &text);
+}
+
+void verb_cluster_info(struct call *call) {
+    struct buffer text = {0};
+    topology_write_info(&text, session_status(call->session), session_shard(call->session));
+    write_bulk_and_free(call, &text);
+}
+
+void verb_cluster_topology(struct call *call) {
+    topology_write_map(call_reply(call), session_status(call->session),
+                       session_slots(call->session), call_version(call));
+}
+
+void verb_cluster_myid(struct call *call) {
+    char id[TOPOLOGY_NODE_ID_SIZE + 1];
+    const struct status *status = session_status(call->session);
+    topology_node_id(status->cluster, status->node_id, id);
+    resp_write_bulk(call_reply(call), slice_of(id));
+}
+
+void verb_cluster_keyslot(struct call *call) {
+    resp_write_integer(call_reply(call), topology_key_slot(call->argv[2]));
+}
+
+void verb_cluster_redirect(struct call *call) {
+    bool on = slice_equal_nocase(call->argv[2], "ON");
+    if (!on && !slice_equal_nocase(call->argv[2], "OFF")) {
+        call_syntax_error(call);
+        return;
+    }
+    call->session->redirect = on;
+    call->session->has_slot_map = false;
+    call_ok(call);
+}
+
+void verb_asking(struct call *call) {
+    call_ok(call); /* slots do not move between nodes one by one, so nobody is sent to ask */
+}
+
+/* Of the first key; a command without keys could as well have any. */
+static unsigned call_slot(const struct call *call) {
+    int first = call->verb->first_key;
+    return first > 0 && (unsigned)first < call->argc ? topology_key_slot(call->argv[first]) : 0;
+}
+
+/* The leader of a shard of the founding sends on for all that came from it: a library that knows no
+ * splits takes whoever is named for the leader of them all, and would be sent to and fro. */
+bool call_redirect(struct call *call, bool needs_leader) {
+    const struct session *session = call->session;
+    const struct session_port *port = &session->host->port;
+    const char *host;
+    uint16_t number;
+    /* A cluster-mode client refreshes its slot map after -MOVED, but a standalone one fails. */
+    bool is_evicted = session->host->is_departing && session->has_slot_map;
+    if (!(session->redirect || is_evicted) || !needs_leader) {
+        return false;
+    }
+    unsigned shard = session_shard(session);
+    unsigned founder = slot_map_founder(session_slots(session), shard);
+    if ((founder != shard && !port->find_leader(port->data, founder, &host, &number)) ||
+        !port->find_leader(port->data, shard, &host, &number)) {
+        return false;
+    }
+    call_error(call, "MOVED", "%u %s:%u", call_slot(call), host, number);
+    return true;
+}
+
+static void give_change(struct call *call, enum cluster_change change, uint64_t node,
+                        unsigned shard) {
+    const struct session_port *port = &call->session->host->port;
+    struct error error = {0};
+    enum error_code code = port->change_cluster(port->data, change, node, shard, &error);
+    if (code != ERROR_NONE) {
+        call_error(call, error_prefix(code), "%s", error.message);
+        return;
+    }
+    call_ok(call);
+}
+
+/* False: answered with an error. */
+static bool parse_node(struct call *call, unsigned at, uint64_t *node) {
+    if (!number_parse_range(call->argv[at], 1, INT64_MAX, node)) {
+        call_error(call, "ERR", "node id is not a positive integer");
+        return false;
+    }
+    return true;
+}
+
+static void change_of_node(struct call *call, enum cluster_change change) {
+    uint64_t node;
+    if (parse_node(call, 2, &node)) {
+        give_change(call, change, node, 0);
+    }
+}
+
+void verb_cluster_add(struct call *call) {
+    change_of_node(call, CLUSTER_ADD);
+}
+
+void verb_cluster_remove(struct call *call) {
+    change_of_node(call, CLUSTER_REMOVE);
+}
+
+void verb_cluster_replace(struct call *call) {
+    change_of_node(call, CLUSTER_REPLACE);
+}
+
+void verb_cluster_drain(struct call *call) {
+    change_of_node(call, CLUSTER_DRAIN);
+}
+
+void verb_cluster_plan(struct call *call) {
+    const struct session_port *port = &call->session->host->port;
+    port->write_plan(port->data, call_reply(call), call_version(call));
+}
+
+void verb_cluster_rebalance(struct call *call) {
+    give_change(call, CLUSTER_REBALANCE, 0, 0);
+}
+
+void verb_cluster_transfer(struct call *call) {
+    int64_t shard = 0;
+    uint64_t node = 0;
+    if (call->argc > 4) {
+        call_syntax_error(call);
+        return;
+    }
+    if (!number_parse_integer(call->argv[2], &shard) || shard < 0 || shard >= LIMIT_SHARDS) {
+        call_error(call, "ERR", "shard is not a number from 0 to %d", LIMIT_SHARDS - 1);
+        return;
+    }
+    if (call->argc == 4 && !parse_node(call, 3, &node)) {
+        return;
+    }
+    give_change(call, CLUSTER_TRANSFER, node, (unsigned)shard);
+}
+
+/* TROUBLE task host reason */
+static bool parse_trouble(struct call *call, struct backup_request *request) {
+    struct slice task = call->argc == 6 ? call->argv[3] : slice_of("");
+    bool is_archive = slice_equal_nocase(task, "archive");
+    if ((!is_archive && !slice_equal_nocase(task, "backup")) || call->argv[4].size == 0) {
+        call_syntax_error(call);
+        return false;
+    }
+    *request =
+        (struct backup_request){.kind = BACKUP_TROUBLE,
+                                .task = is_archive ? BACKUP_TASK_ARCHIVE : BACKUP_TASK_BACKUP,
+                                .host = call->argv[4],
+                                .reason = call->argv[5]};
+    return true;
+}
+
+/* False: answered with an error. */
+static bool parse_backup(struct call *call, struct backup_request *request) {
+    static const struct {
+        const char *word;
+        unsigned argc;
+    } kinds[] = {[BACKUP_BEGIN] = {"BEGIN", 4},  [BACKUP_FILES] = {"FILES", 4},
+                 [BACKUP_STATE] = {"STATE", 4},  [BACKUP_READ] = {"READ", 5},
+                 [BACKUP_END] = {"END", 4},      [BACKUP_PROVED] = {"PROVED", 6},
+                 [BACKUP_PLAN] = {"PLAN", 5},    [BACKUP_TROUBLE] = {"TROUBLE", 6},
+                 [BACKUP_FORGET] = {"FORGET", 3}};
+    int64_t numbers[3] = {0};
+    unsigned kind = 0;
+    while (kind < COUNT(kinds) && !slice_equal_nocase(call->argv[2], kinds[kind].word)) {
+        kind++;
+    }
+    if (kind == COUNT(kinds) || call->argc != kinds[kind].argc) {
+        call_syntax_error(call);
+        return false;
+    }
+    if (kind == BACKUP_TROUBLE) {
+        return parse_trouble(call, request);
+    }
+    for (unsigned i = 3; i < call->argc; i++) {
+        if (!call_parse_integer(call, call->argv[i], 0, &numbers[i - 3])) {
+            return false;
+        }
+    }
+    request->kind = kind;
+    request->shard = numbers[0] < LIMIT_SHARDS ? (unsigned)numbers[0] : LIMIT_SHARDS;
+    request->ticket = (uint64_t)numbers[0];
+    request->offset = (uint64_t)numbers[1];
+    request->begun_s = (uint64_t)numbers[0];
+    request->size = (uint64_t)numbers[1];
+    request->next_s = (uint64_t)numbers[1];
+    request->duration_ms = (uint64_t)numbers[2];
+    return true;
+}
+
+/* `reply` is a RESP value when there is no error. */
+static void answer(struct call *call, const struct error *error, struct buffer *reply) {
+    if (error->code != ERROR_NONE) {
+        call_error(call, error_prefix(error->code), "%s", error->message);
+    } else {
+        buffer_append_slice(call_reply(call), buffer_slice(reply));
+    }
+    buffer_free(reply);
+}
+
+void verb_cluster_backup(struct call *call) {
+    const struct session_port *port = &call->session->host->port;
+    struct backup_request request;
+    struct error error = {0};
+    struct buffer reply = {0};
+    if (parse_backup(call, &request)) {
+        (void)port->backup(port->data, &request, &reply, call_version(call), &error);
+        answer(call, &error, &reply);
+    }
+}
+
+/* The words from `from` on. False: one is no number from 0 on. */
+static bool parse_numbers(const struct call *call, unsigned from, uint64_t *numbers) {
+    for (unsigned i = from; i < call->argc; i++) {
+        if (!number_parse_range(call->argv[i], 0, INT64_MAX, &numbers[i - from])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* False: answered with an error. */
+static bool parse_archive(struct call *call, struct archive_request *request) {
+    enum { REPORT_WORDS = 4 };
+    uint64_t numbers[REPORT_WORDS + LIMIT_SHARDS];
+    struct slice word = call->argv[2];
+    bool reads = slice_equal_nocase(word, "READ") && call->argc == 5;
+    bool reports = slice_equal_nocase(word, "REPORT") && call->argc > 3 + REPORT_WORDS &&
+                   call->argc <= 3 + REPORT_WORDS + LIMIT_SHARDS;
+    if (!reads && !reports && (!slice_equal_nocase(word, "STATE") || call->argc != 3)) {
+        call_syntax_error(call);
+        return false;
+    }
+    if (!parse_numbers(call, 3, numbers)) {
+        call_error(call, "ERR", "value is not an integer or out of range");
+        return false;
+    }
+    *request = (struct archive_request){.kind = ARCHIVE_STATE,
+                                        .incomplete = &call->session->incomplete_reports,
+                                        .peer = call->session->peer};
+    if (reads) {
+        request->kind = ARCHIVE_READ;
+        request->shard = numbers[0] < LIMIT_SHARDS ? (unsigned)numbers[0] : LIMIT_SHARDS;
+        request->index = numbers[1];
+    } else if (reports) {
+        request->kind = ARCHIVE_REPORT;
+        request->writer = numbers[0];
+        request->age_ms = numbers[1];
+        request->gaps = numbers[2];
+        request->place = numbers[3];
+        request->n = call->argc - 3 - REPORT_WORDS;
+        memcpy(request->archived, numbers + REPORT_WORDS, request->n * sizeof *numbers);
+    }
+    return true;
+}
+
+void verb_cluster_archive(struct call *call) {
+    const struct session_port *port = &call->session->host->port;
+    struct archive_request request;
+    struct error error = {0};
+    struct buffer reply = {0};
+    if (parse_archive(call, &request)) {
+        (void)port->archive(port->data, &request, &reply, call_version(call), &error);
+        answer(call, &error, &reply);
+    }
+}
+
+/* False: answered with an error. */
+static bool parse_level(struct call *call, struct level_request *request) {
+    int64_t number = 0;
+    bool raises = call->argc == 4 && slice_equal_nocase(call->argv[2], "RAISE");
+    bool waits = call->argc == 4 && slice_equal_nocase(call->argv[2], "AFTER");
+    if (call->argc != 2 && !raises && !waits) {
+        call_syntax_error(call);
+        return false;
+    }
+    if (waits && slice_equal_nocase(call->argv[3], "NEVER")) {
+        number = INT64_MAX;
+    } else if (call->argc == 4 && !call_parse_integer(call, call->argv[3], 0, &number)) {
+        return false;
+    }
+    request->kind = raises ? LEVEL_RAISE : waits ? LEVEL_AFTER : LEVEL_SHOW;
+    request->level = (uint64_t)number;
+    request->after_ms = (uint64_t)number;
+    return true;
+}
+
+void verb_cluster_level(struct call *call) {
+    const struct session_port *port = &call->session->host->port;
+    struct level_request request;
+    struct error error = {0};
+    struct buffer reply = {0};
+    if (call->argc > 2 &&
+        permission_of(call->session->access.role, VERB_ADMIN) != PERMISSION_GIVEN) {
+        call_error(call, "NOPERM", "only an administrator can change the feature level");
+    } else if (parse_level(call, &request)) {
+        (void)port->order_level(port->data, &request, &reply, call_version(call), &error);
+        answer(call, &error, &reply);
+    }
+}
+
+static bool parse_recover(const struct call *call, struct recover_request *request) {
+    const struct slice *words = call->argv + 2;
+    unsigned n = call->argc - 2;
+    if (slice_equal_nocase(words[0], "PLAN")) {
+        request->kind = RECOVER_PLAN;
+        request->allows_empty = n == 2 && slice_equal_nocase(words[1], "ALLOWEMPTY");
+        return n == 1 || request->allows_empty;
+    }
+    if (slice_equal_nocase(words[0], "CONFIRM") && n == 2) {
+        request->kind = RECOVER_CONFIRM;
+        if (!number_parse_hex(words[1], &request->plan)) {
+            request->plan = 0; /* matches no plan */
+        }
+        return true;
+    }
+    if (slice_equal_nocase(words[0], "PROJECTS") && n == 5) {
+        request->kind = RECOVER_PROJECTS;
+        request->is_staged = slice_equal_nocase(words[2], "STAGED");
+        return (request->is_staged || slice_equal_nocase(words[2], "REPLICA")) &&
+               number_parse_range(words[1], 0, LIMIT_SHARDS - 1, &request->shard) &&
+               number_parse_range(words[3], 0, LIMIT_SHARDS - 1, &request->holder) &&
+               number_parse_range(words[4], 0, INT64_MAX, &request->cursor);
+    }
+    request->kind = RECOVER_STATUS;
+    return slice_equal_nocase(words[0], "STATUS") && n == 1;
+}
+
+void verb_cluster_recover(struct call *call) {
+    const struct session_port *port = &call->session->host->port;
+    struct recover_request request = {0};
+    struct error error = {0};
+    struct buffer reply = {0};
+    if (!parse_recover(call, &request)) {
+        call_syntax_error(call);
+        return;
+    }
+    (void)port->recover(port->data, &request, &reply, call_version(call), &error);
+    answer(call, &error, &reply);
+}
+
+/* ---- CLUSTER MEMBERS and HEALTH ---- */
+
+static void write_node(struct buffer *out, const struct status_node *node, int version) {
+    char address[CONFIG_HOST_SIZE + 8];
+    resp_write_map(out, 7, version);
+    resp_write_number_field(out, "id", node->id);
+    resp_write_text_field(out, "role", node->is_reader ? "reader" : "voter");
+    config_format_address(&node->client, address, sizeof address);
+    resp_write_text_field(out, "client", address);
+    config_format_address(&node->peer, address, sizeof address);
+    resp_write_text_field(out, "peer", address);
+    resp_write_number_field(out, "connected", node->connected);
+    resp_write_text_field(out, "release", node->release);
+    resp_write_number_field(out, "blank", node->is_blank);
+}
+
+static void write_shard(struct buffer *out, const struct status *status, unsigned i, int version) {
+    const struct status_shard *shard = &status->shards[i];
+    resp_write_map(out, 7, version);
+    resp_write_number_field(out, "shard", i);
+    resp_write_number_field(out, "leader", shard->leader);
+    resp_write_number_field(out, "term", shard->term);
+    resp_write_number_field(out, "commit", shard->commit);
+    resp_write_number_field(out, "applied", shard->state.applied_index);
+    resp_write_number_field(out, "changing", shard->is_changing);
+    resp_write_array_field(out, "members", shard->n_members);
+    for (unsigned k = 0; k < shard->n_members; k++) {
+        resp_write_map(out, 3, version);
+        resp_write_number_field(out, "id", shard->members[k].id);
+        resp_write_number_field(out, "voter", shard->members[k].is_voter);
+        resp_write_number_field(out, "match", shard->members[k].match);
+    }
+}
+
+void verb_cluster_members(struct call *call) {
+    const struct status *status = session_status(call->session);
+    struct buffer *out = call_reply(call);
+    int version = call_version(call);
+    unsigned n_shards = status->is_joining ? 0 : status->n_shards;
+    char cluster_id[17];
+    snprintf(cluster_id, sizeof cluster_id, "%016" PRIx64, status->cluster_id);
+    resp_write_map(out, 9, version);
+    resp_write_number_field(out, "level", status->level);
+    resp_write_text_field(out, "cluster", status->cluster);
+    resp_write_text_field(out, "cluster_id", cluster_id);
+    resp_write_number_field(out, "self", status->node_id);
+    resp_write_number_field(out, "started", !status->is_joining);
+    resp_write_number_field(out, "digest_mismatches", status->digest_mismatches);
+    resp_write_text_field(out, "order", status->order);
+    resp_write_array_field(out, "nodes", status->n_nodes);
+    for (unsigned i = 0; i < status->n_nodes; i++) {
+        write_node(out, &status->nodes[i], version);
+    }
+    resp_write_array_field(out, "shards", n_shards);
+    for (unsigned i = 0; i < n_shards; i++) {
+        write_shard(out, status, i, version);
+    }
+}
+
+void verb_cluster_health(struct call *call) {
+    const struct session_port *port = &call->session->host->port;
+    port->write_health(port->data, call_reply(call), call_version(call));
+}
+
+void verb_cluster_history(struct call *call) {
+    const struct session_port *port = &call->session->host->port;
+    struct history_question question = {.node = 0};
+    const struct {
+        const char *word;
+        uint64_t *to;
+    } options[] = {{"NODE", &question.node},
+                   {"FROM", &question.from_ms},
+                   {"TO", &question.to_ms},
+                   {"STEP", &question.step_ms}};
+    for (unsigned i = 2; i < call->argc; i += 2) {
+        unsigned k = 0;
+        int64_t number;
+        while (k < COUNT(options) && !slice_equal_nocase(call->argv[i], options[k].word)) {
+            k++;
+        }
+        if (k == COUNT(options) || i + 1 == call->argc) {
+            call_syntax_error(call);
+            return;
+        }
+        if (!call_parse_integer(call, call->argv[i + 1], 0, &number)) {
+            return;
+        }
+        *options[k].to = (uint64_t)number;
+    }
+    port->write_history(port->data, &question, call_reply(call), call_version(call));
+}

@@ -1,0 +1,219 @@
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "node/commands/commands.h"
+#include "node/metrics/metrics.h"
+#include "node/metrics/status.h"
+#include "node/process/release.h"
+#include "node/sessions/call.h"
+#include "protocol/resp.h"
+
+static void write_server(struct buffer *out, const struct status *status) {
+    buffer_printf(out, "redis_version:7.0.15\r\ninvoke_kv_version:%s\r\n", release_name());
+    buffer_printf(out, "redis_mode:standalone\r\narch_bits:%zu\r\n", 8 * sizeof(void *));
+    buffer_printf(out, "process_id:%ld\r\nuptime_in_days:%" PRIu64 "\r\n", (long)getpid(),
+                  status->uptime_ms / 86400000);
+}
+
+static void write_clients(struct buffer *out, const struct status *status) {
+    (void)status;
+    buffer_append_slice(out, slice_of("blocked_clients:0\r\n"));
+}
+
+/* A size for people, as Redis writes it: dashboards show it as it is. */
+static void write_size(struct buffer *out, const char *name, uint64_t bytes) {
+    static const char units[] = "BKMGT";
+    double size = (double)bytes;
+    unsigned unit = 0;
+    for (; size >= 1024 && units[unit + 1] != '\0'; unit++) {
+        size /= 1024;
+    }
+    buffer_printf(out, "%s_human:%.*f%c\r\n", name, unit > 0 ? 2 : 0, size, units[unit]);
+}
+
+static void write_memory(struct buffer *out, const struct status *status) {
+    write_size(out, "used_memory", status->memory.resident);
+    write_size(out, "used_memory_peak", status->resident_peak_bytes);
+    write_size(out, "maxmemory", status->memory.max);
+    buffer_append_slice(out, slice_of("maxmemory_policy:noeviction\r\n"));
+}
+
+static void write_persistence(struct buffer *out, const struct status *status) {
+    buffer_printf(out, "loading:0\r\ndisk_has_space:%d\r\n", !status->disk_is_low);
+}
+
+static void write_stats(struct buffer *out, const struct status *status) {
+    buffer_append_slice(out, slice_of("evicted_keys:0\r\n"));
+    for (unsigned i = 0; i < BOUNDS; i++) {
+        buffer_printf(out, "limit_reached_%s:%" PRIu64 "\r\n", bound_name((enum bound)i),
+                      status->bounds.reached[i]);
+    }
+}
+
+static void write_replication(struct buffer *out, const struct status *status) {
+    /* Clients that look for a writable node find one: every node takes writes. */
+    buffer_printf(out, "role:master\r\nconnected_slaves:0\r\nnodes:%u\r\n", status->n_nodes);
+}
+
+static void write_cluster(struct buffer *out, const struct status *status) {
+    char address[CONFIG_HOST_SIZE + 8];
+    buffer_printf(out, "cluster_enabled:1\r\ncluster_name:%s\r\n", status->cluster);
+    if (status->zone[0] != '\0') {
+        buffer_printf(out, "zone:%s\r\n", status->zone);
+    }
+    buffer_printf(out, "feature_level_rises_in_ms:%" PRId64 "\r\n", status->level_rises_ms);
+    for (unsigned i = 0; i < status->n_nodes; i++) {
+        const struct status_node *node = &status->nodes[i];
+        config_format_address(&node->client, address, sizeof address);
+        buffer_printf(out, "node%u:address=%s,connected=%d%s\r\n", node->id, address,
+                      node->connected, node->is_reader ? ",role=reader" : "");
+    }
+}
+
+static void write_shards(struct buffer *out, const struct status *status) {
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        const struct status_shard *shard = &status->shards[i];
+        buffer_printf(out, "shard%u:role=%s", i, status_role_name(shard->role));
+        metrics_write_shard_info(shard, out);
+        buffer_append(out, "\r\n", 2);
+    }
+}
+
+static void write_keys(struct buffer *out, uint64_t keys) {
+    if (keys > 0) {
+        buffer_printf(out, "db0:keys=%" PRIu64 ",expires=0,avg_ttl=0\r\n", keys);
+    }
+}
+
+static void write_keyspace(struct buffer *out, const struct status *status) {
+    uint64_t keys = 0;
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        keys += status->shards[i].state.keys;
+    }
+    write_keys(out, keys);
+}
+
+/* What is no number, or no figure of the node alone; the table's figures follow. */
+static const struct {
+    const char *name; /* as in the heading */
+    enum info_section number;
+    void (*write)(struct buffer *out, const struct status *status);
+} sections[] = {
+    {"Server", SECTION_SERVER, write_server},
+    {"Clients", SECTION_CLIENTS, write_clients},
+    {"Memory", SECTION_MEMORY, write_memory},
+    {"Persistence", SECTION_PERSISTENCE, write_persistence},
+    {"Stats", SECTION_STATS, write_stats},
+    {"Replication", SECTION_NONE, write_replication},
+    {"Cluster", SECTION_CLUSTER, write_cluster},
+    {"Figures", SECTION_FIGURES, NULL},
+    {"Shards", SECTION_SHARDS, write_shards},
+    {"Keyspace", SECTION_NONE, write_keyspace},
+};
+enum { SECTIONS = sizeof sections / sizeof sections[0] };
+
+static void write_section(struct buffer *out, const struct status *status, unsigned i) {
+    if (sections[i].write != NULL) {
+        sections[i].write(out, status);
+    }
+    metrics_write_info(status, sections[i].number, out);
+}
+
+void info_write(struct buffer *out, const struct status *status, const char *section) {
+    for (unsigned i = 0; i < SECTIONS; i++) {
+        if (strcmp(sections[i].name, section) == 0) {
+            write_section(out, status, i);
+        }
+    }
+}
+
+/* Services and administrators hear of the keys of all projects, others of those of their own. */
+static bool has_own_keys(const struct call *call) {
+    enum session_role role = call->session->access.role;
+    return role == ROLE_TOKEN || role == ROLE_OPEN;
+}
+
+/* What all projects hold together is not for the holder of one's token. */
+static bool is_allowed(const struct call *call, const char *section) {
+    if (strcmp(section, "Keyspace") == 0) {
+        return !has_own_keys(call);
+    }
+    bool is_of_all = strcmp(section, "Shards") == 0 || strcmp(section, "Figures") == 0;
+    return !is_of_all || call->session->access.role != ROLE_TOKEN;
+}
+
+/* Clients give INFO for each new connection, and do not want a line for each of many shards. */
+static bool is_wanted(const struct call *call, const char *section) {
+    bool is_usual = strcmp(section, "Shards") != 0 ||
+                    slot_map_shards(session_slots(call->session)) <= LIMIT_FEW_SHARDS;
+    bool wanted = call->argc == 1 && is_usual;
+    for (unsigned i = 1; i < call->argc; i++) {
+        struct slice word = call->argv[i];
+        wanted = wanted || slice_equal_nocase(word, section) || slice_equal_nocase(word, "all") ||
+                 (is_usual && slice_equal_nocase(word, "default")) ||
+                 slice_equal_nocase(word, "everything");
+    }
+    return wanted;
+}
+
+static void write_heading(struct buffer *text, const char *section) {
+    buffer_printf(text, "%s# %s\r\n", text->size > 0 ? "\r\n" : "", section);
+}
+
+/* The keys of the connection's project. */
+struct own_keys {
+    struct call_step base;
+    struct buffer text; /* the sections before */
+};
+
+static void release_own_keys(struct call_step *base) {
+    buffer_free(&((struct own_keys *)base)->text);
+}
+
+/* Clients give INFO to see whether a node works: what a shard in trouble does not tell is left out.
+ */
+static bool write_own_keys(struct call_step *base, struct session *session,
+                           const struct result *result, struct buffer *out) {
+    struct buffer *text = &((struct own_keys *)base)->text;
+    (void)session;
+    write_heading(text, "Keyspace");
+    if (result->kind == RESULT_INTEGER) {
+        write_keys(text, (uint64_t)result->integer);
+    }
+    resp_write_bulk(out, buffer_slice(text));
+    return true;
+}
+
+/* Takes the text. */
+static void add_own_keys(struct call *call, struct buffer *text) {
+    const struct session *session = call->session;
+    const struct command command = {.kind = COMMAND_DBSIZE,
+                                    .project = session_project(session),
+                                    .token = session_access_token(&session->access)};
+    struct own_keys *step = mem_zalloc(1, sizeof *step);
+    step->text = *text;
+    step->base.done = write_own_keys;
+    step->base.release = release_own_keys;
+    step->base.is_local = true;
+    call_step_prepare(&step->base, session, &command, NULL, 0);
+    call_submit_step(call, &step->base);
+}
+
+void verb_info(struct call *call) {
+    const struct status *status = session_status(call->session);
+    struct buffer text = {0};
+    for (unsigned i = 0; i < SECTIONS; i++) {
+        if (is_wanted(call, sections[i].name) && is_allowed(call, sections[i].name)) {
+            write_heading(&text, sections[i].name);
+            write_section(&text, status, i);
+        }
+    }
+    if (has_own_keys(call) && is_wanted(call, "Keyspace")) {
+        add_own_keys(call, &text);
+        return;
+    }
+    resp_write_bulk(call_reply(call), buffer_slice(&text));
+    buffer_free(&text);
+}

@@ -1,0 +1,102 @@
+#include "node/commands/admin/new_token.h"
+
+#include <openssl/crypto.h>
+
+#include "base/mem.h"
+#include "base/number.h"
+#include "node/machine/catalog/token_table.h"
+
+/* A token that this node has drawn: what the state machine gets, and the text that is shown once.
+ */
+struct new_token {
+    uint8_t id[8];
+    uint8_t access[8];
+    uint8_t salt[COMMAND_SALT_SIZE];
+    uint8_t hash[COMMAND_HASH_SIZE];
+    char text[TOKEN_TEXT_SIZE + 1];
+};
+
+struct token_step {
+    struct call_step base;
+    char text[TOKEN_TEXT_SIZE + 1];
+};
+
+static void forget_token(struct call_step *base) {
+    struct token_step *step = (struct token_step *)base;
+    OPENSSL_cleanse(step->text, sizeof step->text);
+}
+
+static bool show_token(struct call_step *base, struct session *session, const struct result *result,
+                       struct buffer *out) {
+    (void)session;
+    const struct token_step *step = (const struct token_step *)base;
+    if (result->kind != RESULT_OK) {
+        return false;
+    }
+    resp_write_bulk(out, slice_of(step->text));
+    return true;
+}
+
+static bool draw_token(struct call *call, unsigned access, struct new_token *token) {
+    const struct session_port *port = &call->session->host->port;
+    struct {
+        uint64_t id;
+        uint8_t salt[COMMAND_SALT_SIZE];
+        uint8_t secret[TOKEN_SECRET_BYTES];
+    } drawn;
+    struct error error;
+    do {
+        if (port->random(port->data, &drawn, sizeof drawn, &error) != ERROR_NONE) {
+            call_error(call, "ERR", "%s", error.message);
+            return false;
+        }
+    } while (drawn.id == COMMAND_TOKEN_OPEN || drawn.id == COMMAND_TOKEN_SERVICE);
+    uint8_t digest[SECRET_DIGEST_SIZE];
+    token_text_write(token->text, drawn.id, drawn.secret);
+    if (credential_role_is_valid(access)) {
+        memcpy(token->text, CREDENTIAL_PREFIX, sizeof CREDENTIAL_PREFIX - 1);
+    }
+    secret_digest(slice_of(token->text), digest);
+    bytes_put_u64(token->id, drawn.id);
+    bytes_put_u64(token->access, access);
+    memcpy(token->salt, drawn.salt, sizeof token->salt);
+    token_hash(token->salt, slice_make(digest, sizeof digest), token->hash);
+    OPENSSL_cleanse(&drawn, sizeof drawn);
+    return true;
+}
+
+void call_submit_token(struct call *call, const struct command *command, struct slice *args,
+                       unsigned n_args, unsigned access) {
+    struct new_token token;
+    if (!draw_token(call, access, &token)) {
+        return;
+    }
+    args[n_args++] = slice_make(token.id, sizeof token.id);
+    args[n_args++] = slice_make(token.access, sizeof token.access);
+    args[n_args++] = slice_make(token.salt, sizeof token.salt);
+    args[n_args++] = slice_make(token.hash, sizeof token.hash);
+    struct token_step *step = mem_zalloc(1, sizeof *step);
+    step->base.done = show_token;
+    step->base.new_id = bytes_get_u64(token.id);
+    step->base.release = forget_token;
+    memcpy(step->text, token.text, sizeof step->text);
+    call_step_prepare(&step->base, call->session, command, args, n_args);
+    call_submit_step(call, &step->base);
+    OPENSSL_cleanse(&token, sizeof token);
+}
+
+bool call_parse_token_expiry(struct call *call, unsigned at, struct command *command) {
+    if (at == call->argc) {
+        return true;
+    }
+    if (at + 2 != call->argc || !slice_equal_nocase(call->argv[at], "EXPIRES")) {
+        call_syntax_error(call);
+        return false;
+    }
+    if (!number_parse_range(call->argv[at + 1], 1, INT64_MAX, &command->expiry_ms)) {
+        call_error(call, "ERR", "EXPIRES must be a positive number of milliseconds");
+        return false;
+    }
+    command->expiry_mode = COMMAND_EXPIRY_AFTER;
+    return true;
+}

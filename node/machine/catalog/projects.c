@@ -1,0 +1,194 @@
+#include "node/machine/catalog/projects.h"
+
+#include "base/assert.h"
+#include "base/limits.h"
+#include "base/mem.h"
+#include "base/search.h"
+#include "node/lsm/row/digest.h"
+#include "node/machine/codec/project_name.h"
+
+enum { BUCKETS_MIN = 16 };
+
+static void free_project(struct project *project) {
+    mem_free(project->tokens);
+    mem_free(project);
+}
+
+/* Frees the removed projects that are still on the dirty list. */
+static void free_gone(struct projects *projects) {
+    struct project *project = projects->dirty;
+    while (project != NULL) {
+        struct project *next = project->next_dirty;
+        if (project->is_gone) {
+            free_project(project);
+        }
+        project = next;
+    }
+}
+
+void projects_free(struct projects *projects) {
+    free_gone(projects);
+    for (size_t i = 0; i < projects->count; i++) {
+        free_project(projects->by_id[i]);
+    }
+    mem_free(projects->by_id);
+    mem_free(projects->buckets);
+    *projects = (struct projects){0};
+}
+
+struct slice project_name(const struct project *project) {
+    return slice_make(project->name, project->name_size);
+}
+
+static struct project **bucket_of(const struct projects *projects, uint64_t seed) {
+    return &projects->buckets[seed & (projects->n_buckets - 1)];
+}
+
+static struct project *find_from(struct project *project, uint64_t seed, struct slice name) {
+    while (project != NULL &&
+           !(project->seed == seed && slice_equal(project_name(project), name))) {
+        project = project->next_in_bucket;
+    }
+    return project;
+}
+
+struct project *projects_find(const struct projects *projects, struct slice name) {
+    if (projects->count == 0) {
+        return NULL;
+    }
+    uint64_t seed = digest_seed(name);
+    return find_from(*bucket_of(projects, seed), seed, name);
+}
+
+bool projects_have_twins(const struct projects *projects) {
+    for (size_t i = 0; i < projects->count; i++) {
+        const struct project *project = projects->by_id[i];
+        if (find_from(project->next_in_bucket, project->seed, project_name(project)) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct project *projects_by_id(const struct projects *projects, uint64_t id) {
+    size_t at = id > 0 ? projects_place_after(projects, id - 1) : projects->count;
+    return at < projects->count && projects->by_id[at]->id == id ? projects->by_id[at] : NULL;
+}
+
+size_t projects_place_after(const struct projects *projects, uint64_t id) {
+    size_t low = 0;
+    LOWER_BOUND(low, projects->count, i, projects->by_id[i]->id <= id);
+    return low;
+}
+
+static void link_into_bucket(struct projects *projects, struct project *project) {
+    struct project **bucket = bucket_of(projects, project->seed);
+    project->next_in_bucket = *bucket;
+    *bucket = project;
+}
+
+static void link_all(struct projects *projects) {
+    mem_free(projects->buckets);
+    projects->buckets = mem_zalloc(projects->capacity, sizeof(projects->buckets[0]));
+    projects->n_buckets = projects->capacity;
+    for (size_t i = 0; i < projects->count; i++) {
+        link_into_bucket(projects, projects->by_id[i]);
+    }
+}
+
+static void grow(struct projects *projects) {
+    if (projects->count < projects->capacity) {
+        return;
+    }
+    size_t capacity = projects->capacity == 0 ? BUCKETS_MIN : 2 * projects->capacity;
+    projects->by_id = mem_realloc(projects->by_id, capacity * sizeof(projects->by_id[0]));
+    projects->capacity = capacity;
+    link_all(projects);
+}
+
+/* Hidden projects are counted separately, so that using scripts does not halve the limit. */
+bool projects_have_room(const struct projects *projects, struct slice name) {
+    return (project_is_hidden(name) ? projects->n_hidden : projects->count - projects->n_hidden) <
+           LIMIT_PROJECTS;
+}
+
+struct project *projects_add(struct projects *projects, struct slice name, uint64_t id) {
+    ASSERT(id > 0);
+    ASSERT(projects->count == 0 || id > projects->by_id[projects->count - 1]->id);
+    ASSERT(name.size <= PROJECT_NAME_MAX);
+    ASSERT(projects_have_room(projects, name));
+    grow(projects);
+    struct project *project = mem_zalloc(1, sizeof(*project) + name.size);
+    project->id = id;
+    projects->last_id = id > projects->last_id ? id : projects->last_id;
+    project->seed = digest_seed(name);
+    project->name_size = name.size;
+    if (name.size > 0) {
+        memcpy(project->name, name.data, name.size);
+    }
+    projects->by_id[projects->count++] = project;
+    projects->n_hidden += project_is_hidden(name);
+    link_into_bucket(projects, project);
+    return project;
+}
+
+void projects_mark_dirty(struct projects *projects, struct project *project) {
+    if (project->is_dirty) {
+        return;
+    }
+    project->is_dirty = true;
+    project->next_dirty = projects->dirty;
+    projects->dirty = project;
+}
+
+struct project *projects_take_dirty(struct projects *projects) {
+    struct project *project;
+    while ((project = projects->dirty) != NULL) {
+        projects->dirty = project->next_dirty;
+        if (!project->is_gone) {
+            project->next_dirty = NULL;
+            project->is_dirty = false;
+            return project;
+        }
+        free_project(project);
+    }
+    return NULL;
+}
+
+/* The caller removes the project from by_id and from its hash bucket. */
+static void forget(struct projects *projects, struct project *project) {
+    ASSERT(project->n_tokens == 0);
+    projects->n_hidden -= project_is_hidden(project_name(project));
+    if (project->is_dirty) {
+        project->is_gone = true;
+    } else {
+        free_project(project);
+    }
+}
+
+void projects_remove(struct projects *projects, struct project *project) {
+    size_t at = projects_place_after(projects, project->id - 1);
+    ASSERT(projects->by_id[at] == project);
+    struct project **link = bucket_of(projects, project->seed);
+    while (*link != project) {
+        link = &(*link)->next_in_bucket;
+    }
+    *link = project->next_in_bucket;
+    projects->count--;
+    memmove(&projects->by_id[at], &projects->by_id[at + 1],
+            (projects->count - at) * sizeof projects->by_id[0]);
+    forget(projects, project);
+}
+
+void projects_remove_some(struct projects *projects, const bool *goes) {
+    size_t kept = 0;
+    for (size_t i = 0; i < projects->count; i++) {
+        if (goes[i]) {
+            forget(projects, projects->by_id[i]);
+        } else {
+            projects->by_id[kept++] = projects->by_id[i];
+        }
+    }
+    projects->count = kept;
+    link_all(projects);
+}

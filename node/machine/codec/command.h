@@ -1,0 +1,307 @@
+/* Commands to the state machine, as they stand in log entries and travel between nodes.
+ *
+ * A log entry of kind COMMAND is a batch:
+ *
+ *     u8   version (1, or 2 from feature level 5 on)
+ *     u64  cluster time of the leader, milliseconds since the Unix epoch
+ *     u64  default quota in bytes for projects that this batch creates
+ *     u16  number of commands (0: a tick that only moves the clock)
+ *     then for each command:
+ *       u32  size of the rest of this command
+ *       u32  origin node id       \
+ *       u64  origin boot number    > who waits for the result; node 0: nobody
+ *       u64  origin sequence      /
+ *       ...  command, see below
+ *     u64  only in version 2: wall time, for point-in-time recovery. A leader writes version 1
+ *          while wall time and cluster time agree.
+ *
+ * A command:
+ *
+ *     u8   kind
+ *     u8   flags
+ *     u8   expiry mode
+ *     u64  expiry value
+ *     u64  token
+ *     u32+ project name, see node/machine/codec/project_name.h
+ *     u32  number of arguments
+ *     u32+ each argument
+ *
+ * A session is COMMAND_SESSION_SIZE bytes. A nested command is an encoded command; it is checked
+ * with the one that holds it.
+ *
+ * All decoding checks lengths first; a batch that does not decode is damage, not input, since
+ * leaders check what they propose. */
+#pragma once
+
+#include "base/bytes.h"
+#include "base/error.h"
+#include "base/payload.h"
+
+/* COMMAND_SET, COMMAND_GET and so on: the operations of protocol/commands.h. */
+enum command_kind {
+#define WRITE(name, number, ...) COMMAND_##name = (number),
+#define READ(name, number, ...) COMMAND_##name = (number),
+#include "protocol/commands.h"
+};
+
+/* Arguments of TRANSACTION and READ_TRANSACTION:
+ *
+ *     number of watched keys
+ *     key and version (a number) of each of them; version 0: the key is missing
+ *     then nested commands, encoded, with the same project and token
+ *
+ * If a watched key has another version, nothing is executed and the result is nil. Otherwise the
+ * commands run in order as one atomic step, and each contributes an element to the result. An error
+ * in one does not stop the others. Watched keys, versions, commands and arguments total at most
+ * LIMIT_RESP_ARGS, where KEYS and SCAN count as LIMIT_TRANSACTION_WALK more.
+ *
+ * A TRANSACTION cannot contain KEYS or SCAN, because they would stall the log and cursors are not
+ * replicated. Nor can it contain GET_VERSION, because a version identifies a state between two
+ * entries, not within one. */
+
+/* Arguments of SCRIPT: the reply in RESP, then those of a TRANSACTION. It has zero or more
+ * commands: SET, DELETE, EXPIRE and PERSIST, at most one per key, and PUBLISH. It is
+ * all-or-nothing. It has no effect if a watched key has another version, or if an earlier SCRIPT in
+ * the same entry had none, because it may depend on that script's writes. */
+
+/* Arguments of ATOMIC: its parts, which are nested commands: GET_VERSION, CHECK, DELETE of one key,
+ * SET, INCREMENT, EXPIRE and PERSIST. The only flags allowed are SET's KEEPTTL and CHECK's
+ * condition. ATOMIC returns versions, so it must be the last command of its entry: a later write in
+ * that entry would change a key without changing its version. */
+
+/* Each flag applies only to the commands named with it. Other commands may reuse its bit. */
+enum command_flags {
+    COMMAND_FLAG_NX = 1,       /* SET, SET_MANY, RENAME: only when the key is missing;
+                                * EXPIRE: only when it has no expiry */
+    COMMAND_FLAG_XX = 2,       /* SET: only when the key exists; EXPIRE: only when it has one */
+    COMMAND_FLAG_GET = 4,      /* SET returns the old value */
+    COMMAND_FLAG_KEEPTTL = 8,  /* SET keeps the expiry that the key has */
+    COMMAND_FLAG_ROUND_S = 16, /* PTTL, EXPIRETIME answer seconds, rounded like Redis's TTL:
+                                * (ms + 500) / 1000 */
+    COMMAND_FLAG_IFEQ = 32,  /* SET, DELETE_MATCHING, CHECK: only when the value equals the one that
+                              * follows as one more argument */
+    COMMAND_FLAG_IFVER = 64, /* the same with the version, a number; 0: the key is missing */
+    COMMAND_FLAG_COUNT = 128, /* SET returns 1 or 0 instead of OK or nil */
+    COMMAND_FLAG_GT = 4,      /* EXPIRE: only to a later time; no expiry is the latest */
+    COMMAND_FLAG_LT = 8,      /* EXPIRE: only to an earlier time */
+    COMMAND_FLAG_PERSIST = 4, /* GETEX removes the expiry */
+    COMMAND_FLAG_REPLACE = 4, /* COPY overwrites */
+    COMMAND_FLAG_REVERSE = 1, /* BROWSE_RANGE goes backwards */
+    COMMAND_FLAG_VALUES = 4,  /* BROWSE_RANGE also returns values */
+    COMMAND_FLAG_TOKEN = 1    /* PROJECT_CREATE adds a token, whose arguments follow */
+};
+
+enum command_expiry {
+    COMMAND_EXPIRY_NONE = 0,
+    COMMAND_EXPIRY_AFTER = 1, /* milliseconds from the batch's cluster time */
+    COMMAND_EXPIRY_AT = 2     /* absolute cluster time in milliseconds */
+};
+
+/* No access check applies, and a write creates a missing project. */
+#define COMMAND_TOKEN_OPEN UINT64_C(0)
+/* The gateway has authenticated a service or an administrator. The project must exist. */
+#define COMMAND_TOKEN_SERVICE UINT64_MAX
+
+/* The property that INSPECT returns. */
+enum command_aspect {
+    COMMAND_ASPECT_ENCODING = 0, /* "int", "embstr" or "raw", as Redis would store the value */
+    COMMAND_ASPECT_REFCOUNT = 1, /* always 1 */
+    COMMAND_ASPECT_IDLETIME = 2, /* always 0: reads leave no trace */
+    COMMAND_ASPECT_FREQ = 3,     /* an error, as Redis without an LFU policy */
+    COMMAND_ASPECT_MEMORY = 4    /* what the quota counts for the key */
+};
+
+/* The measure by which a split balances the two halves of a shard. */
+enum split_weight { SPLIT_BY_BYTES, SPLIT_BY_LOAD, SPLIT_BY_PROJECTS };
+
+enum command_access { COMMAND_ACCESS_READONLY = 1, COMMAND_ACCESS_READWRITE = 2 };
+enum { COMMAND_SALT_SIZE = 16, COMMAND_HASH_SIZE = 32 };
+/* PROJECT_CREATE: the default quota of its batch. */
+#define COMMAND_QUOTA_DEFAULT UINT64_MAX
+
+struct command {
+    enum command_kind kind;
+    uint8_t flags;
+    enum command_expiry expiry_mode;
+    uint64_t expiry_ms;
+    uint64_t token; /* authorization: a COMMAND_TOKEN_ value or a project token's ID */
+    struct slice project;
+    uint32_t n_args;
+    struct slice args; /* encoded arguments: n_args times u32 length + bytes */
+};
+
+/* Identifies the gateway request that waits for a command's result. */
+struct command_origin {
+    uint32_t node;
+    uint64_t boot;
+    uint64_t sequence;
+};
+
+enum { COMMAND_SESSION_SIZE = 16 };
+
+/* The properties of an operation, from protocol/commands.h. */
+struct command_rule {
+    enum command_kind kind;
+    unsigned traits; /* command.c */
+    uint8_t flags;   /* enum command_flags that may be set */
+    uint8_t level;   /* the required feature level; 0: the first */
+    bool is_write;
+    bool repeats;     /* the arguments may repeat, and occur at least once */
+    bool in_memory;   /* needs no file access if its rows are cached; but see SET */
+    bool copies;      /* see command_may_copy() */
+    const char *args; /* one type letter per argument */
+};
+
+extern const struct command_rule command_rules[UINT8_MAX + 1]; /* by kind, which is one byte */
+
+/* Returns NULL for an unknown kind. */
+static inline const struct command_rule *command_rule_of(unsigned kind) {
+    return kind <= UINT8_MAX && command_rules[kind].kind != 0 ? &command_rules[kind] : NULL;
+}
+static inline bool command_is_write(enum command_kind kind) {
+    return command_rules[(uint8_t)kind].is_write;
+}
+/* Whether a write returns a key's value, which may be large. */
+bool command_answers_value(const struct command *command);
+/* Whether the command manages projects or tokens rather than keys. */
+bool command_is_administrative(enum command_kind kind);
+/* Returns false for a command that applies to the whole shard. */
+bool command_has_project(enum command_kind kind);
+/* Whether an encoded write may make the state larger: refused when disks run full. */
+bool command_may_grow(struct slice bytes);
+/* Whether an encoded write copies a stored value, which may be far larger than the write. */
+bool command_may_copy(struct slice bytes);
+/* Whether a valid encoded write is a PUBLISH, or a SCRIPT that contains one. */
+bool command_publishes(struct slice bytes);
+/* The same for SPUBLISH. */
+bool command_publishes_sharded(struct slice bytes);
+/* Whether an encoded write has to be the last one of its entry, see ATOMIC above. */
+bool command_ends_entry(struct slice bytes);
+/* Whether an encoded command is of that kind. */
+static inline bool command_is(struct slice bytes, enum command_kind kind) {
+    return bytes.size > 0 && bytes.data[0] == (uint8_t)kind;
+}
+/* Returns the project of an encoded command, or an empty slice if it has none or is malformed. */
+struct slice command_project(struct slice bytes);
+
+/* Appends the encoded command with the given arguments. */
+void command_encode(struct buffer *out, const struct command *command, const struct slice *args,
+                    uint32_t n_args);
+/* command_encode_numbers() encodes a command with up to this many numeric arguments. */
+enum { COMMAND_NUMBERS_MAX = 8 };
+void command_encode_numbers(struct buffer *out, const struct command *command,
+                            const uint64_t *numbers, uint32_t n);
+/* Decodes and checks everything: kind, flags, project size, argument count and sizes against what
+ * the kind takes. Slices point into `bytes`. */
+enum error_code command_decode(struct slice bytes, struct command *command, struct error *error);
+/* Decodes without validation. The bytes must have passed command_decode() before. */
+struct command command_view(struct slice bytes);
+/* Returns how much a nested command counts toward a transaction's argument limit. */
+uint64_t command_words(enum command_kind kind, uint32_t n_args);
+/* Whether a command of `kind` may be nested in an `outer` one. */
+bool command_may_nest(enum command_kind outer, enum command_kind kind);
+/* Decodes and checks a nested command: an argument of `outer`. */
+enum error_code command_decode_nested(const struct command *outer, struct slice bytes,
+                                      struct command *nested, struct error *error);
+/* Next argument of a decoded command; call it n_args times on one reader made of command.args. */
+struct slice command_next_arg(struct reader *args);
+
+/* Batches. */
+enum { COMMAND_BATCH_HEADER_SIZE = 1 + 8 + 8 + 2, COMMAND_FRAME_SIZE = 4 + 4 + 8 + 8 };
+
+struct command_batch {
+    uint64_t time_ms;
+    uint64_t default_quota;
+    uint16_t count;
+    struct reader rest;
+    int64_t lag_ms; /* wall time minus time_ms */
+};
+
+void command_batch_begin(struct buffer *out, uint64_t time_ms, uint64_t default_quota);
+/* `out` must start with command_batch_begin(); keeps the count in the header up to date. */
+void command_batch_add(struct buffer *out, struct command_origin origin, struct slice command);
+/* Builds a batch of one large command. `holder` is the payload that contains the command, or NULL.
+ * If it can be extended in place, it becomes the batch and the command is not copied. */
+struct payload *command_batch_of_one(uint64_t default_quota, struct command_origin origin,
+                                     struct slice command, struct payload *holder);
+/* The project of the next of batch->count commands, whose other parts are not checked. */
+struct slice command_batch_next_project(struct command_batch *batch);
+/* Sets the time, which is known only at proposal. The batch must not be shared yet. */
+void command_batch_set_time(struct payload *batch, uint64_t time_ms);
+/* Returns a copy of a finished batch that also records the wall time. */
+struct payload *command_batch_with_wall(struct slice batch, uint64_t wall_ms);
+size_t command_batch_size_without_wall(struct slice batch);
+enum error_code command_batch_decode(struct slice bytes, struct command_batch *batch,
+                                     struct error *error);
+/* Decodes the next of batch->count commands. */
+enum error_code command_batch_next(struct command_batch *batch, struct command_origin *origin,
+                                   struct command *command, struct error *error);
+
+/* Results. */
+enum result_kind {
+    RESULT_OK = 0,
+    RESULT_NIL = 1,
+    RESULT_INTEGER = 2,
+    RESULT_BULK = 3,
+    RESULT_ERROR = 4,    /* code, and the text in data without the RESP prefix */
+    RESULT_INTEGERS = 5, /* data holds u64 numbers, little-endian */
+    RESULT_ARRAY = 6,    /* data: u32 number of elements, then each, see below */
+    RESULT_STATUS = 7,   /* a word in data, such as "string" */
+    /* Results of nested commands. data: u32 count, then each: u32 size, encoded result. Errors may
+     * be among them, but no RESULT_RESULTS. */
+    RESULT_RESULTS = 8,
+    RESULT_REPLY = 9, /* data is a whole reply in RESP, for the version that was asked for */
+    RESULT_LOST = 10  /* of a SCRIPT: it had no effect and has to run again */
+};
+
+/* An element of a RESULT_ARRAY:
+ *
+ *     u8   tag
+ *     ...  NIL: nothing; BULK: u32+ bytes; INTEGER: u64; ARRAY: u32 number of elements, which
+ *          follow */
+enum result_tag {
+    RESULT_TAG_NIL = 0,
+    RESULT_TAG_BULK = 1,
+    RESULT_TAG_INTEGER = 2,
+    RESULT_TAG_ARRAY = 3
+};
+
+struct result {
+    enum result_kind kind;
+    enum error_code code;
+    int64_t integer;
+    struct buffer data; /* owned by the result */
+};
+
+/* A result that borrows its data. */
+struct result_view {
+    enum result_kind kind;
+    enum error_code code;
+    int64_t integer;
+    struct slice data;
+};
+
+void result_free(struct result *result);
+struct result_view result_view_of(const struct result *result);
+void result_set_error(struct result *result, enum error_code code, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* Sets ERROR_ELSEWHERE with the shard's latest completed split. Clients never see this error. */
+void result_set_elsewhere(struct result *result, unsigned child, uint64_t index);
+/* Returns false for any other result. */
+bool result_is_elsewhere(const struct result *result, unsigned *child, uint64_t *index);
+/* Makes `result` an array, to be followed by `count` elements. */
+void result_begin_array(struct result *result, uint32_t count);
+void result_add_nil(struct result *result);
+void result_add_bulk(struct result *result, struct slice bytes);
+void result_add_integer(struct result *result, int64_t integer);
+void result_add_array(struct result *result, uint32_t count);
+/* Makes `result` a RESULT_RESULTS, to be followed by `count` elements. */
+void result_begin_results(struct result *result, uint32_t count);
+/* Copies the element. */
+void result_add_result(struct result *result, const struct result *element);
+/* Returns the next element of a RESULT_RESULTS. Call it once per element, on a reader that starts
+ * after the count. The view points into the results. */
+struct result_view result_next(struct reader *elements);
+void result_encode(struct buffer *out, const struct result *result);
+/* The result owns a copy of its data. */
+enum error_code result_decode(struct slice bytes, struct result *result, struct error *error);

@@ -1,0 +1,68 @@
+#include "node/machine/codec/project_name.h"
+
+#include <string.h>
+
+#include "base/utf8.h"
+
+enum { CHARACTER_BYTES = 4 };
+
+static_assert(LIMIT_PROJECT_NAME == CHARACTER_BYTES * LIMIT_PROJECT_CHARACTERS,
+              "every name of the longest characters fits");
+
+static bool is_continuation(uint8_t byte) {
+    return (byte & 0xc0) == 0x80;
+}
+
+enum error_code project_name_check(struct slice name, struct error *error) {
+    if (name.size == 0) {
+        return error_set(error, ERROR_INVALID, "a project name must not be empty");
+    }
+    size_t characters = 0;
+    for (size_t at = 0; at < name.size; characters++) {
+        if (characters == LIMIT_PROJECT_CHARACTERS) {
+            return error_set(error, ERROR_TOOBIG,
+                             "project name of %zu bytes has more than %d characters", name.size,
+                             LIMIT_PROJECT_CHARACTERS);
+        }
+        if (name.data[at] >= ' ' && name.data[at] < 0x7f) {
+            at++; /* the common case */
+            continue;
+        }
+        bool is_cut;
+        size_t size = utf8_character(slice_make(name.data + at, name.size - at), &is_cut);
+        if (size == 0) {
+            return error_set(error, ERROR_INVALID, "project name is not UTF-8 at byte %zu", at + 1);
+        }
+        if (utf8_is_control(name.data + at)) {
+            return error_set(error, ERROR_INVALID,
+                             "project name contains a control character at byte %zu", at + 1);
+        }
+        at += size;
+    }
+    return ERROR_NONE;
+}
+
+struct buffer project_of_scripts(struct slice project) {
+    struct buffer name = {0};
+    buffer_put_u8(&name, PROJECT_OF_SCRIPTS);
+    buffer_append_slice(&name, project);
+    return name;
+}
+
+struct project_label project_label(struct slice name) {
+    struct project_label label;
+    size_t most = sizeof label.text - sizeof "...";
+    size_t size = name.size;
+    if (size > most) {
+        size = most;
+        while (size > 0 && is_continuation(name.data[size])) {
+            size--;
+        }
+    }
+    if (size > 0) {
+        memcpy(label.text, name.data, size);
+    }
+    bool is_cut = size < name.size;
+    memcpy(label.text + size, is_cut ? "..." : "", is_cut ? sizeof "..." : 1);
+    return label;
+}

@@ -1,0 +1,216 @@
+/* Results of commands, and their encoding; see node/machine/codec/command.h. */
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "node/machine/codec/command.h"
+
+/* Bytes of an encoded result besides its data. */
+enum { RESULT_HEADER_SIZE = 1 + 1 + 8 + 4 };
+
+static bool result_is_valid(const struct result_view *view);
+
+void result_free(struct result *result) {
+    buffer_free(&result->data);
+    *result = (struct result){0};
+}
+
+void result_set_error(struct result *result, enum error_code code, const char *format, ...) {
+    ASSERT(code != ERROR_NONE);
+    char message[ERROR_MESSAGE_SIZE];
+    va_list args;
+    va_start(args, format);
+    int size = vsnprintf(message, sizeof(message), format, args);
+    va_end(args);
+    ASSERT(size >= 0);
+    result_free(result);
+    result->kind = RESULT_ERROR;
+    result->code = code;
+    size_t kept = (size_t)size < sizeof(message) ? (size_t)size : sizeof(message) - 1;
+    buffer_append(&result->data, message, kept);
+}
+
+void result_set_elsewhere(struct result *result, unsigned child, uint64_t index) {
+    result_free(result);
+    *result = (struct result){.kind = RESULT_ERROR, .code = ERROR_ELSEWHERE};
+    buffer_put_u16(&result->data, (uint16_t)child);
+    buffer_put_u64(&result->data, index);
+}
+
+bool result_is_elsewhere(const struct result *result, unsigned *child, uint64_t *index) {
+    if (result->kind != RESULT_ERROR || result->code != ERROR_ELSEWHERE) {
+        return false;
+    }
+    struct reader reader = reader_make(buffer_slice(&result->data));
+    *child = reader_u16(&reader);
+    *index = reader_u64(&reader);
+    return true;
+}
+
+void result_begin_array(struct result *result, uint32_t count) {
+    result_free(result);
+    result->kind = RESULT_ARRAY;
+    buffer_put_u32(&result->data, count);
+}
+
+void result_add_nil(struct result *result) {
+    buffer_put_u8(&result->data, RESULT_TAG_NIL);
+}
+
+void result_add_bulk(struct result *result, struct slice bytes) {
+    buffer_put_u8(&result->data, RESULT_TAG_BULK);
+    buffer_put_bytes(&result->data, bytes);
+}
+
+void result_add_integer(struct result *result, int64_t integer) {
+    buffer_put_u8(&result->data, RESULT_TAG_INTEGER);
+    buffer_put_u64(&result->data, (uint64_t)integer);
+}
+
+void result_add_array(struct result *result, uint32_t count) {
+    buffer_put_u8(&result->data, RESULT_TAG_ARRAY);
+    buffer_put_u32(&result->data, count);
+}
+
+void result_begin_results(struct result *result, uint32_t count) {
+    result_free(result);
+    result->kind = RESULT_RESULTS;
+    buffer_put_u32(&result->data, count);
+}
+
+void result_add_result(struct result *result, const struct result *element) {
+    ASSERT(result->kind == RESULT_RESULTS && element->kind != RESULT_RESULTS);
+    buffer_put_u32(&result->data, (uint32_t)(RESULT_HEADER_SIZE + element->data.size));
+    result_encode(&result->data, element);
+}
+
+struct result_view result_view_of(const struct result *result) {
+    return (struct result_view){result->kind, result->code, result->integer,
+                                buffer_slice(&result->data)};
+}
+
+/*     u8   kind
+ *     u8   error code
+ *     u64  integer
+ *     u32+ data */
+void result_encode(struct buffer *out, const struct result *result) {
+    buffer_reserve(out, RESULT_HEADER_SIZE + result->data.size);
+    buffer_put_u8(out, (uint8_t)result->kind);
+    buffer_put_u8(out, (uint8_t)result->code);
+    buffer_put_u64(out, (uint64_t)result->integer);
+    buffer_put_bytes(out, buffer_slice(&result->data));
+}
+
+/* Walks the elements; each array adds to the number that must still come, so that their depth does
+ * not matter. */
+static bool array_is_valid(struct slice data) {
+    struct reader reader = reader_make(data);
+    uint64_t left = reader_u32(&reader);
+    /* An element takes a byte at least, which bounds the walk. */
+    while (left > 0 && left <= reader.rest.size && !reader.failed) {
+        left--;
+        switch (reader_u8(&reader)) {
+        case RESULT_TAG_NIL:
+            break;
+        case RESULT_TAG_BULK:
+            (void)reader_bytes(&reader);
+            break;
+        case RESULT_TAG_INTEGER:
+            (void)reader_u64(&reader);
+            break;
+        case RESULT_TAG_ARRAY:
+            left += reader_u32(&reader);
+            break;
+        default:
+            return false;
+        }
+    }
+    return left == 0 && reader_done(&reader);
+}
+
+/* Reads the fields of result_encode() without validating them. Returns false if the size is
+ * wrong. */
+static bool read_result(struct slice bytes, struct result_view *view) {
+    struct reader reader = reader_make(bytes);
+    view->kind = (enum result_kind)reader_u8(&reader);
+    view->code = (enum error_code)reader_u8(&reader);
+    view->integer = (int64_t)reader_u64(&reader);
+    view->data = reader_bytes(&reader);
+    return reader_done(&reader);
+}
+
+struct result_view result_next(struct reader *elements) {
+    struct result_view view;
+    bool complete = read_result(reader_bytes(elements), &view);
+    ASSERT(complete);
+    return view;
+}
+
+static bool results_are_valid(struct slice data) {
+    struct reader reader = reader_make(data);
+    uint32_t count = reader_u32(&reader);
+    for (uint32_t i = 0; i < count && !reader.failed; i++) {
+        struct result_view element;
+        if (!read_result(reader_bytes(&reader), &element) || element.kind == RESULT_RESULTS ||
+            !result_is_valid(&element)) {
+            return false;
+        }
+    }
+    return reader_done(&reader);
+}
+
+/* True when the fields go together as result_encode() would write them. */
+static bool result_is_valid(const struct result_view *view) {
+    const unsigned kind = (unsigned)view->kind;
+    const unsigned code = (unsigned)view->code;
+    const int64_t integer = view->integer;
+    const struct slice data = view->data;
+    if (kind > RESULT_LOST || !error_is_known((int)code)) {
+        return false;
+    }
+    if ((kind == RESULT_ERROR) != (code != ERROR_NONE)) {
+        return false;
+    }
+    if (integer != 0 && kind != RESULT_INTEGER) {
+        return false;
+    }
+    switch (view->kind) {
+    case RESULT_OK:
+    case RESULT_NIL:
+    case RESULT_INTEGER:
+    case RESULT_LOST:
+        return data.size == 0;
+    case RESULT_INTEGERS:
+        return data.size % sizeof(uint64_t) == 0;
+    case RESULT_ARRAY:
+        return array_is_valid(data);
+    case RESULT_RESULTS:
+        return results_are_valid(data);
+    case RESULT_BULK:
+    case RESULT_ERROR:
+    case RESULT_STATUS:
+    case RESULT_REPLY:
+        return true;
+    }
+    return false;
+}
+
+enum error_code result_decode(struct slice bytes, struct result *result, struct error *error) {
+    *result = (struct result){0};
+    struct result_view view;
+    if (!read_result(bytes, &view)) {
+        return error_set(error, ERROR_INVALID,
+                         "the encoded result of %zu bytes has an inconsistent length", bytes.size);
+    }
+    if (!result_is_valid(&view)) {
+        return error_set(
+            error, ERROR_INVALID,
+            "cannot decode a command's result: it is malformed (type %u, error code %u, %zu bytes)",
+            (unsigned)view.kind, (unsigned)view.code, view.data.size);
+    }
+    result->kind = view.kind;
+    result->code = view.code;
+    result->integer = view.integer;
+    buffer_append_slice(&result->data, view.data);
+    return ERROR_NONE;
+}

@@ -1,0 +1,162 @@
+/* Idempotency sessions, which record the results of a shard's idempotent writes.
+ *
+ * All sessions are in memory. A session stores its results by sequence number, in chunks of
+ * ONCE_CHUNK. A chunk is one database row and is written once per transaction, however many of its
+ * results are new. Results above ONCE_APART_MAX bytes are stored separately, and the chunk holds
+ * only a reference.
+ *
+ * once_table.c manages the memory, the totals and the digest. once_rows.c handles storage, and
+ * once.c implements the commands. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "base/limits.h"
+#include "base/list.h"
+#include "node/machine/codec/command.h"
+
+/* Projects share the shard's session limits, so each session is charged to a payer: the project
+ * that opened it.
+ *
+ * A payer is identified by name, because a session can be opened before its project exists and can
+ * outlive it. */
+
+struct once_use {
+    uint64_t sessions;
+    uint64_t memory; /* bytes of results in memory */
+    uint64_t disk;   /* bytes of large results */
+};
+
+struct once_payer {
+    struct once_payer *next_in_bucket;
+    struct once_use use;
+    uint64_t seed; /* hash of the name */
+    size_t name_size;
+    uint8_t name[];
+};
+
+/* A zeroed struct is valid and empty. */
+struct once_payers {
+    struct once_payer **buckets;
+    struct once_use use; /* the total of all payers */
+};
+
+void once_payers_free(struct once_payers *payers);
+/* Returns the resources that the named payer's sessions use. */
+struct once_use once_payers_use(const struct once_payers *payers, struct slice name);
+/* Charges another session and its current usage to the named payer, which it returns. */
+struct once_payer *once_payers_join(struct once_payers *payers, struct slice name, uint64_t memory,
+                                    uint64_t disk);
+/* Removes a session whose usage is already zero. The payer is freed with its last session. */
+void once_payers_leave(struct once_payers *payers, struct once_payer *payer);
+/* Adjusts the payer's usage by signed byte counts. */
+void once_payers_count(struct once_payers *payers, struct once_payer *payer, int64_t memory,
+                       int64_t disk);
+
+enum {
+    ONCE_CHUNK = 128,        /* sequence numbers per chunk */
+    ONCE_HERE_MAX = 16,      /* the largest result that is stored inline, as most are */
+    ONCE_APART_MAX = 256,    /* the largest result that is stored in the chunk's row */
+    ONCE_CHUNK_BYTES = 4096, /* the size at which a chunk counts toward the limits */
+    /* Sessions from before feature level 2 have no payer, and have a separate allowance. */
+    ONCE_SESSIONS_MAX = LIMIT_ONCE_SESSIONS + LIMIT_ONCE_SESSIONS_LEVEL_1
+};
+
+struct once_result {
+    uint64_t hash; /* what it adds to the digest */
+    uint32_t size; /* of the encoded result; 0: none */
+    union {
+        uint8_t here[ONCE_HERE_MAX]; /* up to ONCE_HERE_MAX bytes */
+        uint8_t *apart;              /* up to ONCE_APART_MAX; owned */
+        uint64_t large;              /* larger results: the number of their row */
+    } at;
+};
+
+struct once_chunk {
+    uint64_t row;    /* database row ID, or 0 if not stored yet */
+    uint64_t number; /* holds the sequences from number * ONCE_CHUNK on */
+    unsigned count;  /* number of results; empty chunks are removed */
+    bool is_changed;
+    struct once_result results[ONCE_CHUNK];
+};
+
+struct once_session {
+    struct once_session *next_in_bucket;
+    struct list_node changed_link; /* in once->changed */
+    bool is_changed;               /* the session's own row, not only its chunks */
+    uint64_t row;                  /* database row ID, or 0 if not stored yet */
+    uint64_t seed;                 /* hash of the id */
+    uint64_t ttl_ms;
+    uint64_t expires_at_ms;
+    uint64_t low;               /* results of lower sequences are forgotten; 1 or more */
+    struct once_payer *payer;   /* NULL: opened at feature level 1 and not used since */
+    uint64_t bytes;             /* the size that counts toward the session's limit */
+    uint64_t large_bytes;       /* the part of `bytes` in large results */
+    uint64_t n_large;           /* number of large results */
+    size_t heap_at;             /* one-based position in the heap */
+    struct once_chunk **chunks; /* by number */
+    unsigned n_chunks;
+    unsigned capacity;
+    uint8_t id[COMMAND_SESSION_SIZE];
+};
+
+/* A zeroed struct is empty and can be freed. Call once_init() before adding sessions. */
+struct once {
+    struct once_session **buckets;
+    struct once_session **heap; /* least (expires_at_ms, id) first */
+    size_t count;
+    size_t heap_capacity;
+    struct once_payers payers;
+    struct list_node changed; /* of sessions to write back */
+    uint64_t last_row;        /* the last database row ID that was assigned */
+    uint64_t last_large;      /* the last number assigned to a large result */
+    uint64_t bytes;           /* of all sessions */
+    uint64_t digest;
+    uint64_t settled_digest; /* the sessions' current contribution to machine_state.digest */
+};
+
+void once_init(struct once *once);
+void once_free(struct once *once);
+
+/* NULL when there is none. The id has COMMAND_SESSION_SIZE bytes. */
+struct once_session *once_find(const struct once *once, struct slice id);
+/* Adds a session that is not there yet. */
+struct once_session *once_add(struct once *once, struct slice id, uint64_t ttl_ms,
+                              uint64_t expires_at_ms, uint64_t low);
+/* Charges a session that has no payer yet, and its results, to `payer`. */
+void once_charge(struct once *once, struct once_session *session, struct slice payer);
+/* Drops a session without chunks. */
+void once_drop(struct once *once, struct once_session *session);
+/* Updates the session's mutable fields and marks it as changed. */
+void once_set(struct once *once, struct once_session *session, uint64_t expires_at_ms,
+              uint64_t low);
+/* The session with the least (expires_at_ms, id); NULL when there is none. */
+struct once_session *once_first(const struct once *once);
+/* Returns the earliest expiry time of any session, or 0 if there is none. */
+uint64_t once_next_expiry(const struct once *once);
+/* Puts the session on the list of those to write back. */
+void once_mark(struct once *once, struct once_session *session);
+
+/* NULL when there is none. */
+struct once_chunk *once_find_chunk(const struct once_session *session, uint64_t number);
+/* Returns the chunk with this number, and creates it if necessary. */
+struct once_chunk *once_make_chunk(struct once *once, struct once_session *session,
+                                   uint64_t number);
+/* Drops a chunk without results. */
+void once_drop_chunk(struct once *once, struct once_session *session, struct once_chunk *chunk);
+
+/* NULL when nothing is kept under that sequence. */
+const struct once_result *once_find_result(const struct once_session *session, uint64_t sequence);
+uint64_t once_hash(const struct once_session *session, uint64_t sequence, struct slice encoded);
+/* Stores a result in an empty slot. For a result above ONCE_APART_MAX, `large` is its row and
+ * `encoded.data` may be NULL. */
+void once_put(struct once *once, struct once_session *session, struct once_chunk *chunk,
+              unsigned place, uint64_t hash, struct slice encoded, uint64_t large);
+/* Removes the result in slot `place`. */
+void once_clear(struct once *once, struct once_session *session, struct once_chunk *chunk,
+                unsigned place);
+bool once_is_large(const struct once_result *result);
+/* The bytes of a result that is not large. */
+struct slice once_bytes(const struct once_result *result);

@@ -1,0 +1,103 @@
+/* What applied entries did to keys, in log order: the machine records it on the way, the job hands
+ * it over, the change feed (node/feed/feed.h) passes it on to subscribers. Every replica records
+ * the same events for the same entry in the same order. Recorded where rows change, so that
+ * whatever a command was, what happened is what is told: a rename is a set and a delete.
+ *
+ * The bytes are a sequence of records:
+ *
+ *     u8   0x80, u64 index        what follows happened in that log entry
+ *     u8   0x81, u16+ name        ... and to that project
+ *     u8   0x82, u16 flags        `muted` of the next event, from feature level 5 on
+ *     u8   kind, u32+ key         an event
+ *
+ * They begin with an index and a project; an index begins when its first event does. So whole
+ * sequences can be put behind one another. They go to nodes without a replica, and to no disk. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+
+struct project;
+
+enum machine_event_kind {
+    MACHINE_EVENT_SET = 1,     /* a new value, also that of an INCR, APPEND, RENAME ... */
+    MACHINE_EVENT_DELETE = 2,  /* removed by a command, also by an expiry in the past */
+    MACHINE_EVENT_EXPIRED = 3, /* removed because it expired */
+    MACHINE_EVENT_EXPIRE = 4,  /* only its expiry time was set or changed */
+    MACHINE_EVENT_PERSIST = 5, /* only its expiry time was removed */
+    MACHINE_EVENT_CLEAR = 6,   /* all keys of the project were deleted; the key is empty */
+    /* Internal: a token expired, was revoked, or was deleted with its project. The key is its ID as
+     * a u64. */
+    MACHINE_EVENT_REVOKED = 7,
+    /* Internal: the project's events in this log entry exceeded its limit. The key is empty. */
+    MACHINE_EVENT_UNKNOWN = 8,
+    /* MACHINE_EVENT_SET of a command that gave the key an expiry, too. */
+    MACHINE_EVENT_SET_TIMED = 9,
+    /* PUBLISH, from feature level 4 on. The key holds u32+ channel and u32+ message. */
+    MACHINE_EVENT_MESSAGE = 10,
+    MACHINE_EVENT_SHARDED_MESSAGE = 11 /* the same for SPUBLISH, from feature level 5 on */
+};
+
+/* The buffer in which a machine records events. To initialize it, set `limit_bytes` and zero the
+ * rest. Projects share the limit (base/fair_share.h), so only one that exceeds its share gets a
+ * gap. */
+struct machine_events {
+    struct buffer bytes; /* owned */
+    size_t limit_bytes;
+    uint64_t after; /* entries up to this one were recorded before and are applied once more */
+    bool lost;      /* the limit was exceeded, and all events were discarded */
+
+    /* The remaining fields are private to the machine. */
+    uint64_t index;      /* of the entry being applied */
+    uint64_t from;       /* the first index in `bytes` */
+    uint64_t told_index; /* the last index in `bytes` */
+    size_t project_at;   /* the last project's name in the bytes */
+    size_t project_size;
+    size_t last_at; /* the last event in the bytes */
+};
+
+void machine_events_free(struct machine_events *events);
+
+/* Records an event, or MACHINE_EVENT_UNKNOWN if it does not fit. `events` may be NULL. */
+void machine_event_record(struct machine_events *events, struct project *project,
+                          enum machine_event_kind kind, struct slice key);
+
+struct machine_event {
+    uint64_t index;
+    enum machine_event_kind kind;
+    struct slice project; /* point into the bytes */
+    struct slice key;
+    uint16_t muted; /* the disabled flags of node/machine/codec/notifications.h */
+};
+
+static inline bool machine_event_is_message(const struct machine_event *event) {
+    return event->kind == MACHINE_EVENT_MESSAGE || event->kind == MACHINE_EVENT_SHARDED_MESSAGE;
+}
+
+/* Splits the key of a MACHINE_EVENT_MESSAGE. Returns false if it is malformed. */
+bool machine_message_decode(struct slice key, struct slice *channel, struct slice *message);
+/* Whether a channel, or every channel that matches a pattern, is reserved for keyspace
+ * notifications. Clients cannot publish there, so subscribers can trust those notifications. */
+bool machine_channel_is_reserved(struct slice name);
+
+/* A position in the records, initially zero. It holds only offsets, so the bytes may grow and
+ * move. */
+struct machine_event_cursor {
+    size_t offset;
+    uint64_t index;
+    size_t project_at;
+    size_t project_size;
+};
+
+/* The next event; false at the end. */
+bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
+                        struct machine_event *event);
+/* Appends an event without a project record. `with_index` is needed unless the previous event has
+ * the same index. */
+void machine_event_copy(struct buffer *bytes, const struct machine_event *event, bool with_index);
+/* Appends the project record for the following events. */
+void machine_event_put_project(struct buffer *bytes, struct slice name);
+/* Checks that bytes from another node are a valid sequence with no event after the entry `last`. */
+bool machine_events_are_sound(struct slice bytes, uint64_t last);

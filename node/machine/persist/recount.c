@@ -1,0 +1,228 @@
+/* Recounts a shard's keys, bytes and digests from its rows, in bounded steps, and compares them
+ * with the stored totals. This finds data that is missing from files whose checksums are valid.
+ * machine_recount() runs the same code in one step. */
+#include <inttypes.h>
+
+#include "base/mem.h"
+#include "node/lsm/expiry_index.h"
+#include "node/lsm/row/digest.h"
+#include "node/machine/catalog/tokens.h"
+#include "node/machine/machine_internal.h"
+
+/* Sums over the live rows of a project. */
+struct sums {
+    uint64_t keys;
+    uint64_t used_bytes;
+    uint64_t digest;
+};
+
+struct recount {
+    struct machine *machine;
+    struct sums *projects; /* in the order of machine->projects.by_id */
+    struct lsm_iterator *rows;
+    uint64_t large_results;
+    uint64_t expected_large_results;
+    uint64_t next_expiry_ms; /* of the keys and tokens */
+};
+
+static enum error_code differs(const struct recount *recount, struct error *error, const char *what,
+                               uint64_t counted, uint64_t kept) {
+    return error_set(error, ERROR_CORRUPT,
+                     "%s is corrupt: %s: found %" PRIu64 ", expected %" PRIu64
+                     "; see docs/corruption.md",
+                     recount->machine->tables.database.path, what, counted, kept);
+}
+
+static enum error_code count_expiry(struct recount *recount, const struct row *row,
+                                    struct error *error) {
+    uint64_t purged_ms = recount->machine->expiry.purged_ms;
+    if (expiry_is_due(row->expires_at_ms, purged_ms)) {
+        return differs(recount, error, "an expired key was not deleted", row->expires_at_ms,
+                       purged_ms);
+    }
+    recount->next_expiry_ms = expiry_earlier(recount->next_expiry_ms, row->expires_at_ms);
+    return ERROR_NONE;
+}
+
+/* Checks that the cached copy of the row, if any, matches the stored one. */
+static enum error_code compare_kept(const struct recount *recount, struct row_place place,
+                                    const struct row *row, struct error *error) {
+    const struct kept_row *kept = lsm_get_cached(recount->machine->lsm, place);
+    return kept == NULL || (kept->row.exists && kept->row.hash == row->hash)
+               ? ERROR_NONE
+               : differs(recount, error, "checksum of a key on disk compared with its cached copy",
+                         row->hash, kept->row.hash);
+}
+
+static enum error_code count_row(struct recount *recount, struct row_place place,
+                                 const struct row *row, struct slice value, struct error *error) {
+    const struct projects *projects = &recount->machine->projects;
+    const struct project *project = projects_by_id(projects, place.project);
+    if (place.project == 0) {
+        recount->large_results++;
+        return ERROR_NONE;
+    }
+    if (project == NULL || project->epoch != place.epoch) {
+        return differs(recount, error, "keys that belong to a deleted or cleared project", 1, 0);
+    }
+    uint64_t hash = digest_row(project->seed, place.key, value, row->expires_at_ms);
+    if (hash != row->hash) {
+        return differs(recount, error, "checksum of a value", hash, row->hash);
+    }
+    if (value.size != row->size) {
+        return differs(recount, error, "size of a value", value.size, row->size);
+    }
+    struct sums *sums = &recount->projects[projects_place_after(projects, project->id - 1)];
+    sums->keys++;
+    sums->used_bytes += place.key.size + value.size;
+    sums->digest += hash;
+    enum error_code code = compare_kept(recount, place, row, error);
+    return code == ERROR_NONE ? count_expiry(recount, row, error) : code;
+}
+
+static enum error_code count_rows(struct recount *recount, uint64_t *bytes, bool *has_more,
+                                  struct error *error) {
+    enum { ROW_OVERHEAD_BYTES = 24 };
+    const uint64_t most_bytes = *bytes;
+    struct buffer value = {0};
+    struct row_place place;
+    struct row row;
+    enum error_code code = ERROR_NONE;
+    for (*bytes = 0; code == ERROR_NONE && *bytes < most_bytes;) {
+        code = lsm_iterator_next(recount->rows, has_more, &place, &row, error);
+        if (!*has_more) {
+            break;
+        }
+        value.size = 0;
+        code = lsm_iterator_value(recount->rows, &value, error);
+        code = code == ERROR_NONE ? count_row(recount, place, &row, buffer_slice(&value), error)
+                                  : code;
+        *bytes += ROW_OVERHEAD_BYTES + place.key.size + value.size;
+    }
+    buffer_free(&value);
+    return code;
+}
+
+static enum error_code compare_projects(const struct recount *recount, struct error *error) {
+    const struct machine *machine = recount->machine;
+    struct sums total = {0};
+    for (size_t i = 0; i < machine->projects.count; i++) {
+        const struct project *project = machine->projects.by_id[i];
+        const struct sums *sums = &recount->projects[i];
+        if (sums->keys != project->keys) {
+            return differs(recount, error, "number of keys of a project", sums->keys,
+                           project->keys);
+        }
+        if (sums->used_bytes != project->used_bytes) {
+            return differs(recount, error, "size in bytes of a project", sums->used_bytes,
+                           project->used_bytes);
+        }
+        if (sums->digest != project->digest) {
+            return differs(recount, error, "digest of a project", sums->digest, project->digest);
+        }
+        total.keys += sums->keys;
+        total.used_bytes += sums->used_bytes;
+        total.digest += sums->digest + digest_project(project->seed, project->quota);
+    }
+    if (total.keys != machine->state.keys) {
+        return differs(recount, error, "keys", total.keys, machine->state.keys);
+    }
+    if (total.used_bytes != machine->state.used_bytes) {
+        return differs(recount, error, "bytes", total.used_bytes, machine->state.used_bytes);
+    }
+    total.digest += machine->once.digest;
+    total.digest += machine->tokens.digest;
+    if (total.digest != machine->state.digest) {
+        return differs(recount, error, "digest", total.digest, machine->state.digest);
+    }
+    return ERROR_NONE;
+}
+
+static enum error_code compare_expiry(const struct recount *recount, struct error *error) {
+    struct machine *machine = recount->machine;
+    uint64_t next_ms = expiry_earlier(recount->next_expiry_ms, once_next_expiry(&machine->once));
+    lsm_rewind_sweep(machine->lsm);
+    enum error_code code = expiry_settle(machine, error);
+    return code != ERROR_NONE || next_ms == 0 ||
+                   expiry_is_due(machine->state.next_expiry_ms, next_ms)
+               ? code
+               : differs(recount, error, "earliest key expiry time", next_ms,
+                         machine->state.next_expiry_ms);
+}
+
+static enum error_code compare_totals(const struct recount *recount, struct error *error) {
+    enum error_code code = compare_projects(recount, error);
+    if (code == ERROR_NONE && recount->large_results != recount->expected_large_results) {
+        return differs(recount, error, "number of large stored ONCE results",
+                       recount->large_results, recount->expected_large_results);
+    }
+    return code == ERROR_NONE ? compare_expiry(recount, error) : code;
+}
+
+/* Checks the metadata tables. The caller must call release() even after an error. */
+static enum error_code start(struct recount *recount, struct machine *machine,
+                             struct error *error) {
+    *recount = (struct recount){
+        .machine = machine,
+        .projects = mem_zalloc(machine->projects.count, sizeof(struct sums)),
+    };
+    enum error_code code = once_recount(machine, &recount->expected_large_results, error);
+    recount->rows = lsm_iterator_begin(machine->lsm, (struct row_place){0});
+    return code == ERROR_NONE ? tokens_recount(machine, &recount->next_expiry_ms, error) : code;
+}
+
+static enum error_code advance(struct recount *recount, uint64_t *bytes, bool *has_more,
+                               struct error *error) {
+    *has_more = true;
+    enum error_code code = count_rows(recount, bytes, has_more, error);
+    return code == ERROR_NONE && !*has_more ? compare_totals(recount, error) : code;
+}
+
+static void release(struct recount *recount) {
+    lsm_iterator_end(recount->rows);
+    mem_free(recount->projects);
+}
+
+enum error_code recount_begin(struct recount **recount, struct machine *machine,
+                              struct error *error) {
+    *recount = mem_alloc(sizeof **recount);
+    enum error_code code = start(*recount, machine, error);
+    /* The WAL of a live shard would grow for as long as this connection reads its old state. */
+    database_disconnect(&machine->tables.database);
+    if (code != ERROR_NONE) {
+        recount_cancel(recount);
+    }
+    return code;
+}
+
+enum error_code recount_step(struct recount **recount, uint64_t *bytes, struct error *error) {
+    bool has_more;
+    enum error_code code = advance(*recount, bytes, &has_more, error);
+    if (code != ERROR_NONE || !has_more) {
+        recount_cancel(recount);
+    }
+    return code;
+}
+
+void recount_cancel(struct recount **recount) {
+    if (*recount != NULL) {
+        release(*recount);
+        machine_abandon((*recount)->machine);
+        mem_free(*recount);
+        *recount = NULL;
+    }
+}
+
+enum error_code machine_recount(struct machine *machine, struct error *error) {
+    struct recount recount;
+    uint64_t bytes = UINT64_MAX;
+    bool has_more;
+    enum error_code code = machine_flush(machine, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    code = start(&recount, machine, error);
+    code = code == ERROR_NONE ? advance(&recount, &bytes, &has_more, error) : code;
+    release(&recount);
+    return code;
+}

@@ -1,0 +1,268 @@
+#include "node/machine/scan/scan_cursors.h"
+
+#include "base/assert.h"
+#include "base/list.h"
+#include "base/mem.h"
+#include "node/lsm/row/key_prefix.h"
+
+enum {
+    BUCKETS = 4096, /* of cursors, and of projects */
+    STEM_MIN = 256  /* shorter prefixes are not worth sharing */
+};
+
+/* A prefix that one or more positions share. */
+struct stem {
+    struct list_node link;
+    unsigned uses;
+    size_t size;
+    uint8_t data[];
+};
+
+struct entry {
+    struct list_node link;   /* in `fresh` or `used` */
+    struct list_node bucket; /* in table->cursors */
+    struct scan_share *share;
+    uint64_t epoch;
+    uint64_t cursor;
+    bool is_found;
+    unsigned scans;    /* scans that received this cursor and have not used it yet */
+    struct stem *stem; /* NULL: none */
+    size_t stem_size;  /* bytes of the stem that the position uses */
+    size_t size;       /* bytes of the position after the stem */
+    uint8_t data[];
+};
+
+/* The cursors of one project. */
+struct scan_share {
+    struct list_node link;   /* in table->shares */
+    struct list_node bucket; /* in table->projects */
+    struct scan_table *table;
+    uint64_t project;
+    struct list_node fresh; /* cursors that scans still need, oldest first */
+    struct list_node used;  /* all other cursors, oldest first */
+    struct list_node stems;
+    uint64_t bytes;
+};
+
+struct scan_table {
+    struct list_node cursors[BUCKETS];
+    struct list_node projects[BUCKETS];
+    struct list_node shares; /* least recently used first */
+    uint64_t bytes;
+};
+
+static struct scan_table *table_new(void) {
+    struct scan_table *table = mem_alloc(sizeof *table);
+    for (unsigned i = 0; i < BUCKETS; i++) {
+        list_init(&table->cursors[i]);
+        list_init(&table->projects[i]);
+    }
+    list_init(&table->shares);
+    table->bytes = 0;
+    return table;
+}
+
+static void count(struct scan_share *share, size_t bytes) {
+    share->bytes += bytes;
+    share->table->bytes += bytes;
+}
+
+static void discount(struct scan_share *share, size_t bytes) {
+    ASSERT(share->bytes >= bytes && share->table->bytes >= bytes);
+    share->bytes -= bytes;
+    share->table->bytes -= bytes;
+}
+
+static struct scan_share *share_find(struct scan_table *table, uint64_t project) {
+    const struct list_node *bucket = &table->projects[project % BUCKETS];
+    LIST_EACH(struct scan_share, share, bucket, bucket) {
+        if (share->project == project) {
+            return share;
+        }
+    }
+    return NULL;
+}
+
+static struct scan_share *share_new(struct scan_table *table, uint64_t project) {
+    struct scan_share *share = mem_alloc(sizeof *share);
+    *share = (struct scan_share){.table = table, .project = project};
+    list_push(&table->shares, &share->link);
+    list_push(&table->projects[project % BUCKETS], &share->bucket);
+    list_init(&share->fresh);
+    list_init(&share->used);
+    list_init(&share->stems);
+    count(share, sizeof *share);
+    return share;
+}
+
+static void entry_free(struct entry *entry) {
+    struct scan_share *share = entry->share;
+    struct stem *stem = entry->stem;
+    if (stem != NULL && --stem->uses == 0) {
+        discount(share, sizeof *stem + stem->size);
+        list_remove(&stem->link);
+        mem_free(stem);
+    }
+    discount(share, sizeof *entry + entry->size);
+    list_remove(&entry->link);
+    list_remove(&entry->bucket);
+    mem_free(entry);
+}
+
+/* Returns the next entry to evict, or NULL. */
+static struct entry *oldest(const struct scan_share *share) {
+    struct list_node *node = list_first(&share->used);
+    node = node != NULL ? node : list_first(&share->fresh);
+    return node != NULL ? LIST_ENTRY(node, struct entry, link) : NULL;
+}
+
+/* Evicts one entry, or frees the share if it is empty. */
+static void share_shrink(struct scan_share *share) {
+    struct entry *entry = oldest(share);
+    if (entry != NULL) {
+        entry_free(entry);
+        return;
+    }
+    discount(share, sizeof *share);
+    ASSERT(share->bytes == 0);
+    list_remove(&share->link);
+    list_remove(&share->bucket);
+    mem_free(share);
+}
+
+static struct scan_share *first_share(const struct scan_table *table) {
+    return LIST_ENTRY(list_first(&table->shares), struct scan_share, link);
+}
+
+void scan_cursors_free(struct scan_cursors *cursors) {
+    struct scan_table *table = cursors->table;
+    while (table != NULL && !list_empty(&table->shares)) {
+        share_shrink(first_share(table));
+    }
+    ASSERT(table == NULL || table->bytes == 0);
+    mem_free(table);
+    *cursors = (struct scan_cursors){0};
+}
+
+static struct entry *find(const struct scan_share *share, uint64_t epoch, uint64_t cursor) {
+    const struct list_node *bucket = &share->table->cursors[cursor % BUCKETS];
+    LIST_EACH(struct entry, entry, bucket, bucket) {
+        if (entry->cursor == cursor && entry->share == share && entry->epoch == epoch) {
+            return entry;
+        }
+    }
+    return NULL;
+}
+
+/* Finds or creates a stem that covers all but the last STEM_MIN bytes of the position. Returns NULL
+ * for a short position. */
+static struct stem *stem_for(struct scan_share *share, struct slice place) {
+    if (place.size <= 2 * STEM_MIN) {
+        return NULL;
+    }
+    size_t wanted = place.size - STEM_MIN;
+    LIST_EACH(struct stem, stem, &share->stems, link) {
+        if (stem->size >= wanted && memcmp(stem->data, place.data, wanted) == 0) {
+            return stem;
+        }
+    }
+    struct stem *stem = mem_alloc(sizeof *stem + place.size);
+    *stem = (struct stem){.size = place.size};
+    memcpy(stem->data, place.data, place.size);
+    list_push(&share->stems, &stem->link);
+    count(share, sizeof *stem + stem->size);
+    return stem;
+}
+
+static struct entry *entry_new(struct scan_share *share, struct slice place) {
+    struct stem *stem = stem_for(share, place);
+    size_t stem_size = stem != NULL ? key_common(slice_make(stem->data, stem->size), place) : 0;
+    size_t size = place.size - stem_size;
+    struct entry *entry = mem_alloc(sizeof *entry + size);
+    *entry = (struct entry){.share = share, .stem = stem, .stem_size = stem_size, .size = size};
+    if (size > 0) {
+        memcpy(entry->data, place.data + stem_size, size);
+    }
+    if (stem != NULL) {
+        stem->uses++;
+    }
+    count(share, sizeof *entry + size);
+    return entry;
+}
+
+static void append_place(const struct entry *entry, struct buffer *place) {
+    if (entry->stem != NULL) {
+        buffer_append(place, entry->stem->data, entry->stem_size);
+    }
+    buffer_append(place, entry->data, entry->size);
+}
+
+static bool is_before(const struct entry *entry, struct slice place) {
+    struct buffer known = {0};
+    append_place(entry, &known);
+    bool before = slice_compare(buffer_slice(&known), place) < 0;
+    buffer_free(&known);
+    return before;
+}
+
+/* Finds or creates the project's share, and marks it as recently used. */
+static struct scan_share *share_for(struct scan_cursors *cursors, uint64_t project) {
+    cursors->table = cursors->table != NULL ? cursors->table : table_new();
+    struct scan_share *share = share_find(cursors->table, project);
+    if (share == NULL) {
+        return share_new(cursors->table, project);
+    }
+    list_remove(&share->link);
+    list_push(&cursors->table->shares, &share->link);
+    return share;
+}
+
+static void keep_within_bounds(struct scan_share *share, const struct entry *newest) {
+    struct scan_table *table = share->table;
+    while (share->bytes > SCAN_SHARE_BYTES && oldest(share) != newest) {
+        share_shrink(share);
+    }
+    while (table->bytes > SCAN_BYTES && first_share(table) != share) {
+        share_shrink(first_share(table));
+    }
+}
+
+void scan_cursors_put(struct scan_cursors *cursors, struct scan_owner owner, uint64_t cursor,
+                      struct slice place, bool is_found) {
+    struct scan_share *share = share_for(cursors, owner.project);
+    struct entry *known = find(share, owner.epoch, cursor);
+    unsigned scans = known != NULL ? known->scans : 0;
+    if (known != NULL && known->is_found && is_before(known, place)) {
+        known->scans++;
+        list_remove(&known->link);
+        list_push(&share->fresh, &known->link);
+        return;
+    }
+    if (known != NULL) {
+        entry_free(known);
+    }
+    struct entry *entry = entry_new(share, place);
+    entry->epoch = owner.epoch;
+    entry->cursor = cursor;
+    entry->is_found = is_found;
+    entry->scans = scans + 1;
+    list_push(&share->table->cursors[cursor % BUCKETS], &entry->bucket);
+    list_push(&share->fresh, &entry->link);
+    keep_within_bounds(share, entry);
+}
+
+bool scan_cursors_find(struct scan_cursors *cursors, struct scan_owner owner, uint64_t cursor,
+                       struct buffer *place, bool *is_found) {
+    struct scan_share *share =
+        cursors->table != NULL ? share_find(cursors->table, owner.project) : NULL;
+    struct entry *entry = share != NULL ? find(share, owner.epoch, cursor) : NULL;
+    if (entry == NULL) {
+        return false;
+    }
+    entry->scans -= entry->scans > 0 ? 1 : 0;
+    list_remove(&entry->link);
+    list_push(entry->scans > 0 ? &share->fresh : &share->used, &entry->link);
+    append_place(entry, place);
+    *is_found = entry->is_found;
+    return true;
+}

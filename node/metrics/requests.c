@@ -1,0 +1,166 @@
+#include "node/metrics/requests.h"
+
+#include <assert.h>
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "node/sessions/verb.h"
+
+enum { RESULT_IS_OK = 0, RESULT_IS_OTHER = 1 };
+
+/* Every first word of an error that a node answers. */
+static const char *const result_names[] = {
+    [RESULT_IS_OK] = "OK",
+    [RESULT_IS_OTHER] = "OTHER",
+    "ERR",
+    "BUSY",
+    "NOLEADER",
+    "UNCERTAIN",
+    "STALE",
+    "QUOTA",
+    "NOSPACE",
+    "TOOBIG",
+    "NOAUTH",
+    "NOPERM",
+    "WRONGPASS",
+    "NOPROJECT",
+    "NOSESSION",
+    "FORGOTTEN",
+    "MOVED",
+    "GONE",
+    "EXECABORT",
+    "NOPROTO",
+    "BADTOKEN",
+};
+
+enum { RESULT_NAMES = sizeof result_names / sizeof result_names[0] };
+static_assert((int)RESULT_NAMES <= (int)REQUESTS_RESULTS, "every result has its counter");
+
+void requests_init(struct requests *requests, const struct verb *verbs, unsigned count) {
+    ASSERT(count < REQUESTS_VERBS);
+    memset(requests, 0, sizeof *requests);
+    requests->table = verbs;
+    requests->n_verbs = count + 1;
+    for (unsigned i = 0; i <= count; i++) {
+        int size = snprintf(requests->names[i], REQUESTS_NAME_SIZE, "%s",
+                            i == 0 ? "unknown" : verbs[i - 1].name);
+        ASSERT(size < REQUESTS_NAME_SIZE);
+    }
+}
+
+unsigned requests_number(const struct requests *requests, const struct verb *verb) {
+    return verb != NULL ? 1 + (unsigned)(verb - requests->table) : 0;
+}
+
+unsigned requests_result(struct slice word) {
+    for (unsigned i = 0; i < RESULT_NAMES; i++) {
+        if (slice_equal(word, slice_of(result_names[i]))) {
+            return i;
+        }
+    }
+    return RESULT_IS_OTHER;
+}
+
+unsigned requests_result_of(struct slice reply) {
+    if (reply.size == 0 || reply.data[0] != '-') {
+        return RESULT_IS_OK;
+    }
+    size_t end = 1;
+    while (end < reply.size && isupper(reply.data[end])) {
+        end++;
+    }
+    return requests_result(slice_make(reply.data + 1, end - 1));
+}
+
+const char *requests_result_name(unsigned result) {
+    return result < RESULT_NAMES ? result_names[result] : NULL;
+}
+
+uint64_t requests_unserved(const struct requests *requests, unsigned which, const char **name) {
+    static const char *const results[REQUESTS_UNSERVED] = {"NOLEADER", "UNCERTAIN", "BUSY",
+                                                           "NOSPACE"};
+    unsigned result = requests_result(slice_of(results[which]));
+    uint64_t count = 0;
+    for (unsigned verb = 0; verb < requests->n_verbs; verb++) {
+        const char *command = requests->names[verb];
+        bool is_login = strcmp(command, "auth") == 0 || strcmp(command, "hello") == 0;
+        count += is_login ? 0 : requests->verbs[verb].results[result];
+    }
+    *name = results[which];
+    return count;
+}
+
+void requests_count(struct requests *requests, unsigned verb, unsigned result,
+                    uint64_t duration_us) {
+    ASSERT(verb < requests->n_verbs && result < RESULT_NAMES);
+    requests->verbs[verb].results[result]++;
+    histogram_add(&requests->verbs[verb].duration, duration_us);
+}
+
+/* --- over the last seconds -------------------------------------------------------------------- */
+
+static void sum_up(const struct requests *requests, struct pace_mark *mark) {
+    struct histogram *all = &mark->all;
+    const char *name;
+    *mark = (struct pace_mark){.at_ms = mark->at_ms};
+    for (unsigned i = 0; i < requests->n_verbs; i++) {
+        const struct histogram *one = &requests->verbs[i].duration;
+        for (unsigned k = 0; k <= HISTOGRAM_BOUNDS; k++) {
+            all->counts[k] += one->counts[k];
+        }
+        for (unsigned k = RESULT_IS_OK + 1; k < RESULT_NAMES; k++) {
+            mark->errors += requests->verbs[i].results[k];
+        }
+    }
+    for (unsigned i = 0; i < REQUESTS_UNSERVED; i++) {
+        mark->unserved += requests_unserved(requests, i, &name);
+    }
+}
+
+/* The least of the buckets' bounds under which so many thousandths of the requests were. */
+static uint64_t quantile(const struct histogram *from, const struct histogram *to,
+                         unsigned thousandths) {
+    uint64_t total = histogram_count(to) - histogram_count(from);
+    uint64_t wanted = (total * thousandths + 999) / 1000;
+    uint64_t seen = 0;
+    for (unsigned i = 0; i < HISTOGRAM_BOUNDS && total > 0; i++) {
+        seen += to->counts[i] - from->counts[i];
+        if (seen >= wanted) {
+            return histogram_bounds_us[i];
+        }
+    }
+    return total > 0 ? histogram_bounds_us[HISTOGRAM_BOUNDS - 1] : 0;
+}
+
+void pace_note(struct pace *pace, const struct requests *requests, uint64_t now_ms) {
+    struct pace_mark *newest = &pace->marks[pace->next % PACE_MARKS];
+    newest->at_ms = now_ms;
+    sum_up(requests, newest);
+    pace->next++;
+}
+
+static void write_rate(struct buffer *out, const char *name, uint64_t count, uint64_t span_ms) {
+    buffer_printf(out, "%s_per_1000s:%" PRIu64 "\r\n", name,
+                  span_ms > 0 ? count * 1000000 / span_ms : 0);
+}
+
+void pace_write(const struct pace *pace, struct buffer *out) {
+    unsigned newest = pace->next - 1;
+    unsigned oldest = pace->next > PACE_MARKS ? pace->next - PACE_MARKS : 0;
+    if (pace->next == 0) {
+        return;
+    }
+    const struct pace_mark *to = &pace->marks[newest % PACE_MARKS];
+    const struct pace_mark *from = &pace->marks[oldest % PACE_MARKS];
+    uint64_t served = histogram_count(&to->all) - histogram_count(&from->all);
+    uint64_t span_ms = to->at_ms - from->at_ms;
+    buffer_printf(out, "requests:%" PRIu64 "\r\n", histogram_count(&to->all));
+    write_rate(out, "requests", served, span_ms);
+    write_rate(out, "errors", to->errors - from->errors, span_ms);
+    write_rate(out, "unserved", to->unserved - from->unserved, span_ms);
+    buffer_printf(out, "latency_p50_us:%" PRIu64 "\r\nlatency_p99_us:%" PRIu64 "\r\n",
+                  quantile(&from->all, &to->all, 500), quantile(&from->all, &to->all, 990));
+}

@@ -1,0 +1,62 @@
+#include "node/sessions/auth/redaction.h"
+
+#include <string.h>
+
+#include "base/limits.h"
+#include "protocol/credential.h"
+
+enum {
+    PREFIX_SIZE = sizeof CREDENTIAL_PREFIX - 1,
+    PUBLIC_SIZE = PREFIX_SIZE + TOKEN_ID_SIZE,
+    /* No logged field is longer than a project name, but a secret may begin at its end. */
+    SEARCHED_SIZE = LIMIT_PROJECT_NAME + CREDENTIAL_SIZE_MAX
+};
+
+static bool is_file_secret(const struct credentials *credentials, struct slice text) {
+    uint8_t digest[SECRET_DIGEST_SIZE];
+    if (text.size < CREDENTIAL_SIZE_MIN) {
+        return false;
+    }
+    secret_digest(text, digest);
+    return credentials_are(credentials, digest);
+}
+
+/* The node has only digests of these secrets, so it tests each field of the word. White space
+ * always separates fields. */
+static bool has_file_secret(const struct credentials *credentials, struct slice word,
+                            const char *separators) {
+    size_t start = 0;
+    for (size_t i = 0; i <= word.size && i <= SEARCHED_SIZE; i++) {
+        if (i == word.size || word.data[i] <= ' ' || strchr(separators, word.data[i]) != NULL) {
+            if (is_file_secret(credentials, slice_make(word.data + start, i - start))) {
+                return true;
+            }
+            start = i + 1;
+        }
+    }
+    return false;
+}
+
+/* `text` has more than PUBLIC_SIZE bytes. */
+static bool begins_token(const uint8_t *text) {
+    uint64_t id;
+    return (memcmp(text, "ikv_", PREFIX_SIZE) == 0 ||
+            memcmp(text, CREDENTIAL_PREFIX, PREFIX_SIZE) == 0) &&
+           text[PUBLIC_SIZE] == '_' &&
+           token_id_read(slice_make(text + PREFIX_SIZE, TOKEN_ID_SIZE), &id);
+}
+
+struct slice redaction_public_part(const struct credentials *credentials, struct slice word) {
+    /* The second search finds a secret in quotes or in "user:secret@host". The first finds one that
+     * contains those characters itself. */
+    if (credentials != NULL && word.size >= CREDENTIAL_SIZE_MIN &&
+        (has_file_secret(credentials, word, "") || has_file_secret(credentials, word, ":@\"'"))) {
+        return slice_make(word.data, 0);
+    }
+    for (size_t i = 0; i + PUBLIC_SIZE < word.size && i < SEARCHED_SIZE; i++) {
+        if (begins_token(word.data + i)) {
+            return slice_make(word.data, i + PUBLIC_SIZE);
+        }
+    }
+    return word;
+}

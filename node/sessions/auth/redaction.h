@@ -1,0 +1,9 @@
+/* Finds secrets in words that are about to be logged. An operator or a misconfigured client may
+ * send a secret in place of a name or an ID. */
+#pragma once
+
+#include "node/sessions/auth/credentials.h"
+
+/* Returns the part of the word that can be logged: all of it, or a prefix if it contains a secret.
+ * `credentials` can be NULL. */
+struct slice redaction_public_part(const struct credentials *credentials, struct slice word);

@@ -1,0 +1,193 @@
+/* WATCHKEYS: a session's watch of keys, which tells an index with each event. */
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "node/sessions/call.h"
+#include "node/sessions/limits.h"
+#include "node/sessions/pubsub/subscriptions_internal.h"
+
+static void push_watched(struct watch *watch, uint64_t index, struct slice kind, struct slice key) {
+    struct session *session = watch->session;
+    struct buffer *out = session_begin_push(session);
+    resp_write_push(out, 4, session->version);
+    resp_write_bulk(out, slice_of("event"));
+    resp_write_integer(out, (int64_t)index);
+    resp_write_bulk(out, kind);
+    resp_write_bulk(out, key);
+    session_end_push(session);
+    watch->told_ms = session_host_now_ms(session->host);
+}
+
+static void tell_progress(struct watch *watch, uint64_t index) {
+    /* One that came from ahead has told everything up to there. */
+    if (index > watch->settled) {
+        watch->settled = index;
+    }
+    watch->has_news = false;
+    push_watched(watch, watch->settled, slice_of("progress"), (struct slice){0});
+}
+
+static bool is_watched(const struct watch *watch, const struct machine_event *event) {
+    struct slice prefix = buffer_slice(&watch->prefix);
+    return event->kind == MACHINE_EVENT_CLEAR ||
+           (event->key.size >= prefix.size &&
+            slice_equal(slice_make(event->key.data, prefix.size), prefix));
+}
+
+static bool watch_on_event(void *data, const struct machine_event *event) {
+    struct watch *watch = data;
+    if (event->kind == MACHINE_EVENT_REVOKED) {
+        subscriptions_revoke(watch->session, watch->token, event);
+        return true;
+    }
+    if (watch->session->closing || event->index <= watch->start ||
+        machine_event_is_message(event)) {
+        return true;
+    }
+    if (!subscriptions_may_work(watch->session)) {
+        return false;
+    }
+    if (!is_watched(watch, event)) {
+        return true;
+    }
+    if (!subscriptions_have_room(watch->session)) {
+        return false;
+    }
+    push_watched(watch, event->index, feed_event_name(event->kind), event->key);
+    watch->has_news = true;
+    return true;
+}
+
+static void watch_on_settled(void *data, uint64_t index) {
+    struct watch *watch = data;
+    if (watch->has_news && !watch->session->closing) {
+        tell_progress(watch, index);
+    }
+}
+
+/* Its memory counts for the project, or does no more. */
+static void count_watch(const struct watch *watch, int sign) {
+    session_limits_subscribe(
+        watch->session, watch->project_key,
+        sign * (int64_t)(sizeof *watch + watch->prefix.size + trie_cost(watch->prefix.size)));
+}
+
+void watch_free(struct watch *watch) {
+    count_watch(watch, -1);
+    feed_reader_close(&watch->reader);
+    list_remove(&watch->link);
+    buffer_free(&watch->prefix);
+    watch->session->subscriptions->watch = NULL;
+    mem_free(watch);
+}
+
+static void watch_on_lost(void *data, enum feed_loss loss, uint64_t index) {
+    struct watch *watch = data;
+    struct session *session = watch->session;
+    char text[256];
+    const char *why = loss == FEED_TOO_SLOW
+                          ? "undelivered changes are no longer in this node's history"
+                          : "events were missed because this replica skipped log entries";
+    snprintf(text, sizeof text,
+             "%llu is the oldest index to resume from on this node: %s; reload the keys",
+             (unsigned long long)index, why);
+    if (session->closing) {
+        watch_free(watch);
+        return;
+    }
+    if (session->version == 3) {
+        push_watched(watch, index, slice_of("gone"), slice_of(text));
+    } else {
+        resp_write_error(session_begin_push(session), "GONE", text);
+        session_end_push(session);
+    }
+    session->host->stats.errors++;
+    watch_free(watch);
+}
+
+static const struct feed_listener watch_listener = {
+    watch_on_event,
+    watch_on_settled,
+    watch_on_lost,
+};
+
+/* False when it cannot begin so early. */
+static bool open_watch(struct watch *watch, bool from_now, uint64_t *index, uint64_t since) {
+    const struct session *session = watch->session;
+    struct feed *feed = session->host->port.feed;
+    unsigned shard = session_shard(session);
+    if (from_now && since == SUBSCRIPTIONS_NOW) {
+        *index = feed_reader_open(feed, &watch->reader, shard, session_project(session));
+        return true;
+    }
+    *index = from_now ? feed_index(feed, shard) : *index;
+    return feed_reader_open_from(feed, &watch->reader, shard, session_project(session),
+                                 since < *index ? since : *index);
+}
+
+enum watch_start subscriptions_watch(struct session *session, struct slice prefix, bool from_now,
+                                     uint64_t *index, uint64_t since) {
+    struct subscriptions *subscriptions = subscriptions_of(session);
+    struct feed *feed = session->host->port.feed;
+    ASSERT(subscriptions->watch == NULL);
+    if (!feed_is_on(feed)) {
+        return WATCH_OFF;
+    }
+    struct watch *watch = mem_zalloc(1, sizeof *watch);
+    watch->session = session;
+    watch->reader.listener = &watch_listener;
+    watch->reader.data = watch;
+    watch->token = session_access_token(&session->access);
+    if (!open_watch(watch, from_now, index, since)) {
+        *index = feed_oldest(feed, session_shard(session), session_project(session));
+        mem_free(watch);
+        return WATCH_GONE;
+    }
+    buffer_append_slice(&watch->prefix, prefix);
+    feed_interest_add(&watch->reader, &watch->interest, (struct feed_topic){FEED_KEYS, prefix},
+                      true);
+    watch->project_key = session->project_key;
+    count_watch(watch, 1);
+    watch->start = *index;
+    watch->settled = *index;
+    watch->told_ms = session_host_now_ms(session->host);
+    list_push(&session->host->watches, &watch->link);
+    subscriptions->watch = watch;
+    return WATCH_STARTED;
+}
+
+bool subscriptions_is_watching(const struct session *session) {
+    return session->subscriptions != NULL && session->subscriptions->watch != NULL;
+}
+
+struct slice subscriptions_prefix(const struct session *session) {
+    ASSERT(subscriptions_is_watching(session));
+    return buffer_slice(&session->subscriptions->watch->prefix);
+}
+
+/* At the end of the stream everything has been told; a reader that is behind knows only what it
+ * told as its progress. */
+uint64_t subscriptions_unwatch(struct session *session) {
+    ASSERT(subscriptions_is_watching(session));
+    struct watch *watch = session->subscriptions->watch;
+    uint64_t index = feed_index(watch->reader.feed, watch->reader.shard);
+    if (feed_reader_is_behind(&watch->reader) || index < watch->settled) {
+        index = watch->settled;
+    }
+    watch_free(watch);
+    return index;
+}
+
+void watches_tick(struct session_host *host, uint64_t now_ms) {
+    LIST_EACH(struct watch, watch, &host->watches, link) {
+        const struct feed_reader *reader = &watch->reader;
+        if (feed_is_stale(reader->feed, reader->shard)) {
+            subscriptions_drop_stale(watch->session);
+        } else if (now_ms >= watch->told_ms + SUBSCRIPTIONS_PROGRESS_MS &&
+                   subscriptions_have_room(watch->session) && !watch->session->closing &&
+                   !feed_reader_is_behind(reader)) {
+            tell_progress(watch, feed_index(reader->feed, reader->shard));
+        }
+    }
+}

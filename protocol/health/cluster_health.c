@@ -1,0 +1,743 @@
+#include "protocol/health/cluster_health.h"
+
+#include <string.h>
+
+const struct health_question health_now = {.lag_max = 10000};
+const struct health_question health_to_spare = {.lag_max = 1000, .is_about_members = true};
+
+const char *health_name(enum health health) {
+    static const char *const names[] = {"good", "degraded", "down"};
+    return names[health];
+}
+
+struct judging {
+    const struct cluster_info *cluster;
+    const struct health_question *question;
+    health_tell tell;
+    void *data;
+    unsigned replicas; /* 0: every node has every shard */
+    enum health health;
+    const char *refusal; /* the reason told last: the next node may have the same */
+    /* What was told as the cause of an outage is told once: */
+    bool is_leaderless;         /* that nodes know no leader */
+    bool is_blamed[INFO_NODES]; /* that these nodes are down, by position */
+    bool is_full;               /* disks */
+    /* What is judged now concerns a reader, without which the cluster is as well as with it. */
+    bool is_of_reader;
+};
+
+static void report(struct judging *judging, enum health health, const struct reason *reason) {
+    health = judging->is_of_reader ? HEALTH_GOOD : health;
+    judging->health = health > judging->health ? health : judging->health;
+    if (judging->tell != NULL) {
+        char text[2 * INFO_REASON];
+        bool has_cause = reason_table[reason->cause].advice != NULL;
+        const struct reason_info *info = &reason_table[has_cause ? reason->cause : reason->code];
+        const struct health_problem problem = {.health = health,
+                                               .is_critical =
+                                                   info->is_critical && !judging->is_of_reader,
+                                               .reason = reason,
+                                               .text = text,
+                                               .advice = info->advice};
+        reason_format(reason, false, text, sizeof text);
+        judging->tell(judging->data, &problem);
+    }
+}
+#define FOUND(judging, health, ...) report(judging, health, &(struct reason){.code = __VA_ARGS__})
+
+/* Whether the node is a member of any shard. A node counts as one if no report lists the members,
+ * or, with placement, those of shard 0, which is the only shard that has them all. */
+static bool is_member(const struct cluster_info *cluster, uint64_t id) {
+    bool is_told = false;
+    if (cluster_replicas(cluster) > 0 && !cluster_knows_members(cluster, 0)) {
+        return true;
+    }
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        if (cluster_known_member(cluster, i, id) != NULL) {
+            return true;
+        }
+        is_told = is_told || cluster_knows_members(cluster, i);
+    }
+    return !is_told;
+}
+
+/* A refusal by a node without data says nothing about the other side. */
+static bool is_refused(const struct cluster_info *cluster, uint64_t id) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        const struct link_info *link = node_info_link(node, id);
+        if (node->is_up && node_info_shard(node, 0)->applied > 0 && link != NULL &&
+            link->refuses[0] != '\0') {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A node that sends no reports is running if its peers reach it or keep refusing it. */
+static bool is_running(const struct cluster_info *cluster, const struct node_info *node) {
+    return node->is_up || cluster_reaches(cluster, node->id) || is_refused(cluster, node->id);
+}
+
+/* --- outages ---------------------------------------------------------------------------------- */
+
+struct numbers {
+    unsigned n;
+    uint64_t list[INFO_SHARDS > INFO_NODES ? INFO_SHARDS : INFO_NODES];
+};
+
+static struct reason_ids ids_of(const struct numbers *numbers) {
+    return (struct reason_ids){.ids = numbers->list, .n = numbers->n};
+}
+
+static bool may_vote_in(const struct cluster_info *cluster, const struct numbers *shards,
+                        uint64_t id) {
+    for (unsigned i = 0; i < shards->n; i++) {
+        unsigned shard = (unsigned)shards->list[i];
+        const struct member_info *member = cluster_known_member(cluster, shard, id);
+        if (member != NULL ? member->votes : !cluster_knows_members(cluster, shard)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Without a majority for a shard its keys are out of reach, and each node says so in its way. */
+static void judge_leaders(struct judging *judging, const bool *votes) {
+    const struct cluster_info *cluster = judging->cluster;
+    struct numbers shards = {0};
+    struct numbers down = {0};
+    const char *reason = "";
+    enum reason_code code = REASON_QUORUM_LOST;
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        if (cluster_leader(cluster, i) == NULL && !cluster_has_unseen_leader(cluster, i) &&
+            !cluster_is_changing_leader(cluster, i)) {
+            shards.list[shards.n++] = i;
+        }
+    }
+    for (unsigned i = 0; i < cluster->n_nodes && shards.n > 0; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        bool is_down = !is_running(cluster, node);
+        if (votes[i] && (is_down || is_refused(cluster, node->id)) &&
+            may_vote_in(cluster, &shards, node->id)) {
+            judging->is_blamed[i] = true;
+            code = is_down ? code : REASON_QUORUM_REFUSED;
+            reason = down.n == 0 ? node->reason : reason;
+            down.list[down.n++] = node->id;
+        }
+    }
+    if (shards.n > 0) {
+        FOUND(judging, HEALTH_DOWN, down.n > 0 ? code : REASON_SHARDS_LEADERLESS,
+              .shards = {shards.list, shards.n, shards.n == cluster->n_shards},
+              .nodes = ids_of(&down), .detail = reason);
+        judging->is_leaderless = true;
+    }
+}
+
+/* Requests only pause during a leader change, but it is the wrong moment to stop a node. */
+static void judge_leader_changes(struct judging *judging) {
+    struct numbers shards = {0};
+    for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
+        if (cluster_is_changing_leader(judging->cluster, i)) {
+            shards.list[shards.n++] = i;
+        }
+    }
+    if (shards.n > 0) {
+        FOUND(judging, judging->question->is_about_members ? HEALTH_DEGRADED : HEALTH_GOOD,
+              REASON_LEADER_TRANSFER, .shards = ids_of(&shards));
+    }
+}
+
+static bool is_full(const struct node_info *node) {
+    return node->is_up && node->unready_code == REASON_DISK_FULL;
+}
+
+/* Whether full disks leave too few voters that can store a write; marks them in `is_cause`. */
+static bool is_unwritable(const struct cluster_info *cluster, unsigned shard, const bool *is_absent,
+                          bool *is_cause) {
+    unsigned full[INFO_NODES];
+    unsigned n_full = 0;
+    unsigned n_absent = 0;
+    unsigned n_exhausted = 0;
+    unsigned n = 0;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct member_info *member = cluster_member(cluster, shard, cluster->nodes[i].id);
+        bool votes = member != NULL && member->votes;
+        n += votes;
+        n_absent += votes && is_absent[i];
+        if (votes && !is_absent[i] && is_full(&cluster->nodes[i])) {
+            full[n_full++] = i;
+            n_exhausted +=
+                cluster->nodes[i].disk_free_bytes < cluster->nodes[i].disk_reserve_bytes / 2;
+        }
+    }
+    /* A full follower goes on storing entries until half of min_free_disk is left. */
+    bool is_blocked =
+        (n_full > 0 && 2 * n_full >= n) || (n_exhausted > 0 && 2 * (n_exhausted + n_absent) >= n);
+    for (unsigned i = 0; i < n_full && is_blocked; i++) {
+        is_cause[full[i]] = true;
+    }
+    return is_blocked;
+}
+
+/* With placement, a full node may block no shard, so judge_node() still reports it. */
+static void judge_disks(struct judging *judging) {
+    const struct cluster_info *cluster = judging->cluster;
+    bool is_cause[INFO_NODES] = {false};
+    struct numbers shards = {0};
+    struct numbers full = {0};
+    bool is_absent[INFO_NODES] = {false};
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        is_absent[i] = !is_running(cluster, node) || is_refused(cluster, node->id);
+    }
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        if (is_unwritable(cluster, i, is_absent, is_cause)) {
+            shards.list[shards.n++] = i;
+        }
+    }
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        if (is_cause[i]) {
+            full.list[full.n++] = cluster->nodes[i].id;
+        }
+    }
+    if (shards.n > 0) {
+        judging->is_full = judging->replicas == 0;
+        FOUND(judging, HEALTH_DEGRADED, REASON_SHARDS_READ_ONLY, .nodes = ids_of(&full),
+              .shards = {shards.list, shards.n, shards.n == cluster->n_shards});
+    }
+}
+
+/* --- a node ----------------------------------------------------------------------------------- */
+
+static bool is_linked(const struct node_info *from, uint64_t to) {
+    const struct link_info *link = node_info_link(from, to);
+    return link != NULL && link->is_up;
+}
+
+/* Its only complaint, or the first of its kind. */
+static bool is_told_already(const struct judging *judging, const struct node_info *node) {
+    return (judging->is_full && is_full(node)) ||
+           node->unready_code == REASON_REPLICA_QUARANTINED ||
+           (judging->is_leaderless && node->unready_code == REASON_NO_LEADER);
+}
+
+const char *cluster_node_state(const struct cluster_info *cluster, const struct node_info *node) {
+    if (node->is_up) {
+        return cluster_node_is_ready(cluster, node) ? "up" : "not ready";
+    }
+    return is_running(cluster, node) ? "unresponsive" : "down";
+}
+
+static void judge_node(struct judging *judging, const struct node_info *node) {
+    if (!node->is_up) {
+        bool is_connected = is_running(judging->cluster, node);
+        if (!judging->is_blamed[node - judging->cluster->nodes] || is_connected) {
+            FOUND(judging, HEALTH_DEGRADED,
+                  is_connected ? REASON_NODE_UNRESPONSIVE : REASON_NODE_DOWN, .node = node->id,
+                  .nodes = {&node->id, 1, false}, .detail = node->reason,
+                  .is_of_read_replica = judging->is_of_reader);
+        }
+        return;
+    }
+    if (!node->is_ready && !is_told_already(judging, node)) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_NODE_NOT_READY, .node = node->id,
+              .cause = node->unready_code, .detail = node->unready,
+              .n_more = node->n_unready > 0 ? node->n_unready - 1 : 0,
+              .is_of_read_replica = judging->is_of_reader);
+    }
+    if (node->order[0] != '\0') {
+        /* Where shards are placed these are moves, which may take hours and weaken nothing. */
+        bool moves = judging->replicas > 0 && node->order_empties_node;
+        FOUND(judging, moves ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_MEMBERSHIP_CHANGE,
+              .node = node->id, .detail = node->order);
+    }
+}
+
+static void judge_drain(struct judging *judging, uint64_t id) {
+    struct numbers shards = {0};
+    if (!cluster_is_draining(judging->cluster, id)) {
+        return;
+    }
+    for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
+        const struct member_info *member = cluster_known_member(judging->cluster, i, id);
+        if (member != NULL && member->votes) {
+            shards.list[shards.n++] = i;
+        }
+    }
+    if (shards.n > 0) {
+        FOUND(judging, HEALTH_GOOD, REASON_NODE_DRAINING, .node = id, .shards = ids_of(&shards));
+    }
+}
+
+/* --- two nodes -------------------------------------------------------------------------------- */
+
+/* Why `node` refuses the other, by the word of either; NULL: it does not. */
+static const char *refusal(const struct node_info *node, const struct node_info *other) {
+    const struct link_info *own = node->is_up ? node_info_link(node, other->id) : NULL;
+    const struct link_info *theirs = other->is_up ? node_info_link(other, node->id) : NULL;
+    if (own != NULL && own->refuses[0] != '\0') {
+        return own->refuses;
+    }
+    return theirs != NULL && theirs->refused_by[0] != '\0' ? theirs->refused_by : NULL;
+}
+
+static bool judge_refusal(struct judging *judging, const struct node_info *node,
+                          const struct node_info *other) {
+    const char *reason = refusal(node, other);
+    if (reason == NULL) {
+        return false;
+    }
+    bool is_same = judging->refusal != NULL && strcmp(judging->refusal, reason) == 0;
+    FOUND(judging, HEALTH_DEGRADED, REASON_PEER_REFUSED, .node = node->id, .peer = other->id,
+          .cause = reason_of(reason), .detail = is_same ? "same reason" : reason);
+    judging->refusal = reason;
+    return true;
+}
+
+static void judge_pair(struct judging *judging, const struct node_info *a,
+                       const struct node_info *b) {
+    bool refused = judge_refusal(judging, a, b);
+    refused = judge_refusal(judging, b, a) || refused;
+    if (refused || !a->is_up || !b->is_up) {
+        return;
+    }
+    bool there = is_linked(a, b->id);
+    bool back = is_linked(b, a->id);
+    if (!there && !back) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_PEERS_DISCONNECTED, .node = a->id, .peer = b->id);
+    } else if (!there || !back) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_PEER_UNREACHABLE, .node = there ? b->id : a->id,
+              .peer = there ? a->id : b->id);
+    }
+}
+
+/* --- shards ----------------------------------------------------------------------------------- */
+
+static bool has_members_of_root(const struct cluster_info *cluster, unsigned shard) {
+    const struct node_info *root = cluster_leader(cluster, 0);
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    if (root == NULL || node_info_shard(root, 0)->n_members == 0 ||
+        node_info_shard(leader, shard)->n_members == 0) {
+        return true; /* as far as is told */
+    }
+    bool same = node_info_shard(root, 0)->n_members == node_info_shard(leader, shard)->n_members;
+    for (unsigned i = 0; i < node_info_shard(root, 0)->n_members && same; i++) {
+        same = cluster_member(cluster, shard, node_info_shard(root, 0)->members[i].id) != NULL;
+    }
+    return same;
+}
+
+/* The list of nodes is one node's configuration, which may lack a line. */
+static void judge_unlisted(struct judging *judging) {
+    const struct node_info *root = cluster_leader(judging->cluster, 0);
+    for (unsigned i = 0; root != NULL && i < node_info_shard(root, 0)->n_members; i++) {
+        uint64_t id = node_info_shard(root, 0)->members[i].id;
+        if (cluster_find_node(judging->cluster, id) == NULL) {
+            FOUND(judging, HEALTH_DEGRADED, REASON_NODE_NOT_CONFIGURED, .node = id);
+        }
+    }
+}
+
+static void judge_equal_shards(struct judging *judging) {
+    const struct cluster_info *cluster = judging->cluster;
+    struct numbers changing = {0};
+    struct numbers odd = {0};
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        const struct node_info *leader = cluster_leader(cluster, i); /* none: judge_leaders() */
+        if (leader != NULL && node_info_shard(leader, i)->is_changing) {
+            changing.list[changing.n++] = i;
+        }
+        if (leader != NULL && !has_members_of_root(cluster, i)) {
+            odd.list[odd.n++] = i;
+        }
+    }
+    if (changing.n > 0) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_MEMBERS_CHANGING, .shards = ids_of(&changing));
+    }
+    if (odd.n > 0) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_MEMBERS_DIFFER, .shards = ids_of(&odd));
+    }
+}
+
+/* `replicas`, as far as there are nodes. */
+static unsigned voters_wanted(const struct judging *judging) {
+    const struct node_info *root = cluster_leader(judging->cluster, 0);
+    unsigned n = 0;
+    for (unsigned i = 0; root != NULL && i < node_info_shard(root, 0)->n_members; i++) {
+        const struct member_info *member = &node_info_shard(root, 0)->members[i];
+        n += member->votes || member->is_standby || member->is_copy;
+    }
+    return n > 0 && n < judging->replicas ? n : judging->replicas;
+}
+
+/* Copies are promoted before others leave, so that a move is no fault. Returns the voters. A
+ * moving shard that is not reported individually is added to `moving`. */
+static unsigned judge_move(struct judging *judging, unsigned number, const struct shard_info *shard,
+                           struct numbers *moving) {
+    struct numbers to;
+    to.n = 0;
+    unsigned n_voters = 0;
+    for (unsigned i = 0; i < shard->n_members; i++) {
+        n_voters += shard->members[i].votes;
+        if (shard->members[i].is_standby) {
+            to.list[to.n++] = shard->members[i].id;
+        }
+    }
+    if (to.n > 0 && judging->cluster->n_shards <= LIMIT_FEW_SHARDS) {
+        FOUND(judging, HEALTH_GOOD, REASON_SHARD_MOVING, .shard = number, .nodes = ids_of(&to));
+    } else if (to.n > 0 || shard->is_changing || n_voters > judging->replicas) {
+        moving->list[moving->n++] = number;
+    }
+    return n_voters;
+}
+
+static void judge_placed_shards(struct judging *judging) {
+    unsigned wanted = voters_wanted(judging);
+    struct numbers lacking = {0};
+    struct numbers moving = {0};
+    for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
+        const struct node_info *leader = cluster_leader(judging->cluster, i);
+        if (leader != NULL && node_info_shard(leader, i)->n_members > 0 &&
+            judge_move(judging, i, node_info_shard(leader, i), &moving) < wanted) {
+            lacking.list[lacking.n++] = i;
+        }
+    }
+    if (moving.n > 0) {
+        FOUND(judging, HEALTH_GOOD, REASON_SHARDS_MOVING, .shards = ids_of(&moving));
+    }
+    if (lacking.n > 0) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_UNDER_REPLICATED, .shards = ids_of(&lacking),
+              .limit = wanted);
+    }
+}
+
+static void judge_shards(struct judging *judging) {
+    if (judging->replicas > 0) {
+        judge_placed_shards(judging);
+    } else {
+        judge_equal_shards(judging);
+    }
+}
+
+/* Of one node, in all shards. */
+static void judge_replicas(struct judging *judging, const struct node_info *node) {
+    const struct cluster_info *cluster = judging->cluster;
+    unsigned n_voteless = 0;
+    unsigned n_behind = 0;
+    uint64_t worst = 0;
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        const struct member_info *member = cluster_member(cluster, i, node->id);
+        bool is_voteless =
+            member != NULL && !member->votes && !member->is_copy && !judging->is_of_reader;
+        if (is_voteless && judging->replicas > 0) {
+            continue; /* see judge_move() */
+        }
+        uint64_t lag = member != NULL ? member->behind : 0;
+        n_voteless += is_voteless;
+        (void)cluster_lag(cluster, node, i, &lag);
+        n_behind += lag > judging->question->lag_max;
+        worst = lag > worst ? lag : worst;
+    }
+    if (n_voteless > 0) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_NODE_LEARNER, .node = node->id, .count = n_voteless,
+              .total = cluster->n_shards);
+    }
+    /* A node that is down is not catching up, and is already reported. */
+    if (n_behind > 0 && (node->is_up || cluster_reaches(cluster, node->id))) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_NODE_LAGGING, .node = node->id, .count = n_behind,
+              .total = cluster->n_shards, .entries = worst,
+              .is_of_read_replica = judging->is_of_reader);
+    }
+}
+
+/* --- zones ------------------------------------------------------------------------------------ */
+
+/* The extra voter of a move is removed at once, so such a shard is not reported. */
+static bool depends_on_zone(const struct judging *judging, unsigned number, const char *zone,
+                            const struct node_info *leader) {
+    const struct shard_info *shard = node_info_shard(leader, number);
+    unsigned voters = 0;
+    unsigned inside = 0;
+    for (unsigned i = 0; i < shard->n_members; i++) {
+        if (shard->members[i].votes) {
+            const struct node_info *node =
+                cluster_find_node(judging->cluster, shard->members[i].id);
+            voters++;
+            inside += node != NULL && strcmp(node->zone, zone) == 0;
+        }
+    }
+    return inside > 1 && 2 * inside >= voters &&
+           (judging->replicas == 0 || voters <= judging->replicas);
+}
+
+/* Lists the zones that contain several nodes. A cluster in a single zone is not meant to survive
+ * the loss of that zone, so its list is empty. */
+static unsigned list_shared_zones(const struct cluster_info *cluster, const char **zones) {
+    bool has_several = false;
+    unsigned n = 0;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const char *zone = cluster->nodes[i].zone;
+        unsigned earlier = 0;
+        for (unsigned k = 0; k < i && zone[0] != '\0'; k++) {
+            bool is_same = strcmp(cluster->nodes[k].zone, zone) == 0;
+            earlier += is_same;
+            has_several = has_several || (!is_same && cluster->nodes[k].zone[0] != '\0');
+        }
+        if (earlier == 1) {
+            zones[n++] = zone;
+        }
+    }
+    return has_several ? n : 0;
+}
+
+static void judge_zones(struct judging *judging) {
+    const char *zones[INFO_NODES];
+    for (unsigned k = 0, n = list_shared_zones(judging->cluster, zones); k < n; k++) {
+        struct numbers shards = {0};
+        for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
+            const struct node_info *leader = cluster_leader(judging->cluster, i);
+            if (leader != NULL && depends_on_zone(judging, i, zones[k], leader)) {
+                shards.list[shards.n++] = i;
+            }
+        }
+        if (shards.n > 0) {
+            FOUND(judging, HEALTH_GOOD, REASON_ZONE_MAJORITY, .shards = ids_of(&shards),
+                  .name = zones[k]);
+        }
+    }
+}
+
+/* --- corruption ------------------------------------------------------------------------------- */
+
+enum { SUSPECT_CORRUPTIONS = 3, REPLICA_HALTED = 2 };
+
+static void judge_corrupt_replicas(struct judging *judging, const struct node_info *node) {
+    struct numbers shards = {0};
+    /* A node stays ready if only the upgrade of a peer can repair its replicas. */
+    bool may_proceed = judging->question->is_about_members && node->is_ready;
+    for (unsigned i = 0; i < judging->cluster->n_shards && node->is_up; i++) {
+        if (node_info_shard(node, i)->corrupt != 0) {
+            may_proceed = may_proceed && node_info_shard(node, i)->corrupt < REPLICA_HALTED;
+            shards.list[shards.n++] = i;
+        }
+    }
+    if (shards.n > 0) {
+        FOUND(judging, may_proceed ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_REPLICA_CORRUPT,
+              .node = node->id, .shards = ids_of(&shards));
+    }
+    /* This is only a warning, so that it does not block the replacement of the node. */
+    if (node->is_up && node->recent_corruptions >= SUSPECT_CORRUPTIONS &&
+        !judging->question->is_about_members) {
+        FOUND(judging, HEALTH_GOOD, REASON_DISK_SUSPECT, .node = node->id,
+              .count = node->recent_corruptions);
+    }
+}
+
+static void judge_corrupt_shards(struct judging *judging) {
+    const struct cluster_info *cluster = judging->cluster;
+    struct numbers shards = {0};
+    enum health health = HEALTH_DEGRADED;
+    for (unsigned i = 0; i < cluster->n_shards; i++) {
+        uint64_t best = UINT64_MAX;
+        for (unsigned k = 0; k < cluster->n_nodes && best != 0; k++) {
+            const struct shard_info *replica = node_info_shard(&cluster->nodes[k], i);
+            if (cluster->nodes[k].is_up && (replica->corrupt != 0 || replica->applied > 0)) {
+                best = replica->corrupt < best ? replica->corrupt : best;
+            }
+        }
+        if (best != 0 && best != UINT64_MAX) {
+            shards.list[shards.n++] = i;
+            health = best >= REPLICA_HALTED ? HEALTH_DOWN : health;
+        }
+    }
+    if (shards.n > 0) {
+        FOUND(judging, health, REASON_SHARDS_CORRUPT, .shards = ids_of(&shards));
+    }
+}
+
+/* --- backups ---------------------------------------------------------------------------------- */
+
+enum {
+    MISSING_S = 6 * 3600,    /* no first backup takes longer */
+    LATE_S = 36 * 3600,      /* one is made each day */
+    ARCHIVE_LATE_S = 5 * 60, /* it is seconds behind */
+};
+
+/* The same one, told by another node. */
+static bool is_told(const struct cluster_info *cluster, unsigned before,
+                    const struct trouble_info *trouble) {
+    for (unsigned i = 0; i < before; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        for (unsigned k = 0; k < node->n_troubles && node->is_up; k++) {
+            if (strcmp(node->troubles[k].host, trouble->host) == 0 &&
+                strcmp(node->troubles[k].task, trouble->task) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static void judge_troubles(struct judging *judging) {
+    const struct cluster_info *cluster = judging->cluster;
+    const char *reason = NULL;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        for (unsigned k = 0; k < node->n_troubles && node->is_up; k++) {
+            const struct trouble_info *trouble = &node->troubles[k];
+            if (is_told(cluster, i, trouble)) {
+                continue;
+            }
+            if (strcmp(trouble->host, BACKUP_TARGET_HOST) == 0) {
+                FOUND(judging, HEALTH_DEGRADED, REASON_BACKUP_CORRUPT, .detail = trouble->reason);
+                continue;
+            }
+            bool is_same = reason != NULL && strcmp(reason, trouble->reason) == 0;
+            bool is_partial = reason_of(trouble->reason) == REASON_BACKUP_PARTIAL;
+            bool is_first = reason == NULL && cluster_backups(cluster).is_missing;
+            enum reason_code code = is_first ? REASON_FIRST_BACKUP_FAILING : REASON_BACKUP_FAILING;
+            FOUND(judging, HEALTH_DEGRADED,
+                  strcmp(trouble->task, "archive") == 0 ? REASON_ARCHIVE_FAILING : code,
+                  .cause = is_partial ? REASON_BACKUP_PARTIAL : REASON_NONE, .name = trouble->host,
+                  .detail = is_same ? "same reason" : trouble->reason);
+            reason = trouble->reason;
+        }
+    }
+}
+
+static void judge_backups(struct judging *judging) {
+    struct backup_summary backups = cluster_backups(judging->cluster);
+    uint64_t behind_s = cluster_archive_age(judging->cluster);
+    judge_troubles(judging);
+    if (backups.is_missing && backups.age_s > MISSING_S) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_BACKUP_MISSING, .seconds = backups.age_s);
+    } else if (!backups.is_missing && backups.age_s > LATE_S) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_BACKUP_OVERDUE, .seconds = backups.age_s);
+    }
+    if (behind_s > ARCHIVE_LATE_S) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_ARCHIVE_LAGGING, .seconds = behind_s);
+    }
+}
+
+/* --- splits ----------------------------------------------------------------------------------- */
+
+enum { SPLIT_SLOW_S = 3 /* most take less than one */, SPLIT_LATE_S = 5 * 60 };
+
+static void judge_split(struct judging *judging) {
+    const struct node_info *node = cluster_open_split(judging->cluster);
+    if (node != NULL && node->split_age_s >= SPLIT_LATE_S) {
+        FOUND(judging, HEALTH_DEGRADED, REASON_SPLIT_STUCK, .shard = node->split_parent,
+              .seconds = node->split_age_s);
+    } else if (node != NULL && node->split_age_s >= SPLIT_SLOW_S) {
+        FOUND(judging, HEALTH_GOOD, REASON_SPLITTING, .shard = node->split_parent,
+              .child = node->split_child);
+    }
+}
+
+/* Nodes tell at different times, so that a young shard seems to lack a leader or followers. That is
+ * no fault, but reason enough not to stop a node now. */
+static struct cluster_info with_judged_shards(const struct cluster_info *cluster,
+                                              const struct health_question *question) {
+    struct cluster_info judged = *cluster;
+    judged.n_shards = question->is_about_members ? cluster->n_shards + cluster->n_unled
+                                                 : cluster->n_shards - cluster->n_young;
+    judged.n_young = 0;
+    judged.n_unled = 0;
+    return judged;
+}
+
+/* --- certificates ----------------------------------------------------------------------------- */
+
+enum { CERTIFICATE_SOON_S = 14 * 86400 };
+
+static void judge_certificate(struct judging *judging, const struct node_info *node,
+                              const char *use, uint64_t until_s) {
+    uint64_t now_s = judging->cluster->now_s;
+    if (until_s > now_s && until_s <= now_s + CERTIFICATE_SOON_S) {
+        FOUND(judging, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRING, .node = node->id, .name = use,
+              .seconds = until_s - now_s);
+    } else if (until_s > 0 && until_s <= now_s) {
+        FOUND(judging, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRED, .node = node->id, .name = use);
+    }
+}
+
+static void judge_certificates(struct judging *judging) {
+    for (unsigned i = 0; i < judging->cluster->n_nodes; i++) {
+        const struct node_info *node = &judging->cluster->nodes[i];
+        judge_certificate(judging, node, "clients", node->clients_certificate_s);
+        judge_certificate(judging, node, "nodes", node->peers_certificate_s);
+    }
+}
+
+/* --- clocks ----------------------------------------------------------------------------------- */
+
+enum { CLOCK_ERROR_LARGE_S = 5 };
+
+/* This is only a warning, because slewing can take days and must not block maintenance. */
+static void judge_clocks(struct judging *judging) {
+    uint64_t error_s = 0;
+    for (unsigned i = 0; i < judging->cluster->n_nodes; i++) {
+        const struct node_info *node = &judging->cluster->nodes[i];
+        error_s = node->is_up && node->clock_error_s > error_s ? node->clock_error_s : error_s;
+    }
+    if (error_s >= CLOCK_ERROR_LARGE_S) {
+        FOUND(judging, HEALTH_GOOD, REASON_CLOCK_OFFSET, .seconds = error_s);
+    }
+}
+
+static enum health judge(const struct cluster_info *cluster, const struct health_question *question,
+                         health_tell tell, void *data) {
+    struct judging judging = {.cluster = cluster,
+                              .question = question,
+                              .tell = tell,
+                              .data = data,
+                              .replicas = cluster_replicas(cluster)};
+    bool counts[INFO_NODES] = {false};
+    bool votes[INFO_NODES] = {false};
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        counts[i] = is_member(cluster, cluster->nodes[i].id);
+        votes[i] = counts[i] && !cluster_is_reader(cluster, cluster->nodes[i].id);
+    }
+    judge_leaders(&judging, votes);
+    judge_corrupt_shards(&judging);
+    judge_leader_changes(&judging);
+    judge_disks(&judging);
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        judging.is_of_reader = counts[i] && !votes[i];
+        if (counts[i]) {
+            judge_node(&judging, node);
+            judge_drain(&judging, node->id);
+            judge_replicas(&judging, node);
+            judge_corrupt_replicas(&judging, node);
+        } else if (!question->is_about_members) {
+            FOUND(&judging, HEALTH_DEGRADED, REASON_NODE_NOT_MEMBER, .node = node->id);
+        }
+    }
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        for (unsigned k = i + 1; k < cluster->n_nodes; k++) {
+            judging.is_of_reader = !votes[i] || !votes[k];
+            if (counts[i] && counts[k] && (votes[i] || votes[k])) {
+                judge_pair(&judging, &cluster->nodes[i], &cluster->nodes[k]);
+            }
+        }
+    }
+    judging.is_of_reader = false;
+    judge_unlisted(&judging);
+    judge_shards(&judging);
+    if (!question->is_about_members) {
+        judge_zones(&judging);
+        judge_split(&judging);
+        judge_backups(&judging);
+        judge_certificates(&judging);
+        judge_clocks(&judging);
+    }
+    return judging.health;
+}
+
+enum health cluster_health(const struct cluster_info *cluster,
+                           const struct health_question *question, health_tell tell, void *data) {
+    const struct cluster_info judged = with_judged_shards(cluster, question);
+    return judge(&judged, question, tell, data);
+}

@@ -1,0 +1,316 @@
+/* What the nodes say together: see protocol/health/node_info.h. */
+#include <string.h>
+
+#include "base/mem.h"
+#include "protocol/health/node_info.h"
+
+void cluster_free(struct cluster_info *cluster) {
+    for (unsigned i = 0; cluster->nodes != NULL && i < cluster->n_nodes; i++) {
+        node_info_free(&cluster->nodes[i]);
+    }
+    mem_free(cluster->nodes);
+    cluster->nodes = NULL;
+}
+
+struct node_info *cluster_find_node(const struct cluster_info *cluster, uint64_t id) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        if (cluster->nodes[i].id == id) {
+            return &cluster->nodes[i];
+        }
+    }
+    return NULL;
+}
+
+const struct node_info *cluster_leader(const struct cluster_info *cluster, unsigned shard) {
+    const struct node_info *leader = NULL;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        bool leads = node->is_up && node_info_shard(node, shard)->leads;
+        if (leads && (leader == NULL ||
+                      node_info_shard(node, shard)->term > node_info_shard(leader, shard)->term)) {
+            leader = node;
+        }
+    }
+    return leader;
+}
+
+void cluster_count_shards(struct cluster_info *cluster, unsigned n_founded) {
+    uint64_t n_all = n_founded;
+    uint64_t n_old = n_founded;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->n_shards == n_founded + node->splits && node->n_shards <= INFO_SHARDS &&
+            node->n_young <= node->splits) {
+            uint64_t n = node->n_shards - node->n_young;
+            n_old = n > n_old ? n : n_old;
+            n_all = node->n_shards > n_all ? node->n_shards : n_all;
+        }
+    }
+    cluster->n_shards = (unsigned)n_old;
+    while (cluster->n_shards < n_all && cluster_leader(cluster, cluster->n_shards) != NULL) {
+        cluster->n_shards++;
+    }
+    cluster->n_young = cluster->n_shards - (unsigned)n_old;
+    cluster->n_unled = (unsigned)n_all - cluster->n_shards;
+}
+
+/* A node that is cut off takes it to be under way for ever. */
+static bool is_split_done(const struct cluster_info *cluster, uint64_t child) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->splits > 0 && node->n_shards > child && node->split_child != child) {
+            return true;
+        }
+    }
+    return false;
+}
+
+const struct node_info *cluster_open_split(const struct cluster_info *cluster) {
+    const struct node_info *first = NULL;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->is_up && node->split_child != 0 && !is_split_done(cluster, node->split_child) &&
+            (first == NULL || node->split_age_s > first->split_age_s)) {
+            first = node;
+        }
+    }
+    return first;
+}
+
+static const struct member_info *find_member(const struct shard_info *shard, uint64_t id) {
+    for (unsigned i = 0; shard != NULL && i < shard->n_members; i++) {
+        if (shard->members[i].id == id) {
+            return &shard->members[i];
+        }
+    }
+    return NULL;
+}
+
+const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
+                                         uint64_t id) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    return leader != NULL ? find_member(node_info_shard(leader, shard), id) : NULL;
+}
+
+/* Returns the most recent report that lists the shard's members, or NULL. */
+static const struct shard_info *known_members(const struct cluster_info *cluster, unsigned shard) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    const struct shard_info *best = leader != NULL ? node_info_shard(leader, shard) : NULL;
+    for (unsigned i = 0; i < cluster->n_nodes && leader == NULL; i++) {
+        const struct shard_info *own = node_info_shard(&cluster->nodes[i], shard);
+        if (own->n_members > 0 && (best == NULL || own->commit > best->commit)) {
+            best = own;
+        }
+    }
+    return best != NULL && best->n_members > 0 ? best : NULL;
+}
+
+const struct member_info *cluster_known_member(const struct cluster_info *cluster, unsigned shard,
+                                               uint64_t id) {
+    return find_member(known_members(cluster, shard), id);
+}
+
+bool cluster_knows_members(const struct cluster_info *cluster, unsigned shard) {
+    return known_members(cluster, shard) != NULL;
+}
+
+/* Shard 0 records drains, so the node with its best replica knows them. */
+bool cluster_is_draining(const struct cluster_info *cluster, uint64_t id) {
+    const struct shard_info *root = cluster_best_replica(cluster, 0);
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        for (unsigned k = 0; k < node->n_draining && node_info_shard(node, 0) == root; k++) {
+            if (node->draining[k] == id) {
+                return node->replicas > 0;
+            }
+        }
+    }
+    return false;
+}
+
+const struct shard_info *cluster_best_replica(const struct cluster_info *cluster, unsigned shard) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    const struct shard_info *best = leader != NULL ? node_info_shard(leader, shard) : NULL;
+    for (unsigned i = 0; i < cluster->n_nodes && leader == NULL; i++) {
+        const struct shard_info *own = node_info_shard(&cluster->nodes[i], shard);
+        /* A report has the voters if it has the size. */
+        bool has_size = cluster->nodes[i].is_up && own->voters > 0;
+        if (has_size && own->applied > (best != NULL ? best->applied : 0)) {
+            best = own;
+        }
+    }
+    return best;
+}
+
+bool cluster_node_is_ready(const struct cluster_info *cluster, const struct node_info *node) {
+    bool is_ready = node->is_ready;
+    for (unsigned i = 0; i < cluster->n_shards && node->can_serve && !is_ready; i++) {
+        is_ready = cluster_leader(cluster, i) == NULL || node_info_shard(node, i)->corrupt != 0;
+    }
+    return node->is_up && is_ready;
+}
+
+/* The leader of shard 0 is the first to know. */
+unsigned cluster_replicas(const struct cluster_info *cluster) {
+    const struct node_info *root = cluster_leader(cluster, 0);
+    uint64_t replicas = root != NULL ? root->replicas : 0;
+    for (unsigned i = 0; i < cluster->n_nodes && replicas == 0; i++) {
+        replicas = cluster->nodes[i].is_up ? cluster->nodes[i].replicas : 0;
+    }
+    return replicas < INFO_NODES ? (unsigned)replicas : INFO_NODES;
+}
+
+bool cluster_holds(const struct cluster_info *cluster, const struct node_info *node,
+                   unsigned shard) {
+    if (cluster_replicas(cluster) == 0) {
+        return true;
+    }
+    const struct shard_info *known = known_members(cluster, shard);
+    return known != NULL ? find_member(known, node->id) != NULL : node_info_has_shard(node, shard);
+}
+
+/* Its leader counts a node in before the node hears of that. */
+const char *cluster_role(const struct node_info *node, unsigned shard) {
+    const char *role = node_info_shard(node, shard)->role;
+    bool is_untold = role[0] == '\0' && (node->n_shards > LIMIT_FEW_SHARDS ||
+                                         (node->n_shards > 0 && shard >= node->n_shards));
+    return is_untold || strcmp(role, "none") == 0 ? "standby" : role;
+}
+
+bool cluster_is_reader(const struct cluster_info *cluster, uint64_t id) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        const struct link_info *link = node_info_link(node, id);
+        if (node->is_up && link != NULL && link->is_reader) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Nodes do not tell at the same instant, so that only figures of one node can be compared. */
+bool cluster_lag(const struct cluster_info *cluster, const struct node_info *node, unsigned shard,
+                 uint64_t *lag) {
+    const struct node_info *leader = cluster_leader(cluster, shard);
+    const struct member_info *member = cluster_member(cluster, shard, node->id);
+    const struct shard_info *own = node_info_shard(node, shard);
+    if (leader == NULL || !node->is_up || !node_info_has_shard(node, shard) ||
+        (member == NULL && !cluster_holds(cluster, node, shard))) {
+        return false;
+    }
+    if (shard >= cluster->n_shards - cluster->n_young && member != NULL &&
+        member->behind >= node_info_shard(leader, shard)->commit) {
+        return false; /* a child's first leader has yet to hear of it */
+    }
+    uint64_t known = member != NULL ? own->commit : node_info_shard(leader, shard)->commit;
+    *lag = known > own->applied ? known - own->applied : 0;
+    *lag += member != NULL ? member->behind : 0;
+    return true;
+}
+
+static bool knows_better(const struct node_info *node, const struct backup_summary *known) {
+    if (!known->is_wanted || node->backup_is_missing != known->is_missing) {
+        return !known->is_wanted || known->is_missing;
+    }
+    return known->is_missing ? node->backup_age_s > known->age_s
+                             : node->backup_age_s < known->age_s;
+}
+
+static void take_newest(uint64_t *to, uint64_t time_s) {
+    *to = time_s > *to ? time_s : *to;
+}
+
+/* Who knows of the latest is right: only timers tell, and nodes that are down do not hear them. */
+static void take_times(const struct cluster_info *cluster, struct backup_summary *backups) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->is_up) {
+            take_newest(&backups->proved_s, node->backup_proved_s);
+            take_newest(&backups->newest_s, node->backup_newest_s);
+            take_newest(&backups->next_s, node->backup_next_s);
+        }
+    }
+    take_newest(&backups->newest_s, backups->proved_s);
+}
+
+/* A node that was down when a backup was proved may know of older ones only, or of none. */
+struct backup_summary cluster_backups(const struct cluster_info *cluster) {
+    struct backup_summary best = {.is_wanted = false};
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->is_up && node->backup_age_s > 0 && knows_better(node, &best)) {
+            best = (struct backup_summary){.is_wanted = true,
+                                           .is_missing = node->backup_is_missing,
+                                           .age_s = node->backup_age_s};
+        }
+    }
+    take_times(cluster, &best);
+    return best;
+}
+
+uint64_t cluster_archive_age(const struct cluster_info *cluster) {
+    uint64_t age_s = UINT64_MAX;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        if (node->is_up && node->knows_archive && node->archive_age_s < age_s) {
+            age_s = node->archive_age_s;
+        }
+    }
+    return age_s == UINT64_MAX ? 0 : age_s;
+}
+
+bool cluster_reaches(const struct cluster_info *cluster, uint64_t id) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct node_info *node = &cluster->nodes[i];
+        const struct link_info *link = node->id != id ? node_info_link(node, id) : NULL;
+        if (node->is_up && link != NULL && link->is_up) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A replica that does not vote never campaigns, so it goes on naming a leader that is long gone. */
+static uint64_t witnessed_leader(const struct shard_info *witness) {
+    return strcmp(witness->role, "standby") == 0 || strcmp(witness->role, "reader") == 0
+               ? 0
+               : witness->leader;
+}
+
+bool cluster_has_unseen_leader(const struct cluster_info *cluster, unsigned shard) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        uint64_t leader = cluster->nodes[i].is_up
+                              ? witnessed_leader(node_info_shard(&cluster->nodes[i], shard))
+                              : 0;
+        for (unsigned k = 0; k < cluster->n_nodes; k++) {
+            const struct node_info *node = &cluster->nodes[k];
+            if (node->id == leader && !node->is_up && cluster_reaches(cluster, leader)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static bool expects_to_lead(const struct shard_info *witness, const struct node_info *node,
+                            unsigned shard) {
+    const struct shard_info *own = node_info_shard(node, shard);
+    bool is_outdated = own->term < witness->term ||
+                       (own->term == witness->term && strcmp(own->role, "candidate") == 0);
+    return witness->successor == node->id || (witnessed_leader(witness) == node->id && is_outdated);
+}
+
+bool cluster_is_changing_leader(const struct cluster_info *cluster, unsigned shard) {
+    if (cluster_leader(cluster, shard) != NULL) {
+        return false;
+    }
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct shard_info *witness = node_info_shard(&cluster->nodes[i], shard);
+        for (unsigned k = 0; k < cluster->n_nodes && cluster->nodes[i].is_up; k++) {
+            if (cluster->nodes[k].is_up && expects_to_lead(witness, &cluster->nodes[k], shard)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}

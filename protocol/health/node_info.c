@@ -1,0 +1,367 @@
+#include "protocol/health/node_info.h"
+
+#include <stddef.h>
+#include <string.h>
+
+#include "base/json.h"
+#include "base/mem.h"
+#include "base/number.h"
+
+static uint64_t read_number(struct slice text) {
+    int64_t number = 0;
+    return number_parse_integer(text, &number) && number > 0 ? (uint64_t)number : 0;
+}
+
+static void copy_text(char *to, struct slice text) {
+    size_t size = text.size < INFO_TEXT - 1 ? text.size : INFO_TEXT - 1;
+    for (size_t i = 0; i < size; i++) {
+        to[i] = text.data[i] > 0x20 && text.data[i] < 0x7F ? (char)text.data[i] : '?';
+    }
+    to[size] = '\0';
+}
+
+static bool is(struct slice text, const char *word) {
+    return slice_equal(text, slice_of(word));
+}
+
+static void parse_shard(struct shard_info *shard, struct slice fields) {
+    shard->is_known = true;
+    while (fields.size > 0) {
+        struct slice value = slice_cut(&fields, ',');
+        struct slice name = slice_cut(&value, '=');
+        if (is(name, "role")) {
+            copy_text(shard->role, value);
+            shard->leads = is(value, "leader");
+        }
+        struct {
+            const char *name;
+            uint64_t *to;
+        } numbers[] = {{"leader", &shard->leader},       {"term", &shard->term},
+                       {"commit", &shard->commit},       {"applied", &shard->applied},
+                       {"keys", &shard->keys},           {"bytes", &shard->bytes},
+                       {"voters", &shard->voters},       {"clock", &shard->clock_ms},
+                       {"successor", &shard->successor}, {"corrupt", &shard->corrupt}};
+        for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
+            if (is(name, numbers[i].name)) {
+                *numbers[i].to = read_number(value);
+            }
+        }
+    }
+}
+
+/* For people: blanks stay, and letters of all languages. Nothing steers a terminal, as the control
+ * characters above U+007F could. */
+static void copy_words(char *to, size_t size, struct slice text) {
+    size_t length = text.size < size - 1 ? text.size : size - 1;
+    size_t valid = utf8_valid_size(slice_make(text.data, length));
+    for (size_t i = 0; i < length; i++) {
+        uint8_t c = text.data[i];
+        bool is_c1 = i > 0 && text.data[i - 1] == 0xC2 && c < 0xA0;
+        bool is_plain = c >= 0x20 && c < 0x7F;
+        to[i] = is_plain || (c >= 0x80 && i < valid && !is_c1) ? (char)c : '?';
+        if (is_c1) {
+            to[i - 1] = '?';
+        }
+    }
+    to[length] = '\0';
+}
+
+static void parse_members(struct shard_info *shard, struct slice fields) {
+    size_t n_fields = 1;
+    for (size_t i = 0; i < fields.size && n_fields < INFO_NODES; i++) {
+        n_fields += fields.data[i] == ',';
+    }
+    shard->members = mem_realloc(shard->members, n_fields * sizeof *shard->members);
+    shard->n_members = 0;
+    while (fields.size > 0) {
+        struct slice value = slice_cut(&fields, ',');
+        struct slice name = slice_cut(&value, '=');
+        if (is(name, "changing")) {
+            shard->is_changing = is(value, "1");
+        } else if (read_number(name) > 0 && shard->n_members < INFO_NODES) {
+            struct slice kind = slice_cut(&value, '+'); /* 12, standby, reader+12 or copy+12 */
+            bool is_standby = is(kind, "standby");
+            bool is_copy = is(kind, "copy");
+            bool votes = !is_standby && !is_copy && !is(kind, "reader");
+            shard->members[shard->n_members++] =
+                (struct member_info){.id = read_number(name),
+                                     .votes = votes,
+                                     .is_standby = is_standby,
+                                     .is_copy = is_copy,
+                                     .behind = read_number(votes ? kind : value)};
+        }
+    }
+}
+
+/* n_links: none. */
+static unsigned find_link(const struct node_info *node, uint64_t id) {
+    unsigned i = 0;
+    while (i < node->n_links && node->links[i].id != id) {
+        i++;
+    }
+    return i;
+}
+
+/* What is known of the other node, to be filled in; NULL: there are too many. */
+static struct link_info *link_of(struct node_info *node, uint64_t id) {
+    unsigned i = find_link(node, id);
+    if (id == 0 || i == INFO_NODES) {
+        return NULL;
+    }
+    if (i == node->n_links) {
+        node->links[node->n_links++] = (struct link_info){.id = id};
+    }
+    return &node->links[i];
+}
+
+static void parse_link(struct node_info *node, uint64_t id, struct slice fields) {
+    struct link_info *link = link_of(node, id);
+    while (fields.size > 0 && link != NULL) {
+        struct slice value = slice_cut(&fields, ',');
+        struct slice name = slice_cut(&value, '=');
+        if (is(name, "connected")) {
+            link->is_up = is(value, "1");
+        } else if (is(name, "role")) {
+            link->is_reader = is(value, "reader");
+        }
+    }
+}
+
+static void parse_refusal(struct node_info *node, struct slice words, bool is_own) {
+    struct link_info *link = link_of(node, read_number(slice_cut(&words, ' ')));
+    if (link != NULL) {
+        copy_words(is_own ? link->refuses : link->refused_by, INFO_REASON, words);
+    }
+}
+
+/* "shard12" with "shard" is 12. */
+static bool parse_numbered(struct slice name, const char *word, uint64_t *number) {
+    size_t size = strlen(word);
+    return slice_has_prefix(name, word) &&
+           number_parse_range(slice_make(name.data + size, name.size - size), 0, INT64_MAX, number);
+}
+
+/* backup host its reason */
+static void parse_trouble(struct node_info *node, struct slice words) {
+    if (node->n_troubles < INFO_TROUBLES) {
+        struct trouble_info *trouble = &node->troubles[node->n_troubles++];
+        copy_text(trouble->task, slice_cut(&words, ' '));
+        copy_text(trouble->host, slice_cut(&words, ' '));
+        copy_words(trouble->reason, sizeof trouble->reason, words);
+    }
+}
+
+/* False: it is about something else. */
+static bool parse_backups(struct node_info *node, struct slice name, struct slice value) {
+    if (is(name, "backup_is_missing")) {
+        node->backup_is_missing = is(value, "1");
+    } else if (is(name, "archive_age_s")) {
+        node->knows_archive = true;
+        node->archive_age_s = read_number(value);
+    } else if (is(name, "trouble")) {
+        parse_trouble(node, value);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static void parse_health(struct node_info *node, struct slice name, struct slice value) {
+    if (is(name, "ready")) {
+        node->is_ready = is(value, "1");
+    } else if (is(name, "unready") && node->n_unready++ == 0) {
+        copy_words(node->unready, sizeof node->unready, value);
+        node->unready_code = reason_of(node->unready);
+    } else if (is(name, "outage")) {
+        node->can_serve = is(value, "partial");
+    } else if (is(name, "draining") && node->n_draining < INFO_NODES) {
+        node->n_draining += parse_numbered(value, "node", &node->draining[node->n_draining]);
+    } else if (is(name, "order")) {
+        copy_words(node->order, sizeof node->order, value);
+        struct slice verb = slice_cut(&value, ' ');
+        node->order_node = read_number(value);
+        node->order_empties_node = is(verb, "remove") || is(verb, "drain");
+    } else if (is(name, "refuses") || is(name, "refused_by")) {
+        parse_refusal(node, value, is(name, "refuses"));
+    }
+}
+
+static const struct {
+    const char *field; /* of the report */
+    const char *name;  /* in JSON; NULL: not there */
+    size_t offset;
+} figures[] = {
+#define AT(member) offsetof(struct node_info, member)
+    {"node_id", NULL, AT(id)},
+    {"shards", NULL, AT(n_shards)},
+    {"replicas", NULL, AT(replicas)},
+    {"splits", NULL, AT(splits)},
+    {"shards_young", NULL, AT(n_young)},
+    {"split_child", NULL, AT(split_child)},
+    {"split_parent", NULL, AT(split_parent)},
+    {"split_age_s", NULL, AT(split_age_s)},
+    {"uptime_in_seconds", "uptime_s", AT(uptime_s)},
+    {"requests", "requests_total", AT(requests_total)},
+    {"requests_per_1000s", NULL, AT(requests_per_1000s)},
+    {"errors_per_1000s", NULL, AT(errors_per_1000s)},
+    {"unserved_per_1000s", NULL, AT(unserved_per_1000s)},
+    {"latency_p50_us", "latency_p50_us", AT(latency_p50_us)},
+    {"latency_p99_us", "latency_p99_us", AT(latency_p99_us)},
+    {"connected_clients", "connections", AT(connections)},
+    {"maxclients", "connections_max", AT(connections_max)},
+    {"used_memory_rss", "memory_bytes", AT(memory_bytes)},
+    {"maxmemory", "memory_max_bytes", AT(memory_max_bytes)},
+    {"disk_free_bytes", "disk_free_bytes", AT(disk_free_bytes)},
+    {"disk_total_bytes", "disk_total_bytes", AT(disk_total_bytes)},
+    {"disk_reserve_bytes", "disk_reserve_bytes", AT(disk_reserve_bytes)},
+    {"digest_mismatches", "digest_mismatches", AT(digest_mismatches)},
+    {"recent_corruptions", NULL, AT(recent_corruptions)},
+    {"cluster_time_error_seconds", NULL, AT(clock_error_s)},
+    {"feature_level", NULL, AT(level)},
+    {"feature_level_newest", NULL, AT(level_newest)},
+    {"feature_level_rises_in_ms", NULL, AT(level_rises_ms)},
+    {"clients_certificate_s", NULL, AT(clients_certificate_s)},
+    {"peers_certificate_s", NULL, AT(peers_certificate_s)},
+    {"backup_age_s", NULL, AT(backup_age_s)},
+    {"backup_proved_s", NULL, AT(backup_proved_s)},
+    {"backup_newest_s", NULL, AT(backup_newest_s)},
+    {"backup_next_s", NULL, AT(backup_next_s)},
+#undef AT
+};
+enum { FIGURES = sizeof figures / sizeof figures[0] };
+
+/* False: it is something else. */
+static bool parse_figure(struct node_info *node, struct slice name, struct slice value) {
+    for (size_t i = 0; i < FIGURES; i++) {
+        if (is(name, figures[i].field)) {
+            *(uint64_t *)((char *)node + figures[i].offset) = read_number(value);
+            return true;
+        }
+    }
+    return false;
+}
+
+void node_info_put_figures(const struct node_info *node, struct buffer *out) {
+    for (size_t i = 0; i < FIGURES; i++) {
+        if (figures[i].name != NULL && node->n_shards > 0) {
+            json_put_unsigned(out, figures[i].name,
+                              *(const uint64_t *)((const char *)node + figures[i].offset));
+        } else if (figures[i].name != NULL) {
+            json_put_null(out, figures[i].name);
+        }
+    }
+}
+
+static void keep_figure(struct node_info *node, struct slice name, struct slice value) {
+    struct figure_info figure;
+    if (name.size == 0 || !number_parse_integer(value, &figure.value)) {
+        return;
+    }
+    copy_text(figure.name, name);
+    unsigned i = 0;
+    while (i < node->n_figures && strcmp(node->figures[i].name, figure.name) != 0) {
+        i++;
+    }
+    if (i < INFO_FIGURES) {
+        node->figures[i] = figure;
+        node->n_figures += i == node->n_figures;
+    }
+}
+
+void node_info_put_all_figures(const struct node_info *node, struct buffer *out) {
+    json_open(out, "figures", '{');
+    for (unsigned i = 0; i < node->n_figures; i++) {
+        json_put_integer(out, node->figures[i].name, node->figures[i].value);
+    }
+    json_close(out, '}');
+}
+
+/* The number of shards stands before the first of them. */
+static struct shard_info *place_of(struct node_info *node, uint64_t shard) {
+    if (shard >= node->n_told) {
+        bool is_within = shard < node->n_shards && node->n_shards <= INFO_SHARDS;
+        unsigned n = (unsigned)(is_within ? node->n_shards : shard + 1);
+        node->told = mem_realloc(node->told, n * sizeof *node->told);
+        memset(node->told + node->n_told, 0, (n - node->n_told) * sizeof *node->told);
+        node->n_told = n;
+    }
+    return &node->told[shard];
+}
+
+/* False: it is about something else. */
+static bool parse_of_shard(struct node_info *node, struct slice name, struct slice value) {
+    uint64_t number;
+    if (parse_numbered(name, "shard", &number) && number < INFO_SHARDS) {
+        parse_shard(place_of(node, number), value);
+    } else if (parse_numbered(name, "members", &number) && number < INFO_SHARDS) {
+        parse_members(place_of(node, number), value);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static void parse_line(struct node_info *node, struct slice name, struct slice value) {
+    uint64_t number;
+    if (parse_of_shard(node, name, value)) { /* first: most lines are */
+        return;
+    }
+    if (is(name, "zone")) { /* which may look like a figure */
+        copy_text(node->zone, value);
+        return;
+    }
+    keep_figure(node, name, value);
+    if (parse_figure(node, name, value)) {
+        return;
+    }
+    if (is(name, "invoke_kv_version")) {
+        copy_text(node->version, value);
+    } else if (is(name, "disk_has_space")) {
+        node->disk_is_full = is(value, "0");
+    } else if (parse_numbered(name, "node", &number)) {
+        parse_link(node, number, value);
+    } else if (!parse_backups(node, name, value)) {
+        parse_health(node, name, value);
+    }
+}
+
+bool node_info_line(struct slice *report, struct slice *name, struct slice *value) {
+    if (report->size == 0) {
+        return false;
+    }
+    *value = slice_cut(report, '\n');
+    value->size -= value->size > 0 && value->data[value->size - 1] == '\r';
+    *name = slice_cut(value, ':');
+    return true;
+}
+
+void node_info_parse(struct node_info *node, struct slice report) {
+    struct slice name, value;
+    while (node_info_line(&report, &name, &value)) {
+        parse_line(node, name, value);
+    }
+}
+
+void node_info_free(struct node_info *node) {
+    for (unsigned i = 0; i < node->n_told; i++) {
+        mem_free(node->told[i].members);
+    }
+    mem_free(node->told);
+    node->told = NULL;
+    node->n_told = 0;
+}
+
+const struct shard_info *node_info_shard(const struct node_info *node, unsigned shard) {
+    static const struct shard_info untold = {.is_known = false};
+    return shard < node->n_told ? &node->told[shard] : &untold;
+}
+
+bool node_info_has_shard(const struct node_info *node, unsigned shard) {
+    const struct shard_info *info = node_info_shard(node, shard);
+    return info->is_known && strcmp(info->role, "none") != 0;
+}
+
+const struct link_info *node_info_link(const struct node_info *node, uint64_t id) {
+    unsigned i = find_link(node, id);
+    return i < node->n_links ? &node->links[i] : NULL;
+}
