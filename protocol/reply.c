@@ -1,9 +1,9 @@
-/* Results of commands, and their encoding; see node/machine/codec/command.h. */
+#include "protocol/reply.h"
+
 #include <stdarg.h>
 #include <stdio.h>
 
 #include "base/assert.h"
-#include "node/machine/codec/command.h"
 
 /* Bytes of an encoded result besides its data. */
 enum { RESULT_HEADER_SIZE = 1 + 1 + 8 + 4 };
