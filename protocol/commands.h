@@ -198,7 +198,7 @@ COMMAND("config", -2, VERB_CONTAINER, NO_KEYS, SERVER, "subcommand", "Configurat
         NEEDS_SUBCOMMAND)
 COMMAND("config|get", -3, VERB_SETTLED, NO_KEYS, SERVER, "pattern [pattern ...]",
         "Returns settings under their Redis parameter names", RUNS(verb_config_get))
-/* the flags of node/machine/codec/notifications.h, or nil if the project has never set them */
+/* the flags of node/machine/catalog/notifications.h, or nil if the project has never set them */
 READ(NOTIFICATIONS, 97, ALONE | SINCE_LEVEL(5), 0, "", read_notifications)
 COMMAND("config|help", 2, VERB_FAST, NO_KEYS, SERVER, "", "Lists the subcommands", RUNS(verb_help))
 COMMAND("config|resetstat", 2, VERB_ADMIN | VERB_ONE_TIME, NO_KEYS, SERVER, "",
@@ -207,7 +207,7 @@ COMMAND("config|set", -4, VERB_ONE_TIME | VERB_SETTLED, NO_KEYS, SERVER,
         "parameter value [parameter value ...]",
         "Sets the project's notify-keyspace-events; other settings are read-only",
         RUNS(verb_config_set))
-/* the flags of node/machine/codec/notifications.h : OK */
+/* the flags of node/machine/catalog/notifications.h : OK */
 WRITE(SET_NOTIFICATIONS, 39, GROWS | ALONE | SINCE_LEVEL(5), 0, "n", apply_set_notifications)
 COMMAND("consistency", -1, VERB_FAST | VERB_SETTLED | VERB_OWN | VERB_CONNECTION, NO_KEYS,
         CONNECTION, "[LINEARIZABLE | SESSION [token] | EVENTUAL [MAXSTALE milliseconds]]",

@@ -3,7 +3,7 @@
 #include <assert.h>
 
 #include "base/assert.h"
-#include "node/machine/codec/notifications.h"
+#include "node/machine/catalog/notifications.h"
 
 enum { PREFIX_SIZE = sizeof FEED_KEYSPACE - 1 };
 static_assert(sizeof FEED_KEYEVENT - 1 == PREFIX_SIZE, "both prefixes have the same length");

@@ -11,7 +11,7 @@
 #include "node/machine/catalog/token_table.h"
 #include "node/machine/exec/once_table.h"
 #include "node/machine/machine.h"
-#include "node/machine/ownership.h"
+#include "node/machine/persist/ownership.h"
 #include "node/machine/persist/tables.h"
 #include "node/machine/scan/scan_cursors.h"
 

@@ -7,7 +7,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/threshold.h"
-#include "node/machine/ownership.h"
+#include "node/machine/persist/ownership.h"
 #include "node/process/slow_steps.h"
 #include "os/clock.h"
 #include "os/files.h"

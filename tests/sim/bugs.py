@@ -577,7 +577,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        machine_set_compaction_rate(machine, job->bytes_per_s);\n", ""),
     "parent-keeps-writing": (
         "a parent carries out writes for projects that it has given away",
-        "scenario/pipelined_writes_keep", "node/machine/persist/splits.c",
+        "scenario/pipelined_writes_keep", "node/machine/exec/splits.c",
         "    if (slots->n_splits == 0 || !command_has_project(command->kind) ||\n",
         "    if (slots->n_splits == 0 || !command_has_project(command->kind) ||\n"
         "        command_is_write(command->kind) ||\n"),

@@ -11,7 +11,7 @@
 #include "node/commands/commands.h"
 #include "node/feed/feed.h"
 #include "node/history/slow_log.h"
-#include "node/machine/codec/notifications.h"
+#include "node/machine/catalog/notifications.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "protocol/resp.h"

@@ -20,7 +20,7 @@ enum { PROJECT_OF_CREDENTIALS = 0x02 };
 static inline bool project_is_of_credentials(struct slice name) {
     return name.size > 0 && name.data[0] == PROJECT_OF_CREDENTIALS;
 }
-/* See node/machine/codec/notifications.h. */
+/* See node/machine/catalog/notifications.h. */
 enum { PROJECT_OF_SETTINGS = 0x03 };
 static inline bool project_is_of_settings(struct slice name) {
     return name.size > 0 && name.data[0] == PROJECT_OF_SETTINGS;

@@ -1,6 +1,6 @@
 /* Reads about projects and their tokens. */
 #include "base/limits.h"
-#include "node/machine/codec/notifications.h"
+#include "node/machine/catalog/notifications.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/exec/apply.h"
 #include "node/machine/machine_internal.h"

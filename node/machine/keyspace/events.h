@@ -69,7 +69,7 @@ struct machine_event {
     enum machine_event_kind kind;
     struct slice project; /* point into the bytes */
     struct slice key;
-    uint16_t muted; /* the disabled flags of node/machine/codec/notifications.h */
+    uint16_t muted; /* the disabled flags of node/machine/catalog/notifications.h */
 };
 
 static inline bool machine_event_is_message(const struct machine_event *event) {

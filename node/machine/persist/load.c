@@ -1,7 +1,7 @@
 /* Loads the in-memory state from the metadata database, and checks its consistency. */
 #include "node/lsm/row/digest.h"
+#include "node/machine/catalog/notifications.h"
 #include "node/machine/catalog/tokens.h"
-#include "node/machine/codec/notifications.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/machine_internal.h"
 

@@ -3,7 +3,7 @@
 #include <stdatomic.h>
 
 #include "base/prng.h"
-#include "node/machine/ownership.h"
+#include "node/machine/persist/ownership.h"
 #include "tests/unit/node/machine/one_machine.h"
 #include "tests/unit/test.h"
 

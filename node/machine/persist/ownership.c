@@ -1,4 +1,4 @@
-#include "node/machine/ownership.h"
+#include "node/machine/persist/ownership.h"
 
 #include <stddef.h>
 

@@ -2,8 +2,8 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "node/lsm/row/digest.h"
+#include "node/machine/catalog/notifications.h"
 #include "node/machine/catalog/tokens.h"
-#include "node/machine/codec/notifications.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/exec/apply.h"
 

@@ -1,4 +1,4 @@
-#include "node/machine/codec/notifications.h"
+#include "node/machine/catalog/notifications.h"
 
 #include "node/machine/codec/project_name.h"
 
