@@ -7,21 +7,21 @@
 #include "node/feed/feed_history.h"
 #include "node/machine/codec/project_name.h"
 
-/* Those who read a project. */
+/* The readers of one project. */
 struct feed_audience {
     struct feed_project *project;
     struct list_node link; /* in shard->audiences */
     unsigned n_readers;
     struct list_node live;             /* readers at the end of the stream */
-    struct list_node behind;           /* readers */
-    struct trie names[FEED_SPACES];    /* interests */
-    struct trie prefixes[FEED_SPACES]; /* interests */
+    struct list_node behind;           /* readers that are catching up */
+    struct trie names[FEED_SPACES];    /* interests in exact names */
+    struct trie prefixes[FEED_SPACES]; /* interests in prefixes */
     uint64_t offers; /* numbers the events, so that a reader with several matches gets each once */
 };
 
 struct feed_shard {
     struct feed_history history;
-    uint64_t applied; /* what happened up to this index is in the history, or was */
+    uint64_t applied; /* the index up to which events have been added to the history */
     struct list_node audiences;
     bool is_stale;
 };
@@ -215,9 +215,10 @@ static void lose(struct feed_reader *reader, enum feed_loss loss, uint64_t index
     listener->on_lost(data, loss, index);
 }
 
-/* --- behind ----------------------------------------------------------------------------------- */
+/* --- catching up ------------------------------------------------------------------------------ */
 
-/* Delivers what the reader's block still has for it, within `budget`; false when it has to stop. */
+/* Delivers the rest of the reader's block. Returns false if the reader declines an event or the
+ * budget runs out. */
 static bool run_block(struct feed_reader *reader, size_t *budget) {
     struct slice bytes = buffer_slice(&reader->block->bytes);
     struct machine_event_cursor next = reader->at;
@@ -254,7 +255,7 @@ void feed_reader_run(struct feed_reader *reader) {
     }
 }
 
-/* --- what comes ------------------------------------------------------------------------------- */
+/* --- new events ------------------------------------------------------------------------------- */
 
 /* An event on its way to the readers that are not behind. */
 struct offer {
@@ -315,10 +316,10 @@ static void settle(struct list_node *touched, uint64_t index) {
     }
 }
 
-/* Those that still need the block. */
+/* Closes the readers that still need a block that is about to be evicted. */
 static void lose_slow(struct feed_shard *shard, struct feed_audience *audience,
                       const struct feed_block *block) {
-    audience->n_readers++; /* stays until this is done */
+    audience->n_readers++; /* keeps the audience alive during the loop */
     LIST_EACH_SAFE(struct feed_reader, reader, &audience->behind, link) {
         if (reader->block == block) {
             lose(reader, FEED_TOO_SLOW, block->last_index);
@@ -327,7 +328,7 @@ static void lose_slow(struct feed_shard *shard, struct feed_audience *audience,
     release_audience(shard, audience);
 }
 
-/* Keeps the history within its bound. */
+/* Evicts blocks until the history is within its limit. */
 static void trim(struct feed_shard *shard, uint64_t now_ms) {
     struct feed_block *block;
     while ((block = feed_history_excess(&shard->history, now_ms)) != NULL) {
@@ -338,8 +339,8 @@ static void trim(struct feed_shard *shard, uint64_t now_ms) {
     }
 }
 
-/* What happened up to `index` is unknown. A reader that came from ahead of that has missed nothing.
- * The caller holds the audience. */
+/* Reports that the events up to `index` are unknown. A reader that starts after that index has
+ * missed nothing. The caller holds a reference to the audience. */
 static void lose_all(struct feed_audience *audience, uint64_t index) {
     while (!list_empty(&audience->behind)) {
         lose(LIST_ENTRY(audience->behind.next, struct feed_reader, link), FEED_UNKNOWN, index);
@@ -351,8 +352,9 @@ static void lose_all(struct feed_audience *audience, uint64_t index) {
     }
 }
 
-/* The event stays in the history, and with it the project's entry: else other nodes would have to
- * be told that anybody's events may be missing. No reader is before it. */
+/* Handles a gap in one project's events. The gap marker is stored to keep the project's entry
+ * alive; otherwise an export would have to report a possible gap for every project. No reader is
+ * positioned before the marker. */
 static void lose_project(struct feed_shard *shard, const struct machine_event *event,
                          uint64_t now_ms) {
     struct feed_audience *audience = hold_audience(shard, event->project);
@@ -363,7 +365,7 @@ static void lose_project(struct feed_shard *shard, const struct machine_event *e
     release_audience(shard, audience);
 }
 
-/* Takes a portion of events in, and hands it out on the way. */
+/* Adds a batch of events to the history and offers each one to the live readers. */
 static void take_in(struct feed_shard *shard, struct slice portion, uint64_t index,
                     uint64_t now_ms) {
     uint64_t had = shard->applied;
@@ -386,7 +388,7 @@ static void take_in(struct feed_shard *shard, struct slice portion, uint64_t ind
         }
         if (event.kind == MACHINE_EVENT_UNKNOWN) {
             lose_project(shard, &event, now_ms);
-            project = NULL; /* may be gone */
+            project = NULL; /* its entry may have been freed */
             continue;
         }
         struct machine_event_cursor at;
@@ -418,7 +420,7 @@ struct hand_over {
     unsigned child;
 };
 
-/* Also to a child of the child: that split is handed over next. */
+/* Includes the projects of the child's own descendants, whose splits are processed next. */
 static bool goes(const void *data, struct slice project) {
     const struct hand_over *hand = data;
     unsigned owner = slot_map_owner(hand->slots, project_slot(project));
@@ -439,7 +441,7 @@ void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned ch
     const struct hand_over hand = {.slots = slots, .child = child};
     struct feed_shard *from = &feed->shards[split->parent];
     struct feed_shard *to = &feed->shards[child];
-    uint64_t found = to->applied; /* a child from before the node's start has gone on from there */
+    uint64_t found = to->applied; /* nonzero if the child existed before this node started */
     if (!feed_is_on(feed)) {
         return;
     }
@@ -486,11 +488,11 @@ void feed_restart(struct feed *feed, unsigned number, uint64_t index) {
     }
     struct feed_shard *shard = &feed->shards[number];
     if (index <= shard->applied) {
-        return; /* a state that fell back for lack of space got a snapshot: nothing is unknown */
+        return; /* a replica that rolled back on a full disk got a snapshot, but missed no event */
     }
     shard->applied = index;
     LIST_EACH_SAFE(struct feed_audience, audience, &shard->audiences, link) {
-        audience->n_readers++; /* stays until this is done */
+        audience->n_readers++; /* keeps the audience alive during the call */
         lose_all(audience, index);
         release_audience(shard, audience);
     }

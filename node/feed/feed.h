@@ -1,18 +1,18 @@
-/* The change feed of a node: what its replicas applied, in log order, to readers that follow one
- * project each, with a bounded history behind it. docs/guarantees.md tells clients what it
- * promises.
+/*
+ * A node's change feed. It delivers the events that the node's replicas apply, in log order, to
+ * readers that each follow one project. docs/guarantees.md states its guarantees.
  *
- * The newest events of a project are kept (node/feed/feed_history.h). Readers either are at their
- * end and get events as they come, or are behind: those that asked for the past, and those that
- * could not take an event when it came. They go on with feed_reader_run(). What falls out of the
- * history takes the readers that still need it along: on_lost. So nothing grows with a reader's
- * slowness.
+ * A bounded history keeps each project's newest events (node/feed/feed_history.h). A live reader
+ * gets events as they arrive. A reader is behind if it asked for past events or could not accept
+ * one, and it catches up through feed_reader_run(). When the history evicts events that a reader
+ * still needs, the reader gets on_lost. A slow reader therefore uses no additional memory.
  *
  * A reader registers interests in topics, and the feed offers it only the matching events, so
  * unrelated readers cost a write nothing. The reader must still check each event: it is offered all
  * of them while it is behind, and also those that concern the whole project.
  *
- * Pure. Threads: the loop thread. */
+ * No I/O. Event loop only.
+ */
 #pragma once
 
 #include <stdbool.h>
@@ -27,40 +27,39 @@ struct feed;
 struct feed_audience;
 struct feed_block;
 
-enum { FEED_RUN_BYTES = 256 * 1024 /* of the history that one feed_reader_run() tells, or so */ };
+enum { FEED_RUN_BYTES = 256 * 1024 /* roughly how much one feed_reader_run() delivers */ };
 
 enum feed_loss {
-    FEED_TOO_SLOW, /* the reader was behind, and the history has moved on */
-    FEED_UNKNOWN   /* this replica does not know what happened: a snapshot took its place, or there
-                    * was more at once than the history holds */
+    FEED_TOO_SLOW, /* the history evicted events that the reader had not received */
+    FEED_UNKNOWN   /* the replica installed a snapshot, or one batch exceeded the history */
 };
 
-/* What a reader is told. None of these may open or close readers or change interests, but on_lost
- * may close its own reader. */
+/* A reader's callbacks. They must not open or close readers or change interests, except that
+ * on_lost may close its own reader. */
 struct feed_listener {
-    /* Takes an event, or answers false: then the reader is behind, and this event comes again. */
+    /* Returns false to decline the event. The reader then falls behind and gets it again later. */
     bool (*on_event)(void *data, const struct machine_event *event);
     /* Everything up to `index` has been delivered. Called after events, not for every index. */
     void (*on_settled)(void *data, uint64_t index);
-    /* Events after the last delivered one and up to `index` are lost to this reader. It is closed
-     * already, unless it may skip and the loss is FEED_UNKNOWN: then it goes on behind `index`. */
+    /* The reader has lost its undelivered events up to `index`. It is already closed, unless
+     * may_skip is set and the loss is FEED_UNKNOWN, in which case it continues after `index`. */
     void (*on_lost)(void *data, enum feed_loss loss, uint64_t index);
 };
 
 /* Embedded by its owner; zeroed before it is opened. */
 struct feed_reader {
-    /* Set by the owner before it is opened. */
+    /* The owner sets these before it opens the reader. */
     const struct feed_listener *listener;
     void *data;
-    bool may_skip; /* at most once is enough */
+    bool may_skip; /* the reader stays open after FEED_UNKNOWN */
 
-    /* The feed's. */
+    /* Private to the feed. */
     struct feed *feed; /* NULL while closed */
     unsigned shard;
     struct feed_audience *audience;
     struct list_node link;    /* in audience->live or audience->behind */
     uint64_t after;           /* events up to this index are not wanted */
-    struct feed_block *block; /* behind: where it is; NULL: at the end */
+    struct feed_block *block; /* the position of a reader that is behind; NULL if it is live */
     struct machine_event_cursor at;
     struct list_node interests;
     struct list_node parked;  /* interests that are out of the index until the reader catches up */
@@ -76,9 +75,10 @@ struct feed_interest {
     struct trie_member member;
 };
 
-/* `history_bytes` for each shard, 0: the feed is off and no reader can be opened. */
+/* Each shard gets a history of `history_bytes`. 0 disables the feed, so no reader can be opened. */
 struct feed *feed_new(unsigned n_shards, size_t history_bytes);
-/* One more. All have so many bytes from now on, which may be less than before. */
+/* `history_bytes` also becomes the limit of the existing shards, which may shrink their
+ * histories. */
 void feed_add_shard(struct feed *feed, size_t history_bytes);
 /* All readers must be closed. */
 void feed_free(struct feed *feed);
@@ -86,21 +86,22 @@ bool feed_is_on(const struct feed *feed);
 /* The size of each shard's history. Splits can reduce it. */
 size_t feed_capacity(const struct feed *feed);
 
-/* Events behind `index`, which the shard has applied, will follow. Again when some were missed;
- * does nothing when the feed has reached that index. */
+/* Continues the feed after the applied `index`, at startup or when events were missed. Does nothing
+ * if the feed has already reached that index. */
 void feed_restart(struct feed *feed, unsigned shard, uint64_t index);
-/* The shard has applied everything up to `index`, and `events` is what happened; those that the
- * feed has had already may be among them. */
+/* Adds the events that the shard produced while applying entries up to `index`. Events that the
+ * feed has already seen are skipped. */
 void feed_applied(struct feed *feed, unsigned shard, const struct machine_events *events,
                   uint64_t index, uint64_t now_ms);
 
-/* History and readers of the projects that a split has moved go to its child, whose indexes go on
- * from the parent's. Before the child has events, and before the parent has passed the split. */
+/* Moves the history and readers of a split's projects to the child shard, whose indexes continue
+ * the parent's. Call it before the child has events and before the parent's feed passes the
+ * split. */
 void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned child);
 
 /* For a node without a replica: see feed_history_export(). */
 uint64_t feed_export(const struct feed *feed, unsigned shard, uint64_t after, struct buffer *out);
-/* Takes in what another node has exported: all that happened behind `since` and up to `index`. */
+/* Adds another node's export, which contains all events after `since` and up to `index`. */
 void feed_import(struct feed *feed, unsigned shard, uint64_t since, struct slice events,
                  uint64_t index, uint64_t now_ms);
 bool feed_has_readers(const struct feed *feed, unsigned shard);
@@ -115,25 +116,27 @@ bool feed_has_stale_readers(const struct feed *feed);
 
 /* Index that the feed of the shard has reached. */
 uint64_t feed_index(const struct feed *feed, unsigned shard);
-/* The project's events behind this index are in the history. */
+/* Returns the index after which the history has all events of the project. */
 uint64_t feed_oldest(const struct feed *feed, unsigned shard, struct slice project);
-/* The events of all projects behind this index are. */
+/* Returns the index after which the history has all events of all projects. */
 uint64_t feed_oldest_of_all(const struct feed *feed, unsigned shard);
 /* Bytes of all histories. */
 uint64_t feed_bytes(const struct feed *feed);
 
-/* Events of the project that come from now on; returns the index behind which. */
+/* Opens a reader for the project's future events, and returns the index after which they start. */
 uint64_t feed_reader_open(struct feed *feed, struct feed_reader *reader, unsigned shard,
                           struct slice project);
-/* Events of the project behind `index`, which may lie ahead of what the shard has applied. False
- * when the history does not reach back that far: the reader stays closed. It is behind at first. */
+/* Opens a reader for the project's events after `index`, which the shard may not have applied yet.
+ * The reader may start out behind. Returns false, and leaves the reader closed, if the history does
+ * not reach back that far. */
 bool feed_reader_open_from(struct feed *feed, struct feed_reader *reader, unsigned shard,
                            struct slice project, uint64_t index);
 /* Removes the reader's interests. Closing a closed reader is harmless. */
 void feed_reader_close(struct feed_reader *reader);
 bool feed_reader_is_open(const struct feed_reader *reader);
 bool feed_reader_is_behind(const struct feed_reader *reader);
-/* Delivers what a reader that is behind has missed, within bounds; does nothing otherwise. */
+/* Delivers up to about FEED_RUN_BYTES of missed events. Does nothing unless the reader is
+ * behind. */
 void feed_reader_run(struct feed_reader *reader);
 struct slice feed_reader_project(const struct feed_reader *reader);
 

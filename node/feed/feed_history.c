@@ -10,9 +10,9 @@
 enum {
     BUCKETS_MIN = 64,
     BLOCK_BYTES_MIN = 512,
-    BLOCKS_PER_PROJECT = 8, /* at least, once that is more than BLOCK_BYTES_MIN for each */
-    FORGOTTEN_PART = 256,   /* bytes of history for each place of a forgotten project */
-    ALLOCATION = 16         /* what the allocator adds, or so */
+    BLOCKS_PER_PROJECT = 8, /* the minimum, unless blocks would be below BLOCK_BYTES_MIN */
+    FORGOTTEN_PART = 256,   /* bytes of history per column of history->forgotten */
+    ALLOCATION = 16         /* the approximate overhead of one allocation */
 };
 
 static struct feed_block *block_of(struct list_node *node) {
@@ -84,7 +84,7 @@ static void grow_buckets(struct feed_history *history) {
     mem_free(old);
 }
 
-/* Two places by independent parts of the hash. */
+/* Each of the two rows is indexed by its own half of the hash. */
 static uint64_t *forgotten_at(const struct feed_history *history, uint64_t hash, unsigned which) {
     size_t at = (size_t)(hash >> (32 * which)) & (history->n_forgotten - 1);
     return &history->forgotten[which * history->n_forgotten + at];
@@ -148,7 +148,7 @@ uint64_t feed_history_oldest(const struct feed_history *history, struct slice na
 
 /* --- sizes ------------------------------------------------------------------------------------ */
 
-/* Its power of two and the two bits behind the first. */
+/* A size class consists of the position of the highest set bit and the next two bits. */
 static unsigned size_class(size_t bytes) {
     ASSERT(bytes >= 4);
     unsigned power = 63 - (unsigned)__builtin_clzll(bytes);
@@ -157,7 +157,7 @@ static unsigned size_class(size_t bytes) {
     return size;
 }
 
-/* The project holds `bytes` from now on. */
+/* Sets the project's size and moves it to the matching size class. */
 static void weigh(struct feed_history *history, struct feed_project *project, size_t bytes) {
     size_t before = project->bytes;
     history->bytes += bytes - before;
@@ -173,7 +173,7 @@ static void weigh(struct feed_history *history, struct feed_project *project, si
     }
 }
 
-/* The largest one, or one that is less than a quarter smaller. */
+/* Returns a project of the highest size class, which is within 25% of the largest project. */
 static struct feed_project *heaviest(struct feed_history *history) {
     while (list_empty(&history->by_size[history->largest])) {
         ASSERT(history->largest > 0);
@@ -189,12 +189,12 @@ static size_t block_cost(const struct feed_block *block) {
     return sizeof *block + block->bytes.capacity + 2 * ALLOCATION;
 }
 
-/* Beside its blocks, with its place in a bucket. */
+/* The memory of a project's entry and its hash bucket, without its blocks. */
 static size_t entry_cost(const struct feed_project *project) {
     return sizeof *project + project->name_size + ALLOCATION + 2 * sizeof(void *);
 }
 
-/* Gives back the room that the buffer has grown in advance. */
+/* Releases the unused capacity of the block's buffer. */
 static void close_block(struct feed_history *history, struct feed_block *block) {
     size_t before = block_cost(block);
     block->bytes.data = mem_realloc(block->bytes.data, block->bytes.size);
@@ -212,7 +212,7 @@ static struct feed_block *add_block(struct feed_history *history, struct feed_pr
     return block;
 }
 
-/* A block goes as a whole: it should be a small part of what the project has. */
+/* A block is evicted as a whole, so it should be a small part of its project's history. */
 static bool is_full(const struct feed_block *block) {
     size_t size = block->project->bytes / BLOCKS_PER_PROJECT;
     size = size > BLOCK_BYTES_MIN ? size : BLOCK_BYTES_MIN;
@@ -256,7 +256,7 @@ struct feed_block *feed_history_excess(struct feed_history *history, uint64_t no
     struct feed_block *oldest = LIST_ENTRY(list_first(&history->aged), struct feed_block, aged);
     struct feed_project *project = heaviest(history);
     bool has_one = project->blocks.next == project->blocks.prev;
-    /* Where nobody has more than a few events, one's newest are not worth less than another's. */
+    /* If even the largest project has only one block, evict by age to spare its newest events. */
     return has_one || now_ms >= oldest->last_ms + FEED_KEPT_MS
                ? oldest
                : block_of(list_first(&project->blocks));
@@ -282,7 +282,7 @@ static void drop_block(struct feed_history *history, struct feed_block *block) {
 void feed_history_drop(struct feed_history *history, struct feed_block *block) {
     struct feed_project *project = block->project;
     drop_block(history, block);
-    if (project->bytes > 0) { /* others of its size come first next time */
+    if (project->bytes > 0) { /* projects of the same size class take turns */
         list_move(&history->by_size[size_class(project->bytes)], &project->link);
     }
     feed_history_settle(history, project);
@@ -312,7 +312,8 @@ static uint64_t at_most(uint64_t index, uint64_t most) {
     return index < most ? index : most;
 }
 
-/* The other may have fewer places: each stands for those whose numbers end alike. */
+/* The tables may differ in size. A cell of the smaller one covers all cells of the larger one whose
+ * positions have the same low bits. */
 static void copy_forgotten(const struct feed_history *from, struct feed_history *to,
                            uint64_t index) {
     size_t n = from->n_forgotten > to->n_forgotten ? from->n_forgotten : to->n_forgotten;
@@ -364,7 +365,7 @@ void feed_history_move(struct feed_history *from, struct feed_history *to, uint6
     }
 }
 
-/* --- for other nodes -------------------------------------------------------------------------- */
+/* --- exporting to other nodes ----------------------------------------------------------------- */
 
 static void export_gaps(const struct feed_history *history, uint64_t after, struct buffer *out) {
     for (size_t i = 0; i < history->n_buckets; i++) {

@@ -1,15 +1,17 @@
-/* The newest events of one shard, each project's for themselves, within a bound for all together.
+/*
+ * The newest events of one shard, stored per project under a common memory limit.
  *
- * Who needs the room: what is older than FEED_KEPT_MS goes first, whosesoever it is. After that the
- * project that holds most loses its oldest events. So a flood of one project pushes out its own
- * past, and a project that holds less than the others keeps what it has.
+ * Events older than FEED_KEPT_MS are evicted first, whatever their project. After that, the largest
+ * project loses its oldest events. A flood of writes therefore evicts only the history of its own
+ * project, and smaller projects keep theirs.
  *
- * A project has an entry while it has events or readers here, and that knows what was dropped. What
- * is known of the others has a fixed size: the last index that was dropped, in two places which
- * hashes of the name select. Where projects meet in both, a later index than the true one may be
- * told, never an earlier one: no loss is silent.
+ * While a project has events or readers, its entry records the last evicted index. For all other
+ * projects, that index is kept in a fixed-size table, in two cells selected by hashes of the name.
+ * If both cells collide with other projects, the table reports an index that is too high, never one
+ * that is too low, so no loss goes unnoticed.
  *
- * Every step takes constant time. Pure. Threads: the loop thread. */
+ * Adding and evicting take constant time. No I/O. Event loop only.
+ */
 #pragma once
 
 #include <stdint.h>
@@ -20,8 +22,8 @@
 
 enum {
     FEED_KEPT_MS = 5 * 60 * 1000,
-    FEED_BLOCK_BYTES = 64 * 1024, /* events gather in blocks of up to this size, or one larger */
-    FEED_SIZES = 4 * 40           /* four for each power of two */
+    FEED_BLOCK_BYTES = 64 * 1024, /* a block is closed once it reaches this size */
+    FEED_SIZES = 4 * 40           /* size classes: four for each power of two */
 };
 
 struct feed_audience;
@@ -30,10 +32,10 @@ struct feed_project {
     struct feed_project *next_in_bucket;
     struct list_node link;          /* in history->by_size, while it has events */
     struct list_node blocks;        /* oldest first */
-    struct feed_audience *audience; /* the owner's; the entry stays until it is NULL */
+    struct feed_audience *audience; /* set by the feed; keeps this entry alive */
     uint64_t hash;
     uint64_t dropped; /* events up to this index may be missing, see feed_history_oldest() */
-    size_t bytes;     /* of its events and itself, 0 without events */
+    size_t bytes;     /* memory of the events and this entry; 0 without events */
     size_t name_size;
     uint8_t name[];
 };
@@ -42,9 +44,9 @@ struct feed_block {
     struct list_node link; /* in project->blocks */
     struct list_node aged; /* in history->aged */
     struct feed_project *project;
-    uint64_t last_index; /* of its last event ... */
-    uint64_t last_ms;    /* ... and when that came, ... */
-    uint64_t taken;      /* ... with others up to this index: it never falls along `aged` */
+    uint64_t last_index; /* the index of the block's last event */
+    uint64_t last_ms;    /* when that event arrived */
+    uint64_t taken;      /* the last index of that event's batch; ascending along `aged` */
     struct buffer bytes; /* records as in machine/keyspace/events.h, without the project */
 };
 
@@ -52,57 +54,57 @@ struct feed_history {
     size_t limit;
     size_t bytes;
     uint64_t begins;                      /* nothing is known up to this index */
-    uint64_t dropped;                     /* the last index of all that was dropped */
-    uint64_t forgotten_until;             /* ... of projects that have no entry */
-    uint64_t taking;                      /* the owner's: events up to this index are being added */
-    struct list_node aged;                /* blocks, the one that got its last event first first */
-    struct list_node by_size[FEED_SIZES]; /* projects */
-    unsigned largest;                     /* no project is larger than this */
+    uint64_t dropped;                     /* the highest evicted index of any project */
+    uint64_t forgotten_until;             /* the same for projects that have no entry */
+    uint64_t taking;                      /* set by the feed: the last index of the current batch */
+    struct list_node aged;                /* blocks, least recently written first */
+    struct list_node by_size[FEED_SIZES]; /* projects by size class */
+    unsigned largest;                     /* no project has a higher size class */
     struct feed_project **buckets;
     size_t n_buckets; /* a power of two */
     size_t n_projects;
-    uint64_t *forgotten; /* two times n_forgotten */
-    size_t n_forgotten;  /* a power of two */
+    uint64_t *forgotten; /* evicted indexes of projects without an entry, in two rows */
+    size_t n_forgotten;  /* cells per row; a power of two */
 };
 
-/* All memory stays within `bytes`, but for what came last. */
+/* Only the most recently added events can take the history beyond `bytes`. */
 void feed_history_init(struct feed_history *history, size_t bytes);
-/* Lowers that bound: feed_history_excess() tells of what is beyond. */
+/* Lowers the limit. The caller evicts the excess with feed_history_excess(). */
 void feed_history_bound(struct feed_history *history, size_t bytes);
 void feed_history_free(struct feed_history *history);
 
-/* Adds an entry if there is none; feed_history_settle() must follow once it may be without use. */
+/* Finds or adds the project's entry. Call feed_history_settle() when it may have become unused. */
 struct feed_project *feed_history_project(struct feed_history *history, struct slice name);
 /* Removes the entry when it has neither events nor an audience. */
 void feed_history_settle(struct feed_history *history, struct feed_project *project);
-/* Events of the project behind this index are here. */
+/* Returns the index after which the history has all events of the project. */
 uint64_t feed_history_oldest(const struct feed_history *history, struct slice name);
 
-/* Adds an event, whatever the bound, and tells where it stands. */
+/* Adds an event, even beyond the limit. Returns its block, and its position in *at. */
 struct feed_block *feed_history_add(struct feed_history *history, struct feed_project *project,
                                     const struct machine_event *event, uint64_t now_ms,
                                     struct machine_event_cursor *at);
-/* What has to be dropped to keep within the bound, NULL when nothing has. */
+/* Returns the next block to evict, or NULL if the history is within its limit. */
 struct feed_block *feed_history_excess(struct feed_history *history, uint64_t now_ms);
 /* Drops the oldest block of its project, and the project's entry when nothing else keeps it. */
 void feed_history_drop(struct feed_history *history, struct feed_block *block);
-/* Drops everything of the project: its events up to `index` are unknown. */
+/* Drops the project's events, and records that those up to `index` are unknown. */
 void feed_history_lose(struct feed_history *history, struct feed_project *project, uint64_t index);
 /* Drops everything: events up to `index` are unknown. */
 void feed_history_restart(struct feed_history *history, uint64_t index);
 
-/* Gives the projects that `goes` names to an empty history, with their events and what is known to
- * be missing up to `index`. They stay where they are in memory. */
+/* Moves the projects that `should_move` selects to an empty history, with their events and their
+ * known gaps up to `index`. Pointers to their entries and blocks stay valid. */
 void feed_history_move(struct feed_history *from, struct feed_history *to, uint64_t index,
                        bool (*goes)(const void *data, struct slice project), const void *data);
 
-/* Appends the events behind `after` as records of machine/keyspace/events.h, each project's in
- * their order; where some of a project's were dropped, a MACHINE_EVENT_UNKNOWN stands for them.
- * Returns the index behind which that is all: `after`, or a later one. */
+/* Appends the events after `after` as records of machine/keyspace/events.h, in order within each
+ * project. A MACHINE_EVENT_UNKNOWN replaces a project's evicted events. Returns the index after
+ * which the export is complete, which is at least `after`. */
 uint64_t feed_history_export(const struct feed_history *history, uint64_t after,
                              struct buffer *out);
 
-/* The next block of the same project, NULL behind the last. */
+/* Returns the project's next block, or NULL after the last one. */
 struct feed_block *feed_block_next(const struct feed_block *block);
-/* The first block of the project with events behind `index`, NULL when there is none. */
+/* Returns the project's first block with events after `index`, or NULL. */
 struct feed_block *feed_block_behind(const struct feed_project *project, uint64_t index);

@@ -16,11 +16,11 @@
 #include "node/sessions/reply_memory.h"
 #include "protocol/resp.h"
 
-/* The place of a reply that cannot be sent yet: that of an operation, or of local replies behind
- * one. Outlives its session when the operation does. */
+/* A slot in a session's reply queue. It holds the reply of one operation, or the local replies that
+ * follow an operation. It outlives its session if the operation is still in flight. */
 struct reply_place {
     struct list_node link;   /* in session->places */
-    struct session *session; /* NULL when the connection has gone */
+    struct session *session; /* NULL after a disconnect */
     struct session_host *host;
     bool is_op;
     bool done;        /* the reply is known */
@@ -28,11 +28,11 @@ struct reply_place {
     int version;
     size_t deferred_size; /* of its discarded result */
     size_t op_bytes;
-    uint64_t project_key; /* for which the operation counts in host->projects, 0: none */
-    size_t counted;       /* bytes of this place in session->queued */
+    uint64_t project_key; /* the project charged in host->projects, or 0 */
+    size_t counted;       /* this slot's part of session->queued */
     struct buffer local;
     struct result result;
-    struct call_step *step;     /* what becomes of the result, or NULL */
+    struct call_step *step;     /* processes the result; may be NULL */
     struct audit_record *audit; /* NULL unless a record awaits the outcome */
     /* See struct submission. */
     bool is_exec;
@@ -61,7 +61,7 @@ static unsigned result_number(const struct result *result) {
 
 /* ---- replies ---- */
 
-/* The results of a transaction, and between them the replies that were known before. */
+/* Interleaves a transaction's results with the replies that were computed while queueing. */
 static void write_planned(struct buffer *out, const struct reply_place *place) {
     struct reader results = reader_make(buffer_slice(&place->result.data));
     struct reader parts = reader_make(buffer_slice(&place->plan.parts));
@@ -90,7 +90,7 @@ static void write_exec(struct buffer *out, const struct reply_place *place) {
     }
 }
 
-/* An array may be long: it is written beside the output and moved there. */
+/* An array may be large, so it is rendered into its own buffer, which is moved to the output. */
 static void render_array(struct session *session, const struct reply_place *place) {
     struct buffer array = {0};
     struct result_view view = result_view_of(&place->result);
@@ -103,8 +103,7 @@ static void render_array(struct session *session, const struct reply_place *plac
     output_move(&session->output, &array);
 }
 
-/* Writes the reply of a finished place to the session's output. A large value is moved, not copied.
- */
+/* Writes a finished slot's reply to the session's output. A large value is moved, not copied. */
 static void place_render(struct session *session, struct reply_place *place) {
     if (!place->is_op) {
         session->unsent += place->local.size;
@@ -144,18 +143,18 @@ static void step_free(struct call_step *step) {
     mem_free(step);
 }
 
-/* ---- places ---- */
+/* ---- reply slots ---- */
 
-/* Allocating an operation and its text is a tenth of a pipelined GET: while there are sessions,
- * places are used again, with the buffers of small commands. */
+/* Allocating an operation and its command costs a tenth of a pipelined GET. While sessions exist,
+ * slots are therefore pooled together with their small command buffers. */
 enum { SPARES_MAX = 4096, SPARE_COMMAND_MAX = 256 };
 #ifdef IKV_SANITIZED
-#define KEEPS_SPARES false /* sanitizers have to see each one come and go */
+#define KEEPS_SPARES false /* pooling would hide use-after-free errors */
 #else
 #define KEEPS_SPARES true
 #endif
 
-/* Zeroed, but for the empty buffer of its command. */
+/* Returns a slot that is zeroed except for its empty command buffer. */
 static struct reply_place *place_take(struct session_host *host) {
     struct reply_place *place = host->spare_places;
     if (place == NULL) {
@@ -167,7 +166,7 @@ static struct reply_place *place_take(struct session_host *host) {
     return place;
 }
 
-/* The command has been carried out. */
+/* Discards a completed command, but keeps a small buffer for reuse. */
 static void place_free_command(struct reply_place *place) {
     if (place->op.holder == NULL && place->op.command.capacity <= SPARE_COMMAND_MAX) {
         place->op.command.size = 0;
@@ -227,7 +226,7 @@ static void place_free(struct reply_place *place) {
     place_give(place);
 }
 
-/* Brings session->queued up to date with what the place holds. */
+/* Updates session->queued with the slot's current size. */
 static void place_count(struct reply_place *place) {
     size_t size = place->local.size + place->result.data.size + place->plan.parts.size;
     place->session->queued += size - place->counted;
@@ -250,9 +249,9 @@ static void session_flush_places(struct session *session) {
 
 /* ---- operations ---- */
 
-/* The size of a read's result is not known before, so the number of reads under way starts small,
- * grows with each small reply and falls with a large one: a burst of reads of large values must not
- * gather far more than max_output. */
+/* The size of a read's result is not known in advance. The limit on concurrent reads therefore
+ * starts low, grows with each small reply and shrinks after a large one, so that a burst of large
+ * reads cannot far exceed max_output. */
 static void session_adapt_window(struct session *session, size_t reply_size) {
     if (reply_size <= SESSION_LARGE_REPLY) {
         if (session->read_window < SESSION_READ_WINDOW_MAX) {
@@ -266,7 +265,7 @@ static void session_adapt_window(struct session *session, size_t reply_size) {
     }
 }
 
-/* The result of EXEC comes from another node, maybe, and must fit what was queued here. */
+/* The result of EXEC may come from another node, so check that it matches the queued commands. */
 static void check_exec(const struct reply_place *place, struct result *result) {
     bool fits =
         result->kind == RESULT_ERROR || result->kind == RESULT_NIL ||
@@ -278,8 +277,7 @@ static void check_exec(const struct reply_place *place, struct result *result) {
     }
 }
 
-/* Lets the place's step work on the result: the place then holds a reply, or waits to be submitted
- * again. */
+/* Passes the result to the slot's step. The slot then holds a reply or waits to be resubmitted. */
 static void place_take_step(struct reply_place *place) {
     struct session *session = place->session;
     struct call_step *step = place->step;
@@ -308,7 +306,7 @@ static void place_take_step(struct reply_place *place) {
 static void tell_slow(const struct reply_place *place, uint64_t took_us, bool failed) {
     const struct session_host *host = place->host;
     struct command command = {0};
-    /* A read that was given up at its deadline left its command with the state machine. */
+    /* The state machine keeps the command of a read that has timed out. */
     if (place->op.command.size > 0) {
         (void)command_decode(buffer_slice(&place->op.command), &command, NULL);
     } else if (place->session != NULL) {
@@ -324,8 +322,8 @@ static void tell_slow(const struct reply_place *place, uint64_t took_us, bool fa
     host->port.on_slow(host->port.data, &slow);
 }
 
-/* What a client would call the argument of an operation. Neither secrets nor what the node has
- * added have such a letter. False: nothing. */
+/* Appends an argument to a slow log entry as the client wrote it. Returns false for the argument
+ * types that are omitted: secrets and values that the node has added. */
 static bool put_word(struct buffer *words, char letter, struct slice arg) {
     char number[24];
     if (letter == 'i' || letter == 'o') {
@@ -340,7 +338,8 @@ static bool put_word(struct buffer *words, char letter, struct slice arg) {
     return true;
 }
 
-/* `command`: what the client's words became; kind 0: something else. */
+/* Reconstructs the client's command line, and returns the number of words. For a command of kind 0,
+ * it writes only the name. */
 static uint32_t put_words(struct buffer *words, const char *name, const struct command *command) {
     const struct command_rule *rule = command_rule_of((unsigned)command->kind);
     struct reader args = reader_make(command->args);
@@ -390,7 +389,8 @@ static void keep_slow(const struct reply_place *place, uint64_t took_us, bool fa
     buffer_free(&words);
 }
 
-/* Of a finished place: a step may have turned the result into a reply. */
+/* Returns the metrics label of a finished slot, whose step may have turned the result into a
+ * reply. */
 static unsigned place_result_number(const struct reply_place *place) {
     return place->is_op ? result_number(&place->result)
                         : requests_result_of(buffer_slice(&place->local));
@@ -496,7 +496,7 @@ static void place_finish(struct reply_place *place, struct result *result) {
     if (is_error(&place->result)) {
         session->host->stats.errors++;
     }
-    session_flush_places(session); /* frees the place, and the op in it, when its turn has come */
+    session_flush_places(session); /* may free the slot and its op */
     session_count_replies(session);
     if (!session->running) {
         session->wake(session->wake_data);
@@ -594,7 +594,7 @@ static void session_rerun(struct session *session) {
 
 /* ---- submitting ---- */
 
-/* Adds what the session knows. */
+/* Handlers leave the project and token empty. */
 struct command call_complete(const struct session *session, const struct command *command) {
     struct command complete = *command;
     complete.project = session_project(session);
@@ -602,7 +602,7 @@ struct command call_complete(const struct session *session, const struct command
     return complete;
 }
 
-/* Hands the place's operation to the node. */
+/* Charges the slot's operation to its session and project, and submits it. */
 static void place_submit(struct reply_place *place) {
     struct session *session = place->session;
     struct session_host *host = session->host;
@@ -692,7 +692,7 @@ void call_submit_step(struct call *call, struct call_step *step) {
 
 /* ---- what handlers use ---- */
 
-/* Local replies go straight to the output, or behind the last operation. */
+/* Local replies go straight to the output, or are queued after the last pending operation. */
 static struct buffer *session_reply(struct session *session) {
     if (list_empty(&session->places)) {
         return output_tail(&session->output);
@@ -779,7 +779,7 @@ void session_end_push(struct session *session) {
 
 /* ---- the end of a command ---- */
 
-/* A command that was answered at once. */
+/* Records the metrics and audit event of a command that was answered without an operation. */
 static void session_count_local(struct session *session) {
     struct session_host *host = session->host;
     if (session->reply != NULL && host->requests != NULL) {
@@ -791,7 +791,7 @@ static void session_count_local(struct session *session) {
     }
 }
 
-/* Counts what the command wrote. */
+/* The reply is either in the output or in the last slot; see session_reply(). */
 void session_count_reply(struct session *session) {
     if (session->reply == NULL) {
         return;

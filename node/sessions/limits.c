@@ -9,7 +9,7 @@
 /* Between WATCH and MULTI, this many commands are admitted even under a lower rate limit. */
 enum { WATCHING_COMMANDS_MIN = 64 };
 
-/* What works in the connection's project. */
+/* Returns whether the command uses the keys or channels of the connection's project. */
 static bool is_of_project(const struct verb *verb) {
     bool administers = (verb->flags & (VERB_ADMIN | VERB_SERVICE)) != 0;
     bool subscribes = (verb->flags & VERB_SUBSCRIBED) != 0 && (verb->flags & VERB_SETTLED) != 0 &&
@@ -59,7 +59,7 @@ struct session *session_limits_heaviest(struct session *session, uint64_t held) 
     return !is_alone && held > host->limits.max_input + leaving ? heaviest : NULL;
 }
 
-/* What it holds goes along. */
+/* Also transfers the charge for the session's input to the new project. */
 static void set_project(struct session *session, uint64_t key) {
     hold_input(session, -(int64_t)session->input_memory);
     session->project_key = key;
@@ -73,13 +73,13 @@ void session_limits_leave(struct session *session) {
     }
 }
 
-/* As much of a name as fits into a message. */
+/* Returns how many bytes of a project name an error message shows. */
 static int shown_size(struct slice name) {
     return (int)(name.size < LIMIT_PROJECT_CHARACTERS ? name.size : LIMIT_PROJECT_CHARACTERS);
 }
 
-/* Beyond its share of a node that is nearly full a connection would keep others out merely by being
- * there: it ends unless it works elsewhere. */
+/* On a nearly full node, even an idle connection beyond the project's share keeps others out. It is
+ * therefore closed, unless it already belongs to another project. */
 static void refuse_connection(struct session *session, struct slice project, unsigned connections,
                               struct error *error) {
     unsigned most = session->host->limits.max_project_connections;
@@ -111,7 +111,7 @@ enum error_code session_limits_enter(struct session *session, struct slice proje
     return ERROR_NONE;
 }
 
-/* Of the call's operation, at most. */
+/* Returns an upper bound for the encoded size of the call's operation. */
 static uint64_t bytes_of(const struct call *call) {
     enum { HEADER = 64, ARGUMENT = 8 };
     uint64_t bytes = HEADER + session_project(call->session).size;

@@ -1,9 +1,12 @@
-/* What a node's limits mean for one session: whether a command is taken now, and for which project
- * the connection counts. For connections/dispatch.c and the handlers of commands.
+/*
+ * Applies the node's limits to a session: decides whether a command is admitted, and which project
+ * the connection is charged to.
  *
- * A connection counts for its project from the first command that works there, or that changes to
- * it. Administrators count for none and have no rate, and what is about the node or the connection
- * (PING, INFO, CLIENT, CLUSTER, AUTH ...) is always taken, so that somebody can still look. */
+ * A connection is charged to a project from the first command that uses or selects that project.
+ * Administrators belong to no project and have no rate limit. Commands about the node or the
+ * connection (such as PING, INFO, CLIENT, CLUSTER and AUTH) are always admitted, so that an
+ * overloaded node can be inspected.
+ */
 #pragma once
 
 #include <stdbool.h>
@@ -16,28 +19,28 @@
 struct call;
 struct verb;
 
-/* Before the handler of a command that is permitted. Answers with an error and returns false when a
- * limit is reached. */
+/* Call this after the permission check and before the handler. If a limit is reached, it replies
+ * with an error and returns false. */
 bool session_limits_admit(struct call *call, const struct verb *verb);
 
-/* The connection is about to change to a project. Anything but ERROR_NONE: it must not, and counts
- * where it did. */
+/* Charges the connection to the project that it is about to select. On an error, the connection
+ * must stay in its current project. */
 enum error_code session_limits_enter(struct session *session, struct slice project,
                                      struct error *error);
-/* ERROR_BUSY while the node is near to its ceiling of memory. */
+/* Returns ERROR_BUSY while the node is close to max_memory. */
 enum error_code session_limits_memory(const struct session_host *host, bool is_write,
                                       struct error *error);
-/* Counts for no project any more. */
+/* Stops charging the connection to its project. */
 void session_limits_leave(struct session *session);
 
-/* Whether the connection's project may subscribe to more here; answers with an error if not. */
+/* Returns false, and replies with an error, if the project may not add subscriptions. */
 bool session_limits_may_subscribe(struct call *call);
-/* Subscriptions of the connection keep so many bytes more for a project, or less; 0 is none. */
+/* Adjusts the subscription memory of the project with this key. Does nothing for key 0. */
 void session_limits_subscribe(struct session *session, uint64_t key, int64_t bytes);
 
-/* What the session holds of half-received commands, now. */
+/* Records how much memory the session's incomplete commands use now. */
 void session_limits_count_input(struct session *session, size_t memory);
-/* Whose half-received command is to give way when all together come to hold `held` bytes: one of
- * the project that holds most, which may be the session's own. NULL: there is room, or will be in a
- * moment, or this is the only large command, which a retry would not help. */
+/* Chooses the session to close when all incomplete commands would use `held` bytes. It belongs to
+ * the project that holds the most, and may be `session` itself. Returns NULL if enough memory is
+ * free or about to be freed, or if this is the only large command, which a retry would not help. */
 struct session *session_limits_heaviest(struct session *session, uint64_t held);

@@ -29,11 +29,11 @@ void output_move(struct output *output, struct buffer *bytes);
  * is empty. */
 void output_append(struct output *to, struct output *from);
 
-/* Walks the chunks: not for hot paths with very many of them. */
+/* Takes time proportional to the number of chunks. */
 size_t output_size(const struct output *output);
 
-/* Fills up to `max` slices with what comes next; returns how many. */
+/* Fills up to `max` slices with the next unsent bytes, and returns the number of slices. */
 unsigned output_peek(const struct output *output, struct slice *slices, unsigned max);
-/* The first `size` bytes were sent; frees what is done. */
+/* Discards the first `size` bytes, and frees the chunks that become empty. */
 void output_consume(struct output *output, size_t size);
 void output_free(struct output *output);

@@ -10,27 +10,27 @@
 enum { CAPACITY_MIN = 64, NS_PER_US = 1000 };
 #define NS_PER_SECOND UINT64_C(1000000000)
 
-/* The bucket is kept as the time at which it will be full again: a request moves that on by its
- * share of a second, and there is none left when it lies a whole second ahead. */
+/* The token bucket is stored as the time at which it will be full again. Each request advances that
+ * time by 1/rate seconds, and the bucket is empty when the time is one second ahead. */
 struct entry {
     uint64_t key; /* 0: free */
     uint64_t full_at_ns;
     uint64_t op_bytes;
-    uint64_t held;    /* bytes of half-received commands */
-    uint64_t names;   /* bytes of what subscriptions keep */
+    uint64_t held;    /* bytes of incomplete commands */
+    uint64_t names;   /* bytes of subscriptions */
     uint64_t replies; /* bytes of unsent replies */
     uint32_t ops;
     uint32_t connections;
 };
 static_assert(sizeof(struct entry) == PROJECT_LIMITS_ENTRY, "as documented");
 
-/* Open addressing, linear probing. Entries go only when the table is made anew. */
+/* A hash table with linear probing. Entries are removed only when the table is rebuilt. */
 struct project_limits {
     unsigned max_connections;
-    uint64_t interval_ns; /* of a request, 0: no limit */
+    uint64_t interval_ns; /* between two tokens; 0 without a rate limit */
     uint64_t seed;
-    struct project_shares all;   /* 0: not shared out */
-    struct project_shares taken; /* by all projects */
+    struct project_shares all;   /* the node's limits; 0 means unlimited */
+    struct project_shares taken; /* the usage of all projects together */
     struct entry *entries;
     size_t capacity; /* a power of two */
     size_t used;
@@ -63,7 +63,7 @@ uint64_t project_limits_key(const struct project_limits *limits, struct slice pr
     return key > PROJECT_LIMITS_ADMINS ? key : PROJECT_LIMITS_ADMINS + 1;
 }
 
-/* Where the key stands, or where it would. */
+/* Returns the key's entry, or the free entry where it would be inserted. */
 static struct entry *find(const struct project_limits *limits, uint64_t key) {
     size_t mask = limits->capacity - 1;
     size_t at = (size_t)key & mask;
@@ -73,13 +73,13 @@ static struct entry *find(const struct project_limits *limits, uint64_t key) {
     return &limits->entries[at];
 }
 
-/* An entry that says no more than a missing one. */
+/* An idle entry is equivalent to a missing one, so it can be removed. */
 static bool is_idle(const struct entry *entry, uint64_t now_ns) {
     return entry->connections == 0 && entry->ops == 0 && entry->held == 0 && entry->names == 0 &&
            entry->replies == 0 && entry->full_at_ns <= now_ns;
 }
 
-/* A table without idle entries, at most half full. */
+/* Drops the idle entries, and resizes the table so that it is at most half full. */
 static void make_anew(struct project_limits *limits, uint64_t now_ns) {
     struct entry *old = limits->entries;
     size_t old_capacity = limits->capacity;

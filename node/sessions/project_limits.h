@@ -1,14 +1,15 @@
-/* What a project's clients may take of this node: connections at a time, requests per second by a
- * token bucket that holds a second's worth, and their share of what all projects have together, see
- * base/fair_share.h. Each node counts for itself.
+/*
+ * Tracks each project's use of this node: its connections, its request rate (a token bucket that
+ * holds one second's worth), and its share of common resources (base/fair_share.h). Nodes count
+ * independently.
  *
- * Memory. A project has an entry of PROJECT_LIMITS_ENTRY bytes while it has connections or
- * operations here, or while its bucket is not full. A request keeps an entry for 1/rate of a
- * second, so entries follow what goes on now, not how many projects there are; 100,000 projects at
- * once take 7 MiB. Names are not kept: a project is known by 64 bits of its name, mixed with a
+ * A project has an entry of PROJECT_LIMITS_ENTRY bytes while it holds a resource or its bucket is
+ * not full. A request keeps the entry for 1/rate seconds, so memory depends only on the active
+ * projects; 100,000 of them take 7 MiB. A project is identified by a 64-bit hash of its name with a
  * secret seed, so that nobody can choose a name that shares another project's limits.
  *
- * Pure. Threads: the loop thread. */
+ * No I/O. Event loop only.
+ */
 #pragma once
 
 #include <stdbool.h>
@@ -20,62 +21,63 @@
 
 struct project_limits;
 
-/* What all projects together may have at this node. */
+/* Amounts of the resources that all projects share on this node. */
 struct project_shares {
     uint64_t connections;
-    uint64_t ops;      /* under way ... */
-    uint64_t op_bytes; /* ... and their bytes */
-    uint64_t names;    /* bytes of what subscriptions keep */
+    uint64_t ops;      /* operations in flight */
+    uint64_t op_bytes; /* the size of those operations */
+    uint64_t names;    /* the memory of subscriptions, in bytes */
 };
 
 enum { PROJECT_LIMITS_ENTRY = 56 };
 
-/* 0 for what is not limited; a rate of at most LIMIT_PROJECT_RATE requests per second. `seed`
- * should be random. */
+/* 0 disables a limit. `rate` is in requests per second, at most LIMIT_PROJECT_RATE. `seed` should
+ * be random. */
 struct project_limits *project_limits_new(unsigned max_connections, unsigned rate, uint64_t seed);
-/* Until then nothing is shared out. */
+/* Sets the totals to share. Fair shares are not enforced before this call. */
 void project_limits_share(struct project_limits *limits, const struct project_shares *all);
 void project_limits_free(struct project_limits *limits);
 
-/* Stands for those who have shown no project yet. */
+/* The key for connections that have no project yet. */
 #define PROJECT_LIMITS_NOBODY UINT64_C(1)
 /* Administrators have one share of the memory for replies together. */
 #define PROJECT_LIMITS_ADMINS UINT64_C(2)
-/* What stands for a project below. Neither 0 nor one of the two keys above. */
+/* Returns the key that identifies a project below. It is neither 0 nor one of the two keys
+ * above. */
 uint64_t project_limits_key(const struct project_limits *limits, struct slice project);
 
-/* One more connection works in the project. On success it leaves `from`, 0: it is new. False at the
- * project's limit or share: nothing is counted then. */
+/* Moves a connection from the project `from` (0 for a new connection) to the project `key`. Returns
+ * false, and changes nothing, if that project has reached its limit or fair share. */
 bool project_limits_move(struct project_limits *limits, uint64_t from, uint64_t key,
                          uint64_t now_us);
-/* One less; only after project_limits_move(). */
+/* Removes a connection that project_limits_move() has added. */
 void project_limits_leave(struct project_limits *limits, uint64_t key);
 unsigned project_limits_connections(const struct project_limits *limits, uint64_t key);
 
-/* Takes a request from the bucket. False when it is empty: *wait_us later there will be one. */
+/* Takes a token for one request. If the bucket is empty, returns false and sets *wait_us to the
+ * time until the next token. */
 bool project_limits_take(struct project_limits *limits, uint64_t key, uint64_t now_us,
                          uint64_t *wait_us);
 /* Takes a request even if the bucket is empty, which makes later requests wait longer. */
 void project_limits_borrow(struct project_limits *limits, uint64_t key, uint64_t now_us);
 
-/* Whether the project may begin an operation of so many bytes: there is room for it, and the
- * project's share is not used up. */
+/* Returns whether an operation of this size fits both the node's limit and the project's share. */
 bool project_limits_may_begin(const struct project_limits *limits, uint64_t key, uint64_t bytes);
-/* An operation of so many bytes is under way, until project_limits_end(). */
+/* Counts an operation as in flight until project_limits_end(). */
 void project_limits_begin(struct project_limits *limits, uint64_t key, size_t bytes,
                           uint64_t now_us);
 void project_limits_end(struct project_limits *limits, uint64_t key, size_t bytes);
-/* What it has under way. */
+/* Returns the number of the project's operations in flight. */
 unsigned project_limits_ops(const struct project_limits *limits, uint64_t key);
 
-/* Half-received commands of the project's clients hold so many bytes more, or less. */
+/* Adjusts the memory of the project's incomplete commands by `bytes`. */
 void project_limits_hold(struct project_limits *limits, uint64_t key, int64_t bytes,
                          uint64_t now_us);
 uint64_t project_limits_held(const struct project_limits *limits, uint64_t key);
 
-/* Whether the project's connections may subscribe to more, by its share. */
+/* Returns whether the project's subscriptions are within their fair share. */
 bool project_limits_may_subscribe(const struct project_limits *limits, uint64_t key);
-/* Their subscriptions keep so many bytes more, or less. */
+/* Adjusts the memory of the project's subscriptions by `bytes`. */
 void project_limits_subscribe(struct project_limits *limits, uint64_t key, int64_t bytes,
                               uint64_t now_us);
 uint64_t project_limits_names(const struct project_limits *limits, uint64_t key);
@@ -85,5 +87,5 @@ void project_limits_charge_replies(struct project_limits *limits, uint64_t key, 
                                    uint64_t now_us);
 uint64_t project_limits_replies(const struct project_limits *limits, uint64_t key);
 
-/* Of the table, whether used or not. */
+/* Returns the size of the table in bytes, including unused entries. */
 size_t project_limits_memory(const struct project_limits *limits);

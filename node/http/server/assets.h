@@ -1,5 +1,4 @@
-/* The console's page: the files of console/dist, compressed, as parts of the program. The build
- * makes this table of them (assets.cmake). */
+/* The console's files from console/dist, compressed and embedded in the binary by assets.cmake. */
 #pragma once
 
 #include <stdint.h>

@@ -26,8 +26,8 @@ static struct slice host_of(struct slice text, struct slice *port) {
                                                           : host;
 }
 
-/* In small letters, and without the dot that may end a full name. False when it is no name that
- * fits. */
+/* Copies a host name in lowercase and without a trailing dot. Returns false if the name is empty,
+ * too long or contains a NUL byte. */
 static bool copy(struct slice host, char text[CONFIG_HOST_SIZE]) {
     host.size -= host.size > 0 && host.data[host.size - 1] == '.';
     if (host.size == 0 || host.size >= CONFIG_HOST_SIZE ||
@@ -41,7 +41,8 @@ static bool copy(struct slice host, char text[CONFIG_HOST_SIZE]) {
     return true;
 }
 
-/* What follows "http://" or "https://"; empty when it is something else, such as "null". */
+/* Returns the text after "http://" or "https://", or an empty slice for an origin such as
+ * "null". */
 static struct slice place_of(struct slice origin) {
     static const char *const schemes[] = {"http://", "https://"};
     for (size_t i = 0; i < sizeof schemes / sizeof schemes[0]; i++) {
@@ -63,7 +64,7 @@ bool doors_is_loopback(struct slice host) {
     return copy(host, address.host) && config_is_loopback(&address);
 }
 
-/* An IPv6 address can be written in many ways; browsers have their own. */
+/* Compares IPv6 addresses by value, because browsers normalize their spelling. */
 static bool is_same(const char *host, const char *other) {
     struct in6_addr address, other_address;
     return strcasecmp(host, other) == 0 || (inet_pton(AF_INET6, host, &address) == 1 &&
@@ -71,7 +72,7 @@ static bool is_same(const char *host, const char *other) {
                                             memcmp(&address, &other_address, sizeof address) == 0);
 }
 
-/* The nodes' own names, not any address. */
+/* Returns whether the host is a configured name or address of one of the cluster's nodes. */
 static bool is_ours(const struct doors *doors, const char *host) {
     bool found = is_same(host, doors->listen) ||
                  (doors->tls != NULL && tls_keys_have_name(doors->tls, host));
@@ -94,7 +95,7 @@ static bool knows_host(const struct doors *doors, struct slice host) {
 
 /* --- origins ---------------------------------------------------------------------------------- */
 
-/* Browsers leave out the port that the scheme has. */
+/* Browsers omit the scheme's default port. */
 static struct slice port_or_own(struct slice port, struct slice origin) {
     return port.size > 0 ? port : slice_of(slice_has_prefix(origin, "https:") ? "443" : "80");
 }
@@ -110,8 +111,8 @@ static bool is_console_port(const struct doors *doors, struct slice port) {
     return false;
 }
 
-/* A page that a node served: this one, or another by one of the cluster's names. Where this node is
- * asked through loopback, pages of other nodes there are its cluster's as well. */
+/* Accepts the console of this node, or of another node under one of the cluster's names. A request
+ * over loopback may also come from another node's console port on loopback. */
 static bool knows_origin(const struct doors *doors, const struct http_request *request) {
     struct slice place = place_of(request->origin);
     struct slice port, own_port;
@@ -131,7 +132,7 @@ bool doors_is_foreign(const struct http_request *request) {
     return request->origin.size > 0 && !slice_equal(place_of(request->origin), request->host);
 }
 
-/* --- doors ------------------------------------------------------------------------------------ */
+/* --- admission -------------------------------------------------------------------------------- */
 
 static bool changes(const struct http_request *request) {
     return !http_request_is(request, "GET") && !http_request_is(request, "HEAD") &&
@@ -187,8 +188,8 @@ void doors_learn(struct doors *doors, const struct status *status) {
     }
 }
 
-/* Content-Security-Policy has no words for an IPv6 address, and browsers leave out what holds one:
- * all hosts at its port are the least that lets the page go there. */
+/* Content-Security-Policy has no syntax for IPv6 addresses, and browsers ignore sources that
+ * contain one. The narrowest source that works is a wildcard host with the node's port. */
 void doors_write_origins(const struct doors *doors, struct buffer *out) {
     for (unsigned i = 0; i < doors->n_nodes; i++) {
         const char *console = doors->nodes[i].console;

@@ -1,13 +1,14 @@
-/* Who may ask over HTTP at all, before it matters who they are: what a browser could be made to
- * send by other sites is turned away. For everything but /livez, /readyz and /metrics.
+/*
+ * Admission checks that precede authentication. They reject requests that another site could make a
+ * browser send, and apply to everything except /livez, /readyz and /metrics.
  *
- * - From other hosts only over TLS, and only where clients must authenticate.
- * - Only by names that are this cluster's own: a name that an attacker points at this address (DNS
- *   rebinding) is none. Addresses are always good.
- * - From pages of this cluster's nodes only, and from programs, which name no origin.
- * - What changes something carries a header that pages of other sites cannot send.
+ * Remote clients need TLS, and authentication must be enabled. The Host header must be an IP
+ * address or one of the cluster's names, which prevents DNS rebinding. The Origin header must be
+ * absent or name one of the cluster's consoles. A request that changes data needs a custom header,
+ * which other sites cannot send.
  *
- * Pure. */
+ * No I/O.
+ */
 #pragma once
 
 #include <stdbool.h>
@@ -15,7 +16,7 @@
 #include "node/http/server/request.h"
 #include "node/metrics/status.h"
 
-/* What this node knows of the cluster's names. */
+/* The settings and host names that the checks use. */
 struct doors {
     bool has_auth;              /* clients must authenticate */
     const struct tls_keys *tls; /* NULL: no TLS */
@@ -31,32 +32,32 @@ struct doors {
 };
 
 struct visitor {
-    bool is_local; /* its address is one of this machine's own, loopback */
+    bool is_local; /* the client has a loopback address */
     bool has_tls;
 };
 
 enum door {
     DOOR_OPEN,
     DOOR_INSECURE, /* TLS or authentication is missing */
-    DOOR_HOST,     /* the name is not the cluster's */
-    DOOR_ORIGIN,   /* a page of another site asks */
+    DOOR_HOST,     /* the Host header does not name this cluster */
+    DOOR_ORIGIN,   /* the request comes from another site's page */
     DOOR_MARK      /* X-Invoke-KV is missing */
 };
 
 enum { DOOR_WORDS = 512 };
 
-/* `words`: why it stays closed, for people. */
+/* If the request is rejected, `words` receives the error message. */
 enum door doors_try(const struct doors *doors, const struct visitor *visitor,
                     const struct http_request *request, char words[DOOR_WORDS]);
 
-/* Takes over what the node tells of the others. */
+/* Copies the addresses of the cluster's nodes from the status. */
 void doors_learn(struct doors *doors, const struct status *status);
 
-/* Whether the page that asks came from another node: then it needs to be told that it may. */
+/* Returns whether the request is cross-origin, so that its response needs CORS headers. */
 bool doors_is_foreign(const struct http_request *request);
 
-/* Appends the nodes' origins, each behind a blank: for a Content-Security-Policy. */
+/* Appends the nodes' origins for a Content-Security-Policy, each preceded by a space. */
 void doors_write_origins(const struct doors *doors, struct buffer *out);
 
-/* An address of loopback, or a name for it. */
+/* Returns whether the host is a loopback address or name. */
 bool doors_is_loopback(struct slice host);

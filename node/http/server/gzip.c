@@ -9,9 +9,9 @@
 #include "os/clock.h"
 
 enum {
-    PIECE = 64 * 1024, /* bytes between two looks at the time */
-    ROOM = 64 * 1024,  /* for output, at least */
-    FORMAT = 16,       /* zlib's word for gzip, added to the bits of the window */
+    PIECE = 64 * 1024, /* input bytes between two checks of the budget */
+    ROOM = 64 * 1024,  /* the minimum free space in the output buffer */
+    FORMAT = 16,       /* added to the window bits to select the gzip format */
     MEMORY_LEVEL = 8   /* zlib's default: 256 KiB */
 };
 
@@ -73,7 +73,7 @@ static void take_output(const struct gzip *gzip, struct buffer *out) {
     out->size = (size_t)(gzip->stream.next_out - out->data);
 }
 
-/* Without time only the wrapping goes on. */
+/* Switches to stored blocks while the budget is exhausted. */
 static void choose_level(struct gzip *gzip, struct buffer *out) {
     int level =
         gzip_time_is_left(gzip->time, clock_monotonic_ms()) ? Z_BEST_SPEED : Z_NO_COMPRESSION;

@@ -1,8 +1,9 @@
-/* Answers compressed for clients that accept it, in a bounded share of the node's processors: once
- * that is used up, answers leave as they are, and the rest of a long one in blocks that gzip only
- * wraps.
+/*
+ * Compresses responses within a CPU time budget. When the budget is exhausted, new responses are
+ * sent uncompressed, and those in progress continue with stored (uncompressed) gzip blocks.
  *
- * Threads: the HTTP thread. */
+ * HTTP thread only.
+ */
 #pragma once
 
 #include <stdbool.h>
@@ -11,9 +12,9 @@
 #include "base/bytes.h"
 
 enum {
-    GZIP_LEAST = 1024,        /* bytes of an answer that is worth it */
-    GZIP_US_EACH_MS = 200,    /* processor time that all answers together have: a fifth of one */
-    GZIP_US_MOST = 200 * 1000 /* of what was not used before */
+    GZIP_LEAST = 1024,        /* smaller responses are not compressed */
+    GZIP_US_EACH_MS = 200,    /* the budget of all responses: a fifth of one core */
+    GZIP_US_MOST = 200 * 1000 /* the most unused budget that can accumulate */
 };
 
 struct gzip_time {
@@ -22,17 +23,17 @@ struct gzip_time {
 };
 
 void gzip_time_init(struct gzip_time *time);
-/* Whether there is any now. */
+/* Refills the budget and returns whether any of it is left. */
 bool gzip_time_is_left(struct gzip_time *time, uint64_t now_ms);
 void gzip_time_use(struct gzip_time *time, uint64_t used_us);
 
 struct gzip;
-/* NULL: there is no time now. */
+/* Returns NULL if the budget is exhausted. */
 struct gzip *gzip_open(struct gzip_time *time);
-/* Appends to `out` what comes of the bytes, which may be nothing yet; `is_end`: all there is. */
+/* Appends compressed output, which zlib may delay until `is_end` finishes the stream. */
 void gzip_write(struct gzip *gzip, struct slice bytes, bool is_end, struct buffer *out);
-/* Takes NULL. */
+/* Accepts NULL. */
 void gzip_free(struct gzip *gzip);
 
-/* Whether answers of this type become smaller, and may wait for what follows. */
+/* Returns whether this content type compresses well and tolerates buffering. */
 bool gzip_suits(const char *type);

@@ -25,28 +25,29 @@ struct tls_keys;
 struct uv_loop_s;
 
 struct http_options {
-    const struct config *config; /* looked at while it opens */
+    const struct config *config; /* used only during http_open() */
     struct uv_loop_s *loop;
     struct listener *listener; /* counts the sessions of requests */
     struct session_host *sessions;
     const struct credentials *credentials; /* until http_set_credentials() */
     struct audit_log *audit;               /* NULL: refusals are not recorded */
-    const struct tls_keys *tls;            /* as for clients, NULL: no TLS; until http_set_tls() */
+    const struct tls_keys *tls;            /* NULL without TLS; valid until http_set_tls() */
 };
 
-/* Port 0 in the address: no HTTP, *http is NULL and the other functions do nothing. Not ready until
- * something was published. */
+/* If the configured port is 0, HTTP is disabled: *http is NULL and the other functions do nothing.
+ * The node is reported as not ready until the first http_publish(). */
 enum error_code http_open(struct http **http, const struct http_options *options,
                           struct error *error);
-/* Takes a copy. */
+/* Copies the status for health checks and metrics. */
 void http_publish(struct http *http, const struct status *status);
 /* New connections use these keys from now on. */
 void http_set_tls(struct http *http, const struct tls_keys *keys);
-/* Ends all sessions of browsers. */
+/* Invalidates all console sessions. */
 void http_set_credentials(struct http *http, const struct credentials *credentials);
-/* Whether a session was ended here since the last call. */
+/* Returns whether a console session has signed out on this node since the last call. */
 bool http_has_sign_out(struct http *http);
-/* For the report on how this node is, and out of another's: sign_outs.h. */
+/* These write sign-outs to this node's health report and read them from a peer's; see
+ * sign_outs.h. */
 void http_write_sign_outs(struct http *http, struct buffer *out);
 void http_hear_sign_outs(struct http *http, struct slice report);
 /* Refuses new commands. Call it before listener_close(), which waits for those in flight. */

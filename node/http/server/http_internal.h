@@ -166,7 +166,7 @@ void http_bounds_init(struct http *http, const struct config *config);
  * earlier reservations are released at once, so that requests that grow together do not all fail.
  */
 bool http_hold(struct http_connection *connection, uint64_t size);
-/* Releases the memory and the place of the connection's request. */
+/* Releases the request's memory reservation, and stops counting it as a concurrent request. */
 void http_release(struct http_connection *connection);
 /* Admits a request other than a health check or a scrape. */
 bool http_begin_request(struct exchange *exchange);

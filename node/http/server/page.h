@@ -1,7 +1,5 @@
-/* What a request over HTTP is answered: the part of node/http/http.c without sockets and
- * threads.
- *
- * Method, path and query come from anybody who reaches the address. Pure. */
+/* Builds the responses of /livez, /readyz and /metrics. The method, path and query are untrusted
+ * input. No I/O. */
 #pragma once
 
 #include "base/bytes.h"
@@ -14,26 +12,26 @@ enum http_page {
     HTTP_PAGE_READY,
     HTTP_PAGE_METRICS,
     HTTP_PAGE_UNKNOWN,    /* 404 */
-    HTTP_PAGE_NOT_ALLOWED /* 405: another method than GET and HEAD */
+    HTTP_PAGE_NOT_ALLOWED /* 405: the method is neither GET nor HEAD */
 };
 
 struct http_reply {
     unsigned status;
     const char *type;      /* content type */
-    const char *allow;     /* methods for the header Allow, NULL: none */
-    uint64_t version;      /* of a key, for the header ETag; 0: none */
+    const char *allow;     /* the Allow header, or NULL */
+    uint64_t version;      /* the key's version for the ETag header, or 0 */
     bool is_gzip;          /* the body is compressed */
-    struct buffer headers; /* more of them, each with its line's end; the caller's to free */
-    struct buffer body;    /* as well */
+    struct buffer headers; /* additional header lines with CR LF; the caller frees them */
+    struct buffer body;    /* the caller frees it */
 };
 
-/* Which page is asked for. */
+/* Maps a request to its page. */
 enum http_page http_page_find(struct slice method, struct slice path);
 
-/* Fill a zeroed *reply. `format`: what the query says, NULL when it does not; "json" or text. */
+/* These fill a zeroed *reply. `format` is the query parameter or NULL; only "json" selects JSON. */
 void http_page_write_ready(const struct status *status, const char *format, bool is_cluster_wide,
                            struct http_reply *reply);
 void http_page_write_metrics(const struct status *status, const struct metrics_process *process,
                              struct http_reply *reply);
-/* Any of the others. */
+/* Writes any page other than HTTP_PAGE_READY and HTTP_PAGE_METRICS. */
 void http_page_write_fixed(enum http_page page, struct http_reply *reply);

@@ -1,12 +1,14 @@
-/* What a browser holds after a sign-in in the place of the secret: who it is, and until when,
- * signed with a key that every node of the cluster makes out of the credentials that all of them
- * have. So each node accepts it without asking another, and none does once a credential was
- * changed. Tokens and named credentials are checked again for each request.
+/*
+ * A pass is the signed session token that a browser keeps after sign-in instead of the secret. It
+ * contains an identity and an expiry time. Every node derives the signing key from the cluster's
+ * shared credentials, so any node can verify a pass, and changing a credential invalidates all
+ * passes. Tokens and named credentials are checked again for each request. No I/O.
  *
- *     u8 version (1), u8 role, u8 may write, u64 token, u64 signed in at, u64 good until (seconds
- *     since the Unix epoch), PASS_ID_SIZE random bytes, project; then HMAC-SHA-256 of all before
+ * A pass is the base64 encoding of:
  *
- * in base64. Pure. */
+ *     u8 version (1), u8 role, u8 may write, u64 token, u64 sign-in time, u64 expiry time (seconds
+ *     since the Unix epoch), PASS_ID_SIZE random bytes, project, HMAC-SHA-256 of these fields
+ */
 #pragma once
 
 #include "base/limits.h"
@@ -15,15 +17,15 @@
 enum {
     PASS_ID_SIZE = 8,
     PASS_KEY_SIZE = 32,
-    PASS_LASTS_S = 600,         /* then it has to be renewed ... */
-    PASS_RENEWED_S = 12 * 3600, /* ... until so long after the sign-in */
-    PASS_AHEAD_S = 60           /* clocks of nodes may differ by as much */
+    PASS_LASTS_S = 600,         /* the lifetime of a pass */
+    PASS_RENEWED_S = 12 * 3600, /* how long after sign-in it can be renewed */
+    PASS_AHEAD_S = 60           /* the tolerated clock skew between nodes */
 };
 
-/* Who asks, as a session knows it. */
+/* The authenticated caller. */
 struct identity {
     enum session_role role;
-    bool may_write; /* of ROLE_TOKEN; others may */
+    bool may_write; /* applies only to ROLE_TOKEN */
     uint64_t token; /* the ID of the token or named credential; 0 for a secret file */
     uint16_t project_size;
     uint8_t project[LIMIT_PROJECT_NAME]; /* or the name of the named credential */
@@ -40,8 +42,8 @@ struct pass {
 void pass_make_key(const struct credentials *credentials, const char *cluster,
                    uint8_t key[PASS_KEY_SIZE]);
 
-/* Appends the text. */
+/* Appends the signed pass in base64. */
 void pass_write(const uint8_t key[PASS_KEY_SIZE], const struct pass *pass, struct buffer *out);
-/* False: not signed here, damaged, over, or from the future. */
+/* Returns false if the pass is malformed, has a wrong signature, has expired or is postdated. */
 bool pass_read(const uint8_t key[PASS_KEY_SIZE], struct slice text, uint64_t now_s,
                struct pass *pass);

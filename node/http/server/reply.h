@@ -1,4 +1,4 @@
-/* Replies in RESP2, as a session answers them, for those who read them in this process. Pure. */
+/* Parses the RESP2 replies that sessions return to HTTP handlers. No I/O. */
 #pragma once
 
 #include <stdint.h>
@@ -7,7 +7,7 @@
 
 enum reply_kind {
     REPLY_STATUS,
-    REPLY_ERROR, /* text: with its first word, "NOPERM ..." */
+    REPLY_ERROR, /* `text` includes the error code, as in "NOPERM ..." */
     REPLY_INTEGER,
     REPLY_BULK,
     REPLY_NIL,
@@ -16,15 +16,15 @@ enum reply_kind {
 
 struct reply {
     enum reply_kind kind;
-    int64_t integer; /* of an array: number of elements */
+    int64_t integer; /* for an array, the number of elements */
     struct slice text;
 };
 
-/* Bytes of the whole reply that `bytes` begins with, 0: more has to come, SIZE_MAX: it is none. */
+/* Returns the size of the first reply, 0 if it is incomplete, or SIZE_MAX if it is malformed. */
 size_t reply_size(struct slice bytes);
 
-/* The next value, from the front of *rest: an array's elements come one by one behind it. Only
- * within what reply_size() has measured. */
+/* Consumes the next value, which reply_size() must have validated. For an array, it consumes only
+ * the header, and later calls return the elements. */
 struct reply reply_next(struct slice *rest);
-/* Passes one value with all that it holds. */
+/* Skips one value, including nested elements. */
 void reply_skip(struct slice *rest);

@@ -76,7 +76,7 @@ bool http_query_has(struct slice query, const char *name) {
 
 /* --- headers ---------------------------------------------------------------------------------- */
 
-/* q=0 says what a client does not take. */
+/* A client rejects an encoding with q=0. */
 static bool is_refused(struct slice parameter) {
     struct slice name;
     if (!slice_try_cut(&parameter, '=', &name) || !slice_equal_nocase(http_trim(name), "q")) {

@@ -9,10 +9,10 @@
 /* The slices point into the parser's memory. */
 struct http_request {
     struct slice method;
-    struct slice path;  /* with its percents */
-    struct slice query; /* behind the question mark */
+    struct slice path;  /* still percent-encoded */
+    struct slice query; /* the text after the question mark */
     struct slice host;
-    struct slice origin; /* empty: no such header */
+    struct slice origin; /* empty if the header is absent */
     struct slice authorization;
     struct slice if_match;
     struct slice if_none_match;
@@ -28,7 +28,7 @@ struct http_request {
     struct slice upstash_format;
     bool has_mark; /* X-Invoke-KV: other sites cannot send it */
     bool keeps_alive;
-    bool is_old;  /* HTTP/1.0: knows no chunks */
+    bool is_old;  /* HTTP/1.0, which has no chunked encoding */
     bool is_bare; /* its lines end in LF alone */
     bool expects_continue;
     bool is_chunked;
@@ -48,15 +48,15 @@ bool http_request_has_body(const struct http_request *request);
 /* Returns whether the Content-Encoding is gzip. */
 bool http_request_is_gzip(const struct http_request *request);
 bool http_request_is(const struct http_request *request, const char *method);
-/* Whether an Accept-Encoding takes gzip. */
+/* Returns whether an Accept-Encoding header allows gzip. */
 bool http_accepts_gzip(struct slice accept_encoding);
 
-/* Cuts the next parameter off, as it stands there; false at the end. */
+/* Consumes the next parameter without decoding it. Returns false at the end of the query. */
 bool http_query_next(struct slice *rest, struct slice *name, struct slice *value);
 /* Finds the first parameter with this name, and does not decode its value. */
 bool http_query_find(struct slice query, const char *name, struct slice *value);
-/* Appends the decoded value of the first parameter of that name. False, with nothing appended, when
- * there is none, or its percents are no bytes. */
+/* Appends the decoded value of the first parameter with this name. Returns false, and appends
+ * nothing, if the parameter is absent or has an invalid escape. */
 bool http_query_get(struct slice query, const char *name, struct buffer *out);
-/* Whether there is one, whatever its value. */
+/* Returns whether the parameter is present, with or without a value. */
 bool http_query_has(struct slice query, const char *name);

@@ -4,7 +4,8 @@
 
 static const char field[] = "\r\nsigned_out:";
 
-/* The clock of the node that ended it, or made the last session of this number, may go ahead. */
+/* Returns whether a pass with this ID could still be valid. It allows for clock skew on both the
+ * node that recorded the sign-out and the node that issued the last pass. */
 static bool matters(const struct sign_out *out, uint64_t now_s) {
     return out->at_s > 0 && now_s < out->at_s + PASS_LASTS_S + 2 * PASS_AHEAD_S;
 }
@@ -43,7 +44,7 @@ void sign_outs_write(const struct sign_outs *outs, uint64_t now_s, struct buffer
             buffer_append(&bytes, outs->list[i].id, PASS_ID_SIZE);
         }
     }
-    buffer_append_slice(out, slice_of(field + 2)); /* the line before has ended itself */
+    buffer_append_slice(out, slice_of(field + 2)); /* the previous line supplies the CR LF */
     base64_encode(buffer_slice(&bytes), out);
     buffer_append_slice(out, slice_of("\r\n"));
     buffer_free(&bytes);

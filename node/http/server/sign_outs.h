@@ -1,23 +1,25 @@
-/* Sessions that ended before their time. The nodes tell each other which, in a line of the report
- * on how they are (telemetry/health.c), and pass on what they were told: so it reaches those that
- * were away, and outlives the node that was asked. Pure.
+/*
+ * Console sessions that signed out before they expired. Nodes gossip this list in one line of their
+ * health reports (telemetry/health.c), so a sign-out reaches nodes that were unreachable and
+ * survives the node that received it. No I/O.
  *
- * A node knows all sign-outs since a moment: its own start, or an earlier one once it has heard
- * from a node that knows more. A session that was made before may have ended unheard. */
+ * The list is complete from `since_s` on: the node's start, or an earlier time learned from a peer.
+ * A session issued before then may have signed out without this node's knowledge.
+ */
 #pragma once
 
 #include "node/http/server/pass.h"
 
-enum { SIGN_OUTS = 256 /* of the last ten minutes; with more, the oldest are not known */ };
+enum { SIGN_OUTS = 256 /* beyond this number, the oldest sign-outs are forgotten */ };
 
 struct sign_out {
     uint8_t id[PASS_ID_SIZE];
-    uint64_t at_s; /* 0: none */
+    uint64_t at_s; /* 0 for an unused entry */
 };
 
 struct sign_outs {
     uint64_t since_s;
-    bool has_heard; /* from another node */
+    bool has_heard; /* a peer's list has been merged */
     struct sign_out list[SIGN_OUTS];
 };
 
@@ -26,7 +28,7 @@ void sign_outs_add(struct sign_outs *outs, const uint8_t id[PASS_ID_SIZE], uint6
 enum sign_outs_say { SESSION_LASTS, SESSION_HAS_ENDED, SESSION_IS_UNKNOWN };
 enum sign_outs_say sign_outs_ask(const struct sign_outs *outs, const struct pass *pass);
 
-/* Appends the line. */
+/* Appends the signed_out line of a health report. */
 void sign_outs_write(const struct sign_outs *outs, uint64_t now_s, struct buffer *out);
-/* Learns from the line in another node's report, if it has one. */
+/* Merges the signed_out line of a peer's report, if there is one. */
 void sign_outs_hear(struct sign_outs *outs, struct slice report);

@@ -18,22 +18,22 @@ struct name {
     struct list_node waiting; /* in subscriber->unrequested or ->requested, if it has no barrier */
 };
 
-/* Projects whose subscribers go on in one call. */
+/* The number of subscribers that one subscriptions_run() lets catch up. */
 enum { RUNS_MAX = 8 };
 
 /* The memory of a name apart from the tries: its struct name and struct channel. */
 enum { NAME_OVERHEAD = 224 };
 
-/* Subscriptions made in one project. */
+/* A session's subscriptions in one project. */
 struct subscriber {
     struct list_node link; /* in subscriptions->subscribers */
     struct session *session;
     struct feed_reader reader; /* closed while the feed is off */
     uint64_t token;
-    uint64_t start; /* events behind this index are told */
+    uint64_t start; /* only events after this index are delivered */
     struct buffer project;
-    uint64_t project_key; /* for which it counts in host->projects, 0: none */
-    size_t kept;          /* bytes that it counts there */
+    uint64_t project_key; /* the project charged in host->projects, or 0 */
+    size_t kept;          /* the memory charged to that project */
     uint64_t created_ms;
     unsigned n_names;
     struct trie names[CHANNEL_KINDS];
@@ -267,7 +267,7 @@ static void subscriber_on_settled(void *data, uint64_t index) {
 static void subscriber_on_lost(void *data, enum feed_loss loss, uint64_t index) {
     struct subscriber *subscriber = data;
     (void)index;
-    subscriber->told = 0; /* another event comes next */
+    subscriber->told = 0; /* the partly delivered event will not be resumed */
     subscriber->is_at_patterns = false;
     subscriber->next_pattern = NULL;
     if (loss == FEED_TOO_SLOW) {
@@ -301,7 +301,7 @@ static struct subscriber *find_subscriber(struct subscriptions *subscriptions,
     return NULL;
 }
 
-/* False when it cannot begin so early. */
+/* Returns false if the history does not reach back to `since`. */
 static bool open_subscriber(struct subscriber *subscriber, uint64_t since) {
     const struct session *session = subscriber->session;
     struct feed *feed = session->host->port.feed;
@@ -620,7 +620,7 @@ void subscriptions_run(struct session *session) {
         node = node->next;
         if (feed_reader_is_behind(&subscriber->reader)) {
             feed_reader_run(&subscriber->reader);
-            list_remove(&subscriber->link); /* the others' turn comes first */
+            list_remove(&subscriber->link); /* round-robin among the subscribers */
             list_push(&subscriptions->subscribers, &subscriber->link);
             runs++;
         }

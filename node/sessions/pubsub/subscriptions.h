@@ -18,21 +18,21 @@ struct session_host;
 
 enum {
     SUBSCRIPTIONS_MAX = 100000,        /* channels and patterns of a connection */
-    SUBSCRIPTIONS_BYTES = 32 << 20,    /* of their names */
-    SUBSCRIPTIONS_OUTPUT = 128 * 1024, /* bytes of unsent output that pushes may add to */
+    SUBSCRIPTIONS_BYTES = 32 << 20,    /* the total size of their names */
+    SUBSCRIPTIONS_OUTPUT = 128 * 1024, /* pushes wait once this much output is unsent */
     SUBSCRIPTIONS_GRACE_MS = 4000,     /* a new subscriber outlasts a stale feed for this long */
-    SUBSCRIPTIONS_PROGRESS_MS = 4000   /* a watch that is silent for so long tells its progress */
+    SUBSCRIPTIONS_PROGRESS_MS = 4000   /* an idle watch reports its progress this often */
 };
 
-/* A subscription ends with the token under which it was made: once its removal is applied here no
- * event behind that is told, the connection gets -NOAUTH and is closed. So that nothing slips
- * through between, who subscribes with a token notes feed_index() as `since`, then asks whether the
- * token is good, then subscribes. SUBSCRIPTIONS_NOW: there is no token to lose. */
+/* A subscription ends when its token is revoked. Once this replica applies the revocation, it
+ * delivers no later event, sends -NOAUTH and closes the connection. To avoid missing a concurrent
+ * revocation, the caller records subscriptions_index() as `since`, verifies the token, and then
+ * subscribes. A caller without a token passes SUBSCRIPTIONS_NOW. */
 #define SUBSCRIPTIONS_NOW UINT64_MAX
 uint64_t subscriptions_index(const struct session *session);
-/* False: this replica does not know what happens to the project's keys. */
+/* Returns false if this node's replica cannot supply the events of the session's project. */
 bool subscriptions_are_served(const struct session *session);
-/* It will, behind an operation with `needs_feed`. */
+/* Returns whether the events come from another node, after an operation with `needs_feed`. */
 bool subscriptions_are_far(const struct session *session);
 /* See feed_is_stale(). */
 bool subscriptions_are_stale(const struct session *session);
@@ -53,34 +53,36 @@ bool subscriptions_need_barrier(const struct session *session, struct slice name
 bool subscriptions_reserve(struct session *session, enum channel_kind kind,
                            const struct slice *names, unsigned n);
 void subscriptions_end_reservation(struct session *session);
-/* Subscribing again is harmless. False when what happened since `since` is not known any more. */
+/* Subscribing twice is harmless. Returns false if the history no longer reaches back to `since`. */
 bool subscriptions_add(struct session *session, enum channel_kind kind, struct slice name,
                        uint64_t since, uint64_t barrier);
 void subscriptions_remove(struct session *session, enum channel_kind kind, struct slice name);
-/* Some name; false when there is none. Valid until names are added or removed. */
+/* Gets an arbitrary subscribed name, which is valid until names are added or removed. Returns false
+ * if there is none. */
 bool subscriptions_any(const struct session *session, enum channel_kind kind, struct slice *name);
 unsigned subscriptions_count(const struct session *session, enum channel_kind kind);
 
 enum watch_start { WATCH_STARTED, WATCH_OFF, WATCH_GONE };
-/* Begins a watch of keys that start with `prefix`: behind *index, or from now on when `from_now`.
- * *index becomes where it begins; with WATCH_GONE, the least that could be asked for. */
+/* Starts watching the keys with `prefix`, either after *index or `from_now`. Sets *index to the
+ * starting point or, with WATCH_GONE, to the oldest possible one. */
 enum watch_start subscriptions_watch(struct session *session, struct slice prefix, bool from_now,
                                      uint64_t *index, uint64_t since);
 bool subscriptions_is_watching(const struct session *session);
-/* What is watched; and the index up to which everything has been told. */
+/* These return the watched prefix, and the index up to which the ended watch has delivered
+ * events. */
 struct slice subscriptions_prefix(const struct session *session);
 uint64_t subscriptions_unwatch(struct session *session);
 
 /* For connections/dispatch.c. */
 
-/* A RESP2 connection then takes only commands that are about subscriptions. */
+/* While this is true, a RESP2 connection accepts only subscription commands. */
 bool subscriptions_exist(const struct session *session);
-/* There are events to deliver, and room for them. */
+/* Returns whether events are waiting and the output has space for them. */
 bool subscriptions_are_due(const struct session *session);
 void subscriptions_run(struct session *session);
 /* Some output was sent. Only for a session whose `subscriptions` is set. */
 void subscriptions_on_sent(struct session *session);
-/* Ends all of them. */
+/* Ends all of the session's subscriptions and its watch. */
 void subscriptions_free(struct session *session);
 /* Reports the progress of watches, retries barriers, resumes throttled subscribers, and
  * disconnects the clients of stale feeds. */

@@ -11,12 +11,12 @@ struct watch {
     struct feed_reader reader;
     struct feed_interest interest;
     struct buffer prefix;
-    uint64_t project_key; /* for which the prefix counts in host->projects, 0: none */
+    uint64_t project_key; /* the project charged in host->projects, or 0 */
     uint64_t token;
-    uint64_t start;   /* events behind this index are told */
-    uint64_t settled; /* everything up to this index has been told */
-    uint64_t told_ms; /* when anything was told last */
-    bool has_news;    /* an event was told since `settled` was */
+    uint64_t start;   /* only events after this index are delivered */
+    uint64_t settled; /* all events up to this index have been delivered */
+    uint64_t told_ms; /* the time of the last push */
+    bool has_news;    /* an event was delivered since the last progress report */
 };
 
 /* Memory that counts toward a project's share for a while. */
@@ -28,25 +28,25 @@ struct charge {
 struct subscriptions {
     struct list_node subscribers;
     unsigned count[CHANNEL_KINDS];
-    size_t bytes; /* of all names */
+    size_t bytes; /* the total size of all names */
     struct watch *watch;
-    struct buffer channel;     /* of the event being told */
-    uint64_t turn;             /* of the host, in which ... */
-    uint64_t work;             /* ... this much was done */
+    struct buffer channel;     /* scratch space for the current event's channel */
+    uint64_t turn;             /* the loop iteration that `work` refers to */
+    uint64_t work;             /* see subscriptions_may_work() */
     struct charge message;     /* a large message in the output */
     struct charge reservation; /* see subscriptions_reserve() */
 };
 
 /* subscriptions.c */
 
-/* Made when there is none yet. */
+/* Returns the session's subscription state, which is created on first use. */
 struct subscriptions *subscriptions_of(struct session *session);
 /* Whether a push may be added to the session's output. */
 bool subscriptions_have_room(const struct session *session);
 /* Whether the session may compare an event with one more subscription in this turn of the loop.
  * If not, its events wait in the feed's history, and the session is resumed. */
 bool subscriptions_may_work(struct session *session);
-/* A token is gone: ends the session if a subscription was made under it. */
+/* Ends the session if the revocation event is for `token`. */
 void subscriptions_revoke(struct session *session, uint64_t token,
                           const struct machine_event *event);
 

@@ -1,4 +1,4 @@
-/* WATCHKEYS: a session's watch of keys, which tells an index with each event. */
+/* WATCHKEYS: streams the changes of keys with a prefix, each with its log index. */
 #include <stdio.h>
 
 #include "base/assert.h"
@@ -20,7 +20,7 @@ static void push_watched(struct watch *watch, uint64_t index, struct slice kind,
 }
 
 static void tell_progress(struct watch *watch, uint64_t index) {
-    /* One that came from ahead has told everything up to there. */
+    /* Progress must not go backward for a watch that started ahead of this replica. */
     if (index > watch->settled) {
         watch->settled = index;
     }
@@ -66,7 +66,7 @@ static void watch_on_settled(void *data, uint64_t index) {
     }
 }
 
-/* Its memory counts for the project, or does no more. */
+/* Charges the watch's memory to its project (sign 1) or releases it (sign -1). */
 static void count_watch(const struct watch *watch, int sign) {
     session_limits_subscribe(
         watch->session, watch->project_key,
@@ -112,7 +112,7 @@ static const struct feed_listener watch_listener = {
     watch_on_lost,
 };
 
-/* False when it cannot begin so early. */
+/* Returns false if the history does not reach back to the starting index. */
 static bool open_watch(struct watch *watch, bool from_now, uint64_t *index, uint64_t since) {
     const struct session *session = watch->session;
     struct feed *feed = session->host->port.feed;
@@ -166,8 +166,8 @@ struct slice subscriptions_prefix(const struct session *session) {
     return buffer_slice(&session->subscriptions->watch->prefix);
 }
 
-/* At the end of the stream everything has been told; a reader that is behind knows only what it
- * told as its progress. */
+/* A live reader has delivered everything up to the feed's index. For a reader that is behind, only
+ * its last progress report is certain. */
 uint64_t subscriptions_unwatch(struct session *session) {
     ASSERT(subscriptions_is_watching(session));
     struct watch *watch = session->subscriptions->watch;
