@@ -147,7 +147,7 @@ bool feed_reader_open_from(struct feed *feed, struct feed_reader *reader, unsign
         return false;
     }
     open_reader(feed, reader, shard, project, index);
-    struct feed_block *block = feed_block_behind(reader->audience->project, index);
+    struct feed_block *block = feed_block_after(reader->audience->project, index);
     if (block != NULL) {
         set_behind(reader, block, &(struct machine_event_cursor){0});
     }
@@ -203,7 +203,7 @@ void feed_interest_remove(struct feed_interest *interest) {
     }
 }
 
-static void lose(struct feed_reader *reader, enum feed_loss loss, uint64_t index) {
+static void report_loss(struct feed_reader *reader, enum feed_loss loss, uint64_t index) {
     const struct feed_listener *listener = reader->listener;
     void *data = reader->data;
     if (reader->may_skip && loss == FEED_UNKNOWN) {
@@ -288,7 +288,7 @@ static void offer_to_interests(const struct offer *offer, struct trie_node *node
     }
 }
 
-static void hand_out(struct feed_audience *audience, const struct offer *offer) {
+static void dispatch_event(struct feed_audience *audience, const struct offer *offer) {
     struct feed_topic topics[FEED_TOPICS_MAX];
     unsigned n_topics = feed_event_topics(offer->event, topics);
     audience->offers++;
@@ -309,7 +309,7 @@ static void hand_out(struct feed_audience *audience, const struct offer *offer) 
     }
 }
 
-static void settle(struct list_node *touched, uint64_t index) {
+static void notify_settled(struct list_node *touched, uint64_t index) {
     LIST_DRAIN(struct feed_reader, reader, touched, touched) {
         list_remove(&reader->touched);
         reader->listener->on_settled(reader->data, index);
@@ -317,12 +317,12 @@ static void settle(struct list_node *touched, uint64_t index) {
 }
 
 /* Closes the readers that still need a block that is about to be evicted. */
-static void lose_slow(struct feed_shard *shard, struct feed_audience *audience,
-                      const struct feed_block *block) {
+static void close_slow_readers(struct feed_shard *shard, struct feed_audience *audience,
+                               const struct feed_block *block) {
     audience->n_readers++; /* keeps the audience alive during the loop */
     LIST_EACH_SAFE(struct feed_reader, reader, &audience->behind, link) {
         if (reader->block == block) {
-            lose(reader, FEED_TOO_SLOW, block->last_index);
+            report_loss(reader, FEED_TOO_SLOW, block->last_index);
         }
     }
     release_audience(shard, audience);
@@ -333,7 +333,7 @@ static void trim(struct feed_shard *shard, uint64_t now_ms) {
     struct feed_block *block;
     while ((block = feed_history_excess(&shard->history, now_ms)) != NULL) {
         if (block->project->audience != NULL) {
-            lose_slow(shard, block->project->audience, block);
+            close_slow_readers(shard, block->project->audience, block);
         }
         feed_history_drop(&shard->history, block);
     }
@@ -341,13 +341,14 @@ static void trim(struct feed_shard *shard, uint64_t now_ms) {
 
 /* Reports that the events up to `index` are unknown. A reader that starts after that index has
  * missed nothing. The caller holds a reference to the audience. */
-static void lose_all(struct feed_audience *audience, uint64_t index) {
+static void report_gap(struct feed_audience *audience, uint64_t index) {
     while (!list_empty(&audience->behind)) {
-        lose(LIST_ENTRY(audience->behind.next, struct feed_reader, link), FEED_UNKNOWN, index);
+        report_loss(LIST_ENTRY(audience->behind.next, struct feed_reader, link), FEED_UNKNOWN,
+                    index);
     }
     LIST_EACH_SAFE(struct feed_reader, reader, &audience->live, link) {
         if (reader->after < index) {
-            lose(reader, FEED_UNKNOWN, index);
+            report_loss(reader, FEED_UNKNOWN, index);
         }
     }
 }
@@ -355,20 +356,20 @@ static void lose_all(struct feed_audience *audience, uint64_t index) {
 /* Handles a gap in one project's events. The gap marker is stored to keep the project's entry
  * alive; otherwise an export would have to report a possible gap for every project. No reader is
  * positioned before the marker. */
-static void lose_project(struct feed_shard *shard, const struct machine_event *event,
-                         uint64_t now_ms) {
+static void add_project_gap(struct feed_shard *shard, const struct machine_event *event,
+                            uint64_t now_ms) {
     struct feed_audience *audience = hold_audience(shard, event->project);
     struct machine_event_cursor at;
-    lose_all(audience, event->index);
+    report_gap(audience, event->index);
     feed_history_lose(&shard->history, audience->project, event->index);
     (void)feed_history_add(&shard->history, audience->project, event, now_ms, &at);
     release_audience(shard, audience);
 }
 
 /* Adds a batch of events to the history and offers each one to the live readers. */
-static void take_in(struct feed_shard *shard, struct slice portion, uint64_t index,
-                    uint64_t now_ms) {
-    uint64_t had = shard->applied;
+static void add_events(struct feed_shard *shard, struct slice batch, uint64_t index,
+                       uint64_t now_ms) {
+    uint64_t already_applied = shard->applied;
     struct machine_event_cursor next = {0};
     struct machine_event event;
     struct feed_project *project = NULL;
@@ -376,9 +377,9 @@ static void take_in(struct feed_shard *shard, struct slice portion, uint64_t ind
     struct list_node touched;
     list_init(&touched);
     shard->applied = index;
-    shard->history.taking = index;
-    while (machine_event_next(portion, &next, &event)) {
-        if (event.index <= had) {
+    shard->history.batch_index = index;
+    while (machine_event_next(batch, &next, &event)) {
+        if (event.index <= already_applied) {
             continue;
         }
         if (project == NULL || next.project_at != project_at) {
@@ -387,17 +388,17 @@ static void take_in(struct feed_shard *shard, struct slice portion, uint64_t ind
             project = feed_history_project(&shard->history, event.project);
         }
         if (event.kind == MACHINE_EVENT_UNKNOWN) {
-            lose_project(shard, &event, now_ms);
+            add_project_gap(shard, &event, now_ms);
             project = NULL; /* its entry may have been freed */
             continue;
         }
         struct machine_event_cursor at;
         struct feed_block *block = feed_history_add(&shard->history, project, &event, now_ms, &at);
         if (project->audience != NULL) {
-            hand_out(project->audience, &(struct offer){&event, block, at, &touched});
+            dispatch_event(project->audience, &(struct offer){&event, block, at, &touched});
         }
     }
-    settle(&touched, shard->applied);
+    notify_settled(&touched, shard->applied);
     trim(shard, now_ms);
 }
 
@@ -412,25 +413,25 @@ void feed_applied(struct feed *feed, unsigned number, const struct machine_event
         feed_restart(feed, number, index);
         return;
     }
-    take_in(shard, buffer_slice(&events->bytes), index, now_ms);
+    add_events(shard, buffer_slice(&events->bytes), index, now_ms);
 }
 
-struct hand_over {
+struct split_target {
     const struct slot_map *slots;
     unsigned child;
 };
 
 /* Includes the projects of the child's own descendants, whose splits are processed next. */
-static bool goes(const void *data, struct slice project) {
-    const struct hand_over *hand = data;
-    unsigned owner = slot_map_owner(hand->slots, project_slot(project));
-    while (owner > hand->child && owner >= hand->slots->n_founded) {
-        owner = slot_map_split(hand->slots, owner)->parent;
+static bool moves_to_child(const void *data, struct slice project) {
+    const struct split_target *target = data;
+    unsigned owner = slot_map_owner(target->slots, project_slot(project));
+    while (owner > target->child && owner >= target->slots->n_founded) {
+        owner = slot_map_split(target->slots, owner)->parent;
     }
-    return owner == hand->child;
+    return owner == target->child;
 }
 
-static void turn_readers(struct list_node *readers, unsigned shard) {
+static void set_readers_shard(struct list_node *readers, unsigned shard) {
     LIST_EACH(struct feed_reader, reader, readers, link) {
         reader->shard = shard;
     }
@@ -438,23 +439,25 @@ static void turn_readers(struct list_node *readers, unsigned shard) {
 
 void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned child) {
     const struct split *split = slot_map_split(slots, child);
-    const struct hand_over hand = {.slots = slots, .child = child};
+    const struct split_target target = {.slots = slots, .child = child};
     struct feed_shard *from = &feed->shards[split->parent];
     struct feed_shard *to = &feed->shards[child];
-    uint64_t found = to->applied; /* nonzero if the child existed before this node started */
+    uint64_t child_applied =
+        to->applied; /* nonzero if the child existed before this node started */
     if (!feed_is_on(feed)) {
         return;
     }
     to->applied = from->applied < split->index ? from->applied : split->index;
-    feed_history_move(&from->history, &to->history, to->applied, goes, &hand);
+    feed_history_move(&from->history, &to->history, to->applied, moves_to_child, &target);
     LIST_EACH_SAFE(struct feed_audience, audience, &from->audiences, link) {
-        if (goes(&hand, slice_make(audience->project->name, audience->project->name_size))) {
+        if (moves_to_child(&target,
+                           slice_make(audience->project->name, audience->project->name_size))) {
             list_move(&to->audiences, &audience->link);
-            turn_readers(&audience->live, child);
-            turn_readers(&audience->behind, child);
+            set_readers_shard(&audience->live, child);
+            set_readers_shard(&audience->behind, child);
         }
     }
-    feed_restart(feed, child, found);
+    feed_restart(feed, child, child_applied);
 }
 
 uint64_t feed_export(const struct feed *feed, unsigned shard, uint64_t after, struct buffer *out) {
@@ -466,7 +469,7 @@ void feed_import(struct feed *feed, unsigned shard, uint64_t since, struct slice
     ASSERT(feed_is_on(feed));
     if (index > feed_index(feed, shard)) {
         feed_restart(feed, shard, since < index ? since : index);
-        take_in(&feed->shards[shard], events, index, now_ms);
+        add_events(&feed->shards[shard], events, index, now_ms);
     }
 }
 
@@ -493,7 +496,7 @@ void feed_restart(struct feed *feed, unsigned number, uint64_t index) {
     shard->applied = index;
     LIST_EACH_SAFE(struct feed_audience, audience, &shard->audiences, link) {
         audience->n_readers++; /* keeps the audience alive during the call */
-        lose_all(audience, index);
+        report_gap(audience, index);
         release_audience(shard, audience);
     }
     feed_history_restart(&shard->history, index);

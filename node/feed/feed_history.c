@@ -10,9 +10,9 @@
 enum {
     BUCKETS_MIN = 64,
     BLOCK_BYTES_MIN = 512,
-    BLOCKS_PER_PROJECT = 8, /* the minimum, unless blocks would be below BLOCK_BYTES_MIN */
-    FORGOTTEN_PART = 256,   /* bytes of history per column of history->forgotten */
-    ALLOCATION = 16         /* the approximate overhead of one allocation */
+    BLOCKS_PER_PROJECT = 8,  /* the minimum, unless blocks would be below BLOCK_BYTES_MIN */
+    FORGOTTEN_PART = 256,    /* bytes of history per column of history->forgotten */
+    ALLOCATION_OVERHEAD = 16 /* the approximate overhead of one allocation */
 };
 
 static struct feed_block *block_of(struct list_node *node) {
@@ -100,7 +100,7 @@ static void forget(struct feed_history *history, const struct feed_project *proj
     }
 }
 
-static uint64_t recall(const struct feed_history *history, uint64_t hash) {
+static uint64_t forgotten_index(const struct feed_history *history, uint64_t hash) {
     uint64_t one = *forgotten_at(history, hash, 0);
     uint64_t other = *forgotten_at(history, hash, 1);
     return one < other ? one : other;
@@ -119,7 +119,7 @@ struct feed_project *feed_history_project(struct feed_history *history, struct s
     list_init(&project->link);
     list_init(&project->blocks);
     project->hash = hash;
-    project->dropped = recall(history, hash);
+    project->dropped = forgotten_index(history, hash);
     project->name_size = name.size;
     if (name.size > 0) {
         memcpy(project->name, name.data, name.size);
@@ -142,7 +142,7 @@ void feed_history_settle(struct feed_history *history, struct feed_project *proj
 uint64_t feed_history_oldest(const struct feed_history *history, struct slice name) {
     uint64_t hash = digest_seed(name);
     const struct feed_project *project = *place_of(history, hash, name);
-    uint64_t dropped = project != NULL ? project->dropped : recall(history, hash);
+    uint64_t dropped = project != NULL ? project->dropped : forgotten_index(history, hash);
     return dropped > history->begins ? dropped : history->begins;
 }
 
@@ -158,7 +158,8 @@ static unsigned size_class(size_t bytes) {
 }
 
 /* Sets the project's size and moves it to the matching size class. */
-static void weigh(struct feed_history *history, struct feed_project *project, size_t bytes) {
+static void set_project_size(struct feed_history *history, struct feed_project *project,
+                             size_t bytes) {
     size_t before = project->bytes;
     history->bytes += bytes - before;
     project->bytes = bytes;
@@ -174,7 +175,7 @@ static void weigh(struct feed_history *history, struct feed_project *project, si
 }
 
 /* Returns a project of the highest size class, which is within 25% of the largest project. */
-static struct feed_project *heaviest(struct feed_history *history) {
+static struct feed_project *largest_project(struct feed_history *history) {
     while (list_empty(&history->by_size[history->largest])) {
         ASSERT(history->largest > 0);
         history->largest--;
@@ -186,12 +187,12 @@ static struct feed_project *heaviest(struct feed_history *history) {
 /* --- blocks ----------------------------------------------------------------------------------- */
 
 static size_t block_cost(const struct feed_block *block) {
-    return sizeof *block + block->bytes.capacity + 2 * ALLOCATION;
+    return sizeof *block + block->bytes.capacity + 2 * ALLOCATION_OVERHEAD;
 }
 
 /* The memory of a project's entry and its hash bucket, without its blocks. */
 static size_t entry_cost(const struct feed_project *project) {
-    return sizeof *project + project->name_size + ALLOCATION + 2 * sizeof(void *);
+    return sizeof *project + project->name_size + ALLOCATION_OVERHEAD + 2 * sizeof(void *);
 }
 
 /* Releases the unused capacity of the block's buffer. */
@@ -199,7 +200,7 @@ static void close_block(struct feed_history *history, struct feed_block *block) 
     size_t before = block_cost(block);
     block->bytes.data = mem_realloc(block->bytes.data, block->bytes.size);
     block->bytes.capacity = block->bytes.size;
-    weigh(history, block->project, block->project->bytes - before + block_cost(block));
+    set_project_size(history, block->project, block->project->bytes - before + block_cost(block));
 }
 
 static struct feed_block *add_block(struct feed_history *history, struct feed_project *project) {
@@ -208,7 +209,7 @@ static struct feed_block *add_block(struct feed_history *history, struct feed_pr
     list_push(&project->blocks, &block->link);
     list_init(&block->aged);
     size_t bytes = project->bytes > 0 ? project->bytes : entry_cost(project);
-    weigh(history, project, bytes + block_cost(block));
+    set_project_size(history, project, bytes + block_cost(block));
     return block;
 }
 
@@ -243,9 +244,9 @@ struct feed_block *feed_history_add(struct feed_history *history, struct feed_pr
     machine_event_copy(&block->bytes, event, event->index != block->last_index);
     block->last_index = event->index;
     block->last_ms = now_ms;
-    block->taken = history->taking;
+    block->batch_index = history->batch_index;
     list_move(&history->aged, &block->aged);
-    weigh(history, project, project->bytes - before + block_cost(block));
+    set_project_size(history, project, project->bytes - before + block_cost(block));
     return block;
 }
 
@@ -254,7 +255,7 @@ struct feed_block *feed_history_excess(struct feed_history *history, uint64_t no
         return NULL;
     }
     struct feed_block *oldest = LIST_ENTRY(list_first(&history->aged), struct feed_block, aged);
-    struct feed_project *project = heaviest(history);
+    struct feed_project *project = largest_project(history);
     bool has_one = project->blocks.next == project->blocks.prev;
     /* If even the largest project has only one block, evict by age to spare its newest events. */
     return has_one || now_ms >= oldest->last_ms + FEED_KEPT_MS
@@ -274,7 +275,8 @@ static void drop_block(struct feed_history *history, struct feed_block *block) {
     note_dropped(history, project, block->last_index);
     list_remove(&block->link);
     list_remove(&block->aged);
-    weigh(history, project, list_empty(&project->blocks) ? 0 : project->bytes - block_cost(block));
+    set_project_size(history, project,
+                     list_empty(&project->blocks) ? 0 : project->bytes - block_cost(block));
     buffer_free(&block->bytes);
     mem_free(block);
 }
@@ -330,18 +332,19 @@ static void copy_forgotten(const struct feed_history *from, struct feed_history 
 static void move_project(struct feed_history *from, struct feed_history *to,
                          struct feed_project *project) {
     size_t bytes = project->bytes;
-    weigh(from, project, 0);
+    set_project_size(from, project, 0);
     from->n_projects--;
     if (to->n_projects++ == to->n_buckets) {
         grow_buckets(to);
     }
     project->next_in_bucket = NULL;
     *place_of(to, project->hash, name_of(project)) = project;
-    weigh(to, project, bytes);
+    set_project_size(to, project, bytes);
 }
 
 void feed_history_move(struct feed_history *from, struct feed_history *to, uint64_t index,
-                       bool (*goes)(const void *data, struct slice project), const void *data) {
+                       bool (*should_move)(const void *data, struct slice project),
+                       const void *data) {
     ASSERT(to->n_projects == 0);
     to->begins = at_most(from->begins, index);
     to->dropped = at_most(from->dropped, index);
@@ -350,7 +353,7 @@ void feed_history_move(struct feed_history *from, struct feed_history *to, uint6
         struct feed_project **place = &from->buckets[i];
         while (*place != NULL) {
             struct feed_project *project = *place;
-            if (goes(data, name_of(project))) {
+            if (should_move(data, name_of(project))) {
                 *place = project->next_in_bucket;
                 move_project(from, to, project);
             } else {
@@ -359,7 +362,7 @@ void feed_history_move(struct feed_history *from, struct feed_history *to, uint6
         }
     }
     LIST_EACH_SAFE(struct feed_block, block, &from->aged, aged) {
-        if (goes(data, name_of(block->project))) {
+        if (should_move(data, name_of(block->project))) {
             list_move(&to->aged, &block->aged);
         }
     }
@@ -384,17 +387,17 @@ static void export_gaps(const struct feed_history *history, uint64_t after, stru
 static void export_block(const struct feed_block *block, uint64_t after, struct buffer *out) {
     struct machine_event_cursor cursor = {0};
     struct machine_event event;
-    uint64_t told = 0;
+    uint64_t exported_index = 0;
     after = block->project->dropped > after ? block->project->dropped : after;
     while (machine_event_next(buffer_slice(&block->bytes), &cursor, &event)) {
         if (event.index <= after) {
             continue;
         }
-        if (told == 0) {
+        if (exported_index == 0) {
             machine_event_put_project(out, name_of(block->project));
         }
-        machine_event_copy(out, &event, event.index != told);
-        told = event.index;
+        machine_event_copy(out, &event, event.index != exported_index);
+        exported_index = event.index;
     }
 }
 
@@ -407,7 +410,7 @@ uint64_t feed_history_export(const struct feed_history *history, uint64_t after,
         export_gaps(history, after, out);
     }
     while (at->prev != &history->aged &&
-           LIST_ENTRY(at->prev, const struct feed_block, aged)->taken > after) {
+           LIST_ENTRY(at->prev, const struct feed_block, aged)->batch_index > after) {
         at = at->prev;
     }
     for (; at != &history->aged; at = at->next) {
@@ -422,7 +425,7 @@ struct feed_block *feed_block_next(const struct feed_block *block) {
     return block->link.next == &block->project->blocks ? NULL : block_of(block->link.next);
 }
 
-struct feed_block *feed_block_behind(const struct feed_project *project, uint64_t index) {
+struct feed_block *feed_block_after(const struct feed_project *project, uint64_t index) {
     struct list_node *node = project->blocks.next;
     while (node != &project->blocks && block_of(node)->last_index <= index) {
         node = node->next;

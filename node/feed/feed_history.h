@@ -44,10 +44,10 @@ struct feed_block {
     struct list_node link; /* in project->blocks */
     struct list_node aged; /* in history->aged */
     struct feed_project *project;
-    uint64_t last_index; /* the index of the block's last event */
-    uint64_t last_ms;    /* when that event arrived */
-    uint64_t taken;      /* the last index of that event's batch; ascending along `aged` */
-    struct buffer bytes; /* records as in machine/keyspace/events.h, without the project */
+    uint64_t last_index;  /* the index of the block's last event */
+    uint64_t last_ms;     /* when that event arrived */
+    uint64_t batch_index; /* the last index of that event's batch; ascending along `aged` */
+    struct buffer bytes;  /* records as in machine/keyspace/events.h, without the project */
 };
 
 struct feed_history {
@@ -56,7 +56,7 @@ struct feed_history {
     uint64_t begins;                      /* nothing is known up to this index */
     uint64_t dropped;                     /* the highest evicted index of any project */
     uint64_t forgotten_until;             /* the same for projects that have no entry */
-    uint64_t taking;                      /* set by the feed: the last index of the current batch */
+    uint64_t batch_index;                 /* set by the feed: the last index of the current batch */
     struct list_node aged;                /* blocks, least recently written first */
     struct list_node by_size[FEED_SIZES]; /* projects by size class */
     unsigned largest;                     /* no project has a higher size class */
@@ -96,7 +96,8 @@ void feed_history_restart(struct feed_history *history, uint64_t index);
 /* Moves the projects that `should_move` selects to an empty history, with their events and their
  * known gaps up to `index`. Pointers to their entries and blocks stay valid. */
 void feed_history_move(struct feed_history *from, struct feed_history *to, uint64_t index,
-                       bool (*goes)(const void *data, struct slice project), const void *data);
+                       bool (*should_move)(const void *data, struct slice project),
+                       const void *data);
 
 /* Appends the events after `after` as records of machine/keyspace/events.h, in order within each
  * project. A MACHINE_EVENT_UNKNOWN replaces a project's evicted events. Returns the index after
@@ -107,4 +108,4 @@ uint64_t feed_history_export(const struct feed_history *history, uint64_t after,
 /* Returns the project's next block, or NULL after the last one. */
 struct feed_block *feed_block_next(const struct feed_block *block);
 /* Returns the project's first block with events after `index`, or NULL. */
-struct feed_block *feed_block_behind(const struct feed_project *project, uint64_t index);
+struct feed_block *feed_block_after(const struct feed_project *project, uint64_t index);

@@ -303,7 +303,7 @@ static void place_take_step(struct reply_place *place) {
     }
 }
 
-static void tell_slow(const struct reply_place *place, uint64_t took_us, bool failed) {
+static void report_slow_operation(const struct reply_place *place, uint64_t took_us, bool failed) {
     const struct session_host *host = place->host;
     struct command command = {0};
     /* The state machine keeps the command of a read that has timed out. */
@@ -359,7 +359,7 @@ static uint32_t put_words(struct buffer *words, const char *name, const struct c
     return n;
 }
 
-static void keep_slow(const struct reply_place *place, uint64_t took_us, bool failed) {
+static void add_to_slow_log(const struct reply_place *place, uint64_t took_us, bool failed) {
     const struct session_host *host = place->host;
     const struct session *session = place->session;
     struct command command = {0};
@@ -409,11 +409,11 @@ static uint64_t place_took_us(const struct reply_place *place, const struct resu
     }
     uint64_t took_us = session_host_now_us(host) - place->started_us;
     if (host->limits.slow_us > 0 && took_us >= host->limits.slow_us) {
-        tell_slow(place, took_us, result->kind == RESULT_ERROR);
+        report_slow_operation(place, took_us, result->kind == RESULT_ERROR);
     }
     if (host->limits.slowlog_us > 0 && took_us >= host->limits.slowlog_us &&
         host->slow_log != NULL) {
-        keep_slow(place, took_us, result->kind == RESULT_ERROR);
+        add_to_slow_log(place, took_us, result->kind == RESULT_ERROR);
     }
     return took_us;
 }
@@ -486,9 +486,9 @@ static void place_finish(struct reply_place *place, struct result *result) {
 
     session_note_seen(session, op->shard, op->seen_index,
                       op->is_write || op->level == READ_LINEARIZABLE);
-    unsigned *under_way = op->is_write ? &session->writes : &session->reads;
-    ASSERT(*under_way > 0 && session->op_bytes >= place->op_bytes);
-    --*under_way;
+    unsigned *in_flight = op->is_write ? &session->writes : &session->reads;
+    ASSERT(*in_flight > 0 && session->op_bytes >= place->op_bytes);
+    --*in_flight;
     session->op_bytes -= place->op_bytes;
     if (!op->is_write) {
         session_adapt_window(session, place->result.data.size);

@@ -10,7 +10,7 @@
 enum { WATCHING_COMMANDS_MIN = 64 };
 
 /* Returns whether the command uses the keys or channels of the connection's project. */
-static bool is_of_project(const struct verb *verb) {
+static bool uses_project(const struct verb *verb) {
     bool administers = (verb->flags & (VERB_ADMIN | VERB_SERVICE)) != 0;
     bool subscribes = (verb->flags & VERB_SUBSCRIBED) != 0 && (verb->flags & VERB_SETTLED) != 0 &&
                       (verb->flags & VERB_NO_AUTH) == 0;
@@ -82,8 +82,8 @@ static int shown_size(struct slice name) {
  * therefore closed, unless it already belongs to another project. */
 static void refuse_connection(struct session *session, struct slice project, unsigned connections,
                               struct error *error) {
-    unsigned most = session->host->limits.max_project_connections;
-    bool is_own_limit = most > 0 && connections >= most;
+    unsigned limit = session->host->limits.max_project_connections;
+    bool is_own_limit = limit > 0 && connections >= limit;
     session->closing = session->closing || (!is_own_limit && session->project_key == 0);
     error_set(error, ERROR_GENERIC,
               "max number of clients reached: project '%.*s' has %u connections to this node (%s)",
@@ -112,7 +112,7 @@ enum error_code session_limits_enter(struct session *session, struct slice proje
 }
 
 /* Returns an upper bound for the encoded size of the call's operation. */
-static uint64_t bytes_of(const struct call *call) {
+static uint64_t max_operation_size(const struct call *call) {
     enum { HEADER = 64, ARGUMENT = 8 };
     uint64_t bytes = HEADER + session_project(call->session).size;
     for (unsigned i = 0; i < call->argc; i++) {
@@ -197,7 +197,7 @@ static bool admit_project(struct call *call, const struct verb *verb) {
         call_error(call, error_prefix(error.code), "%s", error.message);
         return false;
     }
-    if (!admit_operation(call, bytes_of(call))) {
+    if (!admit_operation(call, max_operation_size(call))) {
         return false;
     }
     if (admit_rate(call, verb, &wait_us)) {
@@ -283,7 +283,7 @@ static void note_watch(const struct call *call, bool is_admitted) {
 }
 
 bool session_limits_admit(struct call *call, const struct verb *verb) {
-    if (!is_of_project(verb)) {
+    if (!uses_project(verb)) {
         bool is_exec = call->session->transaction.is_open && strcmp(verb->name, "exec") == 0;
         return !is_exec || admit_exec(call);
     }

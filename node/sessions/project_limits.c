@@ -80,7 +80,7 @@ static bool is_idle(const struct entry *entry, uint64_t now_ns) {
 }
 
 /* Drops the idle entries, and resizes the table so that it is at most half full. */
-static void make_anew(struct project_limits *limits, uint64_t now_ns) {
+static void rebuild_table(struct project_limits *limits, uint64_t now_ns) {
     struct entry *old = limits->entries;
     size_t old_capacity = limits->capacity;
     size_t kept = 0;
@@ -107,7 +107,7 @@ static struct entry *find_or_add(struct project_limits *limits, uint64_t key, ui
         return entry;
     }
     if ((limits->used + 1) * 8 > limits->capacity * 7) {
-        make_anew(limits, now_ns);
+        rebuild_table(limits, now_ns);
         entry = find(limits, key);
     }
     *entry = (struct entry){.key = key};

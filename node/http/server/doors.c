@@ -28,7 +28,7 @@ static struct slice host_of(struct slice text, struct slice *port) {
 
 /* Copies a host name in lowercase and without a trailing dot. Returns false if the name is empty,
  * too long or contains a NUL byte. */
-static bool copy(struct slice host, char text[CONFIG_HOST_SIZE]) {
+static bool normalize_host(struct slice host, char text[CONFIG_HOST_SIZE]) {
     host.size -= host.size > 0 && host.data[host.size - 1] == '.';
     if (host.size == 0 || host.size >= CONFIG_HOST_SIZE ||
         memchr(host.data, '\0', host.size) != NULL) {
@@ -43,7 +43,7 @@ static bool copy(struct slice host, char text[CONFIG_HOST_SIZE]) {
 
 /* Returns the text after "http://" or "https://", or an empty slice for an origin such as
  * "null". */
-static struct slice place_of(struct slice origin) {
+static struct slice authority_of(struct slice origin) {
     static const char *const schemes[] = {"http://", "https://"};
     for (size_t i = 0; i < sizeof schemes / sizeof schemes[0]; i++) {
         size_t size = strlen(schemes[i]);
@@ -61,11 +61,11 @@ static bool is_address(const char *host) {
 
 bool doors_is_loopback(struct slice host) {
     struct config_address address = {.port = 1};
-    return copy(host, address.host) && config_is_loopback(&address);
+    return normalize_host(host, address.host) && config_is_loopback(&address);
 }
 
 /* Compares IPv6 addresses by value, because browsers normalize their spelling. */
-static bool is_same(const char *host, const char *other) {
+static bool is_same_host(const char *host, const char *other) {
     struct in6_addr address, other_address;
     return strcasecmp(host, other) == 0 || (inet_pton(AF_INET6, host, &address) == 1 &&
                                             inet_pton(AF_INET6, other, &other_address) == 1 &&
@@ -73,37 +73,38 @@ static bool is_same(const char *host, const char *other) {
 }
 
 /* Returns whether the host is a configured name or address of one of the cluster's nodes. */
-static bool is_ours(const struct doors *doors, const char *host) {
-    bool found = is_same(host, doors->listen) ||
+static bool is_cluster_host(const struct doors *doors, const char *host) {
+    bool found = is_same_host(host, doors->listen) ||
                  (doors->tls != NULL && tls_keys_have_name(doors->tls, host));
     for (unsigned i = 0; i < doors->n_nodes && !found; i++) {
         const struct door_node *node = &doors->nodes[i];
         char console[CONFIG_HOST_SIZE];
         struct slice port;
-        found = is_same(host, node->client) || is_same(host, node->peer) ||
-                (copy(host_of(place_of(slice_of(node->console)), &port), console) &&
-                 is_same(host, console));
+        found = is_same_host(host, node->client) || is_same_host(host, node->peer) ||
+                (normalize_host(host_of(authority_of(slice_of(node->console)), &port), console) &&
+                 is_same_host(host, console));
     }
     return found;
 }
 
 static bool knows_host(const struct doors *doors, struct slice host) {
     char text[CONFIG_HOST_SIZE];
-    return copy(host, text) && (is_address(text) || doors_is_loopback(host) ||
-                                is_ours(doors, text) || is_same(text, doors->public_url.host));
+    return normalize_host(host, text) &&
+           (is_address(text) || doors_is_loopback(host) || is_cluster_host(doors, text) ||
+            is_same_host(text, doors->public_url.host));
 }
 
 /* --- origins ---------------------------------------------------------------------------------- */
 
 /* Browsers omit the scheme's default port. */
-static struct slice port_or_own(struct slice port, struct slice origin) {
+static struct slice port_or_default(struct slice port, struct slice origin) {
     return port.size > 0 ? port : slice_of(slice_has_prefix(origin, "https:") ? "443" : "80");
 }
 
 static bool is_console_port(const struct doors *doors, struct slice port) {
     for (unsigned i = 0; i < doors->n_nodes; i++) {
         struct slice own;
-        (void)host_of(place_of(slice_of(doors->nodes[i].console)), &own);
+        (void)host_of(authority_of(slice_of(doors->nodes[i].console)), &own);
         if (own.size > 0 && slice_equal(own, port)) {
             return true;
         }
@@ -114,27 +115,28 @@ static bool is_console_port(const struct doors *doors, struct slice port) {
 /* Accepts the console of this node, or of another node under one of the cluster's names. A request
  * over loopback may also come from another node's console port on loopback. */
 static bool knows_origin(const struct doors *doors, const struct http_request *request) {
-    struct slice place = place_of(request->origin);
+    struct slice authority = authority_of(request->origin);
     struct slice port, own_port;
     char text[CONFIG_HOST_SIZE];
-    if (place.size == 0 || slice_equal(place, request->host) ||
+    if (authority.size == 0 || slice_equal(authority, request->host) ||
         slice_equal_nocase(request->origin, doors->public_url.origin)) {
-        return place.size > 0;
+        return authority.size > 0;
     }
-    struct slice host = host_of(place, &port);
-    port = port_or_own(port, request->origin);
-    bool both_loop =
+    struct slice host = host_of(authority, &port);
+    port = port_or_default(port, request->origin);
+    bool both_are_loopback =
         doors_is_loopback(host) && doors_is_loopback(host_of(request->host, &own_port));
-    return copy(host, text) && is_console_port(doors, port) && (both_loop || is_ours(doors, text));
+    return normalize_host(host, text) && is_console_port(doors, port) &&
+           (both_are_loopback || is_cluster_host(doors, text));
 }
 
 bool doors_is_foreign(const struct http_request *request) {
-    return request->origin.size > 0 && !slice_equal(place_of(request->origin), request->host);
+    return request->origin.size > 0 && !slice_equal(authority_of(request->origin), request->host);
 }
 
 /* --- admission -------------------------------------------------------------------------------- */
 
-static bool changes(const struct http_request *request) {
+static bool is_mutating(const struct http_request *request) {
     return !http_request_is(request, "GET") && !http_request_is(request, "HEAD") &&
            !http_request_is(request, "OPTIONS");
 }
@@ -170,7 +172,7 @@ enum door doors_try(const struct doors *doors, const struct visitor *visitor,
                  "cross-origin requests are allowed only from this cluster's console");
         return DOOR_ORIGIN;
     }
-    if (changes(request) && !request->has_mark) {
+    if (is_mutating(request) && !request->has_mark) {
         snprintf(words, DOOR_WORDS, "requests that change data require the header X-Invoke-KV: 1");
         return DOOR_MARK;
     }

@@ -9,10 +9,10 @@
 #include "os/clock.h"
 
 enum {
-    PIECE = 64 * 1024, /* input bytes between two checks of the budget */
-    ROOM = 64 * 1024,  /* the minimum free space in the output buffer */
-    FORMAT = 16,       /* added to the window bits to select the gzip format */
-    MEMORY_LEVEL = 8   /* zlib's default: 256 KiB */
+    PIECE = 64 * 1024,            /* input bytes between two checks of the budget */
+    OUTPUT_SPACE_MIN = 64 * 1024, /* the minimum free space in the output buffer */
+    FORMAT = 16,                  /* added to the window bits to select the gzip format */
+    MEMORY_LEVEL = 8              /* zlib's default: 256 KiB */
 };
 
 struct gzip {
@@ -29,8 +29,8 @@ void gzip_time_init(struct gzip_time *time) {
 
 bool gzip_time_is_left(struct gzip_time *time, uint64_t now_ms) {
     uint64_t passed_ms = now_ms > time->since_ms ? now_ms - time->since_ms : 0;
-    uint64_t most_ms = 10 * GZIP_US_MOST / GZIP_US_EACH_MS;
-    time->left_us += (int64_t)((passed_ms < most_ms ? passed_ms : most_ms) * GZIP_US_EACH_MS);
+    uint64_t max_ms = 10 * GZIP_US_MOST / GZIP_US_EACH_MS;
+    time->left_us += (int64_t)((passed_ms < max_ms ? passed_ms : max_ms) * GZIP_US_EACH_MS);
     time->left_us = time->left_us < GZIP_US_MOST ? time->left_us : GZIP_US_MOST;
     time->since_ms += passed_ms;
     bool is_left = time->left_us > 0;
@@ -63,8 +63,8 @@ struct gzip *gzip_open(struct gzip_time *time) {
     return gzip;
 }
 
-static void make_room(struct gzip *gzip, struct buffer *out) {
-    buffer_reserve(out, ROOM);
+static void reserve_output(struct gzip *gzip, struct buffer *out) {
+    buffer_reserve(out, OUTPUT_SPACE_MIN);
     gzip->stream.next_out = out->data + out->size;
     gzip->stream.avail_out = (uInt)(out->capacity - out->size);
 }
@@ -79,7 +79,7 @@ static void choose_level(struct gzip *gzip, struct buffer *out) {
         gzip_time_is_left(gzip->time, clock_monotonic_ms()) ? Z_BEST_SPEED : Z_NO_COMPRESSION;
     int result = Z_BUF_ERROR;
     while (level != gzip->level && result == Z_BUF_ERROR) {
-        make_room(gzip, out);
+        reserve_output(gzip, out);
         result = deflateParams(&gzip->stream, level, Z_DEFAULT_STRATEGY);
         take_output(gzip, out);
     }
@@ -91,7 +91,7 @@ static void write_piece(struct gzip *gzip, struct slice piece, bool is_end, stru
     gzip->stream.next_in = (Bytef *)(uintptr_t)piece.data;
     gzip->stream.avail_in = (uInt)piece.size;
     do {
-        make_room(gzip, out);
+        reserve_output(gzip, out);
         result = deflate(&gzip->stream, is_end ? Z_FINISH : Z_NO_FLUSH);
         ASSERT(result != Z_STREAM_ERROR);
         take_output(gzip, out);

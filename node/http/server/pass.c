@@ -23,17 +23,17 @@ void pass_make_key(const struct credentials *credentials, const char *cluster,
     memcpy(secrets, credentials->admin, SECRET_DIGEST_SIZE);
     memcpy(secrets + SECRET_DIGEST_SIZE, credentials->service, SECRET_DIGEST_SIZE);
     int size = snprintf(salt, sizeof salt, "invoke-kv pass %s", cluster);
-    int made = PKCS5_PBKDF2_HMAC((const char *)secrets, sizeof secrets, (const uint8_t *)salt, size,
-                                 ROUNDS, EVP_sha256(), PASS_KEY_SIZE, key);
-    ASSERT(made == 1);
+    int result = PKCS5_PBKDF2_HMAC((const char *)secrets, sizeof secrets, (const uint8_t *)salt,
+                                   size, ROUNDS, EVP_sha256(), PASS_KEY_SIZE, key);
+    ASSERT(result == 1);
     OPENSSL_cleanse(secrets, sizeof secrets);
 }
 
 static void sign(const uint8_t key[PASS_KEY_SIZE], struct slice bytes, uint8_t mac[MAC_SIZE]) {
     unsigned size = 0;
-    const uint8_t *made =
+    const uint8_t *result =
         HMAC(EVP_sha256(), key, PASS_KEY_SIZE, bytes.data, bytes.size, mac, &size);
-    ASSERT(made != NULL && size == MAC_SIZE);
+    ASSERT(result != NULL && size == MAC_SIZE);
 }
 
 void pass_write(const uint8_t key[PASS_KEY_SIZE], const struct pass *pass, struct buffer *out) {
@@ -55,14 +55,14 @@ void pass_write(const uint8_t key[PASS_KEY_SIZE], const struct pass *pass, struc
 
 static bool decode(struct slice bytes, struct pass *pass) {
     struct reader reader = reader_make(bytes);
-    bool is_ours = reader_u8(&reader) == VERSION;
+    bool is_known_version = reader_u8(&reader) == VERSION;
     pass->who.role = (enum session_role)reader_u8(&reader);
     pass->who.may_write = reader_u8(&reader) != 0;
     pass->who.token = reader_u64(&reader);
     pass->since_s = reader_u64(&reader);
     pass->until_s = reader_u64(&reader);
     struct slice id = reader_take(&reader, PASS_ID_SIZE);
-    if (reader.failed || !is_ours || reader.rest.size > sizeof pass->who.project) {
+    if (reader.failed || !is_known_version || reader.rest.size > sizeof pass->who.project) {
         return false;
     }
     memcpy(pass->id, id.data, id.size);
@@ -78,15 +78,15 @@ bool pass_read(const uint8_t key[PASS_KEY_SIZE], struct slice text, uint64_t now
     struct buffer bytes = {0};
     uint8_t mac[MAC_SIZE];
     *pass = (struct pass){0};
-    bool is_good =
+    bool is_valid =
         text.size < 2048 && base64_decode(text, &bytes) && bytes.size >= HEAD_SIZE + MAC_SIZE;
-    if (is_good) {
+    if (is_valid) {
         struct slice signed_part = slice_make(bytes.data, bytes.size - MAC_SIZE);
         sign(key, signed_part, mac);
-        is_good = CRYPTO_memcmp(mac, bytes.data + signed_part.size, MAC_SIZE) == 0 &&
-                  decode(signed_part, pass) && now_s < pass->until_s &&
-                  pass->until_s <= now_s + PASS_LASTS_S + PASS_AHEAD_S;
+        is_valid = CRYPTO_memcmp(mac, bytes.data + signed_part.size, MAC_SIZE) == 0 &&
+                   decode(signed_part, pass) && now_s < pass->until_s &&
+                   pass->until_s <= now_s + PASS_LASTS_S + PASS_AHEAD_S;
     }
     buffer_free(&bytes);
-    return is_good;
+    return is_valid;
 }

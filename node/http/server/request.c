@@ -100,7 +100,7 @@ bool http_request_is_gzip(const struct http_request *request) {
 }
 
 bool http_accepts_gzip(struct slice accept_encoding) {
-    bool takes_others = false;
+    bool accepts_wildcard = false;
     bool is_last = accept_encoding.size == 0;
     while (!is_last) {
         struct slice part, name;
@@ -108,13 +108,13 @@ bool http_accepts_gzip(struct slice accept_encoding) {
         part = is_last ? accept_encoding : part;
         bool has_quality = slice_try_cut(&part, ';', &name);
         name = http_trim(has_quality ? name : part);
-        bool is_taken = !has_quality || !is_refused(part);
+        bool is_accepted = !has_quality || !is_refused(part);
         if (is_gzip(name)) {
-            return is_taken;
+            return is_accepted;
         }
-        takes_others = takes_others || (is_taken && slice_equal(name, slice_of("*")));
+        accepts_wildcard = accepts_wildcard || (is_accepted && slice_equal(name, slice_of("*")));
     }
-    return takes_others;
+    return accepts_wildcard;
 }
 
 bool http_request_is(const struct http_request *request, const char *method) {

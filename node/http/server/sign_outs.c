@@ -6,24 +6,24 @@ static const char field[] = "\r\nsigned_out:";
 
 /* Returns whether a pass with this ID could still be valid. It allows for clock skew on both the
  * node that recorded the sign-out and the node that issued the last pass. */
-static bool matters(const struct sign_out *out, uint64_t now_s) {
+static bool is_still_needed(const struct sign_out *out, uint64_t now_s) {
     return out->at_s > 0 && now_s < out->at_s + PASS_LASTS_S + 2 * PASS_AHEAD_S;
 }
 
 void sign_outs_add(struct sign_outs *outs, const uint8_t id[PASS_ID_SIZE], uint64_t at_s) {
-    struct sign_out *place = &outs->list[0];
+    struct sign_out *oldest = &outs->list[0];
     for (unsigned i = 0; i < SIGN_OUTS; i++) {
         struct sign_out *out = &outs->list[i];
         if (out->at_s > 0 && memcmp(out->id, id, PASS_ID_SIZE) == 0) {
             return;
         }
-        place = out->at_s < place->at_s ? out : place;
+        oldest = out->at_s < oldest->at_s ? out : oldest;
     }
-    if (matters(place, at_s) && place->at_s >= outs->since_s) {
-        outs->since_s = place->at_s + 1;
+    if (is_still_needed(oldest, at_s) && oldest->at_s >= outs->since_s) {
+        outs->since_s = oldest->at_s + 1;
     }
-    place->at_s = at_s;
-    memcpy(place->id, id, PASS_ID_SIZE);
+    oldest->at_s = at_s;
+    memcpy(oldest->id, id, PASS_ID_SIZE);
 }
 
 enum sign_outs_say sign_outs_ask(const struct sign_outs *outs, const struct pass *pass) {
@@ -39,7 +39,7 @@ void sign_outs_write(const struct sign_outs *outs, uint64_t now_s, struct buffer
     struct buffer bytes = {0};
     buffer_put_u64(&bytes, outs->since_s);
     for (unsigned i = 0; i < SIGN_OUTS; i++) {
-        if (matters(&outs->list[i], now_s)) {
+        if (is_still_needed(&outs->list[i], now_s)) {
             buffer_put_u64(&bytes, outs->list[i].at_s);
             buffer_append(&bytes, outs->list[i].id, PASS_ID_SIZE);
         }
@@ -50,7 +50,7 @@ void sign_outs_write(const struct sign_outs *outs, uint64_t now_s, struct buffer
     buffer_free(&bytes);
 }
 
-static void learn(struct sign_outs *outs, struct slice bytes) {
+static void merge_list(struct sign_outs *outs, struct slice bytes) {
     struct reader reader = reader_make(bytes);
     uint64_t since_s = reader_u64(&reader);
     if (reader.failed) {
@@ -79,7 +79,7 @@ void sign_outs_hear(struct sign_outs *outs, struct slice report) {
     size_t left = report.size - (size_t)(at - report.data);
     const uint8_t *end = memchr(at, '\r', left);
     if (end != NULL && base64_decode(slice_make(at, (size_t)(end - at)), &bytes)) {
-        learn(outs, buffer_slice(&bytes));
+        merge_list(outs, buffer_slice(&bytes));
     }
     buffer_free(&bytes);
 }

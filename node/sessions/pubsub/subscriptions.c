@@ -33,7 +33,7 @@ struct subscriber {
     uint64_t start; /* only events after this index are delivered */
     struct buffer project;
     uint64_t project_key; /* the project charged in host->projects, or 0 */
-    size_t kept;          /* the memory charged to that project */
+    size_t charged_bytes; /* the memory charged to that project */
     uint64_t created_ms;
     unsigned n_names;
     struct trie names[CHANNEL_KINDS];
@@ -42,7 +42,7 @@ struct subscriber {
     unsigned n_broad;              /* patterns that need `all_keys` */
     /* Where to resume an event that was delivered in part: the number of its finished messages, and
      * the next pattern to compare if the exact channel is done. */
-    unsigned told;
+    unsigned n_delivered;
     bool is_at_patterns;
     const struct name *next_pattern;
     bool has_messages;            /* it has received a published message */
@@ -198,8 +198,8 @@ static bool deliver(struct subscriber *subscriber, const struct machine_event *e
 }
 
 /* Pushes the message once for each matching subscription. Returns false if some have to wait. */
-static bool tell_message(struct subscriber *subscriber, const struct machine_event *event,
-                         const struct feed_message *message) {
+static bool deliver_message(struct subscriber *subscriber, const struct machine_event *event,
+                            const struct feed_message *message) {
     struct session *session = subscriber->session;
     struct slice channel = feed_topic_channel(message->topic, &session->subscriptions->channel);
     if (!subscriber->is_at_patterns) {
@@ -250,12 +250,12 @@ static bool subscriber_on_event(void *data, const struct machine_event *event) {
     }
     struct feed_message messages[FEED_MESSAGES_MAX];
     unsigned n = feed_event_messages(event, messages);
-    for (; subscriber->told < n; subscriber->told++) {
-        if (!tell_message(subscriber, event, &messages[subscriber->told])) {
+    for (; subscriber->n_delivered < n; subscriber->n_delivered++) {
+        if (!deliver_message(subscriber, event, &messages[subscriber->n_delivered])) {
             return false;
         }
     }
-    subscriber->told = 0;
+    subscriber->n_delivered = 0;
     return true;
 }
 
@@ -267,7 +267,7 @@ static void subscriber_on_settled(void *data, uint64_t index) {
 static void subscriber_on_lost(void *data, enum feed_loss loss, uint64_t index) {
     struct subscriber *subscriber = data;
     (void)index;
-    subscriber->told = 0; /* the partly delivered event will not be resumed */
+    subscriber->n_delivered = 0; /* the partly delivered event will not be resumed */
     subscriber->is_at_patterns = false;
     subscriber->next_pattern = NULL;
     if (loss == FEED_TOO_SLOW) {
@@ -318,13 +318,13 @@ static bool open_subscriber(struct subscriber *subscriber, uint64_t since) {
     return true;
 }
 
-static void keep(struct subscriber *subscriber, size_t bytes) {
-    subscriber->kept += bytes;
+static void charge_subscriber(struct subscriber *subscriber, size_t bytes) {
+    subscriber->charged_bytes += bytes;
     session_limits_subscribe(subscriber->session, subscriber->project_key, (int64_t)bytes);
 }
 
-static void let_go(struct subscriber *subscriber, size_t bytes) {
-    subscriber->kept -= bytes;
+static void refund_subscriber(struct subscriber *subscriber, size_t bytes) {
+    subscriber->charged_bytes -= bytes;
     session_limits_subscribe(subscriber->session, subscriber->project_key, -(int64_t)bytes);
 }
 
@@ -340,7 +340,7 @@ static struct subscriber *new_subscriber(struct session *session) {
     buffer_append_slice(&subscriber->project, session_project(session));
     subscriber->project_key = session->project_key;
     subscriber->token = session_access_token(&session->access);
-    keep(subscriber, sizeof *subscriber + subscriber->project.size);
+    charge_subscriber(subscriber, sizeof *subscriber + subscriber->project.size);
     list_push(&session->subscriptions->subscribers, &subscriber->link);
     return subscriber;
 }
@@ -403,7 +403,7 @@ static void add_name(struct subscriber *subscriber, enum channel_kind kind, stru
     subscriber->n_names++;
     session->subscriptions->count[kind]++;
     session->subscriptions->bytes += text.size;
-    keep(subscriber, name_cost(kind, text.size));
+    charge_subscriber(subscriber, name_cost(kind, text.size));
 }
 
 static void remove_name(struct subscriber *subscriber, enum channel_kind kind, struct name *name) {
@@ -420,7 +420,7 @@ static void remove_name(struct subscriber *subscriber, enum channel_kind kind, s
     subscriber->n_names--;
     session->subscriptions->count[kind]--;
     session->subscriptions->bytes -= size;
-    let_go(subscriber, name_cost(kind, size));
+    refund_subscriber(subscriber, name_cost(kind, size));
 }
 
 static void free_subscriber(struct subscriber *subscriber) {
@@ -430,7 +430,7 @@ static void free_subscriber(struct subscriber *subscriber) {
             remove_name(subscriber, kind, TRIE_OWNER(first, struct name, by_name));
         }
     }
-    let_go(subscriber, subscriber->kept);
+    refund_subscriber(subscriber, subscriber->charged_bytes);
     feed_reader_close(&subscriber->reader);
     list_remove(&subscriber->link);
     buffer_free(&subscriber->project);

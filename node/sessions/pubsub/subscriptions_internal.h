@@ -13,10 +13,10 @@ struct watch {
     struct buffer prefix;
     uint64_t project_key; /* the project charged in host->projects, or 0 */
     uint64_t token;
-    uint64_t start;   /* only events after this index are delivered */
-    uint64_t settled; /* all events up to this index have been delivered */
-    uint64_t told_ms; /* the time of the last push */
-    bool has_news;    /* an event was delivered since the last progress report */
+    uint64_t start;        /* only events after this index are delivered */
+    uint64_t settled;      /* all events up to this index have been delivered */
+    uint64_t last_push_ms; /* the time of the last push */
+    bool needs_progress;   /* an event was delivered since the last progress report */
 };
 
 /* Memory that counts toward a project's share for a while. */

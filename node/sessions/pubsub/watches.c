@@ -16,15 +16,15 @@ static void push_watched(struct watch *watch, uint64_t index, struct slice kind,
     resp_write_bulk(out, kind);
     resp_write_bulk(out, key);
     session_end_push(session);
-    watch->told_ms = session_host_now_ms(session->host);
+    watch->last_push_ms = session_host_now_ms(session->host);
 }
 
-static void tell_progress(struct watch *watch, uint64_t index) {
+static void push_progress(struct watch *watch, uint64_t index) {
     /* Progress must not go backward for a watch that started ahead of this replica. */
     if (index > watch->settled) {
         watch->settled = index;
     }
-    watch->has_news = false;
+    watch->needs_progress = false;
     push_watched(watch, watch->settled, slice_of("progress"), (struct slice){0});
 }
 
@@ -55,14 +55,14 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
         return false;
     }
     push_watched(watch, event->index, feed_event_name(event->kind), event->key);
-    watch->has_news = true;
+    watch->needs_progress = true;
     return true;
 }
 
 static void watch_on_settled(void *data, uint64_t index) {
     struct watch *watch = data;
-    if (watch->has_news && !watch->session->closing) {
-        tell_progress(watch, index);
+    if (watch->needs_progress && !watch->session->closing) {
+        push_progress(watch, index);
     }
 }
 
@@ -151,7 +151,7 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
     count_watch(watch, 1);
     watch->start = *index;
     watch->settled = *index;
-    watch->told_ms = session_host_now_ms(session->host);
+    watch->last_push_ms = session_host_now_ms(session->host);
     list_push(&session->host->watches, &watch->link);
     subscriptions->watch = watch;
     return WATCH_STARTED;
@@ -184,10 +184,10 @@ void watches_tick(struct session_host *host, uint64_t now_ms) {
         const struct feed_reader *reader = &watch->reader;
         if (feed_is_stale(reader->feed, reader->shard)) {
             subscriptions_drop_stale(watch->session);
-        } else if (now_ms >= watch->told_ms + SUBSCRIPTIONS_PROGRESS_MS &&
+        } else if (now_ms >= watch->last_push_ms + SUBSCRIPTIONS_PROGRESS_MS &&
                    subscriptions_have_room(watch->session) && !watch->session->closing &&
                    !feed_reader_is_behind(reader)) {
-            tell_progress(watch, feed_index(reader->feed, reader->shard));
+            push_progress(watch, feed_index(reader->feed, reader->shard));
         }
     }
 }
