@@ -277,13 +277,15 @@ uint64_t session_commands(const struct session *session) {
 }
 
 uint64_t session_unauthenticated_since_ms(const struct session *session) {
-    bool is_unauthenticated = session->access.role == ROLE_NONE && list_empty(&session->places);
+    bool is_unauthenticated =
+        session->access.role == ROLE_NONE && list_empty(&session->reply_slots);
     return is_unauthenticated ? session->reset_ms : UINT64_MAX;
 }
 
 uint64_t session_idle_since_ms(const struct session *session) {
-    bool waits = !list_empty(&session->places) || session->has_pending || session->unsent > 0 ||
-                 subscriptions_exist(session) || subscriptions_is_watching(session);
+    bool waits = !list_empty(&session->reply_slots) || session->has_pending ||
+                 session->unsent > 0 || subscriptions_exist(session) ||
+                 subscriptions_is_watching(session);
     return waits ? UINT64_MAX : session->active_ms;
 }
 
@@ -317,7 +319,7 @@ bool session_is_finished(const struct session *session) {
         return true;
     }
     bool no_more = session->closing || (session->input_ended && !session->has_pending);
-    return no_more && list_empty(&session->places) && session->unsent == 0;
+    return no_more && list_empty(&session->reply_slots) && session->unsent == 0;
 }
 
 const char *session_dropped(const struct session *session) {

@@ -25,16 +25,16 @@ static struct http *http_new(const struct http_options *options) {
     http->node_id = config->node_id;
     http->max_value = config->max_value;
     http->trusted_proxies = config->http_trusted_proxies;
-    http->doors.public_url = config->http_public_url;
-    http->doors.allows_plaintext =
+    http->policy.public_url = config->http_public_url;
+    http->policy.allows_plaintext =
         config->insecure_listen &&
         slice_has_prefix(slice_of(config->http_public_url.origin), "http:");
     http->is_insecure = config->insecure_listen;
-    http->doors.has_auth = config->auth == CONFIG_AUTH_REQUIRED;
-    http->doors.tls = options->tls;
+    http->policy.has_auth = config->auth == CONFIG_AUTH_REQUIRED;
+    http->policy.tls = options->tls;
     http->sign_outs.since_s = clock_wall_ms() / 1000;
     snprintf(http->cluster, sizeof http->cluster, "%s", config->cluster);
-    snprintf(http->doors.listen, sizeof http->doors.listen, "%s", config->http_listen.host);
+    snprintf(http->policy.listen, sizeof http->policy.listen, "%s", config->http_listen.host);
     return http;
 }
 
@@ -82,14 +82,14 @@ void http_publish(struct http *http, const struct status *status) {
         http->start_ms = clock_wall_ms() - status->uptime_ms;
     }
     status_copy(&http->published, status);
-    doors_learn(&http->doors, status);
+    access_policy_set_nodes(&http->policy, status);
     pthread_mutex_unlock(&http->mutex);
 }
 
 void http_set_tls(struct http *http, const struct tls_keys *keys) {
     if (http != NULL) {
         pthread_mutex_lock(&http->mutex);
-        http->doors.tls = keys;
+        http->policy.tls = keys;
         pthread_mutex_unlock(&http->mutex);
     }
 }
@@ -116,7 +116,7 @@ void http_write_sign_outs(struct http *http, struct buffer *out) {
 void http_hear_sign_outs(struct http *http, struct slice report) {
     if (http != NULL) {
         pthread_mutex_lock(&http->mutex);
-        sign_outs_hear(&http->sign_outs, report);
+        sign_outs_merge(&http->sign_outs, report);
         pthread_mutex_unlock(&http->mutex);
     }
 }

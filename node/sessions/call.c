@@ -18,8 +18,8 @@
 
 /* A slot in a session's reply queue. It holds the reply of one operation, or the local replies that
  * follow an operation. It outlives its session if the operation is still in flight. */
-struct reply_place {
-    struct list_node link;   /* in session->places */
+struct reply_slot {
+    struct list_node link;   /* in session->reply_slots */
     struct session *session; /* NULL after a disconnect */
     struct session_host *host;
     bool is_op;
@@ -41,7 +41,7 @@ struct reply_place {
     uint32_t settle_number;
     unsigned verb;       /* its number in host->requests */
     uint64_t started_us; /* when the command was received */
-    struct reply_place *next_spare;
+    struct reply_slot *next_spare;
     struct op op;
 };
 
@@ -62,72 +62,71 @@ static unsigned result_number(const struct result *result) {
 /* ---- replies ---- */
 
 /* Interleaves a transaction's results with the replies that were computed while queueing. */
-static void write_planned(struct buffer *out, const struct reply_place *place) {
-    struct reader results = reader_make(buffer_slice(&place->result.data));
-    struct reader parts = reader_make(buffer_slice(&place->plan.parts));
+static void write_planned(struct buffer *out, const struct reply_slot *slot) {
+    struct reader results = reader_make(buffer_slice(&slot->result.data));
+    struct reader parts = reader_make(buffer_slice(&slot->plan.parts));
     uint32_t count = reader_u32(&results);
-    ASSERT(count == place->plan.results);
-    buffer_reserve(out, place->result.data.size + place->plan.parts.size);
-    resp_write_array(out, place->plan.count);
-    for (uint32_t i = 0; i < place->plan.count; i++) {
+    ASSERT(count == slot->plan.results);
+    buffer_reserve(out, slot->result.data.size + slot->plan.parts.size);
+    resp_write_array(out, slot->plan.count);
+    for (uint32_t i = 0; i < slot->plan.count; i++) {
         struct slice reply;
         if (transaction_plan_next(&parts, &reply)) {
             buffer_append_slice(out, reply);
         } else {
-            render_next_result(out, &results, place->version);
+            render_next_result(out, &results, slot->version);
         }
     }
 }
 
-static void write_exec(struct buffer *out, const struct reply_place *place) {
-    struct result_view view = result_view_of(&place->result);
+static void write_exec(struct buffer *out, const struct reply_slot *slot) {
+    struct result_view view = result_view_of(&slot->result);
     if (view.kind == RESULT_RESULTS) {
-        write_planned(out, place);
+        write_planned(out, slot);
     } else if (view.kind == RESULT_NIL) {
-        resp_write_null_array(out, place->version);
+        resp_write_null_array(out, slot->version);
     } else {
-        render_result(out, &view, place->version);
+        render_result(out, &view, slot->version);
     }
 }
 
 /* An array may be large, so it is rendered into its own buffer, which is moved to the output. */
-static void render_array(struct session *session, const struct reply_place *place) {
+static void render_array(struct session *session, const struct reply_slot *slot) {
     struct buffer array = {0};
-    struct result_view view = result_view_of(&place->result);
-    if (place->is_exec) {
-        write_exec(&array, place);
+    struct result_view view = result_view_of(&slot->result);
+    if (slot->is_exec) {
+        write_exec(&array, slot);
     } else {
-        render_result(&array, &view, place->version);
+        render_result(&array, &view, slot->version);
     }
     session->unsent += array.size;
     output_move(&session->output, &array);
 }
 
 /* Writes a finished slot's reply to the session's output. A large value is moved, not copied. */
-static void place_render(struct session *session, struct reply_place *place) {
-    if (!place->is_op) {
-        session->unsent += place->local.size;
-        output_move(&session->output, &place->local);
+static void slot_render(struct session *session, struct reply_slot *slot) {
+    if (!slot->is_op) {
+        session->unsent += slot->local.size;
+        output_move(&session->output, &slot->local);
         return;
     }
-    if (place->result.kind == RESULT_REPLY) {
-        session->unsent += place->result.data.size;
-        output_move(&session->output, &place->result.data);
+    if (slot->result.kind == RESULT_REPLY) {
+        session->unsent += slot->result.data.size;
+        output_move(&session->output, &slot->result.data);
         return;
     }
-    if (place->result.kind == RESULT_ARRAY || place->result.kind == RESULT_RESULTS ||
-        place->is_exec) {
-        render_array(session, place);
+    if (slot->result.kind == RESULT_ARRAY || slot->result.kind == RESULT_RESULTS || slot->is_exec) {
+        render_array(session, slot);
         return;
     }
     struct buffer *tail = output_tail(&session->output);
     size_t before = tail->size;
-    struct result_view view = result_view_of(&place->result);
-    render_result(tail, &view, place->version);
+    struct result_view view = result_view_of(&slot->result);
+    render_result(tail, &view, slot->version);
     session->unsent += tail->size - before;
-    if (place->result.kind == RESULT_BULK) {
-        session->unsent += place->result.data.size + 2;
-        output_move(&session->output, &place->result.data);
+    if (slot->result.kind == RESULT_BULK) {
+        session->unsent += slot->result.data.size + 2;
+        output_move(&session->output, &slot->result.data);
         buffer_append(output_tail(&session->output), "\r\n", 2);
     }
 }
@@ -155,95 +154,94 @@ enum { SPARES_MAX = 4096, SPARE_COMMAND_MAX = 256 };
 #endif
 
 /* Returns a slot that is zeroed except for its empty command buffer. */
-static struct reply_place *place_take(struct session_host *host) {
-    struct reply_place *place = host->spare_places;
-    if (place == NULL) {
-        return mem_zalloc(1, sizeof *place);
+static struct reply_slot *slot_take(struct session_host *host) {
+    struct reply_slot *slot = host->spare_slots;
+    if (slot == NULL) {
+        return mem_zalloc(1, sizeof *slot);
     }
-    host->spare_places = place->next_spare;
-    host->n_spare_places--;
-    *place = (struct reply_place){.op.command = place->op.command};
-    return place;
+    host->spare_slots = slot->next_spare;
+    host->n_spare_slots--;
+    *slot = (struct reply_slot){.op.command = slot->op.command};
+    return slot;
 }
 
 /* Discards a completed command, but keeps a small buffer for reuse. */
-static void place_free_command(struct reply_place *place) {
-    if (place->op.holder == NULL && place->op.command.capacity <= SPARE_COMMAND_MAX) {
-        place->op.command.size = 0;
+static void slot_free_command(struct reply_slot *slot) {
+    if (slot->op.holder == NULL && slot->op.command.capacity <= SPARE_COMMAND_MAX) {
+        slot->op.command.size = 0;
     } else {
-        op_free_command(&place->op);
+        op_free_command(&slot->op);
     }
 }
 
-static void place_give(struct reply_place *place) {
-    struct session_host *host = place->host;
-    if (KEEPS_SPARES && host->n_sessions > 0 && host->n_spare_places < SPARES_MAX) {
-        place_free_command(place);
-        place->next_spare = host->spare_places;
-        host->spare_places = place;
-        host->n_spare_places++;
+static void slot_recycle(struct reply_slot *slot) {
+    struct session_host *host = slot->host;
+    if (KEEPS_SPARES && host->n_sessions > 0 && host->n_spare_slots < SPARES_MAX) {
+        slot_free_command(slot);
+        slot->next_spare = host->spare_slots;
+        host->spare_slots = slot;
+        host->n_spare_slots++;
     } else {
-        op_free_command(&place->op);
-        mem_free(place);
+        op_free_command(&slot->op);
+        mem_free(slot);
     }
 }
 
 void session_host_free_spares(struct session_host *host) {
-    while (host->spare_places != NULL) {
-        struct reply_place *place = host->spare_places;
-        host->spare_places = place->next_spare;
-        op_free_command(&place->op);
-        mem_free(place);
+    while (host->spare_slots != NULL) {
+        struct reply_slot *slot = host->spare_slots;
+        host->spare_slots = slot->next_spare;
+        op_free_command(&slot->op);
+        mem_free(slot);
     }
-    host->n_spare_places = 0;
+    host->n_spare_slots = 0;
 }
 
-static struct reply_place *place_new(struct session *session, bool is_op) {
-    struct reply_place *place = place_take(session->host);
-    place->session = session;
-    place->host = session->host;
-    place->is_op = is_op;
-    place->done = !is_op;
-    place->version = session->version;
-    list_push(&session->places, &place->link);
-    return place;
+static struct reply_slot *slot_new(struct session *session, bool is_op) {
+    struct reply_slot *slot = slot_take(session->host);
+    slot->session = session;
+    slot->host = session->host;
+    slot->is_op = is_op;
+    slot->done = !is_op;
+    slot->version = session->version;
+    list_push(&session->reply_slots, &slot->link);
+    return slot;
 }
 
-static void place_audit(struct reply_place *place, const struct result *result, const char *error) {
-    audit_end(place->host, place->audit, result, error,
-              place->step != NULL ? place->step->new_id : 0);
-    place->audit = NULL;
+static void slot_audit(struct reply_slot *slot, const struct result *result, const char *error) {
+    audit_end(slot->host, slot->audit, result, error, slot->step != NULL ? slot->step->new_id : 0);
+    slot->audit = NULL;
 }
 
-static void place_free(struct reply_place *place) {
-    if (place->audit != NULL) { /* The client left before the command reached its write. */
-        place_audit(place, &place->result, "DISCONNECTED");
+static void slot_free(struct reply_slot *slot) {
+    if (slot->audit != NULL) { /* The client left before the command reached its write. */
+        slot_audit(slot, &slot->result, "DISCONNECTED");
     }
-    step_free(place->step);
-    buffer_free(&place->local);
-    buffer_free(&place->plan.parts);
-    result_free(&place->result);
-    place_give(place);
+    step_free(slot->step);
+    buffer_free(&slot->local);
+    buffer_free(&slot->plan.parts);
+    result_free(&slot->result);
+    slot_recycle(slot);
 }
 
 /* Updates session->queued with the slot's current size. */
-static void place_count(struct reply_place *place) {
-    size_t size = place->local.size + place->result.data.size + place->plan.parts.size;
-    place->session->queued += size - place->counted;
-    place->counted = size;
+static void slot_count(struct reply_slot *slot) {
+    size_t size = slot->local.size + slot->result.data.size + slot->plan.parts.size;
+    slot->session->queued += size - slot->counted;
+    slot->counted = size;
 }
 
 /* Moves the finished replies at the head of the queue to the output. */
-static void session_flush_places(struct session *session) {
-    LIST_DRAIN(struct reply_place, place, &session->places, link) {
-        if (!place->done) {
+static void session_flush_slots(struct session *session) {
+    LIST_DRAIN(struct reply_slot, slot, &session->reply_slots, link) {
+        if (!slot->done) {
             return;
         }
-        list_remove(&place->link);
-        ASSERT(session->queued >= place->counted);
-        session->queued -= place->counted;
-        place_render(session, place);
-        place_free(place);
+        list_remove(&slot->link);
+        ASSERT(session->queued >= slot->counted);
+        session->queued -= slot->counted;
+        slot_render(session, slot);
+        slot_free(slot);
     }
 }
 
@@ -266,10 +264,10 @@ static void session_adapt_window(struct session *session, size_t reply_size) {
 }
 
 /* The result of EXEC may come from another node, so check that it matches the queued commands. */
-static void check_exec(const struct reply_place *place, struct result *result) {
+static void check_exec(const struct reply_slot *slot, struct result *result) {
     bool fits =
         result->kind == RESULT_ERROR || result->kind == RESULT_NIL ||
-        (result->kind == RESULT_RESULTS && bytes_get_u32(result->data.data) == place->plan.results);
+        (result->kind == RESULT_RESULTS && bytes_get_u32(result->data.data) == slot->plan.results);
     if (!fits) {
         result_set_error(result, ERROR_INVALID,
                          "internal error: the leader did not return one result for each command of "
@@ -278,18 +276,18 @@ static void check_exec(const struct reply_place *place, struct result *result) {
 }
 
 /* Passes the result to the slot's step. The slot then holds a reply or waits to be resubmitted. */
-static void place_take_step(struct reply_place *place) {
-    struct session *session = place->session;
-    struct call_step *step = place->step;
+static void slot_take_step(struct reply_slot *slot) {
+    struct session *session = slot->session;
+    struct call_step *step = slot->step;
     struct buffer reply = {0};
     step->again = false;
-    step->seen_index = place->op.seen_index;
-    bool replies = step->done != NULL && step->done(step, session, &place->result, &reply);
+    step->seen_index = slot->op.seen_index;
+    bool replies = step->done != NULL && step->done(step, session, &slot->result, &reply);
     if (step->again) {
         ASSERT(step->blocks && session->again == NULL);
-        place->done = false;
-        session->again = place;
-        result_free(&place->result);
+        slot->done = false;
+        session->again = slot;
+        result_free(&slot->result);
         return;
     }
     if (step->blocks) {
@@ -297,25 +295,25 @@ static void place_take_step(struct reply_place *place) {
         session->blocked = false;
     }
     if (replies) {
-        place->is_op = false;
-        place->local = reply;
-        result_free(&place->result);
+        slot->is_op = false;
+        slot->local = reply;
+        result_free(&slot->result);
     }
 }
 
-static void report_slow_operation(const struct reply_place *place, uint64_t took_us, bool failed) {
-    const struct session_host *host = place->host;
+static void report_slow_operation(const struct reply_slot *slot, uint64_t took_us, bool failed) {
+    const struct session_host *host = slot->host;
     struct command command = {0};
     /* The state machine keeps the command of a read that has timed out. */
-    if (place->op.command.size > 0) {
-        (void)command_decode(buffer_slice(&place->op.command), &command, NULL);
-    } else if (place->session != NULL) {
-        command.project = session_project(place->session);
+    if (slot->op.command.size > 0) {
+        (void)command_decode(buffer_slice(&slot->op.command), &command, NULL);
+    } else if (slot->session != NULL) {
+        command.project = session_project(slot->session);
     }
     command.project = redaction_public_part(host->credentials, command.project);
-    struct session_slow slow = {.command = host->requests->names[place->verb],
+    struct session_slow slow = {.command = host->requests->names[slot->verb],
                                 .project = command.project,
-                                .shard = place->op.shard,
+                                .shard = slot->op.shard,
                                 .duration_us = took_us,
                                 .failed = failed};
     host->requests->slow++;
@@ -359,21 +357,21 @@ static uint32_t put_words(struct buffer *words, const char *name, const struct c
     return n;
 }
 
-static void add_to_slow_log(const struct reply_place *place, uint64_t took_us, bool failed) {
-    const struct session_host *host = place->host;
-    const struct session *session = place->session;
+static void add_to_slow_log(const struct reply_slot *slot, uint64_t took_us, bool failed) {
+    const struct session_host *host = slot->host;
+    const struct session *session = slot->session;
     struct command command = {0};
     struct buffer words = {0};
-    if (place->op.command.size > 0) {
-        (void)command_decode(buffer_slice(&place->op.command), &command, NULL);
+    if (slot->op.command.size > 0) {
+        (void)command_decode(buffer_slice(&slot->op.command), &command, NULL);
     } else if (session != NULL) {
         command.project = session_project(session);
     }
-    if (place->step != NULL) {
+    if (slot->step != NULL) {
         command.kind = 0;
         command.project = redaction_public_part(host->credentials, command.project);
     }
-    uint32_t n_words = put_words(&words, host->requests->names[place->verb], &command);
+    uint32_t n_words = put_words(&words, host->requests->names[slot->verb], &command);
     if (command.project.size > 0) {
         const struct slow_operation slow = {.at_ms = host->port.wall_ms(host->port.data),
                                             .duration_us = took_us,
@@ -391,29 +389,29 @@ static void add_to_slow_log(const struct reply_place *place, uint64_t took_us, b
 
 /* Returns the metrics label of a finished slot, whose step may have turned the result into a
  * reply. */
-static unsigned place_result_number(const struct reply_place *place) {
-    return place->is_op ? result_number(&place->result)
-                        : requests_result_of(buffer_slice(&place->local));
+static unsigned slot_result_number(const struct reply_slot *slot) {
+    return slot->is_op ? result_number(&slot->result)
+                       : requests_result_of(buffer_slice(&slot->local));
 }
 
-static void count_op(const struct reply_place *place, unsigned result, uint64_t took_us) {
-    if (place->host->requests != NULL) {
-        requests_count(place->host->requests, place->verb, result, took_us);
+static void count_op(const struct reply_slot *slot, unsigned result, uint64_t took_us) {
+    if (slot->host->requests != NULL) {
+        requests_count(slot->host->requests, slot->verb, result, took_us);
     }
 }
 
-static uint64_t place_took_us(const struct reply_place *place, const struct result *result) {
-    const struct session_host *host = place->host;
+static uint64_t slot_took_us(const struct reply_slot *slot, const struct result *result) {
+    const struct session_host *host = slot->host;
     if (host->requests == NULL) {
         return 0;
     }
-    uint64_t took_us = session_host_now_us(host) - place->started_us;
+    uint64_t took_us = session_host_now_us(host) - slot->started_us;
     if (host->limits.slow_us > 0 && took_us >= host->limits.slow_us) {
-        report_slow_operation(place, took_us, result->kind == RESULT_ERROR);
+        report_slow_operation(slot, took_us, result->kind == RESULT_ERROR);
     }
     if (host->limits.slowlog_us > 0 && took_us >= host->limits.slowlog_us &&
         host->slow_log != NULL) {
-        add_to_slow_log(place, took_us, result->kind == RESULT_ERROR);
+        add_to_slow_log(slot, took_us, result->kind == RESULT_ERROR);
     }
     return took_us;
 }
@@ -429,74 +427,74 @@ static bool is_error(const struct result *result) {
 
 /* Runs even if the client has disconnected. A blocking step can continue with another operation, so
  * its record waits. Of a split's operations, only the last returns an integer. */
-static void audit_result(struct reply_place *place, const struct result *result) {
-    const struct session_host *host = place->host;
+static void audit_result(struct reply_slot *slot, const struct result *result) {
+    const struct session_host *host = slot->host;
     bool has_failed = result->kind == RESULT_ERROR;
-    if (place->audit != NULL) {
-        const struct call_step *step = place->step;
+    if (slot->audit != NULL) {
+        const struct call_step *step = slot->step;
         bool is_last = has_failed || result->kind == RESULT_INTEGER;
-        if (step == NULL || !step->blocks || (place->session == NULL && is_last)) {
-            place_audit(place, result, has_failed ? error_prefix(result->code) : NULL);
+        if (step == NULL || !step->blocks || (slot->session == NULL && is_last)) {
+            slot_audit(slot, result, has_failed ? error_prefix(result->code) : NULL);
         }
     } else if (has_failed && host->audit != NULL &&
                (result->code == ERROR_NOAUTH || result->code == ERROR_NOPERM)) {
-        audit_refused_token(host, place->session, host->requests->names[place->verb],
-                            buffer_slice(&place->op.command), result->code);
+        audit_refused_token(host, slot->session, host->requests->names[slot->verb],
+                            buffer_slice(&slot->op.command), result->code);
     }
 }
 
-static void place_finish(struct reply_place *place, struct result *result) {
-    const struct op *op = &place->op;
-    struct session *session = place->session;
-    ASSERT(place->is_op && !place->done);
-    place->host->n_operations--;
-    if (place->project_key != 0) {
-        project_limits_end(place->host->projects, place->project_key, place->op_bytes);
+static void slot_finish(struct reply_slot *slot, struct result *result) {
+    const struct op *op = &slot->op;
+    struct session *session = slot->session;
+    ASSERT(slot->is_op && !slot->done);
+    slot->host->n_operations--;
+    if (slot->project_key != 0) {
+        project_limits_end(slot->host->projects, slot->project_key, slot->op_bytes);
     }
-    uint64_t took_us = place_took_us(place, result);
-    audit_result(place, result);
+    uint64_t took_us = slot_took_us(slot, result);
+    audit_result(slot, result);
     if (session == NULL) {
-        count_op(place, result_number(result), took_us);
-        place_free(place); /* the router frees what it still holds of the result */
+        count_op(slot, result_number(result), took_us);
+        slot_free(slot); /* the router frees what it still holds of the result */
         return;
     }
-    session->deferred -= place->is_deferred;
+    session->deferred -= slot->is_deferred;
     session->scripts -= is_script(op);
-    place_free_command(place);
-    if (place->is_exec) {
-        check_exec(place, result);
+    slot_free_command(slot);
+    if (slot->is_exec) {
+        check_exec(slot, result);
     }
-    if (place->settle != NULL) {
-        place->settle(session, place->settle_number, result);
+    if (slot->settle != NULL) {
+        slot->settle(session, slot->settle_number, result);
     }
-    place->done = true;
-    place->result = *result;
+    slot->done = true;
+    slot->result = *result;
     *result = (struct result){.kind = RESULT_OK};
-    if (place->step != NULL) {
-        place_take_step(place);
+    if (slot->step != NULL) {
+        slot_take_step(slot);
     }
-    if (place->done) {
-        unsigned number = place_result_number(place);
-        count_op(place, number, took_us);
-        if (place->audit != NULL) {
-            place_audit(place, &place->result, number != 0 ? requests_result_name(number) : NULL);
+    if (slot->done) {
+        unsigned number = slot_result_number(slot);
+        count_op(slot, number, took_us);
+        if (slot->audit != NULL) {
+            slot_audit(slot, &slot->result, number != 0 ? requests_result_name(number) : NULL);
         }
     }
-    place_count(place);
+    slot_count(slot);
 
     session_note_seen(session, op->shard, op->seen_index,
                       op->is_write || op->level == READ_LINEARIZABLE);
     unsigned *in_flight = op->is_write ? &session->writes : &session->reads;
-    ASSERT(*in_flight > 0 && session->op_bytes >= place->op_bytes);
+    ASSERT(*in_flight > 0 && session->op_bytes >= slot->op_bytes);
     --*in_flight;
-    session->op_bytes -= place->op_bytes;
+    session->op_bytes -= slot->op_bytes;
     if (!op->is_write) {
-        session_adapt_window(session, place->result.data.size);
+        session_adapt_window(session, slot->result.data.size);
     }
-    if (is_error(&place->result)) {
+    if (is_error(&slot->result)) {
         session->host->stats.errors++;
     }
-    session_flush_places(session); /* may free the slot and its op */
+    session_flush_slots(session); /* may free the slot and its op */
     session_count_replies(session);
     if (!session->running) {
         session->wake(session->wake_data);
@@ -507,60 +505,60 @@ static void place_finish(struct reply_place *place, struct result *result) {
 
 /* A deferred read still counts as in flight, so later writes wait for it. The session's other reads
  * run again after it, or they could see an older state than it does. */
-static void place_defer(struct reply_place *place, size_t size) {
-    struct session *session = place->session;
+static void slot_defer(struct reply_slot *slot, size_t size) {
+    struct session *session = slot->session;
     if (session->deferred == 0) {
         session->reply_memory.until_ms = 0;
         session_limits_reached(session->host, BOUND_OUTPUT, session->peer, session_project(session),
                                NULL);
-        LIST_EACH(struct reply_place, other, &session->places, link) {
+        LIST_EACH(struct reply_slot, other, &session->reply_slots, link) {
             other->op.is_withdrawn = !other->op.is_write;
         }
     }
-    session->deferred += !place->is_deferred;
-    place->is_deferred = true;
-    place->deferred_size = size;
+    session->deferred += !slot->is_deferred;
+    slot->is_deferred = true;
+    slot->deferred_size = size;
     session_notify(session);
 }
 
-static void place_refuse_deferred(struct reply_place *place) {
+static void slot_refuse_deferred(struct reply_slot *slot) {
     struct result result = {0};
     result_set_error(&result, ERROR_BUSY,
                      "this project's unsent replies use its fair share of this node's memory "
                      "(max_memory_inflight); try again when its clients have read them");
-    place_finish(place, &result);
+    slot_finish(slot, &result);
     result_free(&result);
 }
 
-static bool may_keep_result(const struct reply_place *place, size_t size) {
-    struct session *session = place->session;
-    if (place == session->rerun) {
+static bool may_keep_result(const struct reply_slot *slot, size_t size) {
+    struct session *session = slot->session;
+    if (slot == session->rerun) {
         session->rerun = NULL;
         if (size <= reply_memory_release(session) + REPLY_SLACK) {
             return true;
         }
     }
-    return !place->op.is_withdrawn && reply_memory_has_room(session, size);
+    return !slot->op.is_withdrawn && reply_memory_has_room(session, size);
 }
 
 static void session_op_done(struct op *op, struct result *result) {
-    struct reply_place *place = op->data;
-    if (op->is_write || place->session == NULL || may_keep_result(place, result->data.size)) {
-        place_finish(place, result);
+    struct reply_slot *slot = op->data;
+    if (op->is_write || slot->session == NULL || may_keep_result(slot, result->data.size)) {
+        slot_finish(slot, result);
     } else if (op->command.size > 0) {
-        place_defer(place, result->data.size);
+        slot_defer(slot, result->data.size);
     } else {
-        place_refuse_deferred(place); /* The state machine has kept the command of a late read. */
+        slot_refuse_deferred(slot); /* The state machine has kept the command of a late read. */
     }
 }
 
 /* Makes the operation see everything that its session has seen, and hands it to the node. */
-static void place_route(struct reply_place *place) {
-    place->op.min_index = session_seen(place->session, place->op.shard);
-    if (place->op.min_index == SESSION_SEEN_UNKNOWN && place->op.level == READ_SESSION) {
-        place->op.level = READ_LINEARIZABLE;
+static void slot_route(struct reply_slot *slot) {
+    slot->op.min_index = session_seen(slot->session, slot->op.shard);
+    if (slot->op.min_index == SESSION_SEEN_UNKNOWN && slot->op.level == READ_SESSION) {
+        slot->op.level = READ_LINEARIZABLE;
     }
-    place->host->port.submit(place->host->port.data, &place->op);
+    slot->host->port.submit(slot->host->port.data, &slot->op);
 }
 
 /* A client that is not reading does not compete for memory. */
@@ -571,24 +569,24 @@ static bool session_may_rerun(const struct session *session) {
 }
 
 static void session_rerun(struct session *session) {
-    struct reply_place *place = LIST_ENTRY(session->places.next, struct reply_place, link);
-    ASSERT(place->is_deferred);
-    enum reservation reservation = reply_memory_reserve(session, place->deferred_size);
+    struct reply_slot *slot = LIST_ENTRY(session->reply_slots.next, struct reply_slot, link);
+    ASSERT(slot->is_deferred);
+    enum reservation reservation = reply_memory_reserve(session, slot->deferred_size);
     if (reservation == RESERVATION_EXPIRED) {
-        place_refuse_deferred(place);
+        slot_refuse_deferred(slot);
     } else if (reservation == RESERVATION_GRANTED) {
-        const struct op before = place->op;
-        place->op = (struct op){.command = before.command,
-                                .holder = before.holder,
-                                .shard = before.shard,
-                                .level = before.level,
-                                .max_stale_ms = before.max_stale_ms,
-                                .needs_feed = before.needs_feed,
-                                .client = before.client,
-                                .done = before.done,
-                                .data = place};
-        session->rerun = place;
-        place_route(place);
+        const struct op before = slot->op;
+        slot->op = (struct op){.command = before.command,
+                               .holder = before.holder,
+                               .shard = before.shard,
+                               .level = before.level,
+                               .max_stale_ms = before.max_stale_ms,
+                               .needs_feed = before.needs_feed,
+                               .client = before.client,
+                               .done = before.done,
+                               .data = slot};
+        session->rerun = slot;
+        slot_route(slot);
     }
 }
 
@@ -603,19 +601,19 @@ struct command call_complete(const struct session *session, const struct command
 }
 
 /* Charges the slot's operation to its session and project, and submits it. */
-static void place_submit(struct reply_place *place) {
-    struct session *session = place->session;
+static void slot_submit(struct reply_slot *slot) {
+    struct session *session = slot->session;
     struct session_host *host = session->host;
-    place->op_bytes = place->op.command.size;
-    place->project_key = session->project_key;
-    if (place->project_key != 0) {
-        project_limits_begin(host->projects, place->project_key, place->op_bytes, session->run_us);
+    slot->op_bytes = slot->op.command.size;
+    slot->project_key = session->project_key;
+    if (slot->project_key != 0) {
+        project_limits_begin(host->projects, slot->project_key, slot->op_bytes, session->run_us);
     }
-    *(place->op.is_write ? &session->writes : &session->reads) += 1;
-    session->scripts += is_script(&place->op);
-    session->op_bytes += place->op_bytes;
+    *(slot->op.is_write ? &session->writes : &session->reads) += 1;
+    session->scripts += is_script(&slot->op);
+    session->op_bytes += slot->op_bytes;
     host->n_operations++;
-    place_route(place);
+    slot_route(slot);
 }
 
 void call_submit_as(struct call *call, struct submission *submission) {
@@ -623,29 +621,29 @@ void call_submit_as(struct call *call, struct submission *submission) {
     ASSERT(!session->answered && call->queueing == NULL);
     session->answered = true;
 
-    struct reply_place *place = place_new(session, true);
-    place->is_exec = submission->is_exec;
-    place->plan = submission->plan;
-    place->audit = audit_begin(session, submission->command->kind == COMMAND_CLEAR ||
-                                            (submission->is_exec && session->transaction.clears));
-    place->settle = submission->settle;
-    place->settle_number = submission->settle_number;
-    place->verb = pending_number(session);
-    place->started_us = session->pending_us;
-    place_count(place);
+    struct reply_slot *slot = slot_new(session, true);
+    slot->is_exec = submission->is_exec;
+    slot->plan = submission->plan;
+    slot->audit = audit_begin(session, submission->command->kind == COMMAND_CLEAR ||
+                                           (submission->is_exec && session->transaction.clears));
+    slot->settle = submission->settle;
+    slot->settle_number = submission->settle_number;
+    slot->verb = pending_number(session);
+    slot->started_us = session->pending_us;
+    slot_count(slot);
     struct command complete = call_complete(session, submission->command);
-    place->op.is_write = command_is_write(complete.kind);
-    call_encode(call, &place->op, &complete, submission);
-    place->op.shard = slot_map_owner(session_slots(session), session->access.slot);
-    place->op.after_writes = !place->op.is_write && session->writes > 0;
-    place->op.level = submission->level;
-    place->op.max_stale_ms = session->max_stale_ms;
-    place->op.client = session->id;
-    place->op.done = session_op_done;
-    place->op.data = place;
-    ASSERT(!place->op.is_write || session->reads == 0);
+    slot->op.is_write = command_is_write(complete.kind);
+    call_encode(call, &slot->op, &complete, submission);
+    slot->op.shard = slot_map_owner(session_slots(session), session->access.slot);
+    slot->op.after_writes = !slot->op.is_write && session->writes > 0;
+    slot->op.level = submission->level;
+    slot->op.max_stale_ms = session->max_stale_ms;
+    slot->op.client = session->id;
+    slot->op.done = session_op_done;
+    slot->op.data = slot;
+    ASSERT(!slot->op.is_write || session->reads == 0);
 
-    place_submit(place);
+    slot_submit(slot);
 }
 
 void call_step_prepare(struct call_step *step, const struct session *session,
@@ -658,48 +656,48 @@ void call_step_prepare(struct call_step *step, const struct session *session,
     step->is_write = command_is_write(command->kind);
 }
 
-static void place_send_step(struct reply_place *place) {
-    struct session *session = place->session;
-    struct call_step *step = place->step;
-    op_free_command(&place->op);
-    place->op = (struct op){.command = step->command,
-                            .shard = step->shard,
-                            .is_write = step->is_write,
-                            .after_writes = !step->is_write && session->writes > 0,
-                            .level = step->is_eventual ? READ_EVENTUAL
-                                     : step->is_local  ? READ_SESSION
-                                                       : READ_LINEARIZABLE,
-                            .needs_feed = step->needs_feed,
-                            .client = session->id,
-                            .done = session_op_done,
-                            .data = place};
+static void slot_send_step(struct reply_slot *slot) {
+    struct session *session = slot->session;
+    struct call_step *step = slot->step;
+    op_free_command(&slot->op);
+    slot->op = (struct op){.command = step->command,
+                           .shard = step->shard,
+                           .is_write = step->is_write,
+                           .after_writes = !step->is_write && session->writes > 0,
+                           .level = step->is_eventual ? READ_EVENTUAL
+                                    : step->is_local  ? READ_SESSION
+                                                      : READ_LINEARIZABLE,
+                           .needs_feed = step->needs_feed,
+                           .client = session->id,
+                           .done = session_op_done,
+                           .data = slot};
     step->command = (struct buffer){0};
     session->blocked = session->blocked || step->blocks;
-    place_submit(place);
+    slot_submit(slot);
 }
 
 void call_submit_step(struct call *call, struct call_step *step) {
     struct session *session = call->session;
     ASSERT(!session->answered && (!step->is_write || session->reads == 0));
     session->answered = true;
-    struct reply_place *place = place_new(session, true);
-    place->step = step;
-    place->audit = audit_begin(session, false);
-    place->verb = pending_number(session);
-    place->started_us = session->pending_us;
-    place_send_step(place);
+    struct reply_slot *slot = slot_new(session, true);
+    slot->step = step;
+    slot->audit = audit_begin(session, false);
+    slot->verb = pending_number(session);
+    slot->started_us = session->pending_us;
+    slot_send_step(slot);
 }
 
 /* ---- what handlers use ---- */
 
 /* Local replies go straight to the output, or are queued after the last pending operation. */
 static struct buffer *session_reply(struct session *session) {
-    if (list_empty(&session->places)) {
+    if (list_empty(&session->reply_slots)) {
         return output_tail(&session->output);
     }
-    struct reply_place *last = LIST_ENTRY(session->places.prev, struct reply_place, link);
+    struct reply_slot *last = LIST_ENTRY(session->reply_slots.prev, struct reply_slot, link);
     if (last->is_op) {
-        last = place_new(session, false);
+        last = slot_new(session, false);
     }
     return &last->local;
 }
@@ -796,10 +794,10 @@ void session_count_reply(struct session *session) {
     if (session->reply == NULL) {
         return;
     }
-    if (list_empty(&session->places)) {
+    if (list_empty(&session->reply_slots)) {
         session->unsent += session->reply->size - session->reply_start;
     } else {
-        place_count(LIST_ENTRY(session->places.prev, struct reply_place, link));
+        slot_count(LIST_ENTRY(session->reply_slots.prev, struct reply_slot, link));
     }
     session->reply = NULL;
 }
@@ -816,23 +814,23 @@ bool session_has_to_send_again(const struct session *session) {
 
 void session_send_again(struct session *session) {
     if (session->again != NULL) {
-        struct reply_place *place = session->again;
+        struct reply_slot *slot = session->again;
         session->again = NULL;
-        place_send_step(place);
+        slot_send_step(slot);
     } else if (session_may_rerun(session)) {
         session_rerun(session);
     }
 }
 
 void session_abandon_operations(struct session *session) {
-    LIST_DRAIN(struct reply_place, place, &session->places, link) {
-        list_remove(&place->link);
-        if (place->done || place == session->again) {
-            place_free(place);
+    LIST_DRAIN(struct reply_slot, slot, &session->reply_slots, link) {
+        list_remove(&slot->link);
+        if (slot->done || slot == session->again) {
+            slot_free(slot);
         } else {
-            place->session = NULL;
-            if (place->is_deferred && place != session->rerun) {
-                place_refuse_deferred(place);
+            slot->session = NULL;
+            if (slot->is_deferred && slot != session->rerun) {
+                slot_refuse_deferred(slot);
             }
         }
     }

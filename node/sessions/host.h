@@ -237,7 +237,7 @@ struct session_stats {
     uint64_t bad_certificates; /* of these, clients without a good certificate; by the shell too */
 };
 
-struct reply_place;
+struct reply_slot;
 
 /* What all sessions of a node share. Must outlive the sessions and their operations. */
 struct session_host {
@@ -265,8 +265,8 @@ struct session_host {
     bool subscribers_need_tick; /* see subscriptions_tick() */
     unsigned n_sessions;
     unsigned n_operations; /* operations of live and of dead sessions that are not completed */
-    struct reply_place *spare_places; /* see call.c */
-    unsigned n_spare_places;
+    struct reply_slot *spare_slots; /* see call.c */
+    unsigned n_spare_slots;
     unsigned turn_commands;  /* begun in this turn of the loop */
     uint64_t turn;           /* counts those turns */
     uint64_t turn_feed_work; /* see subscriptions_may_work() */

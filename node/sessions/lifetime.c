@@ -40,7 +40,7 @@ struct session *session_new(struct session_host *host, const char *peer, const c
     session->active_ms = session->since_ms;
     session->parser = resp_parser_new(&limits);
     session->read_window = SESSION_READ_WINDOW;
-    list_init(&session->places);
+    list_init(&session->reply_slots);
     reply_memory_init(session);
     list_push(&host->sessions, &session->link);
     host->n_sessions++;

@@ -78,21 +78,21 @@ struct session {
     size_t input_memory; /* counted in host->input_bytes */
 
     /* Operations under way. */
-    struct list_node places; /* replies not yet in `output`, in order of the commands */
+    struct list_node reply_slots; /* replies not yet in `output`, in order of the commands */
     unsigned reads;
     unsigned writes;
     unsigned scripts;     /* of these, calls of scripts */
     unsigned read_window; /* reads that may be under way */
     size_t op_bytes;      /* of the operations under way */
     bool blocked;         /* by a step that must be done before the next command; see call_step */
-    struct reply_place *again; /* whose step goes on with another operation */
-    unsigned deferred;         /* reads that have to run again; see reply_memory.h */
-    struct reply_place *rerun; /* the one of them that is running */
+    struct reply_slot *again; /* whose step goes on with another operation */
+    unsigned deferred;        /* reads that have to run again; see reply_memory.h */
+    struct reply_slot *rerun; /* the one of them that is running */
 
     /* Replies. */
     struct output output;
     size_t unsent;        /* in `output` and at the shell */
-    size_t queued;        /* in places */
+    size_t queued;        /* in reply_slots */
     size_t reply_bytes;   /* of these two, as counted in the host's sum */
     struct buffer *reply; /* where the current command writes, NULL before it did */
     size_t reply_start;

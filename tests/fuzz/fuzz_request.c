@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "node/http/api/tags.h"
-#include "node/http/server/doors.h"
+#include "node/http/server/access_policy.h"
 #include "node/http/server/gunzip.h"
 #include "node/http/server/parser.h"
 #include "node/http/server/pass.h"
@@ -29,17 +29,17 @@ static void try_query(struct slice query) {
     buffer_free(&out);
 }
 
-static void try_doors(const struct http_request *request) {
-    static const struct doors doors = {
+static void check_policy(const struct http_request *request) {
+    static const struct access_policy policy = {
         .has_auth = true,
         .listen = "10.0.0.1",
         .n_nodes = 1,
         .nodes = {{"kv-1.example", "10.0.0.1", "https://kv-1.example:7301"}}};
     const struct visitor visitor = {.has_tls = true};
-    char words[DOOR_WORDS];
-    enum door door = doors_try(&doors, &visitor, request, words);
-    expect((door == DOOR_OPEN) == (words[0] == '\0'));
-    expect(door != DOOR_OPEN || request->host.size > 0);
+    char words[POLICY_MESSAGE_SIZE];
+    enum policy_verdict verdict = access_policy_check(&policy, &visitor, request, words);
+    expect((verdict == POLICY_ALLOWED) == (words[0] == '\0'));
+    expect(verdict != POLICY_ALLOWED || request->host.size > 0);
 }
 
 struct parsed {
@@ -68,7 +68,7 @@ static void try_headers(struct http_request *request) {
     expect(!proxy_read_peer(request, peer) || strchr(peer, ' ') == NULL);
     proxy_strip_prefix(request, "/kv");
     try_query(request->query);
-    try_doors(request);
+    check_policy(request);
     (void)http_accepts_gzip(request->accept_encoding);
     expect(tags_read(request->if_none_match) != TAGS_ANY || !tags_name(request->if_none_match, 1));
 }

@@ -513,7 +513,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "far-events-twice": (
         "a node that gets a shard tells events again that it had from another one",
         "unit/feed", "node/feed/feed.c",
-        "        if (event.index <= had) {\n", "        if (event.index <= had && had == 0) {\n"),
+        "        if (event.index <= already_applied) {\n", "        if (event.index <= already_applied * 0) {\n"),
     "messages-replayed": (
         "a new subscription on a lagging replica receives messages that were published before it",
         "scenario/pubsub_a_lagging", "node/sessions/pubsub/subscriptions.c",

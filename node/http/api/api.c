@@ -168,11 +168,11 @@ void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]) {
 }
 
 /* *may_learn: what this node does not know yet, others may tell it. */
-static enum sign_outs_say ask_sign_outs(struct http *http, const struct pass *pass,
-                                        bool *may_learn) {
+static enum sign_out_state ask_sign_outs(struct http *http, const struct pass *pass,
+                                         bool *may_learn) {
     pthread_mutex_lock(&http->mutex);
-    enum sign_outs_say answer = sign_outs_ask(&http->sign_outs, pass);
-    *may_learn = !http->sign_outs.has_heard && http->doors.n_nodes != 1;
+    enum sign_out_state answer = sign_outs_check(&http->sign_outs, pass);
+    *may_learn = !http->sign_outs.has_heard && http->policy.n_nodes != 1;
     pthread_mutex_unlock(&http->mutex);
     return answer;
 }
@@ -180,8 +180,9 @@ static enum sign_outs_say ask_sign_outs(struct http *http, const struct pass *pa
 bool api_is_over(const struct exchange *exchange) {
     const struct pass *pass = &exchange->pass;
     bool may_learn;
-    return pass->until_s > 0 && (clock_wall_ms() / 1000 >= pass->until_s ||
-                                 ask_sign_outs(exchange->http, pass, &may_learn) != SESSION_LASTS);
+    return pass->until_s > 0 &&
+           (clock_wall_ms() / 1000 >= pass->until_s ||
+            ask_sign_outs(exchange->http, pass, &may_learn) != SESSION_IS_VALID);
 }
 
 static bool take_basic(struct exchange *exchange, struct slice text) {
@@ -205,13 +206,13 @@ static bool take_pass(struct exchange *exchange, struct slice text) {
     struct http *http = exchange->http;
     struct pass *pass = &exchange->pass;
     bool may_learn = false;
-    enum sign_outs_say say = SESSION_HAS_ENDED;
+    enum sign_out_state say = SESSION_HAS_ENDED;
     uint8_t key[PASS_KEY_SIZE];
     api_pass_key(http, key);
     if (pass_read(key, text, clock_wall_ms() / 1000, pass)) {
         say = ask_sign_outs(http, pass, &may_learn);
     }
-    if (say == SESSION_LASTS) {
+    if (say == SESSION_IS_VALID) {
         return true;
     }
     *pass = (struct pass){.who = {.role = ROLE_NONE}};
@@ -227,8 +228,8 @@ static bool know(struct exchange *exchange) {
     struct http *http = exchange->http;
     struct slice authorization = exchange->request->authorization;
     struct slice text;
-    exchange->pass.who.role = http->doors.has_auth ? ROLE_NONE : ROLE_OPEN;
-    if (!http->doors.has_auth || authorization.size == 0) {
+    exchange->pass.who.role = http->policy.has_auth ? ROLE_NONE : ROLE_OPEN;
+    if (!http->policy.has_auth || authorization.size == 0) {
         return true;
     }
     if (http_request_credential(exchange->request, "Basic", &text)) {
@@ -535,7 +536,7 @@ bool api_may_monitor(struct exchange *exchange) {
 
 void api_answer(struct exchange *exchange) {
     buffer_put_text(&exchange->reply.headers, API_HEADERS);
-    if (doors_is_foreign(exchange->request)) {
+    if (http_is_cross_origin(exchange->request)) {
         allow_origin(exchange);
     }
     if (http_request_is(exchange->request, "OPTIONS")) {

@@ -482,7 +482,7 @@ bool api_take_asked(struct exchange *exchange) {
     }
     bool is_idle = !route->takes_bytes && route->members[0].name == NULL;
     bool has_object = !route->takes_bytes && !is_idle &&
-                      (!route->takes_secrets || exchange->http->doors.has_auth);
+                      (!route->takes_secrets || exchange->http->policy.has_auth);
     return (!is_idle || take_idle_body(exchange)) && take_query(exchange, route->query) &&
            (!has_object || take_object(exchange));
 }

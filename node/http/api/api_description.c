@@ -398,7 +398,7 @@ static bool describe(struct exchange *exchange) {
     json_open(out, "servers", '[');
     json_open(out, NULL, '{');
     char url[CONFIG_URL_SIZE + 8];
-    snprintf(url, sizeof url, "%s/api/v1", exchange->http->doors.public_url.path);
+    snprintf(url, sizeof url, "%s/api/v1", exchange->http->policy.public_url.path);
     json_put_text(out, "url", url);
     json_close(out, '}');
     json_close(out, ']');

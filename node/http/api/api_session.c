@@ -32,9 +32,9 @@ static void put_rights(struct buffer *out, const struct identity *who) {
 static void put_nodes(struct buffer *out, struct http *http) {
     json_open(out, "nodes", '[');
     pthread_mutex_lock(&http->mutex);
-    for (unsigned i = 0; i < http->doors.n_nodes; i++) {
-        if (http->doors.nodes[i].console[0] != '\0') {
-            json_put_words(out, NULL, slice_of(http->doors.nodes[i].console));
+    for (unsigned i = 0; i < http->policy.n_nodes; i++) {
+        if (http->policy.nodes[i].console[0] != '\0') {
+            json_put_words(out, NULL, slice_of(http->policy.nodes[i].console));
         }
     }
     pthread_mutex_unlock(&http->mutex);
@@ -53,7 +53,7 @@ static bool answer(struct exchange *exchange, bool with_session) {
     const struct pass *pass = &exchange->pass;
     struct buffer *out = api_json(exchange);
     json_open(out, NULL, '{');
-    json_put_text(out, "auth", http->doors.has_auth ? "required" : "off");
+    json_put_text(out, "auth", http->policy.has_auth ? "required" : "off");
     json_put_text(out, "role", session_role_name(pass->who.role, pass->who.may_write));
     if (pass->who.role == ROLE_TOKEN) {
         json_put_bytes(out, "project", slice_make(pass->who.project, pass->who.project_size));
@@ -66,7 +66,7 @@ static bool answer(struct exchange *exchange, bool with_session) {
     json_put_text(out, "version", release_name());
     put_rights(out, &pass->who);
     put_nodes(out, exchange->http);
-    put_public_url(out, &http->doors.public_url);
+    put_public_url(out, &http->policy.public_url);
     if (with_session) {
         uint8_t key[PASS_KEY_SIZE];
         api_pass_key(exchange->http, key);
@@ -84,13 +84,13 @@ static bool answer(struct exchange *exchange, bool with_session) {
 static bool begin(struct exchange *exchange) {
     struct pass *pass = &exchange->pass;
     pass->since_s = clock_wall_ms() / 1000;
-    pass->until_s = pass->since_s + PASS_LASTS_S;
+    pass->until_s = pass->since_s + PASS_LIFETIME_S;
     return RAND_bytes(pass->id, sizeof pass->id) == 1 ||
            api_fail(exchange, 503, "BUSY", "cannot get random bytes");
 }
 
 static bool begin_session(struct exchange *exchange) {
-    if (!exchange->http->doors.has_auth) {
+    if (!exchange->http->policy.has_auth) {
         return answer(exchange, false);
     }
     struct slice user = api_asked(exchange, "user")->text;
@@ -135,13 +135,13 @@ static bool renew_session(struct exchange *exchange) {
                         "there is no session to renew: the request has no session token; sign in "
                         "with POST /session");
     }
-    if (now_s >= pass->since_s + PASS_RENEWED_S) {
+    if (now_s >= pass->since_s + PASS_RENEWABLE_S) {
         return api_fail(exchange, 401, "NOAUTH", "the session has ended: sign in again");
     }
     if (!is_valid(exchange)) {
         return false;
     }
-    pass->until_s = now_s + PASS_LASTS_S;
+    pass->until_s = now_s + PASS_LIFETIME_S;
     return answer(exchange, true);
 }
 

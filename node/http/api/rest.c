@@ -33,7 +33,7 @@ static bool check_method(struct exchange *exchange) {
 /* The token is USER:SECRET with a percent-encoded user, or a secret of the project `default`. */
 static bool use_token(struct rest *rest, struct slice secret) {
     struct exchange *exchange = rest->exchange;
-    bool has_auth = exchange->http->doors.has_auth;
+    bool has_auth = exchange->http->policy.has_auth;
     struct slice user = {0};
     bool names_user = slice_try_cut(&secret, ':', &user) && user.size > 0;
     if (names_user &&
@@ -64,7 +64,7 @@ static bool read_token(struct rest *rest) {
         return use_token(rest, token);
     }
     bool is_valid =
-        exchange->http->doors.has_auth &&
+        exchange->http->policy.has_auth &&
                 http_query_get(exchange->request->query, "_token", &decoded)
             ? use_token(rest, buffer_slice(&decoded))
             : api_fail(exchange, 401, "NOAUTH",

@@ -46,7 +46,7 @@ static void put_policy(struct exchange *exchange) {
                       "'self'; img-src 'self' data: blob:; base-uri 'none'; form-action 'none'; "
                       "frame-ancestors 'none'; connect-src 'self'"));
     pthread_mutex_lock(&http->mutex);
-    doors_write_origins(&http->doors, out);
+    access_policy_write_origins(&http->policy, out);
     pthread_mutex_unlock(&http->mutex);
     buffer_append(out, "\r\n", 2);
 }
@@ -58,7 +58,7 @@ void asset_answer(struct exchange *exchange, const struct asset_entry *asset) {
     char tag[32];
     if (request->path.size == 0) { /* the page's relative links need the trailing slash */
         reply->status = 308;
-        buffer_printf(&reply->headers, "Location: %s/\r\n", exchange->http->doors.public_url.path);
+        buffer_printf(&reply->headers, "Location: %s/\r\n", exchange->http->policy.public_url.path);
         return;
     }
     snprintf(tag, sizeof tag, "\"%08x-%zx\"", crc32c(0, asset->begin, size), size);

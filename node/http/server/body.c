@@ -95,7 +95,7 @@ bool http_begin_body(struct exchange *exchange) {
         }
         exchange->gunzip = gunzip_new();
     }
-    if (request->expects_continue && !request->is_old && socket->input.size == 0) {
+    if (request->expects_continue && !request->is_http_1_0 && socket->input.size == 0) {
         http_socket_write(socket, slice_of("HTTP/1.1 100 Continue\r\n\r\n"));
     }
     return true;

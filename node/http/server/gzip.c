@@ -24,14 +24,14 @@ struct gzip {
 /* --- processor time --------------------------------------------------------------------------- */
 
 void gzip_time_init(struct gzip_time *time) {
-    *time = (struct gzip_time){.left_us = GZIP_US_MOST, .since_ms = clock_monotonic_ms()};
+    *time = (struct gzip_time){.left_us = GZIP_BURST_US, .since_ms = clock_monotonic_ms()};
 }
 
 bool gzip_time_is_left(struct gzip_time *time, uint64_t now_ms) {
     uint64_t passed_ms = now_ms > time->since_ms ? now_ms - time->since_ms : 0;
-    uint64_t max_ms = 10 * GZIP_US_MOST / GZIP_US_EACH_MS;
-    time->left_us += (int64_t)((passed_ms < max_ms ? passed_ms : max_ms) * GZIP_US_EACH_MS);
-    time->left_us = time->left_us < GZIP_US_MOST ? time->left_us : GZIP_US_MOST;
+    uint64_t max_ms = 10 * GZIP_BURST_US / GZIP_US_PER_MS;
+    time->left_us += (int64_t)((passed_ms < max_ms ? passed_ms : max_ms) * GZIP_US_PER_MS);
+    time->left_us = time->left_us < GZIP_BURST_US ? time->left_us : GZIP_BURST_US;
     time->since_ms += passed_ms;
     bool is_left = time->left_us > 0;
     return is_left;

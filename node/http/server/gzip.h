@@ -12,9 +12,9 @@
 #include "base/bytes.h"
 
 enum {
-    GZIP_LEAST = 1024,        /* smaller responses are not compressed */
-    GZIP_US_EACH_MS = 200,    /* the budget of all responses: a fifth of one core */
-    GZIP_US_MOST = 200 * 1000 /* the most unused budget that can accumulate */
+    GZIP_MIN_BYTES = 1024,     /* smaller responses are not compressed */
+    GZIP_US_PER_MS = 200,      /* the budget of all responses: a fifth of one core */
+    GZIP_BURST_US = 200 * 1000 /* the most unused budget that can accumulate */
 };
 
 struct gzip_time {

@@ -5,7 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "node/http/server/doors.h"
+#include "node/http/server/access_policy.h"
 #include "node/http/server/fiber.h"
 #include "node/http/server/gunzip.h"
 #include "node/http/server/gzip.h"
@@ -85,7 +85,7 @@ struct http {
     pthread_mutex_t mutex;  /* protects the rest */
     struct credentials credentials;
     uint64_t start_ms; /* of the process, since the Unix epoch; 0 if unknown */
-    struct doors doors;
+    struct access_policy policy;
     struct status published;
     struct sign_outs sign_outs;
     bool has_sign_out; /* which has not been sent to the other nodes yet */
@@ -219,8 +219,8 @@ struct asset_entry;
 const struct asset_entry *asset_find(struct slice path);
 void asset_answer(struct exchange *exchange, const struct asset_entry *asset);
 
-/* --- figures.c --- */
+/* --- process_metrics.c --- */
 
 /* Measures the process without the main loop. `start_ms` is wall time, and `taken_ms` is the
  * monotonic time of the published status. */
-void figures_gather(struct metrics_process *process, uint64_t start_ms, uint64_t taken_ms);
+void process_metrics_gather(struct metrics_process *process, uint64_t start_ms, uint64_t taken_ms);

@@ -115,7 +115,7 @@ static struct tls_stream *accept_tls(struct http_socket *socket) {
     struct http_connection *connection = socket->tcp.data;
     struct http *http = connection->http;
     pthread_mutex_lock(&http->mutex);
-    struct tls_stream *tls = http->doors.tls != NULL ? tls_stream_accept(http->doors.tls) : NULL;
+    struct tls_stream *tls = http->policy.tls != NULL ? tls_stream_accept(http->policy.tls) : NULL;
     pthread_mutex_unlock(&http->mutex);
     connection->visitor.has_tls = true;
     return tls;
@@ -136,7 +136,7 @@ static bool identify_peer(struct http_connection *connection) {
     }
     snprintf(connection->peer, sizeof connection->peer,
              strchr(ip, ':') != NULL ? "[%s]:%u" : "%s:%u", ip, ntohs(address.six.sin6_port));
-    connection->visitor.is_local = doors_is_loopback(slice_of(ip));
+    connection->visitor.is_local = http_host_is_loopback(slice_of(ip));
     connection->is_trusted_proxy = config_ips_contain(&connection->http->trusted_proxies, ip);
     return true;
 }

@@ -153,7 +153,7 @@ static int on_value_complete(llhttp_t *llhttp) {
         }
     }
     if (slice_equal_nocase(name, "X-Invoke-KV")) {
-        parser->request.has_mark = true;
+        parser->request.has_csrf_header = true;
     } else if (slice_equal_nocase(name, "Expect")) {
         parser->request.expects_continue = slice_equal_nocase(value, "100-continue");
     }
@@ -175,7 +175,7 @@ static int on_headers_complete(llhttp_t *llhttp) {
     }
     request->method = slice_of(llhttp_method_name((llhttp_method_t)llhttp->method));
     read_target(request, slice_make(parser->text.data, parser->target_size));
-    request->is_old = llhttp->http_minor == 0;
+    request->is_http_1_0 = llhttp->http_minor == 0;
     request->keeps_alive = llhttp_should_keep_alive(llhttp) && llhttp->method != HTTP_CONNECT;
     request->has_length = (llhttp->flags & F_CONTENT_LENGTH) != 0;
     request->length = request->has_length ? llhttp->content_length : 0;
@@ -184,7 +184,7 @@ static int on_headers_complete(llhttp_t *llhttp) {
         (void)http_query_find(request->query, "lastEventId", &request->last_event_id);
     }
     if (request->transfer_encoding.data != NULL &&
-        (request->is_old || !slice_equal_nocase(request->transfer_encoding, "chunked"))) {
+        (request->is_http_1_0 || !slice_equal_nocase(request->transfer_encoding, "chunked"))) {
         return reject(parser, 400, "the only supported Transfer-Encoding is chunked, in HTTP/1.1");
     }
     parser->state = PARSER_BODY;

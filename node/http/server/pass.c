@@ -85,7 +85,7 @@ bool pass_read(const uint8_t key[PASS_KEY_SIZE], struct slice text, uint64_t now
         sign(key, signed_part, mac);
         is_valid = CRYPTO_memcmp(mac, bytes.data + signed_part.size, MAC_SIZE) == 0 &&
                    decode(signed_part, pass) && now_s < pass->until_s &&
-                   pass->until_s <= now_s + PASS_LASTS_S + PASS_AHEAD_S;
+                   pass->until_s <= now_s + PASS_LIFETIME_S + PASS_CLOCK_SKEW_S;
     }
     buffer_free(&bytes);
     return is_valid;

@@ -17,9 +17,9 @@
 enum {
     PASS_ID_SIZE = 8,
     PASS_KEY_SIZE = 32,
-    PASS_LASTS_S = 600,         /* the lifetime of a pass */
-    PASS_RENEWED_S = 12 * 3600, /* how long after sign-in it can be renewed */
-    PASS_AHEAD_S = 60           /* the tolerated clock skew between nodes */
+    PASS_LIFETIME_S = 600,        /* the lifetime of a pass */
+    PASS_RENEWABLE_S = 12 * 3600, /* how long after sign-in it can be renewed */
+    PASS_CLOCK_SKEW_S = 60        /* the tolerated clock skew between nodes */
 };
 
 /* The authenticated caller. */

@@ -26,10 +26,10 @@ struct http_request {
     struct slice project; /* X-Invoke-KV-Project */
     struct slice upstash_encoding;
     struct slice upstash_format;
-    bool has_mark; /* X-Invoke-KV: other sites cannot send it */
+    bool has_csrf_header; /* X-Invoke-KV: other sites cannot send it */
     bool keeps_alive;
-    bool is_old;  /* HTTP/1.0, which has no chunked encoding */
-    bool is_bare; /* its lines end in LF alone */
+    bool is_http_1_0; /* HTTP/1.0, which has no chunked encoding */
+    bool is_bare;     /* its lines end in LF alone */
     bool expects_continue;
     bool is_chunked;
     bool has_length;

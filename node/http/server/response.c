@@ -84,7 +84,7 @@ static void write_head(const struct exchange *exchange, struct buffer *out) {
     buffer_append_slice(out, buffer_slice(&reply->headers));
     if (!exchange->keeps_alive) {
         buffer_put_text(out, "Connection: close\r\n");
-    } else if (exchange->request->is_old) {
+    } else if (exchange->request->is_http_1_0) {
         buffer_put_text(out, "Connection: keep-alive\r\n");
     }
 }
@@ -146,7 +146,7 @@ static struct buffer compress_bytes(struct gzip *gzip, struct slice bytes, bool 
 static bool send_reply(struct exchange *exchange) {
     struct http_reply *reply = &exchange->reply;
     struct buffer out = {0};
-    if (reply->body.size >= GZIP_LEAST) {
+    if (reply->body.size >= GZIP_MIN_BYTES) {
         begin_gzip(exchange);
     }
     if (exchange->gzip != NULL) {
@@ -185,7 +185,7 @@ void http_reply_text(struct exchange *exchange, unsigned status, const char *tex
 
 void http_begin_stream(struct exchange *exchange) {
     struct buffer out = {0};
-    bool is_chunked = !exchange->request->is_old;
+    bool is_chunked = !exchange->request->is_http_1_0;
     exchange->streams = true;
     exchange->keeps_alive = exchange->keeps_alive && is_chunked;
     begin_gzip(exchange);
@@ -197,7 +197,7 @@ void http_begin_stream(struct exchange *exchange) {
 
 static bool send_chunk(struct exchange *exchange, struct slice bytes) {
     struct buffer chunk = {0};
-    if (bytes.size == 0 || exchange->request->is_old) {
+    if (bytes.size == 0 || exchange->request->is_http_1_0) {
         return send_all(exchange, bytes);
     }
     buffer_printf(&chunk, "%zx\r\n", bytes.size);
@@ -232,5 +232,5 @@ bool http_finish_response(struct exchange *exchange) {
     }
     return http_request_is(exchange->request, "HEAD") ||
            (!exchange->is_cut && send_encoded(exchange, slice_of(""), true) &&
-            !exchange->request->is_old && send_all(exchange, slice_of("0\r\n\r\n")));
+            !exchange->request->is_http_1_0 && send_all(exchange, slice_of("0\r\n\r\n")));
 }

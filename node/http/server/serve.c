@@ -21,7 +21,7 @@ static void answer_ready(struct exchange *exchange, const struct status *status)
 static void answer_metrics(struct exchange *exchange, const struct status *status,
                            uint64_t start_ms) {
     struct metrics_process process = {0};
-    figures_gather(&process, start_ms, status->taken_ms);
+    process_metrics_gather(&process, start_ms, status->taken_ms);
     http_page_write_metrics(status, &process, &exchange->reply);
 }
 
@@ -68,22 +68,23 @@ static bool admit(struct exchange *exchange, bool is_asset) {
     static const struct {
         unsigned status;
         const char *code;
-    } refusals[] = {[DOOR_INSECURE] = {403, "INSECURE"},
-                    [DOOR_HOST] = {421, "HOST"},
-                    [DOOR_ORIGIN] = {403, "ORIGIN"},
-                    [DOOR_MARK] = {403, "NOHEADER"}};
+    } refusals[] = {[POLICY_INSECURE] = {403, "INSECURE"},
+                    [POLICY_BAD_HOST] = {421, "HOST"},
+                    [POLICY_BAD_ORIGIN] = {403, "ORIGIN"},
+                    [POLICY_NO_CSRF_HEADER] = {403, "NOHEADER"}};
     struct http *http = exchange->http;
-    char words[DOOR_WORDS];
+    char message[POLICY_MESSAGE_SIZE];
     pthread_mutex_lock(&http->mutex);
-    enum door door =
-        doors_try(&http->doors, &exchange->connection->visitor, exchange->request, words);
+    enum policy_verdict verdict = access_policy_check(&http->policy, &exchange->connection->visitor,
+                                                      exchange->request, message);
     pthread_mutex_unlock(&http->mutex);
     /* The REST protocol requires a bearer token instead, which other sites cannot send either. */
-    bool is_open = door == DOOR_OPEN || (door == DOOR_MARK && exchange->is_rest);
+    bool is_open =
+        verdict == POLICY_ALLOWED || (verdict == POLICY_NO_CSRF_HEADER && exchange->is_rest);
     if (!is_open && is_asset) {
-        http_reply_text(exchange, refusals[door].status, words);
+        http_reply_text(exchange, refusals[verdict].status, message);
     } else if (!is_open) {
-        http->api.refuse(exchange, refusals[door].status, refusals[door].code, words);
+        http->api.refuse(exchange, refusals[verdict].status, refusals[verdict].code, message);
     } else if (exchange->request->is_bare) {
         http_reply_text(exchange, 400, "a line does not end in CR LF");
     } else {
@@ -144,7 +145,7 @@ bool http_serve(struct http_connection *connection) {
         if (exchange.is_forwarded) {
             (void)proxy_read_peer(request, exchange.peer);
         }
-        proxy_strip_prefix(request, exchange.http->doors.public_url.path);
+        proxy_strip_prefix(request, exchange.http->policy.public_url.path);
         exchange.keeps_alive = request->keeps_alive;
         route(&exchange);
     }

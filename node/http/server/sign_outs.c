@@ -7,7 +7,7 @@ static const char field[] = "\r\nsigned_out:";
 /* Returns whether a pass with this ID could still be valid. It allows for clock skew on both the
  * node that recorded the sign-out and the node that issued the last pass. */
 static bool is_still_needed(const struct sign_out *out, uint64_t now_s) {
-    return out->at_s > 0 && now_s < out->at_s + PASS_LASTS_S + 2 * PASS_AHEAD_S;
+    return out->at_s > 0 && now_s < out->at_s + PASS_LIFETIME_S + 2 * PASS_CLOCK_SKEW_S;
 }
 
 void sign_outs_add(struct sign_outs *outs, const uint8_t id[PASS_ID_SIZE], uint64_t at_s) {
@@ -26,13 +26,13 @@ void sign_outs_add(struct sign_outs *outs, const uint8_t id[PASS_ID_SIZE], uint6
     memcpy(oldest->id, id, PASS_ID_SIZE);
 }
 
-enum sign_outs_say sign_outs_ask(const struct sign_outs *outs, const struct pass *pass) {
+enum sign_out_state sign_outs_check(const struct sign_outs *outs, const struct pass *pass) {
     for (unsigned i = 0; i < SIGN_OUTS; i++) {
         if (outs->list[i].at_s > 0 && memcmp(outs->list[i].id, pass->id, PASS_ID_SIZE) == 0) {
             return SESSION_HAS_ENDED;
         }
     }
-    return pass->until_s - PASS_LASTS_S < outs->since_s ? SESSION_IS_UNKNOWN : SESSION_LASTS;
+    return pass->until_s - PASS_LIFETIME_S < outs->since_s ? SESSION_IS_UNKNOWN : SESSION_IS_VALID;
 }
 
 void sign_outs_write(const struct sign_outs *outs, uint64_t now_s, struct buffer *out) {
@@ -68,7 +68,7 @@ static void merge_list(struct sign_outs *outs, struct slice bytes) {
     }
 }
 
-void sign_outs_hear(struct sign_outs *outs, struct slice report) {
+void sign_outs_merge(struct sign_outs *outs, struct slice report) {
     struct buffer bytes = {0};
     const uint8_t *at =
         report.size > 0 ? memmem(report.data, report.size, field, sizeof field - 1) : NULL;

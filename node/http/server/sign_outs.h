@@ -25,10 +25,10 @@ struct sign_outs {
 
 void sign_outs_add(struct sign_outs *outs, const uint8_t id[PASS_ID_SIZE], uint64_t at_s);
 
-enum sign_outs_say { SESSION_LASTS, SESSION_HAS_ENDED, SESSION_IS_UNKNOWN };
-enum sign_outs_say sign_outs_ask(const struct sign_outs *outs, const struct pass *pass);
+enum sign_out_state { SESSION_IS_VALID, SESSION_HAS_ENDED, SESSION_IS_UNKNOWN };
+enum sign_out_state sign_outs_check(const struct sign_outs *outs, const struct pass *pass);
 
 /* Appends the signed_out line of a health report. */
 void sign_outs_write(const struct sign_outs *outs, uint64_t now_s, struct buffer *out);
 /* Merges the signed_out line of a peer's report, if there is one. */
-void sign_outs_hear(struct sign_outs *outs, struct slice report);
+void sign_outs_merge(struct sign_outs *outs, struct slice report);

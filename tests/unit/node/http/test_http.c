@@ -8,7 +8,7 @@
 #include "node/http/api/api.h"
 #include "node/http/api/login_cache.h"
 #include "node/http/api/tags.h"
-#include "node/http/server/doors.h"
+#include "node/http/server/access_policy.h"
 #include "node/http/server/http_internal.h"
 #include "node/http/server/pass.h"
 #include "node/http/server/reply.h"
@@ -49,9 +49,9 @@ TEST(a_head_is_read) {
     assert_slice(request.host, "node:7301");
     assert_slice(request.origin, "http://x");
     assert_int_equal(request.length, 12);
-    assert_true(request.has_mark && request.keeps_alive && request.expects_continue);
+    assert_true(request.has_csrf_header && request.keeps_alive && request.expects_continue);
     assert_int_equal(parse("GET / HTTP/1.0\r\n\r\n", &request), 0);
-    assert_true(request.is_old && !request.keeps_alive);
+    assert_true(request.is_http_1_0 && !request.keeps_alive);
     assert_int_equal(parse("GET / HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n", &request), 0);
     assert_true(request.keeps_alive);
     assert_int_equal(parse("GET / HTTP/1.1\r\nConnection: x, close\r\n\r\n", &request), 0);
@@ -65,7 +65,7 @@ TEST(heads_of_simple_clients_are_read) {
     assert_int_equal(parse("GET /readyz HTTP/1.0\nHost: x\n\n", &request), 0);
     assert_slice(request.path, "/readyz");
     assert_slice(request.host, "x");
-    assert_true(request.is_old && request.is_bare);
+    assert_true(request.is_http_1_0 && request.is_bare);
     assert_int_equal(parse("\r\nGET /readyz HTTP/1.1\r\n\r\n", &request), 0);
     assert_slice(request.path, "/readyz");
     assert_false(request.is_bare);
@@ -167,12 +167,12 @@ TEST(compression_has_its_share_of_time) {
     struct gzip_time time;
     gzip_time_init(&time);
     uint64_t now_ms = time.since_ms;
-    gzip_time_use(&time, 2 * GZIP_US_MOST);
+    gzip_time_use(&time, 2 * GZIP_BURST_US);
     assert_false(gzip_time_is_left(&time, now_ms));
-    assert_false(gzip_time_is_left(&time, now_ms + GZIP_US_MOST / GZIP_US_EACH_MS));
-    assert_true(gzip_time_is_left(&time, now_ms + GZIP_US_MOST / GZIP_US_EACH_MS + 1));
+    assert_false(gzip_time_is_left(&time, now_ms + GZIP_BURST_US / GZIP_US_PER_MS));
+    assert_true(gzip_time_is_left(&time, now_ms + GZIP_BURST_US / GZIP_US_PER_MS + 1));
     assert_true(gzip_time_is_left(&time, now_ms + 1000000000)); /* does not gather for ever */
-    gzip_time_use(&time, GZIP_US_MOST);
+    gzip_time_use(&time, GZIP_BURST_US);
     assert_false(gzip_time_is_left(&time, now_ms + 1000000000));
 }
 
@@ -204,7 +204,7 @@ TEST(a_stream_stays_whole_without_time) {
         for (unsigned k = 0; k < 5000 * (i % 7); k++) {
             buffer_printf(&text, "%u,", k * i);
         }
-        time.left_us = i % 3 == 0 ? INT64_MIN / 2 : GZIP_US_MOST;
+        time.left_us = i % 3 == 0 ? INT64_MIN / 2 : GZIP_BURST_US;
         gzip_write(gzip, slice_make(text.data + before, text.size - before), i == 39, &sent);
     }
     gzip_free(gzip);
@@ -320,56 +320,56 @@ TEST(a_cached_login_matches_only_the_same_attempt) {
     mem_free(cache);
 }
 
-/* ---- doors ---- */
+/* ---- access policy ---- */
 
 /* Two nodes: the one that is asked, and another. */
-static struct doors doors;
+static struct access_policy policy;
 
-static int setup_doors(void **state) {
+static int setup_policy(void **state) {
     (void)state;
-    doors = (struct doors){.has_auth = true, .listen = "0.0.0.0", .n_nodes = 2};
-    doors.nodes[0] = (struct door_node){"kv-1.example", "10.0.0.1", "https://kv-1.example:7301"};
-    doors.nodes[1] = (struct door_node){"kv-2.example", "10.0.0.2", "https://kv-2.example:7301"};
+    policy = (struct access_policy){.has_auth = true, .listen = "0.0.0.0", .n_nodes = 2};
+    policy.nodes[0] = (struct policy_node){"kv-1.example", "10.0.0.1", "https://kv-1.example:7301"};
+    policy.nodes[1] = (struct policy_node){"kv-2.example", "10.0.0.2", "https://kv-2.example:7301"};
     return 0;
 }
 
-static enum door try_door(const char *method, const char *host, const char *origin, bool has_mark,
-                          const struct visitor *visitor) {
-    char words[DOOR_WORDS];
+static enum policy_verdict try_door(const char *method, const char *host, const char *origin,
+                                    bool has_csrf_header, const struct visitor *visitor) {
+    char words[POLICY_MESSAGE_SIZE];
     struct http_request request = {
-        .method = slice_of(method), .host = slice_of(host), .has_mark = has_mark};
+        .method = slice_of(method), .host = slice_of(host), .has_csrf_header = has_csrf_header};
     if (origin != NULL) {
         request.origin = slice_of(origin);
     }
-    enum door door = doors_try(&doors, visitor, &request, words);
-    assert_true((door == DOOR_OPEN) == (words[0] == '\0'));
-    return door;
+    enum policy_verdict verdict = access_policy_check(&policy, visitor, &request, words);
+    assert_true((verdict == POLICY_ALLOWED) == (words[0] == '\0'));
+    return verdict;
 }
 
 static const struct visitor local = {.is_local = true};
 static const struct visitor far_away = {.has_tls = true};
 
-TEST_WITH(other_hosts_need_tls_and_authentication, setup_doors, NULL) {
+TEST_WITH(other_hosts_need_tls_and_authentication, setup_policy, NULL) {
     const struct visitor plain = {.has_tls = false};
-    assert_int_equal(try_door("GET", "10.0.0.1", NULL, false, &far_away), DOOR_OPEN);
-    assert_int_equal(try_door("GET", "10.0.0.1", NULL, false, &plain), DOOR_INSECURE);
-    assert_int_equal(try_door("GET", "127.0.0.1", NULL, false, &local), DOOR_OPEN);
-    doors.has_auth = false;
-    assert_int_equal(try_door("GET", "10.0.0.1", NULL, false, &far_away), DOOR_INSECURE);
-    assert_int_equal(try_door("GET", "127.0.0.1", NULL, false, &local), DOOR_OPEN);
+    assert_int_equal(try_door("GET", "10.0.0.1", NULL, false, &far_away), POLICY_ALLOWED);
+    assert_int_equal(try_door("GET", "10.0.0.1", NULL, false, &plain), POLICY_INSECURE);
+    assert_int_equal(try_door("GET", "127.0.0.1", NULL, false, &local), POLICY_ALLOWED);
+    policy.has_auth = false;
+    assert_int_equal(try_door("GET", "10.0.0.1", NULL, false, &far_away), POLICY_INSECURE);
+    assert_int_equal(try_door("GET", "127.0.0.1", NULL, false, &local), POLICY_ALLOWED);
 }
 
-TEST_WITH(a_closed_network_may_use_plaintext_at_the_public_name, setup_doors, NULL) {
+TEST_WITH(a_closed_network_may_use_plaintext_at_the_public_name, setup_policy, NULL) {
     const struct visitor plain = {.is_local = false};
-    doors.public_url = (struct config_url){.origin = "http://kv:7301", .host = "kv"};
-    assert_int_equal(try_door("GET", "kv:7301", NULL, false, &plain), DOOR_INSECURE);
-    doors.allows_plaintext = true;
-    assert_int_equal(try_door("GET", "kv:7301", NULL, false, &plain), DOOR_OPEN);
-    assert_int_equal(try_door("GET", "other:7301", NULL, false, &plain), DOOR_HOST);
-    assert_int_equal(try_door("GET", "kv:7301", "http://kv", false, &plain), DOOR_ORIGIN);
+    policy.public_url = (struct config_url){.origin = "http://kv:7301", .host = "kv"};
+    assert_int_equal(try_door("GET", "kv:7301", NULL, false, &plain), POLICY_INSECURE);
+    policy.allows_plaintext = true;
+    assert_int_equal(try_door("GET", "kv:7301", NULL, false, &plain), POLICY_ALLOWED);
+    assert_int_equal(try_door("GET", "other:7301", NULL, false, &plain), POLICY_BAD_HOST);
+    assert_int_equal(try_door("GET", "kv:7301", "http://kv", false, &plain), POLICY_BAD_ORIGIN);
 }
 
-TEST_WITH(names_that_are_not_the_clusters_are_refused, setup_doors, NULL) {
+TEST_WITH(names_that_are_not_the_clusters_are_refused, setup_policy, NULL) {
     static const char *const known[] = {"127.0.0.1",          "127.0.0.1:7301",    "[::1]:7301",
                                         "localhost",          "kv-1.example:7301", "KV-2.example",
                                         "192.0.2.7",          "10.0.0.2:80",       "LOCALHOST",
@@ -386,14 +386,14 @@ TEST_WITH(names_that_are_not_the_clusters_are_refused, setup_doors, NULL) {
                                           ".",
                                           "kv-1.example.."};
     for (size_t i = 0; i < sizeof known / sizeof known[0]; i++) {
-        assert_int_equal(try_door("GET", known[i], NULL, false, &local), DOOR_OPEN);
+        assert_int_equal(try_door("GET", known[i], NULL, false, &local), POLICY_ALLOWED);
     }
     for (size_t i = 0; i < sizeof strange / sizeof strange[0]; i++) {
-        assert_int_equal(try_door("GET", strange[i], NULL, false, &local), DOOR_HOST);
+        assert_int_equal(try_door("GET", strange[i], NULL, false, &local), POLICY_BAD_HOST);
     }
 }
 
-TEST_WITH(a_certificates_names_are_known, setup_doors, NULL) {
+TEST_WITH(a_certificates_names_are_known, setup_policy, NULL) {
     struct tls_authority authority;
     struct tls_pair pair;
     struct tls_keys *keys = NULL;
@@ -403,75 +403,76 @@ TEST_WITH(a_certificates_names_are_known, setup_doors, NULL) {
                   &(struct tls_wish){.names = "DNS:kv.example.org, DNS:*.kv.example.org"});
     const struct tls_settings settings = tls_settings_of(&pair, &authority, TLS_VERIFY_OFF);
     assert_int_equal(tls_keys_load(&keys, &settings, &error), ERROR_NONE);
-    assert_int_equal(try_door("GET", "kv.example.org", NULL, false, &far_away), DOOR_HOST);
-    doors.tls = keys;
-    assert_int_equal(try_door("GET", "kv.example.org", NULL, false, &far_away), DOOR_OPEN);
-    assert_int_equal(try_door("GET", "a.kv.example.org:1", NULL, false, &far_away), DOOR_OPEN);
-    assert_int_equal(try_door("GET", "example.org", NULL, false, &far_away), DOOR_HOST);
+    assert_int_equal(try_door("GET", "kv.example.org", NULL, false, &far_away), POLICY_BAD_HOST);
+    policy.tls = keys;
+    assert_int_equal(try_door("GET", "kv.example.org", NULL, false, &far_away), POLICY_ALLOWED);
+    assert_int_equal(try_door("GET", "a.kv.example.org:1", NULL, false, &far_away), POLICY_ALLOWED);
+    assert_int_equal(try_door("GET", "example.org", NULL, false, &far_away), POLICY_BAD_HOST);
     tls_keys_free(keys);
     tls_pair_free(&pair);
     tls_authority_free(&authority);
 }
 
-TEST_WITH(only_pages_of_the_cluster_may_ask, setup_doors, NULL) {
+TEST_WITH(only_pages_of_the_cluster_may_ask, setup_policy, NULL) {
     static const struct {
         const char *host;
         const char *origin;
-        enum door door;
-    } cases[] = {{"kv-1.example:7301", "https://kv-1.example:7301", DOOR_OPEN},
-                 {"kv-1.example:7301", "https://kv-2.example:7301", DOOR_OPEN},
-                 {"10.0.0.1:7301", "https://10.0.0.2:7301", DOOR_OPEN},
-                 {"kv-1.example:7301", "https://kv-2.example:80", DOOR_ORIGIN},
-                 {"kv-1.example:7301", "https://kv-2.example", DOOR_ORIGIN},
-                 {"kv-1.example:7301", "https://evil.example:7301", DOOR_ORIGIN},
-                 {"kv-1.example:7301", "https://192.0.2.7:7301", DOOR_ORIGIN},
-                 {"kv-1.example:7301", "http://127.0.0.1:7301", DOOR_ORIGIN},
-                 {"127.0.0.1:7301", "http://localhost:7301", DOOR_OPEN},
-                 {"127.0.0.1:7301", "http://localhost:3000", DOOR_ORIGIN},
-                 {"kv-1.example:7301", "null", DOOR_ORIGIN},
-                 {"kv-1.example:7301", "", DOOR_ORIGIN},
-                 {"kv-1.example:7301", "file://kv-1.example:7301", DOOR_ORIGIN}};
+        enum policy_verdict verdict;
+    } cases[] = {{"kv-1.example:7301", "https://kv-1.example:7301", POLICY_ALLOWED},
+                 {"kv-1.example:7301", "https://kv-2.example:7301", POLICY_ALLOWED},
+                 {"10.0.0.1:7301", "https://10.0.0.2:7301", POLICY_ALLOWED},
+                 {"kv-1.example:7301", "https://kv-2.example:80", POLICY_BAD_ORIGIN},
+                 {"kv-1.example:7301", "https://kv-2.example", POLICY_BAD_ORIGIN},
+                 {"kv-1.example:7301", "https://evil.example:7301", POLICY_BAD_ORIGIN},
+                 {"kv-1.example:7301", "https://192.0.2.7:7301", POLICY_BAD_ORIGIN},
+                 {"kv-1.example:7301", "http://127.0.0.1:7301", POLICY_BAD_ORIGIN},
+                 {"127.0.0.1:7301", "http://localhost:7301", POLICY_ALLOWED},
+                 {"127.0.0.1:7301", "http://localhost:3000", POLICY_BAD_ORIGIN},
+                 {"kv-1.example:7301", "null", POLICY_BAD_ORIGIN},
+                 {"kv-1.example:7301", "", POLICY_BAD_ORIGIN},
+                 {"kv-1.example:7301", "file://kv-1.example:7301", POLICY_BAD_ORIGIN}};
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        enum door door = try_door("GET", cases[i].host, cases[i].origin, true, &local);
-        if (door != cases[i].door) {
-            fail_msg("%s at %s: %d", cases[i].origin, cases[i].host, (int)door);
+        enum policy_verdict verdict = try_door("GET", cases[i].host, cases[i].origin, true, &local);
+        if (verdict != cases[i].verdict) {
+            fail_msg("%s at %s: %d", cases[i].origin, cases[i].host, (int)verdict);
         }
     }
 }
 
 /* Browsers leave a scheme's own port out of the origin. */
-TEST_WITH(pages_at_a_schemes_own_port_may_ask, setup_doors, NULL) {
-    doors.nodes[1] = (struct door_node){"kv-2.example", "10.0.0.2", "https://kv-2.example:443"};
+TEST_WITH(pages_at_a_schemes_own_port_may_ask, setup_policy, NULL) {
+    policy.nodes[1] = (struct policy_node){"kv-2.example", "10.0.0.2", "https://kv-2.example:443"};
     assert_int_equal(try_door("GET", "kv-1.example", "https://kv-2.example", true, &local),
-                     DOOR_OPEN);
+                     POLICY_ALLOWED);
     assert_int_equal(try_door("GET", "kv-1.example", "http://kv-2.example", true, &local),
-                     DOOR_ORIGIN);
+                     POLICY_BAD_ORIGIN);
 }
 
 /* Browsers write an IPv6 address in their way, and leave it out of a policy. */
-TEST_WITH(nodes_with_ipv6_addresses_know_each_other, setup_doors, NULL) {
-    struct buffer policy = {0};
-    doors.nodes[0] = (struct door_node){"FD00:0::1", "fd00::1", "https://[FD00:0::1]:7301"};
-    doors.nodes[1] = (struct door_node){"10.0.0.2", "10.0.0.2", "https://[fd00::2]:7301"};
-    doors_write_origins(&doors, &policy);
-    assert_slice(buffer_slice(&policy), " https://*:7301 https://*:7301");
-    buffer_free(&policy);
+TEST_WITH(nodes_with_ipv6_addresses_know_each_other, setup_policy, NULL) {
+    struct buffer origins = {0};
+    policy.nodes[0] = (struct policy_node){"FD00:0::1", "fd00::1", "https://[FD00:0::1]:7301"};
+    policy.nodes[1] = (struct policy_node){"10.0.0.2", "10.0.0.2", "https://[fd00::2]:7301"};
+    access_policy_write_origins(&policy, &origins);
+    assert_slice(buffer_slice(&origins), " https://*:7301 https://*:7301");
+    buffer_free(&origins);
     assert_int_equal(try_door("GET", "[fd00::2]:7301", "https://[fd00::1]:7301", true, &far_away),
-                     DOOR_OPEN);
+                     POLICY_ALLOWED);
     assert_int_equal(try_door("GET", "[fd00::1]:7301", "https://[fd00::2]:7301", true, &far_away),
-                     DOOR_OPEN);
+                     POLICY_ALLOWED);
     assert_int_equal(try_door("GET", "[fd00::1]:7301", "https://[fd00::3]:7301", true, &far_away),
-                     DOOR_ORIGIN);
+                     POLICY_BAD_ORIGIN);
 }
 
-TEST_WITH(changes_need_the_mark, setup_doors, NULL) {
+TEST_WITH(changes_need_the_mark, setup_policy, NULL) {
     static const char *const changing[] = {"POST", "PUT", "PATCH", "DELETE", "get", "X"};
     for (size_t i = 0; i < sizeof changing / sizeof changing[0]; i++) {
-        assert_int_equal(try_door(changing[i], "localhost", NULL, false, &local), DOOR_MARK);
-        assert_int_equal(try_door(changing[i], "localhost", NULL, true, &local), DOOR_OPEN);
+        assert_int_equal(try_door(changing[i], "localhost", NULL, false, &local),
+                         POLICY_NO_CSRF_HEADER);
+        assert_int_equal(try_door(changing[i], "localhost", NULL, true, &local), POLICY_ALLOWED);
     }
-    assert_int_equal(try_door("HEAD", "localhost", NULL, false, &local), DOOR_OPEN);
-    assert_int_equal(try_door("OPTIONS", "localhost", NULL, false, &local), DOOR_OPEN);
+    assert_int_equal(try_door("HEAD", "localhost", NULL, false, &local), POLICY_ALLOWED);
+    assert_int_equal(try_door("OPTIONS", "localhost", NULL, false, &local), POLICY_ALLOWED);
 }
 
 /* ---- passes ---- */
@@ -488,7 +489,7 @@ TEST(a_pass_is_good_on_every_node_until_it_ends) {
     const struct credentials credentials = credentials_of(1);
     struct pass pass = {.who = {.role = ROLE_TOKEN, .may_write = true, .token = 77},
                         .since_s = NOW_S,
-                        .until_s = NOW_S + PASS_LASTS_S};
+                        .until_s = NOW_S + PASS_LIFETIME_S};
     uint8_t key[PASS_KEY_SIZE], other[PASS_KEY_SIZE];
     struct buffer text = {0};
     struct pass read;
@@ -501,8 +502,8 @@ TEST(a_pass_is_good_on_every_node_until_it_ends) {
     assert_int_equal(read.who.role, ROLE_TOKEN);
     assert_true(read.who.may_write && read.who.token == 77);
     assert_slice(slice_make(read.who.project, read.who.project_size), "shop");
-    assert_false(pass_read(key, buffer_slice(&text), NOW_S + PASS_LASTS_S, &read));
-    assert_false(pass_read(key, buffer_slice(&text), NOW_S - 2 * PASS_AHEAD_S, &read));
+    assert_false(pass_read(key, buffer_slice(&text), NOW_S + PASS_LIFETIME_S, &read));
+    assert_false(pass_read(key, buffer_slice(&text), NOW_S - 2 * PASS_CLOCK_SKEW_S, &read));
     buffer_free(&text);
 }
 
@@ -533,7 +534,7 @@ TEST(a_pass_is_worth_nothing_when_changed_or_elsewhere) {
 /* ---- sign-outs ---- */
 
 static struct pass pass_made(uint8_t number, uint64_t at_s) {
-    return (struct pass){.id = {number, 7}, .since_s = at_s, .until_s = at_s + PASS_LASTS_S};
+    return (struct pass){.id = {number, 7}, .since_s = at_s, .until_s = at_s + PASS_LIFETIME_S};
 }
 
 /* What `from` says of itself, as another node hears it. */
@@ -542,12 +543,12 @@ static void tell(const struct sign_outs *from, uint64_t now_s, struct sign_outs 
     buffer_append_slice(&report, slice_of("ready:1\r\n"));
     sign_outs_write(from, now_s, &report);
     buffer_append_slice(&report, slice_of("pace:1\r\n"));
-    sign_outs_hear(to, buffer_slice(&report));
+    sign_outs_merge(to, buffer_slice(&report));
     for (size_t size = 0; size < report.size; size++) { /* nothing cut off is read beyond its end */
         struct sign_outs other = {.since_s = now_s};
         uint8_t *part = mem_alloc(size + 1);
         memcpy(part, report.data, size);
-        sign_outs_hear(&other, slice_make(part, size));
+        sign_outs_merge(&other, slice_make(part, size));
         mem_free(part);
     }
     buffer_free(&report);
@@ -560,17 +561,17 @@ TEST(a_sign_out_reaches_nodes_that_were_away_through_others) {
     struct pass ended = pass_made(1, NOW_S);
     struct pass lasting = pass_made(2, NOW_S);
     sign_outs_add(&asked, ended.id, NOW_S + 10);
-    assert_int_equal(sign_outs_ask(&other, &ended), SESSION_LASTS);
+    assert_int_equal(sign_outs_check(&other, &ended), SESSION_IS_VALID);
     tell(&asked, NOW_S + 11, &other);
-    assert_int_equal(sign_outs_ask(&other, &ended), SESSION_HAS_ENDED);
+    assert_int_equal(sign_outs_check(&other, &ended), SESSION_HAS_ENDED);
 
-    assert_int_equal(sign_outs_ask(&away, &ended), SESSION_IS_UNKNOWN);
-    assert_int_equal(sign_outs_ask(&away, &lasting), SESSION_IS_UNKNOWN);
+    assert_int_equal(sign_outs_check(&away, &ended), SESSION_IS_UNKNOWN);
+    assert_int_equal(sign_outs_check(&away, &lasting), SESSION_IS_UNKNOWN);
     assert_false(away.has_heard);
     tell(&other, NOW_S + 21, &away);
     assert_true(away.has_heard);
-    assert_int_equal(sign_outs_ask(&away, &ended), SESSION_HAS_ENDED);
-    assert_int_equal(sign_outs_ask(&away, &lasting), SESSION_LASTS);
+    assert_int_equal(sign_outs_check(&away, &ended), SESSION_HAS_ENDED);
+    assert_int_equal(sign_outs_check(&away, &lasting), SESSION_IS_VALID);
 }
 
 TEST(more_sign_outs_than_have_room_revive_none) {
@@ -580,11 +581,11 @@ TEST(more_sign_outs_than_have_room_revive_none) {
     sign_outs_add(&outs, first.id, NOW_S + 1);
     for (unsigned i = 0; i < SIGN_OUTS; i++) {
         const uint8_t id[PASS_ID_SIZE] = {(uint8_t)i, 8};
-        assert_int_equal(sign_outs_ask(&outs, &first), SESSION_HAS_ENDED);
+        assert_int_equal(sign_outs_check(&outs, &first), SESSION_HAS_ENDED);
         sign_outs_add(&outs, id, NOW_S + 2);
     }
-    assert_int_equal(sign_outs_ask(&outs, &first), SESSION_IS_UNKNOWN);
-    assert_int_equal(sign_outs_ask(&outs, &newer), SESSION_LASTS);
+    assert_int_equal(sign_outs_check(&outs, &first), SESSION_IS_UNKNOWN);
+    assert_int_equal(sign_outs_check(&outs, &newer), SESSION_IS_VALID);
 }
 
 /* ---- replies of sessions ---- */

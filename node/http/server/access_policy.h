@@ -17,14 +17,14 @@
 #include "node/metrics/status.h"
 
 /* The settings and host names that the checks use. */
-struct doors {
+struct access_policy {
     bool has_auth;              /* clients must authenticate */
     const struct tls_keys *tls; /* NULL: no TLS */
     char listen[CONFIG_HOST_SIZE];
     struct config_url public_url;
     bool allows_plaintext; /* from other hosts, even without authentication */
     unsigned n_nodes;
-    struct door_node {
+    struct policy_node {
         char client[CONFIG_HOST_SIZE];
         char peer[CONFIG_HOST_SIZE];
         char console[STATUS_CONSOLE_SIZE];
@@ -36,28 +36,30 @@ struct visitor {
     bool has_tls;
 };
 
-enum door {
-    DOOR_OPEN,
-    DOOR_INSECURE, /* TLS or authentication is missing */
-    DOOR_HOST,     /* the Host header does not name this cluster */
-    DOOR_ORIGIN,   /* the request comes from another site's page */
-    DOOR_MARK      /* X-Invoke-KV is missing */
+enum policy_verdict {
+    POLICY_ALLOWED,
+    POLICY_INSECURE,      /* TLS or authentication is missing */
+    POLICY_BAD_HOST,      /* the Host header does not name this cluster */
+    POLICY_BAD_ORIGIN,    /* the request comes from another site's page */
+    POLICY_NO_CSRF_HEADER /* X-Invoke-KV is missing */
 };
 
-enum { DOOR_WORDS = 512 };
+enum { POLICY_MESSAGE_SIZE = 512 };
 
-/* If the request is rejected, `words` receives the error message. */
-enum door doors_try(const struct doors *doors, const struct visitor *visitor,
-                    const struct http_request *request, char words[DOOR_WORDS]);
+/* If the request is rejected, `message` receives the error message. */
+enum policy_verdict access_policy_check(const struct access_policy *policy,
+                                        const struct visitor *visitor,
+                                        const struct http_request *request,
+                                        char message[POLICY_MESSAGE_SIZE]);
 
 /* Copies the addresses of the cluster's nodes from the status. */
-void doors_learn(struct doors *doors, const struct status *status);
+void access_policy_set_nodes(struct access_policy *policy, const struct status *status);
 
 /* Returns whether the request is cross-origin, so that its response needs CORS headers. */
-bool doors_is_foreign(const struct http_request *request);
+bool http_is_cross_origin(const struct http_request *request);
 
 /* Appends the nodes' origins for a Content-Security-Policy, each preceded by a space. */
-void doors_write_origins(const struct doors *doors, struct buffer *out);
+void access_policy_write_origins(const struct access_policy *policy, struct buffer *out);
 
 /* Returns whether the host is a loopback address or name. */
-bool doors_is_loopback(struct slice host);
+bool http_host_is_loopback(struct slice host);

@@ -1,4 +1,4 @@
-#include "node/http/server/doors.h"
+#include "node/http/server/access_policy.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>
@@ -59,7 +59,7 @@ static bool is_address(const char *host) {
     return inet_pton(AF_INET, host, &address) == 1 || inet_pton(AF_INET6, host, &address) == 1;
 }
 
-bool doors_is_loopback(struct slice host) {
+bool http_host_is_loopback(struct slice host) {
     struct config_address address = {.port = 1};
     return normalize_host(host, address.host) && config_is_loopback(&address);
 }
@@ -73,11 +73,11 @@ static bool is_same_host(const char *host, const char *other) {
 }
 
 /* Returns whether the host is a configured name or address of one of the cluster's nodes. */
-static bool is_cluster_host(const struct doors *doors, const char *host) {
-    bool found = is_same_host(host, doors->listen) ||
-                 (doors->tls != NULL && tls_keys_have_name(doors->tls, host));
-    for (unsigned i = 0; i < doors->n_nodes && !found; i++) {
-        const struct door_node *node = &doors->nodes[i];
+static bool is_cluster_host(const struct access_policy *policy, const char *host) {
+    bool found = is_same_host(host, policy->listen) ||
+                 (policy->tls != NULL && tls_keys_have_name(policy->tls, host));
+    for (unsigned i = 0; i < policy->n_nodes && !found; i++) {
+        const struct policy_node *node = &policy->nodes[i];
         char console[CONFIG_HOST_SIZE];
         struct slice port;
         found = is_same_host(host, node->client) || is_same_host(host, node->peer) ||
@@ -87,11 +87,11 @@ static bool is_cluster_host(const struct doors *doors, const char *host) {
     return found;
 }
 
-static bool knows_host(const struct doors *doors, struct slice host) {
+static bool knows_host(const struct access_policy *policy, struct slice host) {
     char text[CONFIG_HOST_SIZE];
     return normalize_host(host, text) &&
-           (is_address(text) || doors_is_loopback(host) || is_cluster_host(doors, text) ||
-            is_same_host(text, doors->public_url.host));
+           (is_address(text) || http_host_is_loopback(host) || is_cluster_host(policy, text) ||
+            is_same_host(text, policy->public_url.host));
 }
 
 /* --- origins ---------------------------------------------------------------------------------- */
@@ -101,10 +101,10 @@ static struct slice port_or_default(struct slice port, struct slice origin) {
     return port.size > 0 ? port : slice_of(slice_has_prefix(origin, "https:") ? "443" : "80");
 }
 
-static bool is_console_port(const struct doors *doors, struct slice port) {
-    for (unsigned i = 0; i < doors->n_nodes; i++) {
+static bool is_console_port(const struct access_policy *policy, struct slice port) {
+    for (unsigned i = 0; i < policy->n_nodes; i++) {
         struct slice own;
-        (void)host_of(authority_of(slice_of(doors->nodes[i].console)), &own);
+        (void)host_of(authority_of(slice_of(policy->nodes[i].console)), &own);
         if (own.size > 0 && slice_equal(own, port)) {
             return true;
         }
@@ -114,23 +114,23 @@ static bool is_console_port(const struct doors *doors, struct slice port) {
 
 /* Accepts the console of this node, or of another node under one of the cluster's names. A request
  * over loopback may also come from another node's console port on loopback. */
-static bool knows_origin(const struct doors *doors, const struct http_request *request) {
+static bool knows_origin(const struct access_policy *policy, const struct http_request *request) {
     struct slice authority = authority_of(request->origin);
     struct slice port, own_port;
     char text[CONFIG_HOST_SIZE];
     if (authority.size == 0 || slice_equal(authority, request->host) ||
-        slice_equal_nocase(request->origin, doors->public_url.origin)) {
+        slice_equal_nocase(request->origin, policy->public_url.origin)) {
         return authority.size > 0;
     }
     struct slice host = host_of(authority, &port);
     port = port_or_default(port, request->origin);
     bool both_are_loopback =
-        doors_is_loopback(host) && doors_is_loopback(host_of(request->host, &own_port));
-    return normalize_host(host, text) && is_console_port(doors, port) &&
-           (both_are_loopback || is_cluster_host(doors, text));
+        http_host_is_loopback(host) && http_host_is_loopback(host_of(request->host, &own_port));
+    return normalize_host(host, text) && is_console_port(policy, port) &&
+           (both_are_loopback || is_cluster_host(policy, text));
 }
 
-bool doors_is_foreign(const struct http_request *request) {
+bool http_is_cross_origin(const struct http_request *request) {
     return request->origin.size > 0 && !slice_equal(authority_of(request->origin), request->host);
 }
 
@@ -141,49 +141,55 @@ static bool is_mutating(const struct http_request *request) {
            !http_request_is(request, "OPTIONS");
 }
 
-static enum door refuse_insecure(const struct doors *doors, char words[DOOR_WORDS]) {
+static enum policy_verdict refuse_insecure(const struct access_policy *policy,
+                                           char message[POLICY_MESSAGE_SIZE]) {
     const char *what = "use https:// at the same port";
-    if (!doors->has_auth) {
+    if (!policy->has_auth) {
         what = "set auth = required and tls, or connect from the node's own host or through `ssh "
                "-L 7301:127.0.0.1:7301 HOST`";
-    } else if (doors->tls == NULL) {
+    } else if (policy->tls == NULL) {
         what = "set tls and its certificate (docs/security.md), or connect through `ssh -L "
                "7301:127.0.0.1:7301 HOST`";
     }
-    snprintf(words, DOOR_WORDS, "remote access requires authentication and TLS: %s", what);
-    return DOOR_INSECURE;
+    snprintf(message, POLICY_MESSAGE_SIZE, "remote access requires authentication and TLS: %s",
+             what);
+    return POLICY_INSECURE;
 }
 
-enum door doors_try(const struct doors *doors, const struct visitor *visitor,
-                    const struct http_request *request, char words[DOOR_WORDS]) {
+enum policy_verdict access_policy_check(const struct access_policy *policy,
+                                        const struct visitor *visitor,
+                                        const struct http_request *request,
+                                        char message[POLICY_MESSAGE_SIZE]) {
     struct slice port;
-    words[0] = '\0';
-    if (!visitor->is_local && !doors->allows_plaintext && (!visitor->has_tls || !doors->has_auth)) {
-        return refuse_insecure(doors, words);
+    message[0] = '\0';
+    if (!visitor->is_local && !policy->allows_plaintext &&
+        (!visitor->has_tls || !policy->has_auth)) {
+        return refuse_insecure(policy, message);
     }
-    if (!knows_host(doors, host_of(request->host, &port))) {
-        snprintf(words, DOOR_WORDS,
+    if (!knows_host(policy, host_of(request->host, &port))) {
+        snprintf(message, POLICY_MESSAGE_SIZE,
                  "unrecognized Host header: use the node's address, or a name from its `node` line "
                  "or its certificate, or set http_public_url");
-        return DOOR_HOST;
+        return POLICY_BAD_HOST;
     }
-    if (request->origin.data != NULL && !knows_origin(doors, request)) {
-        snprintf(words, DOOR_WORDS,
+    if (request->origin.data != NULL && !knows_origin(policy, request)) {
+        snprintf(message, POLICY_MESSAGE_SIZE,
                  "cross-origin requests are allowed only from this cluster's console");
-        return DOOR_ORIGIN;
+        return POLICY_BAD_ORIGIN;
     }
-    if (is_mutating(request) && !request->has_mark) {
-        snprintf(words, DOOR_WORDS, "requests that change data require the header X-Invoke-KV: 1");
-        return DOOR_MARK;
+    if (is_mutating(request) && !request->has_csrf_header) {
+        snprintf(message, POLICY_MESSAGE_SIZE,
+                 "requests that change data require the header X-Invoke-KV: 1");
+        return POLICY_NO_CSRF_HEADER;
     }
-    return DOOR_OPEN;
+    return POLICY_ALLOWED;
 }
 
-void doors_learn(struct doors *doors, const struct status *status) {
-    doors->n_nodes = status->n_nodes;
+void access_policy_set_nodes(struct access_policy *policy, const struct status *status) {
+    policy->n_nodes = status->n_nodes;
     for (unsigned i = 0; i < status->n_nodes; i++) {
         const struct status_node *from = &status->nodes[i];
-        struct door_node *to = &doors->nodes[i];
+        struct policy_node *to = &policy->nodes[i];
         snprintf(to->client, sizeof to->client, "%s", from->client.host);
         snprintf(to->peer, sizeof to->peer, "%s", from->peer.host);
         snprintf(to->console, sizeof to->console, "%s", from->console);
@@ -192,9 +198,9 @@ void doors_learn(struct doors *doors, const struct status *status) {
 
 /* Content-Security-Policy has no syntax for IPv6 addresses, and browsers ignore sources that
  * contain one. The narrowest source that works is a wildcard host with the node's port. */
-void doors_write_origins(const struct doors *doors, struct buffer *out) {
-    for (unsigned i = 0; i < doors->n_nodes; i++) {
-        const char *console = doors->nodes[i].console;
+void access_policy_write_origins(const struct access_policy *policy, struct buffer *out) {
+    for (unsigned i = 0; i < policy->n_nodes; i++) {
+        const char *console = policy->nodes[i].console;
         const char *address = strchr(console, '[');
         const char *end = strchr(console, ']');
         if (address != NULL && end != NULL) {

@@ -23,7 +23,7 @@ static uint64_t count_open_files(void) {
     return count > 3 ? count - 3 : 0; /* ".", "..", and the folder itself */
 }
 
-void figures_gather(struct metrics_process *process, uint64_t start_ms, uint64_t taken_ms) {
+void process_metrics_gather(struct metrics_process *process, uint64_t start_ms, uint64_t taken_ms) {
     struct rusage usage = {0};
     struct rlimit files = {0};
     struct mallinfo2 heap = mallinfo2();
