@@ -31,3 +31,12 @@ unsigned slot_shard(unsigned slot, unsigned n_shards) {
     ASSERT(n_shards > 0 && n_shards <= SLOT_COUNT);
     return slot * n_shards / SLOT_COUNT;
 }
+
+unsigned slot_of_key(struct slice key) {
+    struct slice rest = key;
+    struct slice tag;
+    if (slice_try_cut(&rest, '{', &tag) && slice_try_cut(&rest, '}', &tag) && tag.size > 0) {
+        key = tag;
+    }
+    return slot_of(key);
+}

@@ -12,3 +12,6 @@ unsigned slot_of(struct slice project);
 /* Returns the slot's shard before any split. Shards own contiguous ranges whose sizes differ by at
  * most one. */
 unsigned slot_shard(unsigned slot, unsigned n_shards);
+
+/* Returns a key's Redis Cluster slot. If the key has a non-empty {tag}, only the tag is hashed. */
+unsigned slot_of_key(struct slice key);

@@ -8,7 +8,7 @@
 #include "client/src/errors.h"
 #include "client/src/loop.h"
 #include "client/src/project.h"
-#include "protocol/verb.h"
+#include "protocol/commands/table.h"
 
 /* Creates an error reply that is not part of a request. Returns NULL if out of memory. */
 static ikv_reply *reply_new_error(int error, const char *text) {
@@ -21,35 +21,6 @@ static ikv_reply *reply_new_error(int error, const char *text) {
 }
 
 /* --- command classification ------------------------------------------------------------------- */
-
-static const struct known_command {
-    const char *name; /* "name" or "container|name" */
-    unsigned flags;   /* enum verb_flag */
-    bool has_keys;
-} known_commands[] = {
-#define AT(first, last, step) ((first) > 0)
-#define COMMAND(name, arity, flags, keys, ...) {name, flags, keys},
-#include "protocol/commands.h"
-};
-
-static const struct known_command *find_command(struct slice name) {
-    for (size_t i = 0; i < sizeof known_commands / sizeof known_commands[0]; i++) {
-        if (slice_equal_nocase(name, known_commands[i].name)) {
-            return &known_commands[i];
-        }
-    }
-    return NULL;
-}
-
-/* Returns NULL if the subcommand is unknown. */
-static const struct known_command *find_subcommand(const struct known_command *container,
-                                                   const ikv_bytes *word) {
-    char name[64];
-    int size = snprintf(name, sizeof name, "%s|%.*s", container->name,
-                        (int)(word->size < sizeof name ? word->size : sizeof name),
-                        word->size > 0 ? (const char *)word->data : "");
-    return size < (int)sizeof name ? find_command(slice_make(name, (size_t)size)) : NULL;
-}
 
 /* Detects the read-only forms of two write commands: GETEX without options, and PROJECT TOKEN
  * LIST. */
@@ -69,22 +40,23 @@ static enum call_kind kind_of(unsigned flags, bool has_keys) {
 }
 
 enum call_kind call_kind_of(size_t argc, const ikv_bytes *argv) {
-    const struct known_command *first = find_command(slice_make(argv[0].data, argv[0].size));
+    const struct verb *first = verb_find(slice_make(argv[0].data, argv[0].size));
     if (first == NULL) {
         return CALL_NOT_RETRYABLE;
     }
     if ((first->flags & VERB_CONTAINER) == 0 || argc == 1) {
-        return is_read_only_form(first->name, argc, argv) ? CALL_READS
-                                                          : kind_of(first->flags, first->has_keys);
+        return is_read_only_form(first->name, argc, argv)
+                   ? CALL_READS
+                   : kind_of(first->flags, verb_has_keys(first));
     }
-    const struct known_command *leaf = find_subcommand(first, &argv[1]);
+    const struct verb *leaf = verb_find_subcommand(first, slice_make(argv[1].data, argv[1].size));
     if (leaf == NULL) {
         return (first->flags & VERB_CONNECTION) != 0 ? CALL_REFUSED : CALL_NOT_RETRYABLE;
     }
     unsigned shared = first->flags & (VERB_READONLY | VERB_QUEUED);
     return is_read_only_form(leaf->name, argc, argv)
                ? CALL_QUERIES_NODE
-               : kind_of(leaf->flags | shared, leaf->has_keys);
+               : kind_of(leaf->flags | shared, verb_has_keys(leaf));
 }
 
 /* --- blocking calls --------------------------------------------------------------------------- */

@@ -13,6 +13,9 @@
 
 static_assert(SESSION_CLIENT_NAME <= sizeof((struct hello_rest *)0)->name, "a name fits");
 
+/* The release of Redis whose behaviour clients find here. */
+#define REDIS_VERSION "7.0.15"
+
 struct auth_step {
     struct call_step base;
     struct session_host *host;
@@ -101,6 +104,23 @@ static void release(struct call_step *base) {
         end_login(step->host, &step->login, LOGIN_UNKNOWN);
     }
     buffer_free(&step->project);
+}
+
+void hello_greet(struct session *session, const struct hello_rest *hello, struct buffer *out) {
+    if (hello->has_name) {
+        slice_to_text(slice_make(hello->name, hello->name_size), session->name,
+                      sizeof session->name);
+    }
+    session->version = hello->version;
+    resp_write_map(out, 7, session->version);
+    resp_write_text_field(out, "server", "redis");
+    resp_write_text_field(out, "version", REDIS_VERSION);
+    resp_write_bulk(out, slice_of("proto"));
+    resp_write_integer(out, session->version);
+    resp_write_number_field(out, "id", session->id);
+    resp_write_text_field(out, "mode", "standalone");
+    resp_write_text_field(out, "role", "master");
+    resp_write_array_field(out, "modules", 0);
 }
 
 static void answer(struct session *session, const struct hello_rest *hello, struct buffer *out) {

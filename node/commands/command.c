@@ -14,9 +14,10 @@ static const struct {
     const char *name;
     const char *category;
 } flag_names[] = {
-    {VERB_WRITE, "write", "@write"},       {VERB_READONLY, "readonly", "@read"},
-    {VERB_FAST, "fast", "@fast"},          {VERB_ADMIN, "admin", "@admin"},
-    {VERB_SERVICE, "service", "@service"}, {VERB_NO_AUTH, "no_auth", "@connection"},
+    {VERB_WRITE, "write", "@write"},        {VERB_READONLY, "readonly", "@read"},
+    {VERB_FAST, "fast", "@fast"},           {VERB_ADMIN, "admin", "@admin"},
+    {VERB_SERVICE, "service", "@service"},  {VERB_NO_AUTH, "no_auth", "@connection"},
+    {VERB_BLOCKS, "blocking", "@blocking"},
 };
 
 static unsigned shown_flags(unsigned flags) {
@@ -47,24 +48,12 @@ static void write_flags(struct buffer *out, unsigned flags, bool categories) {
     }
 }
 
-static unsigned count_subcommands(const struct verb *verb) {
+static unsigned count_top_level(void) {
     unsigned count = 0;
-    while (verb_subcommand(verb, count) != NULL) {
+    for (unsigned i = 0; i < VERB_COUNT; i += 1 + verb_table()[i].n_subcommands) {
         count++;
     }
     return count;
-}
-
-/* Redis reports sharded channels as keys, because cluster clients route by them. The command table
- * does not, because they name no stored key. */
-static void write_key_positions(struct buffer *out, const struct verb *verb) {
-    bool has_channels = strcmp(verb->name, "spublish") == 0 ||
-                        strcmp(verb->name, "ssubscribe") == 0 ||
-                        strcmp(verb->name, "sunsubscribe") == 0;
-    int last_channel = verb->arity > 0 ? 1 : -1;
-    resp_write_integer(out, has_channels ? 1 : verb->first_key);
-    resp_write_integer(out, has_channels ? last_channel : verb->last_key);
-    resp_write_integer(out, has_channels ? 1 : verb->key_step);
 }
 
 /* The ten fields of COMMAND INFO in Redis 7; tips and key specifications stay empty. */
@@ -73,53 +62,47 @@ static void write_verb_info(struct buffer *out, const struct verb *verb) {
     resp_write_bulk(out, slice_of(verb->name));
     resp_write_integer(out, verb->arity);
     write_flags(out, verb->flags, false);
-    write_key_positions(out, verb);
+    resp_write_integer(out, verb->keys.first);
+    resp_write_integer(out, verb->keys.last);
+    resp_write_integer(out, verb->keys.step);
     write_flags(out, verb->flags, true);
     resp_write_array(out, 0);
     resp_write_array(out, 0);
-    unsigned n_subcommands = count_subcommands(verb);
-    resp_write_array(out, n_subcommands);
-    for (unsigned i = 0; i < n_subcommands; i++) {
-        write_verb_info(out, verb_subcommand(verb, i));
+    resp_write_array(out, verb->n_subcommands);
+    for (unsigned i = 0; i < verb->n_subcommands; i++) {
+        write_verb_info(out, &verb[1 + i]);
     }
 }
 
 static void write_verb_docs(struct buffer *out, const struct verb *verb, int version) {
-    unsigned n_subcommands = count_subcommands(verb);
     resp_write_bulk(out, slice_of(verb->name));
-    resp_write_map(out, n_subcommands > 0 ? 5 : 4, version);
+    resp_write_map(out, verb->n_subcommands > 0 ? 5 : 4, version);
     resp_write_text_field(out, "summary", verb->summary);
-    resp_write_text_field(out, "since", verb->since);
+    resp_write_text_field(out, "since", "0.1.0");
     resp_write_text_field(out, "group", verb->group);
     resp_write_text_field(out, "syntax", verb->syntax);
-    if (n_subcommands > 0) {
+    if (verb->n_subcommands > 0) {
         resp_write_bulk(out, slice_of("subcommands"));
-        resp_write_map(out, n_subcommands, version);
-        for (unsigned i = 0; i < n_subcommands; i++) {
-            write_verb_docs(out, verb_subcommand(verb, i), version);
+        resp_write_map(out, verb->n_subcommands, version);
+        for (unsigned i = 0; i < verb->n_subcommands; i++) {
+            write_verb_docs(out, &verb[1 + i], version);
         }
     }
 }
 
 static void write_all_infos(struct buffer *out) {
-    unsigned count;
-    const struct verb *const *verbs = verb_first_words(&count);
-    resp_write_array(out, count);
-    for (unsigned i = 0; i < count; i++) {
-        write_verb_info(out, verbs[i]);
+    resp_write_array(out, count_top_level());
+    for (unsigned i = 0; i < VERB_COUNT; i += 1 + verb_table()[i].n_subcommands) {
+        write_verb_info(out, &verb_table()[i]);
     }
 }
 
-/* "name" or "container|name". */
+/* Accepts "name" and "container|name". */
 static const struct verb *find_named(struct slice name) {
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
-    for (unsigned i = 0; i < count; i++) {
-        if (slice_equal_nocase(name, verbs[i].name)) {
-            return &verbs[i];
-        }
-    }
-    return NULL;
+    struct slice first = name;
+    bool is_subcommand = slice_try_cut(&name, '|', &first);
+    const struct verb *verb = verb_find(first);
+    return verb != NULL && is_subcommand ? verb_find_subcommand(verb, name) : verb;
 }
 
 /* Each name makes up to some kilobytes of reply, so their number is bounded. */
@@ -138,9 +121,7 @@ void verb_command(struct call *call) {
 }
 
 void verb_command_count(struct call *call) {
-    unsigned count;
-    (void)verb_first_words(&count);
-    resp_write_integer(call_reply(call), count);
+    resp_write_integer(call_reply(call), count_top_level());
 }
 
 void verb_command_info(struct call *call) {
@@ -171,11 +152,9 @@ void verb_command_docs(struct call *call) {
     }
     struct buffer *out = call_reply(call);
     if (call->argc == 2) {
-        unsigned count;
-        const struct verb *const *verbs = verb_first_words(&count);
-        resp_write_map(out, count, call_version(call));
-        for (unsigned i = 0; i < count; i++) {
-            write_verb_docs(out, verbs[i], call_version(call));
+        resp_write_map(out, count_top_level(), call_version(call));
+        for (unsigned i = 0; i < VERB_COUNT; i += 1 + verb_table()[i].n_subcommands) {
+            write_verb_docs(out, &verb_table()[i], call_version(call));
         }
         return;
     }
@@ -247,12 +226,11 @@ void verb_command_list(struct call *call) {
     if (!parse_filter(call, &filter)) {
         return;
     }
-    unsigned count;
     size_t listed = 0;
-    const struct verb *verbs = verb_table(&count);
+    const struct verb *verbs = verb_table();
     struct buffer names = {0};
     struct slice wanted = filter != LIST_ALL ? call->argv[4] : (struct slice){0};
-    for (unsigned i = 0; i < count; i++) {
+    for (unsigned i = 0; i < VERB_COUNT; i++) {
         if (is_listed(&verbs[i], filter, wanted)) {
             resp_write_bulk(&names, slice_of(verbs[i].name));
             listed++;
@@ -268,14 +246,13 @@ void verb_help(struct call *call) {
     const struct verb *container = verb_find(call->argv[0]);
     ASSERT(container != NULL);
     struct buffer *out = call_reply(call);
-    unsigned n_subcommands = count_subcommands(container);
-    resp_write_array(out, n_subcommands + 1);
+    resp_write_array(out, container->n_subcommands + 1);
     char line[256];
     snprintf(line, sizeof line, "%s <subcommand> [<arg> ...]. Subcommands are:", container->name);
     resp_write_simple(out, line);
-    for (unsigned i = 0; i < n_subcommands; i++) {
-        const struct verb *verb = verb_subcommand(container, i);
-        snprintf(line, sizeof line, "%s%s%s: %s", verb_last_word(verb),
+    for (unsigned i = 0; i < container->n_subcommands; i++) {
+        const struct verb *verb = &container[1 + i];
+        snprintf(line, sizeof line, "%s%s%s: %s", verb->name + strlen(container->name) + 1,
                  *verb->syntax != '\0' ? " " : "", verb->syntax, verb->summary);
         resp_write_simple(out, line);
     }

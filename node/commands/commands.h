@@ -1,5 +1,5 @@
-/* The commands that clients may send: the table of protocol/commands.h, whom each is for, and what
- * only handlers use. What they answer with stands in node/sessions/call.h. */
+/* The commands that clients may send: the table of protocol/commands/all.def, whom each is for, and
+ * what only handlers use. What they answer with stands in node/sessions/call.h. */
 #pragma once
 
 #include <stdbool.h>
@@ -10,36 +10,15 @@
 #include "node/sessions/transaction.h"
 #include "node/sessions/verb.h"
 
-/* The whole table, sorted by name; subcommands stand behind their container. */
-const struct verb *verb_table(unsigned *count);
-/* Those that are no subcommands. */
-const struct verb *const *verb_first_words(unsigned *count);
-/* Any case of letters; NULL when there is no such command. */
-const struct verb *verb_find(struct slice name);
-/* NULL: there are not as many. */
-const struct verb *verb_subcommand(const struct verb *container, unsigned number);
-const struct verb *verb_find_subcommand(const struct verb *container, struct slice name);
-/* Its name without its container's. */
-const char *verb_last_word(const struct verb *verb);
-/* Whether `argc` words satisfy the verb's arity. */
-bool verb_accepts(const struct verb *verb, unsigned argc);
-
-/* The verb's subcommand that is named, the verb itself without one. NULL for NULL. */
-const struct verb *verb_leaf(const struct verb *verb, unsigned argc, const struct slice *argv);
-
-/* Checks name, arity and permission of call->argv, finds the subcommand and calls its handler, or
- * answers with Redis's error. `verb` is verb_find(argv[0]). */
-void verb_run(struct call *call, const struct verb *verb);
-/* The same without calling it: the verb whose handler is to be called, NULL after an error. */
-const struct verb *verb_resolve(struct call *call, const struct verb *verb);
-
 /* All handlers. */
 #define RUNS(function) void function(struct call *call);
+#define PARSES(kind, function) RUNS(function)
 #define SUBMITS(kind, flags)
 #define NEEDS_SUBCOMMAND
-#define COMMAND(name, arity, flags, keys, group, syntax, summary, binding) binding
-#include "protocol/commands.h"
+#define COMMAND(name, arity, flags, keys, syntax, summary, binding) binding
+#include "protocol/commands/all.def"
 #undef RUNS
+#undef PARSES
 #undef SUBMITS
 #undef NEEDS_SUBCOMMAND
 /* Of a command whose words are what an operation of the state machine takes. */
@@ -89,17 +68,13 @@ const struct expiry_option *expiry_option_find(struct slice word);
 bool call_parse_expiry(struct call *call, const struct expiry_option *option, struct slice text,
                        struct command *command);
 
-/* Between MULTI and EXEC, see commands/transaction.c. */
+void call_queue_reply(struct session *session, struct queueing *queueing);
+/* Ends the transaction with an EXECABORT reply. `reason` continues "discarded because of". */
+void call_abort_transaction(struct call *call, const char *reason);
 
-/* Carries out a command between MULTI and EXEC. `verb` as for verb_run(). */
-void transaction_run(struct call *call, const struct verb *verb);
-/* Whether it may stand there: commands that read or write keys, and those that say so. */
-bool verb_may_be_queued(const struct verb *verb);
-/* The flags that say what the command has to wait for, here and now. */
-unsigned transaction_flags(const struct transaction *transaction, const struct verb *verb);
-/* What call_submit() does between MULTI and EXEC; the command is complete. */
-void call_queue(struct call *call, const struct command *command, const struct slice *args,
-                unsigned n_args);
+void once_submit_open(struct call *call);
+void once_submit_close(struct call *call);
+bool once_parse_prefix(struct call *call, struct once_prefix *prefix, unsigned *first);
 
 /* Showing a token or a credential, for AUTH and HELLO, see commands/auth.c. */
 

@@ -8,9 +8,6 @@
 #include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
 
-/* The release of Redis whose behaviour clients find here. */
-#define REDIS_VERSION "7.0.15"
-
 void verb_ping(struct call *call) {
     if (call->argc > 2) {
         call_error(call, "ERR", "wrong number of arguments for 'ping' command");
@@ -109,23 +106,6 @@ static bool parse_hello(struct call *call, struct hello_options *options) {
         }
     }
     return options->name == NULL || check_name(call, *options->name);
-}
-
-void hello_greet(struct session *session, const struct hello_rest *hello, struct buffer *out) {
-    if (hello->has_name) {
-        slice_to_text(slice_make(hello->name, hello->name_size), session->name,
-                      sizeof session->name);
-    }
-    session->version = hello->version;
-    resp_write_map(out, 7, session->version);
-    resp_write_text_field(out, "server", "redis");
-    resp_write_text_field(out, "version", REDIS_VERSION);
-    resp_write_bulk(out, slice_of("proto"));
-    resp_write_integer(out, session->version);
-    resp_write_number_field(out, "id", session->id);
-    resp_write_text_field(out, "mode", "standalone");
-    resp_write_text_field(out, "role", "master");
-    resp_write_array_field(out, "modules", 0);
 }
 
 void verb_hello(struct call *call) {

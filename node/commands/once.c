@@ -44,7 +44,7 @@ static bool parse_ttl(struct call *call, uint64_t *ttl_ms) {
     return true;
 }
 
-static void open_session(struct call *call) {
+void once_submit_open(struct call *call) {
     const struct session_port *port = &call->session->host->port;
     uint8_t id[COMMAND_SESSION_SIZE];
     uint64_t ttl_ms;
@@ -62,7 +62,7 @@ static void open_session(struct call *call) {
     call_submit(call, &command, args, 2);
 }
 
-static void close_session(struct call *call) {
+void once_submit_close(struct call *call) {
     uint8_t id[COMMAND_SESSION_SIZE];
     if (call->argc != 3) {
         refuse_arguments(call);
@@ -78,7 +78,7 @@ static void close_session(struct call *call) {
 /* A numbered write */
 
 /* *first is where the command begins. False after an error reply. */
-static bool parse_prefix(struct call *call, struct once_prefix *prefix, unsigned *first) {
+bool once_parse_prefix(struct call *call, struct once_prefix *prefix, unsigned *first) {
     *first = 3;
     if (call->argc < 4) {
         refuse_arguments(call);
@@ -97,48 +97,4 @@ static bool parse_prefix(struct call *call, struct once_prefix *prefix, unsigned
         return false;
     }
     return parse_number(call, call->argv[4], prefix->sequence, &prefix->low);
-}
-
-/* EXEC itself refuses a transaction that does not write. */
-static bool may_follow(const struct verb *verb) {
-    return verb->handler == verb_exec ||
-           ((verb->flags & VERB_WRITE) != 0 && verb_may_be_queued(verb));
-}
-
-static void run_numbered(struct call *call) {
-    struct once_prefix prefix = {.low = 0};
-    unsigned first;
-    if (!parse_prefix(call, &prefix, &first)) {
-        return;
-    }
-    const struct verb *verb = verb_find(call->argv[first]);
-    if (call->session->transaction.is_open && (verb == NULL || verb->handler != verb_exec)) {
-        call_error(call, "ERR", "inside MULTI, ONCE can only be used with EXEC");
-        return;
-    }
-    if (verb != NULL && !may_follow(verb)) {
-        call_error(call, "ERR", "ONCE is for commands that write keys; '%s' does not", verb->name);
-        return;
-    }
-    /* Its handler checks and encodes as ever; call_submit() puts the prefix before it. */
-    struct call numbered = *call;
-    numbered.argc = call->argc - first;
-    numbered.argv = call->argv + first;
-    numbered.once = &prefix;
-    verb_run(&numbered, verb);
-}
-
-void verb_once(struct call *call) {
-    struct transaction *transaction = &call->session->transaction;
-    bool queues = transaction->is_open;
-    if (!queues && slice_equal_nocase(call->argv[1], "OPEN")) {
-        open_session(call);
-    } else if (!queues && slice_equal_nocase(call->argv[1], "CLOSE")) {
-        close_session(call);
-    } else {
-        run_numbered(call);
-    }
-    if (queues && transaction->is_open) {
-        transaction_break(transaction); /* it was not EXEC */
-    }
 }

@@ -8,7 +8,8 @@
 
 enum { NUMSUB_CHANNELS = 1024, NUMSUB_BYTES = 256 * 1024 };
 
-static void publish(struct call *call, enum command_kind operation) {
+void verb_publish(struct call *call) {
+    enum command_kind operation = call->verb->operation;
     struct slice channel = call->argv[1];
     struct slice message = call->argv[2];
     struct result admitted = {0};
@@ -22,14 +23,6 @@ static void publish(struct call *call, enum command_kind operation) {
         call_submit(call, &(struct command){.kind = operation}, args, 3);
     }
     result_free(&admitted);
-}
-
-void verb_publish(struct call *call) {
-    publish(call, COMMAND_PUBLISH);
-}
-
-void verb_spublish(struct call *call) {
-    publish(call, COMMAND_SPUBLISH);
 }
 
 struct query_step {

@@ -28,11 +28,11 @@ static void submit_call(struct call *call, unsigned flags, const char sha[SCRIPT
     const struct slice *words = has_words ? call->argv + 3 : NULL;
     uint32_t n_words = has_words ? call->argc - 3 : 0;
     struct buffer bytes = {0};
+    flags |= command_is_write(call->verb->operation) ? 0 : SCRIPT_CALL_READS;
     flags |= call_version(call) == 3 ? SCRIPT_CALL_RESP3 : 0;
     script_call_encode(&bytes, (uint8_t)flags, slice_make(sha, SCRIPT_SHA_SIZE), text, words,
                        n_keys, has_words ? words + n_keys : NULL, n_words - n_keys);
-    struct command command = {.kind = (flags & SCRIPT_CALL_READS) != 0 ? COMMAND_EVAL_RO
-                                                                       : COMMAND_EVAL};
+    struct command command = {.kind = call->verb->operation};
     struct slice arg = buffer_slice(&bytes);
     call_submit(call, &command, &arg, 1);
     buffer_free(&bytes);
@@ -65,16 +65,16 @@ static bool check_text(struct call *call, struct slice text) {
     return false;
 }
 
-static void call_text(struct call *call, unsigned flags) {
+void verb_eval(struct call *call) {
     char sha[SCRIPT_SHA_SIZE];
     uint32_t n_keys;
     if (check_text(call, call->argv[1]) && read_key_count(call, &n_keys)) {
         script_hash(call->argv[1], sha);
-        submit_call(call, flags | SCRIPT_CALL_TEXT, sha, call->argv[1], n_keys);
+        submit_call(call, SCRIPT_CALL_TEXT, sha, call->argv[1], n_keys);
     }
 }
 
-static void call_sha(struct call *call, unsigned flags) {
+void verb_evalsha(struct call *call) {
     char sha[SCRIPT_SHA_SIZE];
     uint32_t n_keys;
     if (!read_key_count(call, &n_keys)) {
@@ -84,23 +84,7 @@ static void call_sha(struct call *call, unsigned flags) {
         call_error(call, "NOSCRIPT", "No matching script. Please use EVAL.");
         return;
     }
-    submit_call(call, flags, sha, (struct slice){0}, n_keys);
-}
-
-void verb_eval(struct call *call) {
-    call_text(call, 0);
-}
-
-void verb_eval_ro(struct call *call) {
-    call_text(call, SCRIPT_CALL_READS);
-}
-
-void verb_evalsha(struct call *call) {
-    call_sha(call, 0);
-}
-
-void verb_evalsha_ro(struct call *call) {
-    call_sha(call, SCRIPT_CALL_READS);
+    submit_call(call, 0, sha, (struct slice){0}, n_keys);
 }
 
 /* ---- SCRIPT ---- */
@@ -257,5 +241,3 @@ void verb_script_kill(struct call *call) {
     follow_up_script(guarded, call->session, &there, SCRIPT_CALL_KILL);
     submit_guarded(call, guarded);
 }
-
-#define SCRIPTING "scripting", "0.1.0"

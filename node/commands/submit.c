@@ -6,8 +6,108 @@
 #include "node/commands/commands.h"
 #include "node/history/busy_keys.h"
 #include "node/sessions/call.h"
+#include "node/sessions/limits.h"
+#include "protocol/slot.h"
 
 enum { SAMPLED_WORDS = 16 };
+
+/* Whether the transaction may grow by `size` bytes. */
+static enum error_code check_room(struct session *session, size_t size, struct error *error) {
+    const struct session_host *host = session->host;
+    const struct transaction *transaction = &session->transaction;
+    uint64_t most = host->limits.max_value + SESSION_REQUEST_SLACK;
+    uint64_t wanted = transaction_size(transaction) + size;
+    if (wanted > most) {
+        return error_set(error, ERROR_TOOBIG,
+                         "transaction of %llu bytes exceeds the limit of %llu bytes",
+                         (unsigned long long)wanted, (unsigned long long)most);
+    }
+    uint64_t held = host->input_bytes - session->input_memory + transaction_memory(transaction) +
+                    resp_parser_memory(session->parser) + size;
+    if (wanted > SESSION_INPUT_SLACK && held > host->limits.max_input &&
+        session_limits_heaviest(session, held) == session) {
+        return error_set(error, ERROR_BUSY,
+                         "this node is buffering %llu bytes of incomplete commands and "
+                         "transactions, more than the limit of %llu bytes; try again later",
+                         (unsigned long long)held, (unsigned long long)host->limits.max_input);
+    }
+    return ERROR_NONE;
+}
+
+static bool dry_run_done(struct call_step *step, struct session *session,
+                         const struct result *result, struct buffer *out) {
+    (void)step;
+    (void)session;
+    (void)result;
+    resp_write_simple(out, "QUEUED");
+    return true;
+}
+
+static void call_queue(struct call *call, const struct command *command, const struct slice *args,
+                       unsigned n_args) {
+    struct session *session = call->session;
+    struct queueing *queueing = call->queueing;
+    ASSERT(!queueing->answered);
+    queueing->answered = true;
+    queueing->is_command = true;
+    size_t size = CALL_HEADER_SIZE + command->project.size;
+    for (unsigned i = 0; i < n_args; i++) {
+        size += sizeof(uint32_t) + args[i].size;
+    }
+    queueing->code = check_room(session, size, &queueing->error);
+    if (queueing->code == ERROR_NONE) {
+        queueing->code =
+            transaction_add_command(&session->transaction, command, args, n_args, &queueing->error);
+    }
+    bool needs_leader = session->transaction.writes || session->consistency == READ_LINEARIZABLE;
+    /* RANDOMKEY may have to sort the memtable and skip many tombstones, and a log entry cannot
+     * pause. A read with the same seed can, and it leaves that work done on the leader. An EXEC
+     * that writes waits for it, as every write waits for the connection's earlier reads. A pipeline
+     * therefore gets only one such read, or its transactions would run one at a time. */
+    if (queueing->code == ERROR_NONE && command_has(command->kind, TRAIT_SEEKS) && needs_leader &&
+        !session->transaction.has_dry_run) {
+        session->transaction.has_dry_run = true;
+        queueing->dry_run = mem_zalloc(1, sizeof *queueing->dry_run);
+        queueing->dry_run->done = dry_run_done;
+        call_step_prepare(queueing->dry_run, session, command, args, n_args);
+    }
+}
+
+/* The command was answered here and now: by a command that submits nothing, or because of a mistake
+ * in its arguments. */
+void call_queue_reply(struct session *session, struct queueing *queueing) {
+    struct slice reply = buffer_slice(&queueing->reply);
+    queueing->code = check_room(session, 1 + sizeof(uint32_t) + reply.size, &queueing->error);
+    if (queueing->code == ERROR_NONE) {
+        queueing->code = transaction_add_reply(&session->transaction, reply, &queueing->error);
+    }
+}
+
+/* The leader of a shard of the founding sends on for all that came from it: a library that knows no
+ * splits takes whoever is named for the leader of them all, and would be sent to and fro. */
+bool call_redirect(struct call *call, bool needs_leader) {
+    const struct session *session = call->session;
+    const struct session_port *port = &session->host->port;
+    const char *host;
+    uint16_t number;
+    /* A cluster-mode client refreshes its slot map after -MOVED, but a standalone one fails. */
+    bool is_evicted = session->host->is_departing && session->has_slot_map;
+    if (!(session->redirect || is_evicted) || !needs_leader) {
+        return false;
+    }
+    unsigned shard = session_shard(session);
+    unsigned founder = slot_map_founder(session_slots(session), shard);
+    if ((founder != shard && !port->find_leader(port->data, founder, &host, &number)) ||
+        !port->find_leader(port->data, shard, &host, &number)) {
+        return false;
+    }
+    struct verb_keys keys;
+    (void)verb_keys_begin(&keys, call->verb, call->argc, call->argv);
+    unsigned first = verb_keys_next(&keys);
+    call_error(call, "MOVED", "%u %s:%u", first > 0 ? slot_of_key(call->argv[first]) : 0, host,
+               number);
+    return true;
+}
 
 /* What is read while keys are watched must not be older than their versions. */
 static enum read_level read_level(const struct session *session) {
@@ -28,13 +128,12 @@ static bool once_accepts(struct call *call, enum command_kind kind) {
 static void sample_keys(const struct call *call, const struct command_rule *rule,
                         const struct slice *args, unsigned n_args) {
     struct session_host *host = call->session->host;
-    size_t letters = strlen(rule->args);
     unsigned n = n_args < SAMPLED_WORDS ? n_args : SAMPLED_WORDS;
     if (host->busy_keys == NULL) {
         return;
     }
-    for (unsigned i = 0; i < n && letters > 0; i++) {
-        if ((i < letters || rule->repeats) && rule->args[i % letters] == 'k') {
+    for (unsigned i = 0; i < n; i++) {
+        if (command_arg_letter(rule, i) == 'k') {
             busy_keys_note(host->busy_keys, session_project(call->session), args[i],
                            host->sample_weight);
         }
@@ -163,7 +262,7 @@ static bool take_option(struct call *call, char letter, struct slice *arg,
     }
 }
 
-/* Makes an argument of a word; the letters are those of protocol/commands.h. */
+/* Makes an argument of a word; the letters are those of protocol/commands/all.def. */
 static inline bool take_word(struct call *call, char letter, struct slice *arg,
                              struct number_arg *number) {
     return letter == 'k'   ? check_key(call, *arg)

@@ -2,7 +2,7 @@
 
 #include "base/assert.h"
 #include "node/commands/admin/config.h"
-#include "node/commands/commands.h"
+#include "node/commands/dispatch/run.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"

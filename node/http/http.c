@@ -1,7 +1,6 @@
 /* Connects the HTTP server to the API, and implements the calls of the main loop. */
 #include <stdio.h>
 
-#include "node/commands/commands.h"
 #include "node/http/api/api.h"
 #include "node/http/api/login_cache.h"
 #include "node/http/api/rest.h"
@@ -61,8 +60,6 @@ enum error_code http_open(struct http **out, const struct http_options *options,
     if (options->config->http_listen.port == 0) {
         return ERROR_NONE;
     }
-    unsigned n_verbs;
-    (void)verb_first_words(&n_verbs); /* builds the index that both threads read */
     struct http *http = http_new(options);
     enum error_code code = http_loop_start(http, options, error);
     if (code != ERROR_NONE) {

@@ -187,7 +187,7 @@ struct machine_work {
     /* During a machine_result_cb, these describe the command. */
     struct slice project;
     uint64_t began_us; /* meter.total_us before it */
-    bool copies;       /* see command_may_copy() */
+    bool copies;       /* see TRAIT_COPIES */
 };
 /* Makes entries and reads count their work in `work`, until NULL is set. */
 void machine_count_work(struct machine *machine, struct machine_work *work);

@@ -303,11 +303,11 @@ int64_t read_time_left(const struct machine *machine, const struct row *row);
 
 /* Declares the handler of each read command. A handler fills the result, and returns an error only
  * if a file could not be read. */
-#define READ(name, number, traits, flags, args, function)                                          \
+#define READ(name, number, traits, flags, args, function, ...)                                     \
     enum error_code function(struct machine *machine, const struct project *project,               \
                              const struct command *command, struct result *result,                 \
                              struct error *error);
-#include "protocol/commands.h"
+#include "protocol/commands/all.def"
 
 /* expiry.c */
 

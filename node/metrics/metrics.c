@@ -318,11 +318,11 @@ static void write_projects(const struct source *source, const struct row *row) {
 static void write_results(const struct source *source, const struct row *row) {
     const struct requests *requests = &source->status->requests;
     const char *name;
-    for (unsigned i = 0; i < requests->n_verbs; i++) {
+    for (unsigned i = 0; i < REQUESTS_VERBS; i++) {
         for (unsigned k = 0; (name = requests_result_name(k)) != NULL; k++) {
             if (requests->verbs[i].results[k] > 0) {
                 buffer_printf(source->out, "%s{command=\"%s\",result=\"%s\"} %" PRIu64 "\n",
-                              row->name, requests->names[i], name, requests->verbs[i].results[k]);
+                              row->name, requests_name(i), name, requests->verbs[i].results[k]);
             }
         }
     }
@@ -359,11 +359,11 @@ static void put_histogram(struct buffer *out, const char *name, const char *labe
 
 static void write_durations(const struct source *source, const struct row *row) {
     const struct requests *requests = &source->status->requests;
-    char label[REQUESTS_NAME_SIZE + 16];
-    for (unsigned i = 0; i < requests->n_verbs; i++) {
+    char label[64];
+    for (unsigned i = 0; i < REQUESTS_VERBS; i++) {
         const struct histogram *duration = &requests->verbs[i].duration;
         if (histogram_count(duration) > 0) {
-            snprintf(label, sizeof label, "command=\"%s\"", requests->names[i]);
+            snprintf(label, sizeof label, "command=\"%s\"", requests_name(i));
             put_histogram(source->out, row->name, label, duration);
         }
     }

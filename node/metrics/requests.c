@@ -3,11 +3,9 @@
 #include <assert.h>
 #include <ctype.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/assert.h"
-#include "node/sessions/verb.h"
 
 enum { RESULT_IS_OK = 0, RESULT_IS_OTHER = 1 };
 
@@ -34,25 +32,18 @@ static const char *const result_names[] = {
     "EXECABORT",
     "NOPROTO",
     "BADTOKEN",
+    "WRONGTYPE",
 };
 
 enum { RESULT_NAMES = sizeof result_names / sizeof result_names[0] };
 static_assert((int)RESULT_NAMES <= (int)REQUESTS_RESULTS, "every result has its counter");
 
-void requests_init(struct requests *requests, const struct verb *verbs, unsigned count) {
-    ASSERT(count < REQUESTS_VERBS);
-    memset(requests, 0, sizeof *requests);
-    requests->table = verbs;
-    requests->n_verbs = count + 1;
-    for (unsigned i = 0; i <= count; i++) {
-        int size = snprintf(requests->names[i], REQUESTS_NAME_SIZE, "%s",
-                            i == 0 ? "unknown" : verbs[i - 1].name);
-        ASSERT(size < REQUESTS_NAME_SIZE);
-    }
+const char *requests_name(unsigned number) {
+    return number == 0 ? "unknown" : verb_table()[number - 1].name;
 }
 
-unsigned requests_number(const struct requests *requests, const struct verb *verb) {
-    return verb != NULL ? 1 + (unsigned)(verb - requests->table) : 0;
+unsigned requests_number(const struct verb *verb) {
+    return verb != NULL ? 1 + verb->index : 0;
 }
 
 unsigned requests_result(struct slice word) {
@@ -84,8 +75,8 @@ uint64_t requests_unserved(const struct requests *requests, unsigned which, cons
                                                            "NOSPACE"};
     unsigned result = requests_result(slice_of(results[which]));
     uint64_t count = 0;
-    for (unsigned verb = 0; verb < requests->n_verbs; verb++) {
-        const char *command = requests->names[verb];
+    for (unsigned verb = 0; verb < REQUESTS_VERBS; verb++) {
+        const char *command = requests_name(verb);
         bool is_login = strcmp(command, "auth") == 0 || strcmp(command, "hello") == 0;
         count += is_login ? 0 : requests->verbs[verb].results[result];
     }
@@ -95,7 +86,7 @@ uint64_t requests_unserved(const struct requests *requests, unsigned which, cons
 
 void requests_count(struct requests *requests, unsigned verb, unsigned result,
                     uint64_t duration_us) {
-    ASSERT(verb < requests->n_verbs && result < RESULT_NAMES);
+    ASSERT(verb < REQUESTS_VERBS && result < RESULT_NAMES);
     requests->verbs[verb].results[result]++;
     histogram_add(&requests->verbs[verb].duration, duration_us);
 }
@@ -106,7 +97,7 @@ static void sum_up(const struct requests *requests, struct pace_mark *mark) {
     struct histogram *all = &mark->all;
     const char *name;
     *mark = (struct pace_mark){.at_ms = mark->at_ms};
-    for (unsigned i = 0; i < requests->n_verbs; i++) {
+    for (unsigned i = 0; i < REQUESTS_VERBS; i++) {
         const struct histogram *one = &requests->verbs[i].duration;
         for (unsigned k = 0; k <= HISTOGRAM_BOUNDS; k++) {
             all->counts[k] += one->counts[k];

@@ -11,10 +11,9 @@
 
 #include "base/bytes.h"
 #include "base/histogram.h"
+#include "protocol/commands/table.h"
 
-struct verb;
-
-enum { REQUESTS_VERBS = 192, REQUESTS_RESULTS = 24, REQUESTS_NAME_SIZE = 32 };
+enum { REQUESTS_VERBS = 1 + VERB_COUNT, REQUESTS_RESULTS = 24 };
 
 struct requests_verb {
     uint64_t results[REQUESTS_RESULTS];
@@ -22,17 +21,13 @@ struct requests_verb {
 };
 
 struct requests {
-    const struct verb *table; /* of all commands */
-    unsigned n_verbs;
-    char names[REQUESTS_VERBS][REQUESTS_NAME_SIZE]; /* "get", "cluster|slots"; 0: "unknown" */
     struct requests_verb verbs[REQUESTS_VERBS];
     uint64_t slow; /* took slow_ms or longer */
 };
 
-/* Numbers all commands of the table. */
-void requests_init(struct requests *requests, const struct verb *verbs, unsigned count);
-/* Number of a command; `verb` may be NULL. */
-unsigned requests_number(const struct requests *requests, const struct verb *verb);
+/* Returns a command's position in `verbs`. Unknown commands, for which `verb` is NULL, share 0. */
+unsigned requests_number(const struct verb *verb);
+const char *requests_name(unsigned number);
 
 /* Number of a result by the first word of an error reply, without the '-'. */
 unsigned requests_result(struct slice word);

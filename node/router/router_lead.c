@@ -83,7 +83,7 @@ static bool refuses_growth(const struct route *route, bool grows) {
 
 /* Deletes and clears may still pass when space runs low, since they are how space is won back. */
 static bool refuses_for_space(const struct route *route, struct slice command) {
-    return refuses_growth(route, command_may_grow(command));
+    return refuses_growth(route, command_includes(command, TRAIT_GROWS));
 }
 
 static void set_no_space(struct result *result) {
@@ -138,7 +138,7 @@ static void add_to_batch(struct route *route, struct command_origin origin, stru
     }
     command_batch_add(&route->batch, origin, command);
     route->batch_commands++;
-    if (command_ends_entry(command)) {
+    if (command_includes(command, TRAIT_RETURNS_VERSIONS)) {
         close_batch(route);
     }
 }

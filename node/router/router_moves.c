@@ -16,7 +16,7 @@ static struct op *op_of(struct list_node *link) {
 /* Where it belongs, as far as this node knows. */
 static unsigned owner_of(const struct router *router, const struct op *op) {
     struct slice command = buffer_slice(&op->command);
-    if (op->stays || command.size == 0 || !command_has_project(command.data[0])) {
+    if (op->stays || command.size == 0 || command_has(command.data[0], TRAIT_PROJECTLESS)) {
         return op->shard;
     }
     return slot_map_owner(router->options.slots, project_slot(command_project(command)));

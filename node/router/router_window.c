@@ -83,7 +83,7 @@ void router_weigh(const struct route *route, struct op *op) {
     /* Without a local replica, nothing would correct an old estimate. */
     unsigned at = op->is_write && !route->place.is_far ? find_cost(costs, op->project) : costs->n;
     bool is_costly = at < costs->n && costs->items[at].extra_bytes >= COSTLY_BYTES &&
-                     command_may_copy(buffer_slice(&op->command));
+                     command_includes(buffer_slice(&op->command), TRAIT_COPIES);
     op->extra_bytes = is_costly ? costs->items[at].extra_bytes : 0;
 }
 

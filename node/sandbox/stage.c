@@ -2,8 +2,8 @@
 
 #include "base/limits.h"
 #include "base/mem.h"
-#include "node/commands/commands.h"
 #include "node/commands/data/other_types.h"
+#include "node/commands/dispatch/run.h"
 #include "node/connections/dispatch.h"
 #include "node/machine/machine.h"
 #include "node/sandbox/keys.h"
@@ -202,8 +202,9 @@ static void touch(struct stage *stage, struct slice name) {
 /* Loads and records every key argument, at the positions given by the command table. */
 static void touch_all(struct stage *stage, const struct verb *verb, const struct slice *argv,
                       unsigned argc) {
-    int last = verb->last_key < 0 ? (int)argc + verb->last_key : verb->last_key;
-    for (int at = verb->first_key; at > 0 && at <= last && at < (int)argc; at += verb->key_step) {
+    struct verb_keys keys;
+    (void)verb_keys_begin(&keys, verb, argc, argv);
+    for (unsigned at; (at = verb_keys_next(&keys)) != 0;) {
         if (argv[at].size > 0 && argv[at].size <= LIMIT_KEY_SIZE) {
             touch(stage, argv[at]);
         }
@@ -239,13 +240,12 @@ static struct slice refuse(struct stage *stage, const char *text) {
 
 /* Returns true for the commands without keys that scripts may use. */
 static bool is_keyless(const struct verb *verb) {
-    return strcmp(verb->name, "echo") == 0 || strcmp(verb->name, "ping") == 0 ||
-           strcmp(verb->name, "select") == 0 || (verb->flags & VERB_NO_KEYSPACE) != 0;
+    return (verb->flags & VERB_IN_SCRIPT) != 0;
 }
 
 /* Returns true for commands on the whole keyspace, which would see only the loaded keys here. */
 static bool scans_keyspace(const struct verb *verb) {
-    return verb->first_key == 0 && (verb->flags & VERB_QUEUED) != 0 && !is_keyless(verb);
+    return !verb_has_keys(verb) && (verb->flags & VERB_QUEUED) != 0 && !is_keyless(verb);
 }
 
 /* The message takes effect together with the script's writes, so a discarded run sends nothing. */
@@ -281,10 +281,10 @@ static const char *refusal_of(const struct stage *stage, const struct verb *leaf
                "script";
     }
     /* Scripts share one session, so they must not change its state. */
-    if ((leaf->first_key == 0 && !is_keyless(leaf)) || (leaf->flags & VERB_CONTROL) != 0) {
+    if ((!verb_has_keys(leaf) && !is_keyless(leaf)) || (leaf->flags & VERB_CONTROL) != 0) {
         return "This Redis command is not allowed from script";
     }
-    if (leaf->handler == verb_atomic) { /* its reply needs versions that are not assigned yet */
+    if (leaf->operation == COMMAND_ATOMIC) { /* Its reply needs versions that do not exist yet. */
         return "A script is already atomic: ATOMIC is not allowed from script";
     }
     if (stage->is_read_only && (leaf->flags & VERB_WRITE) != 0) {
@@ -327,16 +327,15 @@ struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned 
     if (refusal != NULL) {
         return refuse(stage, refusal);
     }
-    if (leaf->handler == verb_publish || leaf->handler == verb_spublish) {
-        return publish(stage, leaf->handler == verb_publish ? COMMAND_PUBLISH : COMMAND_SPUBLISH,
-                       argv[1], argv[2]);
+    if (command_has(leaf->operation, TRAIT_PUBLISHES)) {
+        return publish(stage, leaf->operation, argv[1], argv[2]);
     }
     if (machine_state(stage->machine).used_bytes > BATCH_MEMORY_MAX) {
         return refuse(stage, "the keys accessed by this script and by others in the same batch "
                              "exceed the memory limit");
     }
     touch_all(stage, leaf, argv, argc);
-    if (strcmp(leaf->name, "getver") == 0 && !may_read_version(stage, argv[1])) {
+    if (command_has(leaf->operation, TRAIT_RETURNS_VERSIONS) && !may_read_version(stage, argv[1])) {
         return refuse(stage, "GETVER is not allowed on a key that the script has written: its new "
                              "version is not known yet");
     }

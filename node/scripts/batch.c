@@ -5,6 +5,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "node/machine/codec/project_name.h"
+#include "node/machine/machine.h"
 #include "node/scripts/scripts_internal.h"
 #include "node/scripts/shebang.h"
 
@@ -493,8 +494,8 @@ static bool validate_results(struct lane *lane, struct reader done, uint32_t cou
     for (uint32_t i = 0; i < count; i++, at = at->next) {
         struct run *run = LIST_ENTRY(at, struct run, link);
         if (at == &lane->batch || !parse_effects(run, reader_bytes(&done)) ||
-            (!lane->may_publish && command_publishes(run->effects)) ||
-            (!lane->may_publish_sharded && command_publishes_sharded(run->effects))) {
+            (!lane->may_publish && command_level(run->effects) >= MACHINE_LEVEL_4) ||
+            (!lane->may_publish_sharded && command_level(run->effects) >= MACHINE_LEVEL_5)) {
             return false;
         }
         mark_text_if_valid(lane, run);

@@ -1,7 +1,7 @@
 /* The encoding of script calls, and the protocol between a node and its sandbox processes. "u32+"
  * means a byte string preceded by its u32 length.
  *
- * A CALL is the argument of an EVAL command (protocol/commands.h):
+ * A CALL is the argument of an EVAL command (protocol/commands/all.def):
  *
  *   CALL     u8 flags, the source's SHA-1 as 40 hex digits, u32+ source (empty without
  *            SCRIPT_CALL_TEXT), u32 key count, u32+ each, u32 argument count, u32+ each

@@ -47,11 +47,6 @@ struct reply_slot {
 
 /* ---- counting ---- */
 
-static unsigned pending_number(const struct session *session) {
-    const struct requests *requests = session->host->requests;
-    return requests == NULL ? 0 : requests_number(requests, session->pending_leaf);
-}
-
 static unsigned result_number(const struct result *result) {
     if (result->kind == RESULT_REPLY) {
         return requests_result_of(buffer_slice(&result->data));
@@ -311,7 +306,7 @@ static void report_slow_operation(const struct reply_slot *slot, uint64_t took_u
         command.project = session_project(slot->session);
     }
     command.project = redaction_public_part(host->credentials, command.project);
-    struct session_slow slow = {.command = host->requests->names[slot->verb],
+    struct session_slow slow = {.command = requests_name(slot->verb),
                                 .project = command.project,
                                 .shard = slot->op.shard,
                                 .duration_us = took_us,
@@ -341,12 +336,10 @@ static bool put_word(struct buffer *words, char letter, struct slice arg) {
 static uint32_t put_words(struct buffer *words, const char *name, const struct command *command) {
     const struct command_rule *rule = command_rule_of((unsigned)command->kind);
     struct reader args = reader_make(command->args);
-    size_t letters = rule != NULL ? strlen(rule->args) : 0;
     uint32_t i = 0, n = 1;
     slow_log_put_word(words, slice_of(name));
-    for (; i < command->n_args && n < SLOW_WORDS && letters > 0; i++) {
-        char letter = i < letters || rule->repeats ? rule->args[i % letters] : '\0';
-        n += put_word(words, letter, command_next_arg(&args));
+    for (; i < command->n_args && n < SLOW_WORDS && rule != NULL && rule->n_letters > 0; i++) {
+        n += put_word(words, command_arg_letter(rule, i), command_next_arg(&args));
     }
     if (n == SLOW_WORDS && i < command->n_args) {
         char text[40];
@@ -371,7 +364,7 @@ static void add_to_slow_log(const struct reply_slot *slot, uint64_t took_us, boo
         command.kind = 0;
         command.project = redaction_public_part(host->credentials, command.project);
     }
-    uint32_t n_words = put_words(&words, host->requests->names[slot->verb], &command);
+    uint32_t n_words = put_words(&words, requests_name(slot->verb), &command);
     if (command.project.size > 0) {
         const struct slow_operation slow = {.at_ms = host->port.wall_ms(host->port.data),
                                             .duration_us = took_us,
@@ -438,7 +431,7 @@ static void audit_result(struct reply_slot *slot, const struct result *result) {
         }
     } else if (has_failed && host->audit != NULL &&
                (result->code == ERROR_NOAUTH || result->code == ERROR_NOPERM)) {
-        audit_refused_token(host, slot->session, host->requests->names[slot->verb],
+        audit_refused_token(host, slot->session, requests_name(slot->verb),
                             buffer_slice(&slot->op.command), result->code);
     }
 }
@@ -624,11 +617,11 @@ void call_submit_as(struct call *call, struct submission *submission) {
     struct reply_slot *slot = slot_new(session, true);
     slot->is_exec = submission->is_exec;
     slot->plan = submission->plan;
-    slot->audit = audit_begin(session, submission->command->kind == COMMAND_CLEAR ||
+    slot->audit = audit_begin(session, command_has(submission->command->kind, TRAIT_CLEARS) ||
                                            (submission->is_exec && session->transaction.clears));
     slot->settle = submission->settle;
     slot->settle_number = submission->settle_number;
-    slot->verb = pending_number(session);
+    slot->verb = requests_number(session->pending_leaf);
     slot->started_us = session->pending_us;
     slot_count(slot);
     struct command complete = call_complete(session, submission->command);
@@ -683,7 +676,7 @@ void call_submit_step(struct call *call, struct call_step *step) {
     struct reply_slot *slot = slot_new(session, true);
     slot->step = step;
     slot->audit = audit_begin(session, false);
-    slot->verb = pending_number(session);
+    slot->verb = requests_number(session->pending_leaf);
     slot->started_us = session->pending_us;
     slot_send_step(slot);
 }
@@ -784,8 +777,8 @@ static void session_count_local(struct session *session) {
         struct slice reply = slice_make(session->reply->data + session->reply_start,
                                         session->reply->size - session->reply_start);
         audit_local_reply(session, reply);
-        requests_count(host->requests, pending_number(session), requests_result_of(reply),
-                       session_host_now_us(host) - session->pending_us);
+        requests_count(host->requests, requests_number(session->pending_leaf),
+                       requests_result_of(reply), session_host_now_us(host) - session->pending_us);
     }
 }
 

@@ -104,7 +104,7 @@ enum error_code transaction_add_command(struct transaction *transaction,
     transaction->plan.results++;
     if (command_is_write(command->kind)) {
         transaction->writes = true;
-        transaction->clears = transaction->clears || command->kind == COMMAND_CLEAR;
+        transaction->clears = transaction->clears || command_has(command->kind, TRAIT_CLEARS);
     } else if (!command_may_nest(COMMAND_TRANSACTION, command->kind)) {
         transaction->read_only = true;
     }

@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/commands/commands.h"
 #include "node/process/release.h"
 #include "node/telemetry/health.h"
 #include "os/clock.h"
@@ -46,9 +45,6 @@ struct collector *collector_new(const struct local_node *local, struct shards *s
     collector->router = router;
     collector->feed = feed;
     collector->streams = streams;
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
-    requests_init(&collector->status.requests, verbs, count);
     collector->status.shards = mem_zalloc(LIMIT_SHARDS, sizeof *collector->status.shards);
     return collector;
 }

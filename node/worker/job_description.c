@@ -7,7 +7,7 @@
 static const char *const operation_names[UINT8_MAX + 1] = {
 #define WRITE(name, number, ...) [number] = #name,
 #define READ(name, number, ...) [number] = #name,
-#include "protocol/commands.h"
+#include "protocol/commands/all.def"
 };
 
 const char *job_activity(enum job_kind kind) {
@@ -64,7 +64,7 @@ struct summary {
 /* Timing each command would slow all of them down, so this is a guess: a command that does more
  * than look up its keys outweighs one that does not, and otherwise the longer one does. */
 static uint64_t weight_of(const struct command *command) {
-    bool is_simple = command_rules[command->kind].in_memory || command->project.size == 0;
+    bool is_simple = command_has(command->kind, TRAIT_IN_MEMORY) || command->project.size == 0;
     return command->args.size + (is_simple ? 0 : 64 * KIB);
 }
 

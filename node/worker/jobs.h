@@ -50,7 +50,7 @@ struct job_result {
     struct result result;
     struct slice project; /* in the payload of the entry */
     uint64_t work_us;     /* see struct work_meter */
-    bool copies;          /* see command_may_copy() */
+    bool copies;          /* see TRAIT_COPIES */
     bool is_awaited;      /* this node replies, as the gateway or as the leader */
     bool is_kept;         /* see job.voters */
 };

@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "node/commands/commands.h"
 #include "node/http/server/page.h"
 #include "node/metrics/metrics.h"
 #include "node/metrics/readiness.h"
@@ -78,9 +77,6 @@ static void take_top(struct machine_top *top) {
 }
 
 static void take_status(struct status *status) {
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
-    requests_init(&status->requests, verbs, count);
     status->taken_ms = take_u8();
     take_readiness(status);
     take_top(&status->top);
@@ -101,7 +97,7 @@ static void take_status(struct status *status) {
         status->nodes[i].id = (uint32_t)take_u64();
         status->node_id = take_u8() % 2 != 0 ? status->nodes[i].id : status->node_id;
     }
-    unsigned verb = take_u8() % status->requests.n_verbs;
+    unsigned verb = take_u8() % REQUESTS_VERBS;
     unsigned result = take_u8();
     result = requests_result_name(result) != NULL ? result : 0;
     requests_count(&status->requests, verb, result, take_u64() >> 16);

@@ -578,8 +578,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "parent-keeps-writing": (
         "a parent carries out writes for projects that it has given away",
         "scenario/pipelined_writes_keep", "node/machine/exec/splits.c",
-        "    if (slots->n_splits == 0 || !command_has_project(command->kind) ||\n",
-        "    if (slots->n_splits == 0 || !command_has_project(command->kind) ||\n"
+        "    if (slots->n_splits == 0 || command_has(command->kind, TRAIT_PROJECTLESS) ||\n",
+        "    if (slots->n_splits == 0 || command_has(command->kind, TRAIT_PROJECTLESS) ||\n"
         "        command_is_write(command->kind) ||\n"),
     "birth-moves-rows": (
         "the rows of a child lose their old names before its database has its new one",

@@ -1,6 +1,7 @@
 // Validates what an untrusted guest sends to its host.
 'use strict';
 
+const TABLE = require('./command-table.js');
 const { KvError } = require('./errors.js');
 const { fromWire } = require('./wire.js');
 
@@ -8,13 +9,8 @@ const ELEMENTS_MAX = 200000; // enough for the longest command
 const WORDS_MAX = 65536;
 const NAME_MAX = 20;
 
-// The host's connection may have administrative rights, so this is an allowlist: a command that servers learn later is
-// refused until it is added here. Every command listed acts only on the keys of the current project.
-const ALLOWED = new Set(`
-  APPEND ATOMIC BROWSE COPY DBSIZE DECR DECRBY DEL DELEX EVAL EVAL_RO EVALSHA EVALSHA_RO EXISTS EXPIRE EXPIREAT EXPIRETIME
-  FLUSHDB GET GETDEL GETEX GETRANGE GETSET GETVER INCR INCRBY INCRBYFLOAT KEYS MGET MSET MSETNX PERSIST PEXPIRE PEXPIREAT
-  PEXPIRETIME PSETEX PTTL RANDOMKEY RENAME RENAMENX SCAN SET SETEX SETNX SETRANGE STRLEN SUBSTR TOUCH TTL TYPE UNLINK
-`.trim().split(/\s+/));
+// The host's connection may have administrative rights, so a guest may run only the commands that the table marks for it.
+const ALLOWED = new Set(Object.keys(TABLE).filter((name) => TABLE[name][2] === 'guest').map((name) => name.toUpperCase()));
 
 /**
  * JSON.parse needs many times the size of a text that consists of tiny elements, so they are counted first.

@@ -8,7 +8,7 @@ const path = require('node:path');
 const PACKAGE = path.dirname(__dirname);
 const TREE = path.resolve(PACKAGE, '../..');
 const COPY = path.join(PACKAGE, 'native');
-const PARTS = ['client/include', 'client/src', 'base', 'protocol', 'protocol/health'];
+const PARTS = ['client/include', 'client/src', 'base', 'protocol', 'protocol/commands', 'protocol/health'];
 
 // The folder that has client/ and base/; null when there are no sources.
 function find() {

@@ -8,6 +8,7 @@
 #include "node/history/history.h"
 #include "node/sessions/call.h"
 #include "protocol/resp.h"
+#include "protocol/slot.h"
 
 static void write_bulk_and_free(struct call *call, struct buffer *text) {
     resp_write_bulk(call_reply(call), buffer_slice(text));
@@ -51,7 +52,7 @@ void verb_cluster_myid(struct call *call) {
 }
 
 void verb_cluster_keyslot(struct call *call) {
-    resp_write_integer(call_reply(call), topology_key_slot(call->argv[2]));
+    resp_write_integer(call_reply(call), slot_of_key(call->argv[2]));
 }
 
 void verb_cluster_redirect(struct call *call) {
@@ -67,34 +68,6 @@ void verb_cluster_redirect(struct call *call) {
 
 void verb_asking(struct call *call) {
     call_ok(call); /* slots do not move between nodes one by one, so nobody is sent to ask */
-}
-
-/* Of the first key; a command without keys could as well have any. */
-static unsigned call_slot(const struct call *call) {
-    int first = call->verb->first_key;
-    return first > 0 && (unsigned)first < call->argc ? topology_key_slot(call->argv[first]) : 0;
-}
-
-/* The leader of a shard of the founding sends on for all that came from it: a library that knows no
- * splits takes whoever is named for the leader of them all, and would be sent to and fro. */
-bool call_redirect(struct call *call, bool needs_leader) {
-    const struct session *session = call->session;
-    const struct session_port *port = &session->host->port;
-    const char *host;
-    uint16_t number;
-    /* A cluster-mode client refreshes its slot map after -MOVED, but a standalone one fails. */
-    bool is_evicted = session->host->is_departing && session->has_slot_map;
-    if (!(session->redirect || is_evicted) || !needs_leader) {
-        return false;
-    }
-    unsigned shard = session_shard(session);
-    unsigned founder = slot_map_founder(session_slots(session), shard);
-    if ((founder != shard && !port->find_leader(port->data, founder, &host, &number)) ||
-        !port->find_leader(port->data, shard, &host, &number)) {
-        return false;
-    }
-    call_error(call, "MOVED", "%u %s:%u", call_slot(call), host, number);
-    return true;
 }
 
 static void give_change(struct call *call, enum cluster_change change, uint64_t node,

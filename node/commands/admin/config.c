@@ -118,7 +118,8 @@ static unsigned settings_matching(struct slice pattern) {
 static bool pending_needs_level(const struct session *session) {
     const struct verb *verb = session->pending_leaf;
     return session->has_pending && verb != NULL && session->access.role != ROLE_NONE &&
-           (verb->handler == verb_config_set || verb->handler == verb_config_get) &&
+           (verb->operation == COMMAND_SET_NOTIFICATIONS ||
+            verb->operation == COMMAND_NOTIFICATIONS) &&
            session->pending.argc > 2 && slice_equal_nocase(session->pending.argv[2], EVENTS);
 }
 

@@ -8,15 +8,6 @@
 #include "protocol/resp.h"
 #include "protocol/slot.h"
 
-unsigned topology_key_slot(struct slice key) {
-    struct slice rest = key;
-    struct slice tag;
-    if (slice_try_cut(&rest, '{', &tag) && slice_try_cut(&rest, '}', &tag) && tag.size > 0) {
-        key = tag;
-    }
-    return slot_of(key);
-}
-
 static const struct status_node *find_node(const struct status *status, uint64_t id) {
     for (unsigned i = 0; i < status->n_nodes; i++) {
         if (status->nodes[i].id == id) {

@@ -16,10 +16,6 @@ enum { TOPOLOGY_NODE_ID_SIZE = 40 }; /* hexadecimal digits */
 /* Of the field `nodes` in CLUSTER TOPOLOGY: released client libraries refuse a reply with more. */
 enum { TOPOLOGY_NODES = 64 };
 
-/* Slot of a key as Redis Cluster has it: when there is something between the first '{' and the next
- * '}', only that is hashed. Clients route by it; all slots of a project lead to the same node. */
-unsigned topology_key_slot(struct slice key);
-
 /* The shard's leader when it is known and this node has a link to it, else 0. */
 uint32_t topology_leader(const struct status *status, unsigned shard);
 

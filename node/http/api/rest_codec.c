@@ -1,10 +1,10 @@
 #include "node/http/api/rest_codec.h"
 
 #include "base/json.h"
-#include "node/commands/commands.h"
 #include "node/http/server/fiber.h"
 #include "node/http/server/reply.h"
 #include "node/http/server/request.h"
+#include "protocol/commands/table.h"
 #include "protocol/resp.h"
 
 /* --- requests --- */
@@ -55,7 +55,7 @@ static bool is_available(const struct verb *verb, enum rest_kind kind) {
             return kind == REST_PIPELINE;
         }
     }
-    return strcmp(verb->name, "once") == 0 && kind != REST_TRANSACTION;
+    return verb->operation == COMMAND_ONCE && kind != REST_TRANSACTION;
 }
 
 static bool end_command(struct decoder *decoder) {
@@ -75,7 +75,7 @@ static bool end_command(struct decoder *decoder) {
         strchr(verb->name, '|') != NULL) {
         commands->has_local = true;
     }
-    if (verb != NULL && ((verb->flags & VERB_SCRIPT) != 0 || strcmp(verb->name, "once") == 0)) {
+    if (verb != NULL && ((verb->flags & VERB_SCRIPT) != 0 || verb->operation == COMMAND_ONCE)) {
         commands->has_script = true;
     }
     resp_write_array(&commands->resp, decoder->argc);

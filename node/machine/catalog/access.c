@@ -18,7 +18,7 @@ static bool check_token(struct machine *machine, const struct project *project,
         return false;
     }
     bool writes = command_is_write(command->kind);
-    if (command_is_administrative(command->kind) &&
+    if (command_has(command->kind, TRAIT_ADMINISTERS) &&
         (writes || command->kind != COMMAND_PROJECT_INFO)) {
         result_set_error(result, ERROR_NOPERM, "a project's token does not administer projects");
         return false;
@@ -38,7 +38,7 @@ bool access_is_allowed(struct machine *machine, const struct command *command,
     }
     const struct project *project = projects_find(&machine->projects, command->project);
     if (command->token == COMMAND_TOKEN_SERVICE) {
-        return project != NULL || command_is_administrative(command->kind) ||
+        return project != NULL || command_has(command->kind, TRAIT_ADMINISTERS) ||
                refuse_missing(command, result);
     }
     return check_token(machine, project, command, result);

@@ -12,48 +12,30 @@ enum { BATCH_TIME_AT = 1, BATCH_COUNT_AT = 1 + 8 + 8, ORIGIN_SIZE = 4 + 8 + 8 };
 static_assert(COMMAND_FRAME_SIZE == 4 + ORIGIN_SIZE, "a frame is its size and its origin");
 static_assert(LIMIT_BATCH_COMMANDS <= UINT16_MAX, "the header counts commands in 16 bits");
 
-enum operation_trait {
-    GROWS = 2,           /* may make the state larger */
-    EXPIRES = 4,         /* takes an expiry */
-    REPEATS = 8,         /* the arguments may repeat, and occur at least once */
-    PROJECTLESS = 16,    /* belongs to the shard, not to a project */
-    NESTS = 32,          /* the arguments are those of a transaction */
-    ALONE = 64,          /* cannot be nested in another command */
-    UNSTEADY = 128,      /* not allowed in a transaction that writes */
-    ADMINISTERS = 256,   /* is about projects and tokens, not about keys */
-    ANSWERS_VALUE = 512, /* a write that returns a key's value */
-    /* Needs only the rows of its keys, and does not grow them beyond the size of cached rows. */
-    IN_MEMORY = 1024,
-    COPIES = 2048,   /* copies a stored value, so its cost does not follow from its size */
-    LEVEL_SHIFT = 16 /* the higher bits hold the required feature level; 0: the first */
-};
-
-#define SINCE_LEVEL(level) ((level) << LEVEL_SHIFT)
-
-#define CONDITIONS (COMMAND_FLAG_IFEQ | COMMAND_FLAG_IFVER)
 #define TOKEN_ARGS "nnth"
+#define EVENT(name) MACHINE_EVENT_##name
+#define NO_EVENT 0
 
+/* The compiler rejects a number that is used twice or does not fit in a byte. */
 const struct command_rule command_rules[UINT8_MAX + 1] = {
-#define RULE(name, number, traits, flags, args, is_write)                                          \
+#define RULE(is_write, name, number, traits, flags, args, function, type, event)                   \
     [number] = {COMMAND_##name,                                                                    \
-                (traits),                                                                          \
+                (unsigned)(traits),                                                                \
                 (flags),                                                                           \
-                (traits) >> LEVEL_SHIFT,                                                           \
+                (traits) / SINCE_LEVEL(1),                                                         \
                 is_write,                                                                          \
-                ((traits)&REPEATS) != 0,                                                           \
-                ((traits)&IN_MEMORY) != 0,                                                         \
-                ((traits)&COPIES) != 0,                                                            \
-                (args)},
-#define WRITE(name, number, traits, flags, args, function)                                         \
-    RULE(name, number, traits, flags, args, true)
-#define READ(name, number, traits, flags, args, function)                                          \
-    RULE(name, number, traits, flags, args, false)
-#include "protocol/commands.h"
+                sizeof(args) - 1,                                                                  \
+                (uint8_t)((traits) / REPEATS(1)),                                                  \
+                (args),                                                                            \
+                (type),                                                                            \
+                (event)},
+#define WRITE(...) RULE(true, __VA_ARGS__)
+#define READ(...) RULE(false, __VA_ARGS__, NO_EVENT)
+#include "protocol/commands/all.def"
 };
 
 bool command_answers_value(const struct command *command) {
-    const struct command_rule *rule = command_rule_of((unsigned)command->kind);
-    return (rule != NULL && (rule->traits & ANSWERS_VALUE) != 0) ||
+    return command_has(command->kind, TRAIT_RETURNS_VALUE) ||
            (command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_GET) != 0);
 }
 
@@ -99,99 +81,44 @@ static uint32_t skip_reply(struct reader *args, unsigned kind, uint32_t n_args) 
     return n_args - 1;
 }
 
-static bool transaction_has(struct slice bytes, bool (*matches)(struct slice nested)) {
+/* Adds the traits and level of an encoded operation, and of those nested in it, to `sum`. The bytes
+ * may be malformed. No operation nests inside its own kind, so the recursion ends. */
+static void add_rules(struct slice bytes, struct command_rule *sum) {
+    const struct command_rule *rule = &command_rules[bytes.size > 0 ? bytes.data[0] : 0];
+    sum->traits |= rule->traits;
+    sum->level = rule->level > sum->level ? rule->level : sum->level;
+    if ((rule->traits & TRAIT_NESTS) == 0) {
+        return;
+    }
     struct reader args = reader_make(bytes);
     unsigned kind, mode;
-    struct command command = read_header(&args, &kind, &mode);
-    uint32_t n_args = skip_reply(&args, kind, command.n_args);
-    uint32_t n_watched;
-    if (!read_watch_count(&args, n_args, &n_watched)) {
-        return false;
-    }
-    for (uint32_t i = 1; i < n_args && !args.failed; i++) {
+    uint32_t n_args = read_header(&args, &kind, &mode).n_args;
+    uint32_t n_watched = 0;
+    n_args = skip_reply(&args, kind, n_args);
+    bool watches =
+        (rule->traits & TRAIT_WATCHES) != 0 && read_watch_count(&args, n_args, &n_watched);
+    for (uint32_t i = watches; i < n_args && !args.failed; i++) {
         struct slice arg = reader_bytes(&args);
-        if (i > 2 * n_watched && matches(arg)) {
-            return true;
+        bool is_nested = watches ? i > 2 * n_watched : command_arg_letter(rule, i) == 'c';
+        if (is_nested && arg.size > 0 && command_may_nest(rule->kind, arg.data[0])) {
+            add_rules(arg, sum);
         }
     }
-    return false;
 }
 
-/* Returns the write in a ONCE, its last argument. It is empty if missing or itself a ONCE. */
-static struct slice numbered_write(struct slice bytes) {
-    struct reader args = reader_make(bytes);
-    unsigned kind, mode;
-    struct command command = read_header(&args, &kind, &mode);
-    struct slice nested = {0};
-    for (uint32_t i = 0; i < command.n_args && !args.failed; i++) {
-        nested = reader_bytes(&args);
+bool command_includes(struct slice bytes, unsigned traits) {
+    if (bytes.size > 0 && !command_has(bytes.data[0], TRAIT_NESTS)) {
+        return command_has(bytes.data[0], traits);
     }
-    if (args.failed || command_is(nested, COMMAND_ONCE)) {
-        nested = (struct slice){0};
-    }
-    return nested;
+    struct command_rule sum = {0};
+    add_rules(bytes, &sum);
+    return (sum.traits & traits) != 0;
 }
 
-static bool atomic_may_grow(struct slice bytes) {
-    struct reader args = reader_make(bytes);
-    unsigned kind, mode;
-    struct command command = read_header(&args, &kind, &mode);
-    bool grows = false;
-    for (uint32_t i = 0; i < command.n_args && !args.failed && !grows; i++) {
-        struct slice part = reader_bytes(&args);
-        grows = command_is(part, COMMAND_SET) || command_is(part, COMMAND_INCREMENT);
-    }
-    return grows;
-}
-
-bool command_ends_entry(struct slice bytes) {
-    return command_is(bytes, COMMAND_ATOMIC) ||
-           (command_is(bytes, COMMAND_ONCE) && command_is(numbered_write(bytes), COMMAND_ATOMIC));
-}
-
-bool command_is_administrative(enum command_kind kind) {
-    const struct command_rule *rule = command_rule_of((unsigned)kind);
-    return rule != NULL && (rule->traits & ADMINISTERS) != 0;
-}
-
-bool command_has_project(enum command_kind kind) {
-    return (command_rules[(uint8_t)kind].traits & PROJECTLESS) == 0;
-}
-
-bool command_may_grow(struct slice bytes) {
-    const struct command_rule *rule = bytes.size > 0 ? command_rule_of(bytes.data[0]) : NULL;
-    if (rule == NULL) {
-        return false;
-    }
-    /* No command nests inside its own kind, so the recursion ends. */
-    switch (rule->kind) {
-    case COMMAND_TRANSACTION:
-    case COMMAND_SCRIPT:
-        return transaction_has(bytes, command_may_grow);
-    case COMMAND_ONCE:
-        return command_may_grow(numbered_write(bytes));
-    case COMMAND_ATOMIC:
-        return atomic_may_grow(bytes);
-    default:
-        return (rule->traits & GROWS) != 0;
-    }
-}
-
-bool command_may_copy(struct slice bytes) {
-    bytes = command_is(bytes, COMMAND_ONCE) ? numbered_write(bytes) : bytes;
-    return command_is(bytes, COMMAND_TRANSACTION)
-               ? transaction_has(bytes, command_may_copy)
-               : bytes.size > 0 && command_rules[bytes.data[0]].copies;
-}
-
-bool command_publishes(struct slice bytes) {
-    return command_is(bytes, COMMAND_SCRIPT) ? transaction_has(bytes, command_publishes)
-                                             : command_is(bytes, COMMAND_PUBLISH);
-}
-
-bool command_publishes_sharded(struct slice bytes) {
-    return command_is(bytes, COMMAND_SCRIPT) ? transaction_has(bytes, command_publishes_sharded)
-                                             : command_is(bytes, COMMAND_SPUBLISH);
+unsigned command_level(struct slice bytes) {
+    struct command_rule sum = {0};
+    add_rules(bytes, &sum);
+    return sum.level;
 }
 
 struct slice command_project(struct slice bytes) {
@@ -205,27 +132,19 @@ struct slice command_project(struct slice bytes) {
 }
 
 bool command_may_nest(enum command_kind outer, enum command_kind kind) {
-    const struct command_rule *rule = command_rule_of((unsigned)kind);
-    if (outer == COMMAND_ONCE && (kind == COMMAND_TRANSACTION || kind == COMMAND_ATOMIC)) {
-        return true;
+    bool is_plain = command_rule_of(kind) != NULL && !command_has(kind, TRAIT_STANDALONE);
+    switch (outer) {
+    case COMMAND_ATOMIC:
+        return command_has(kind, TRAIT_IN_ATOMIC);
+    case COMMAND_SCRIPT:
+        return command_has(kind, TRAIT_IN_SCRIPT);
+    case COMMAND_ONCE:
+        return command_has(kind, TRAIT_IN_ONCE) || (is_plain && command_is_write(kind));
+    case COMMAND_TRANSACTION:
+        return is_plain && !command_has(kind, TRAIT_WALKS | TRAIT_RETURNS_VERSIONS);
+    default:
+        return outer == COMMAND_READ_TRANSACTION && is_plain && !command_is_write(kind);
     }
-    if (outer == COMMAND_ATOMIC) {
-        return kind == COMMAND_CHECK || kind == COMMAND_GET_VERSION || kind == COMMAND_SET ||
-               kind == COMMAND_DELETE || kind == COMMAND_INCREMENT || kind == COMMAND_EXPIRE ||
-               kind == COMMAND_PERSIST;
-    }
-    if (rule == NULL || (rule->traits & ALONE) != 0) {
-        return false;
-    }
-    if (outer == COMMAND_SCRIPT) {
-        return kind == COMMAND_SET || kind == COMMAND_DELETE || kind == COMMAND_EXPIRE ||
-               kind == COMMAND_PERSIST || kind == COMMAND_PUBLISH || kind == COMMAND_SPUBLISH;
-    }
-    if (outer == COMMAND_TRANSACTION) {
-        return (rule->traits & UNSTEADY) == 0;
-    }
-    bool writes = rule->is_write;
-    return outer == COMMAND_ONCE ? writes : outer == COMMAND_READ_TRANSACTION && !writes;
 }
 
 void command_encode(struct buffer *out, const struct command *command, const struct slice *args,
@@ -249,8 +168,8 @@ static bool has_flags(const struct command *command, unsigned flags) {
 /* Whether flags of the command's kind contradict each other. */
 static bool flags_exclude_each_other(const struct command *command) {
     const unsigned existence = COMMAND_FLAG_NX | COMMAND_FLAG_XX;
-    bool conditional = (command->flags & CONDITIONS) != 0;
-    if (has_flags(command, existence) || has_flags(command, CONDITIONS)) {
+    bool conditional = (command->flags & COMMAND_CONDITIONS) != 0;
+    if (has_flags(command, existence) || has_flags(command, COMMAND_CONDITIONS)) {
         return true;
     }
     switch (command->kind) {
@@ -261,24 +180,19 @@ static bool flags_exclude_each_other(const struct command *command) {
         return has_flags(command, COMMAND_FLAG_GT | COMMAND_FLAG_LT) ||
                ((command->flags & COMMAND_FLAG_NX) &&
                 (command->flags & (COMMAND_FLAG_GT | COMMAND_FLAG_LT)));
-    case COMMAND_DELETE_MATCHING:
-    case COMMAND_CHECK:
-        return !conditional;
     default:
-        return false;
+        return !conditional && command_has(command->kind, TRAIT_CONDITIONAL);
     }
 }
 
 static enum error_code check_expiry(const struct command *command, const struct command_rule *rule,
                                     struct error *error) {
     bool persists = command->kind == COMMAND_GETEX && (command->flags & COMMAND_FLAG_PERSIST);
-    bool keeps = command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_KEEPTTL);
+    bool keeps = command_keeps_expiry(command);
     bool tokenless =
         command->kind == COMMAND_PROJECT_CREATE && !(command->flags & COMMAND_FLAG_TOKEN);
     if (command->expiry_mode == COMMAND_EXPIRY_NONE) {
-        bool wants_one =
-            command->kind == COMMAND_EXPIRE || (command->kind == COMMAND_GETEX && !persists);
-        if (wants_one) {
+        if ((rule->traits & TRAIT_NEEDS_EXPIRY) && !persists) {
             return error_set(error, ERROR_INVALID, "malformed command: type %u requires an expiry",
                              (unsigned)command->kind);
         }
@@ -287,7 +201,7 @@ static enum error_code check_expiry(const struct command *command, const struct 
                    : error_set(error, ERROR_INVALID,
                                "malformed command: it has an expiry time but no expiry mode");
     }
-    if (!(rule->traits & EXPIRES) || tokenless) {
+    if (!(rule->traits & TRAIT_EXPIRES) || tokenless) {
         return error_set(error, ERROR_INVALID, "malformed command: type %u does not take an expiry",
                          (unsigned)command->kind);
     }
@@ -315,7 +229,7 @@ static enum error_code check_options(const struct command *command, const struct
 
 static enum error_code check_project(const struct command *command, const struct command_rule *rule,
                                      struct error *error) {
-    if (command->project.size == 0 && (rule->traits & PROJECTLESS)) {
+    if (command->project.size == 0 && (rule->traits & TRAIT_PROJECTLESS)) {
         return ERROR_NONE;
     }
     struct slice name = command->project;
@@ -378,38 +292,29 @@ static enum error_code check_arg(char letter, struct slice arg, struct error *er
     }
 }
 
-/* Gets the type letters for one repetition of the arguments, including those that flags add. */
-static void expected_args(const struct command *command, const struct command_rule *rule,
-                          char letters[8]) {
-    size_t n = strlen(rule->args);
-    ASSERT(n < 7);
-    memcpy(letters, rule->args, n);
-    if ((command->flags & rule->flags & CONDITIONS) != 0) {
-        letters[n++] = (command->flags & COMMAND_FLAG_IFEQ) ? 'v' : 'n';
+/* Returns the type letters of the arguments that the command's flags add. */
+static const char *added_letters(const struct command *command) {
+    if ((command->flags & COMMAND_CONDITIONS) != 0) {
+        return (command->flags & COMMAND_FLAG_IFEQ) ? "v" : "n";
     }
-    if (command->kind == COMMAND_PROJECT_CREATE && (command->flags & COMMAND_FLAG_TOKEN)) {
-        ASSERT(n + strlen(TOKEN_ARGS) < 8);
-        memcpy(letters + n, TOKEN_ARGS, strlen(TOKEN_ARGS));
-        n += strlen(TOKEN_ARGS);
-    }
-    letters[n] = '\0';
+    return command->kind == COMMAND_PROJECT_CREATE && command->flags != 0 ? TOKEN_ARGS : "";
 }
 
-static bool count_fits(uint32_t n_args, uint32_t round, const struct command_rule *rule) {
-    if (!rule->repeats) {
-        return n_args == round;
+static bool count_fits(uint32_t n_args, const struct command_rule *rule, const char *added) {
+    if (rule->repeats == 0) {
+        return n_args == rule->n_letters + (*added != '\0' ? strlen(added) : 0);
     }
-    return n_args > 0 && n_args % round == 0 && n_args <= LIMIT_RESP_ARGS;
+    return n_args >= rule->n_letters && (n_args - rule->n_letters) % rule->repeats == 0 &&
+           n_args <= LIMIT_RESP_ARGS;
 }
 
 uint64_t command_words(enum command_kind kind, uint32_t n_args) {
-    bool walks = kind == COMMAND_KEYS || kind == COMMAND_SCAN;
-    return 1 + (uint64_t)n_args + (walks ? LIMIT_TRANSACTION_WALK : 0);
+    return 1 + (uint64_t)n_args + (command_has(kind, TRAIT_WALKS) ? LIMIT_TRANSACTION_WALK : 0);
 }
 
 /* Checks the flags and argument count of a command whose kind is allowed as a part of ATOMIC. */
 static bool is_part(const struct command *command) {
-    unsigned flags = command->kind == COMMAND_CHECK ? CONDITIONS
+    unsigned flags = command->kind == COMMAND_CHECK ? COMMAND_CONDITIONS
                      : command->kind == COMMAND_SET ? COMMAND_FLAG_KEEPTTL
                                                     : 0;
     return (command->flags & ~flags) == 0 &&
@@ -492,22 +397,13 @@ static enum error_code check_transaction(const struct command *command, struct e
     return ERROR_NONE;
 }
 
-static enum error_code check_arg_of(const struct command *command, char letter, struct slice arg,
-                                    struct error *error) {
-    struct command nested;
-    return letter == 'c' ? command_decode_nested(command, arg, &nested, error)
-                         : check_arg(letter, arg, error);
-}
-
 static enum error_code check_args(const struct command *command, const struct command_rule *rule,
                                   struct error *error) {
-    if (rule->traits & NESTS) {
+    if (rule->traits & TRAIT_WATCHES) {
         return check_transaction(command, error);
     }
-    char letters[8];
-    expected_args(command, rule, letters);
-    uint32_t round = (uint32_t)strlen(letters);
-    if (!count_fits(command->n_args, round, rule)) {
+    const char *added = added_letters(command);
+    if (!count_fits(command->n_args, rule, added)) {
         return error_set(error, ERROR_INVALID,
                          "malformed command: type %u does not accept %u arguments",
                          (unsigned)command->kind, command->n_args);
@@ -518,7 +414,13 @@ static enum error_code check_args(const struct command *command, const struct co
         if (args.failed) {
             break;
         }
-        enum error_code code = check_arg_of(command, letters[i % round], arg, error);
+        char letter = command_arg_letter(rule, i);
+        if (letter == '\0') {
+            letter = *added++;
+        }
+        struct command nested;
+        enum error_code code = letter == 'c' ? command_decode_nested(command, arg, &nested, error)
+                                             : check_arg(letter, arg, error);
         if (code != ERROR_NONE) {
             return code;
         }

@@ -36,14 +36,9 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/payload.h"
+#include "node/machine/codec/event_kind.h"
+#include "protocol/commands/operation.h"
 #include "protocol/reply.h"
-
-/* COMMAND_SET, COMMAND_GET and so on: the operations of protocol/commands.h. */
-enum command_kind {
-#define WRITE(name, number, ...) COMMAND_##name = (number),
-#define READ(name, number, ...) COMMAND_##name = (number),
-#include "protocol/commands.h"
-};
 
 /* Arguments of TRANSACTION and READ_TRANSACTION:
  *
@@ -69,28 +64,6 @@ enum command_kind {
  * SET, INCREMENT, EXPIRE and PERSIST. The only flags allowed are SET's KEEPTTL and CHECK's
  * condition. ATOMIC returns versions, so it must be the last command of its entry: a later write in
  * that entry would change a key without changing its version. */
-
-/* Each flag applies only to the commands named with it. Other commands may reuse its bit. */
-enum command_flags {
-    COMMAND_FLAG_NX = 1,       /* SET, SET_MANY, RENAME: only when the key is missing;
-                                * EXPIRE: only when it has no expiry */
-    COMMAND_FLAG_XX = 2,       /* SET: only when the key exists; EXPIRE: only when it has one */
-    COMMAND_FLAG_GET = 4,      /* SET returns the old value */
-    COMMAND_FLAG_KEEPTTL = 8,  /* SET keeps the expiry that the key has */
-    COMMAND_FLAG_ROUND_S = 16, /* PTTL, EXPIRETIME answer seconds, rounded like Redis's TTL:
-                                * (ms + 500) / 1000 */
-    COMMAND_FLAG_IFEQ = 32,  /* SET, DELETE_MATCHING, CHECK: only when the value equals the one that
-                              * follows as one more argument */
-    COMMAND_FLAG_IFVER = 64, /* the same with the version, a number; 0: the key is missing */
-    COMMAND_FLAG_COUNT = 128, /* SET returns 1 or 0 instead of OK or nil */
-    COMMAND_FLAG_GT = 4,      /* EXPIRE: only to a later time; no expiry is the latest */
-    COMMAND_FLAG_LT = 8,      /* EXPIRE: only to an earlier time */
-    COMMAND_FLAG_PERSIST = 4, /* GETEX removes the expiry */
-    COMMAND_FLAG_REPLACE = 4, /* COPY overwrites */
-    COMMAND_FLAG_REVERSE = 1, /* BROWSE_RANGE goes backwards */
-    COMMAND_FLAG_VALUES = 4,  /* BROWSE_RANGE also returns values */
-    COMMAND_FLAG_TOKEN = 1    /* PROJECT_CREATE adds a token, whose arguments follow */
-};
 
 enum command_expiry {
     COMMAND_EXPIRY_NONE = 0,
@@ -140,17 +113,18 @@ struct command_origin {
 
 enum { COMMAND_SESSION_SIZE = 16 };
 
-/* The properties of an operation, from protocol/commands.h. */
+/* A WRITE or READ row of protocol/commands/all.def. */
 struct command_rule {
     enum command_kind kind;
-    unsigned traits; /* command.c */
+    unsigned traits; /* enum operation_trait */
     uint8_t flags;   /* enum command_flags that may be set */
     uint8_t level;   /* the required feature level; 0: the first */
     bool is_write;
-    bool repeats;     /* the arguments may repeat, and occur at least once */
-    bool in_memory;   /* needs no file access if its rows are cached; but see SET */
-    bool copies;      /* see command_may_copy() */
+    uint8_t n_letters;
+    uint8_t repeats;  /* the number of final letters that repeat */
     const char *args; /* one type letter per argument */
+    enum key_type type;
+    enum machine_event_kind event; /* 0: none */
 };
 
 extern const struct command_rule command_rules[UINT8_MAX + 1]; /* by kind, which is one byte */
@@ -162,22 +136,25 @@ static inline const struct command_rule *command_rule_of(unsigned kind) {
 static inline bool command_is_write(enum command_kind kind) {
     return command_rules[(uint8_t)kind].is_write;
 }
+/* Whether the operation has any of these traits. */
+static inline bool command_has(enum command_kind kind, unsigned traits) {
+    return (command_rules[(uint8_t)kind].traits & traits) != 0;
+}
+/* Returns the type letter of argument `i`, or NUL for an argument that the table does not list. */
+static inline char command_arg_letter(const struct command_rule *rule, uint32_t i) {
+    uint32_t n_fixed = (uint32_t)rule->n_letters - rule->repeats;
+    return rule
+        ->args[i < n_fixed ? i : n_fixed + (rule->repeats > 1 ? (i - n_fixed) % rule->repeats : 0)];
+}
 /* Whether a write returns a key's value, which may be large. */
 bool command_answers_value(const struct command *command);
-/* Whether the command manages projects or tokens rather than keys. */
-bool command_is_administrative(enum command_kind kind);
-/* Returns false for a command that applies to the whole shard. */
-bool command_has_project(enum command_kind kind);
-/* Whether an encoded write may make the state larger: refused when disks run full. */
-bool command_may_grow(struct slice bytes);
-/* Whether an encoded write copies a stored value, which may be far larger than the write. */
-bool command_may_copy(struct slice bytes);
-/* Whether a valid encoded write is a PUBLISH, or a SCRIPT that contains one. */
-bool command_publishes(struct slice bytes);
-/* The same for SPUBLISH. */
-bool command_publishes_sharded(struct slice bytes);
-/* Whether an encoded write has to be the last one of its entry, see ATOMIC above. */
-bool command_ends_entry(struct slice bytes);
+static inline bool command_keeps_expiry(const struct command *command) {
+    return command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_KEEPTTL) != 0;
+}
+/* Whether an encoded operation, or one nested in it, has any of these traits. */
+bool command_includes(struct slice bytes, unsigned traits);
+/* Returns the feature level that an encoded operation and those nested in it require. */
+unsigned command_level(struct slice bytes);
 /* Whether an encoded command is of that kind. */
 static inline bool command_is(struct slice bytes, enum command_kind kind) {
     return bytes.size > 0 && bytes.data[0] == (uint8_t)kind;

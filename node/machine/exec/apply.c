@@ -217,8 +217,8 @@ enum error_code apply_raise_level(const struct batch_context *batch, const struc
 }
 
 static const apply_handler handlers[] = {
-#define WRITE(name, number, traits, flags, args, function) [number] = function,
-#include "protocol/commands.h"
+#define WRITE(name, number, traits, flags, args, function, ...) [number] = function,
+#include "protocol/commands/all.def"
 };
 
 enum error_code apply_command(const struct batch_context *batch, const struct command *command,
@@ -235,7 +235,7 @@ enum error_code apply_command(const struct batch_context *batch, const struct co
     if (project != NULL && command->kind != COMMAND_PURGE) {
         request_rate_add(&project->rate, batch->machine->state.clock_ms);
     }
-    if (command_rules[kind].copies && batch->machine->work != NULL) {
+    if (command_has(command->kind, TRAIT_COPIES) && batch->machine->work != NULL) {
         batch->machine->work->copies = true;
     }
     return handlers[kind](batch, command, result, error);

@@ -93,7 +93,7 @@ enum error_code apply_check_watches(struct machine *machine, const struct comman
                                     uint32_t *n_nested, struct error *error);
 
 /* Declares the handler of each write command. */
-#define WRITE(name, number, traits, flags, args, function)                                         \
+#define WRITE(name, number, traits, flags, args, function, ...)                                    \
     enum error_code function(const struct batch_context *batch, const struct command *command,     \
                              struct result *result, struct error *error);
-#include "protocol/commands.h"
+#include "protocol/commands/all.def"

@@ -35,7 +35,7 @@ static bool command_reads_memory_only(const struct machine *machine, const struc
                                       uint64_t *room) {
     const struct project *project = projects_find(&machine->projects, command->project);
     const struct command_rule *rule = &command_rules[command->kind];
-    return rule->in_memory && !rule->is_write &&
+    return command_has(command->kind, TRAIT_IN_MEMORY) && !rule->is_write &&
            (project == NULL || rows_are_in_memory(machine, project, command, room));
 }
 
@@ -116,7 +116,7 @@ static bool command_changes_memory_only(const struct machine *machine,
     }
     const struct command_rule *rule = &command_rules[command->kind];
     uint32_t n_keys = rule->repeats ? command->n_args : 1;
-    bool hold = rule->in_memory;
+    bool hold = command_has(command->kind, TRAIT_IN_MEMORY);
     for (uint32_t i = 0; i < n_keys && hold; i++) {
         const struct kept_row *kept;
         hold = row_is_in_memory(machine, project, command_next_arg(&args), &kept) &&

@@ -56,7 +56,7 @@ static bool is_own(const struct machine *machine, struct slice project) {
 bool splits_refuse(const struct machine *machine, const struct command *command,
                    struct result *result) {
     const struct slot_map *slots = &machine->slots;
-    if (slots->n_splits == 0 || !command_has_project(command->kind) ||
+    if (slots->n_splits == 0 || command_has(command->kind, TRAIT_PROJECTLESS) ||
         projects_find(&machine->projects, command->project) != NULL ||
         is_own(machine, command->project)) {
         return false;

@@ -18,27 +18,9 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
+#include "node/machine/codec/event_kind.h"
 
 struct project;
-
-enum machine_event_kind {
-    MACHINE_EVENT_SET = 1,     /* a new value, also that of an INCR, APPEND, RENAME ... */
-    MACHINE_EVENT_DELETE = 2,  /* removed by a command, also by an expiry in the past */
-    MACHINE_EVENT_EXPIRED = 3, /* removed because it expired */
-    MACHINE_EVENT_EXPIRE = 4,  /* only its expiry time was set or changed */
-    MACHINE_EVENT_PERSIST = 5, /* only its expiry time was removed */
-    MACHINE_EVENT_CLEAR = 6,   /* all keys of the project were deleted; the key is empty */
-    /* Internal: a token expired, was revoked, or was deleted with its project. The key is its ID as
-     * a u64. */
-    MACHINE_EVENT_REVOKED = 7,
-    /* Internal: the project's events in this log entry exceeded its limit. The key is empty. */
-    MACHINE_EVENT_UNKNOWN = 8,
-    /* MACHINE_EVENT_SET of a command that gave the key an expiry, too. */
-    MACHINE_EVENT_SET_TIMED = 9,
-    /* PUBLISH, from feature level 4 on. The key holds u32+ channel and u32+ message. */
-    MACHINE_EVENT_MESSAGE = 10,
-    MACHINE_EVENT_SHARDED_MESSAGE = 11 /* the same for SPUBLISH, from feature level 5 on */
-};
 
 /* The buffer in which a machine records events. To initialize it, set `limit_bytes` and zero the
  * rest. Projects share the limit (base/fair_share.h), so only one that exceeds its share gets a

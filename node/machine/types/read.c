@@ -312,8 +312,8 @@ typedef enum error_code (*read_handler)(struct machine *machine, const struct pr
                                         struct error *error);
 
 static const read_handler handlers[] = {
-#define READ(name, number, traits, flags, args, function) [number] = function,
-#include "protocol/commands.h"
+#define READ(name, number, traits, flags, args, function, ...) [number] = function,
+#include "protocol/commands/all.def"
 };
 
 /* Inspecting a project does not count toward its request rate. */

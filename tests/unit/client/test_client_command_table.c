@@ -3,16 +3,9 @@
 #include <string.h>
 
 #include "client/src/call.h"
+#include "protocol/commands/table.h"
 #include "tests/unit/docs_table.h"
 #include "tests/unit/test.h"
-
-static const struct {
-    const char *name;
-    int arity;
-} commands[] = {
-#define COMMAND(name, arity, ...) {name, arity},
-#include "protocol/commands.h"
-};
 
 TEST(the_nodejs_package_has_every_command) {
     static const char *const kinds[] = {[CALL_READS] = "read",
@@ -21,14 +14,16 @@ TEST(the_nodejs_package_has_every_command) {
                                         [CALL_NOT_RETRYABLE] = "action",
                                         [CALL_REFUSED] = "connection"};
     struct buffer rows = {0};
-    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+    const struct verb *commands = verb_table();
+    for (size_t i = 0; i < VERB_COUNT; i++) {
         const char *name = commands[i].name;
         size_t size = strcspn(name, "|");
         bool is_subcommand = name[size] != '\0';
         const ikv_bytes argv[] = {{name, size}, ikv_text(name + size + is_subcommand)};
         const char *quote = is_subcommand ? "'" : "";
-        buffer_printf(&rows, "  %s%s%s: [%d, '%s'],\n", quote, name, quote, commands[i].arity,
-                      kinds[call_kind_of(is_subcommand ? 2 : 1, argv)]);
+        buffer_printf(&rows, "  %s%s%s: [%d, '%s'%s],\n", quote, name, quote, commands[i].arity,
+                      kinds[call_kind_of(is_subcommand ? 2 : 1, argv)],
+                      (commands[i].flags & VERB_GUEST) != 0 ? ", 'guest'" : "");
     }
     docs_check_table("../client/nodejs/lib/command-table.js", "\n  // By name.\n",
                      buffer_slice(&rows));

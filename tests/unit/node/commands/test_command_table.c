@@ -8,10 +8,24 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "node/commands/commands.h"
+#include "node/machine/codec/command.h"
 #include "node/sessions/auth/access.h"
+#include "protocol/commands/table.h"
 #include "tests/unit/docs_table.h"
 #include "tests/unit/test.h"
+
+#define RUNS(handler) false
+#define PARSES(kind, handler) false
+#define SUBMITS(kind, flags) true
+#define NEEDS_SUBCOMMAND false
+static const bool submits[] = {
+#define COMMAND(name, arity, flags, keys, syntax, summary, binding) binding,
+#include "protocol/commands/all.def"
+};
+
+static bool needs_subcommand(const struct verb *verb) {
+    return verb->n_subcommands > 0 && !verb_accepts(verb, 1);
+}
 
 /* Whether its words are those that its operation takes; they are taken without a look at argc. */
 static bool fits_operation(const struct verb *verb) {
@@ -27,29 +41,30 @@ static bool fits_operation(const struct verb *verb) {
 }
 
 TEST(table_is_sorted_and_complete) {
-    unsigned count;
     const struct verb *container = NULL;
-    const struct verb *verbs = verb_table(&count);
-    for (unsigned i = 0; i < count; i++) {
+    const struct verb *verbs = verb_table();
+    for (unsigned i = 0; i < VERB_COUNT; i++) {
         const struct verb *verb = &verbs[i];
         bool is_sub = strchr(verb->name, '|') != NULL;
         const struct verb *before = is_sub ? verb - 1 : container;
         if (before != NULL && strcmp(before->name, verb->name) >= 0) {
-            fail_msg("protocol/commands.h has %s before %s: names go by their letters",
-                     before->name, verb->name);
+            fail_msg("the table has %s before %s", before->name, verb->name);
         }
         container = is_sub ? container : verb;
-        assert_ptr_equal(is_sub ? verb_find_subcommand(container, slice_of(verb_last_word(verb)))
-                                : verb_find(slice_of(verb->name)),
-                         verb);
+        assert_ptr_equal(
+            is_sub ? verb_find_subcommand(container, slice_of(strchr(verb->name, '|') + 1))
+                   : verb_find(slice_of(verb->name)),
+            verb);
         assert_true(strlen(verb->summary) > 0 && strlen(verb->group) > 0);
-        assert_true(verb->handler != NULL || (verb->flags & VERB_CONTAINER) != 0);
-        assert_true(verb->handler != verb_submit || fits_operation(verb));
+        assert_true(
+            (verb->flags & VERB_GUEST) == 0 ||
+            (verb->flags & (VERB_ADMIN | VERB_SERVICE | VERB_CONNECTION | VERB_CONTAINER)) == 0);
+        assert_true(!submits[verb->row] || fits_operation(verb));
         /* What takes keys reads or writes, never both. */
         bool reads = (verb->flags & VERB_READONLY) != 0, writes = (verb->flags & VERB_WRITE) != 0;
         assert_false(reads && writes);
-        assert_true(verb->first_key == 0 || reads || writes);
-        assert_int_equal((verb->flags & VERB_CONTAINER) != 0, verb_subcommand(verb, 0) != NULL);
+        assert_true(!verb_has_keys(verb) || reads || writes);
+        assert_int_equal((verb->flags & VERB_CONTAINER) != 0, verb->n_subcommands > 0);
     }
 }
 
@@ -65,6 +80,50 @@ TEST(lookup) {
     assert_false(verb_accepts(verb_find(slice_of("get")), 3));
     assert_true(verb_accepts(verb_find(slice_of("del")), 9));
     assert_false(verb_accepts(verb_find(slice_of("del")), 1));
+}
+
+/* Returns the keys in a command line, joined, and "!" at the end if the line is malformed. */
+static const char *keys_of(struct key_positions spec, const char *line) {
+    static char text[64];
+    struct slice argv[16];
+    unsigned argc = 0;
+    for (struct slice rest = slice_of(line); rest.size > 0;) {
+        argv[argc++] = slice_cut(&rest, ' ');
+    }
+    struct verb_keys keys;
+    bool is_valid = verb_keys_begin(&keys, &(struct verb){.keys = spec}, argc, argv);
+    size_t size = 0;
+    for (unsigned at; (at = verb_keys_next(&keys)) != 0;) {
+        text[size++] = (char)argv[at].data[0];
+    }
+    snprintf(text + size, sizeof text - size, "%s", is_valid ? "" : "!");
+    return text;
+}
+
+TEST(key_specs_find_the_keys) {
+    const struct key_positions pop = {.first = 1, .last = -2, .step = 1};
+    const struct key_positions store = {.first = 1, .last = 1, .step = 1, .numkeys = 2};
+    const struct key_positions group = {.streams = 4};
+    assert_string_equal(keys_of(verb_find(slice_of("mset"))->keys, "MSET a 1 b 2"), "ab");
+    assert_string_equal(keys_of(verb_find(slice_of("eval"))->keys, "EVAL s 2 a b c"), "ab");
+    assert_string_equal(keys_of(verb_find(slice_of("spublish"))->keys, "SPUBLISH a b"), "");
+    assert_string_equal(keys_of(pop, "BLPOP a b 0"), "ab");
+    assert_string_equal(keys_of(pop, "BLPOP"), "");
+    assert_string_equal(keys_of(store, "ZUNIONSTORE a 2 b c WEIGHTS 1 2"), "abc");
+    assert_string_equal(keys_of(store, "ZUNIONSTORE a 3 b c"), "a!");
+    assert_string_equal(keys_of(store, "ZUNIONSTORE a -1 b"), "a!");
+    assert_string_equal(keys_of(store, "ZUNIONSTORE"), "!");
+    assert_string_equal(keys_of(group, "XREADGROUP GROUP streams c NOACK streams a b 0 0"), "ab");
+    assert_string_equal(keys_of(group, "XREADGROUP GROUP g c STREAMS a b 0"), "!");
+    assert_string_equal(keys_of(group, "XREADGROUP GROUP g c a 0"), "!");
+}
+
+TEST(arguments_repeat_after_a_fixed_prefix) {
+    const struct command_rule rule = {.args = "klfv", .n_letters = 4, .repeats = 2};
+    for (uint32_t i = 0; i < 8; i++) {
+        assert_int_equal(command_arg_letter(&rule, i), "klfvfvfv"[i]);
+    }
+    assert_int_equal(command_arg_letter(&command_rules[COMMAND_SET], 5), 0);
 }
 
 /* Each role may do what the one before it may, but for the first: without authentication everything
@@ -108,12 +167,11 @@ static void put_name(struct buffer *out, const struct verb *verb) {
 
 /* A row for each role with the names of Redis's commands; what needs a subcommand is not listed. */
 static void put_names(struct buffer *out) {
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
+    const struct verb *verbs = verb_table();
     for (unsigned role = 1; role < ROLES; role++) {
         bool is_first = true;
-        for (unsigned i = 0; i < count; i++) {
-            if (verbs[i].handler != NULL && (verbs[i].flags & VERB_OWN) == 0 &&
+        for (unsigned i = 0; i < VERB_COUNT; i++) {
+            if (!needs_subcommand(&verbs[i]) && (verbs[i].flags & VERB_OWN) == 0 &&
                 strcmp(least_role(&verbs[i]), roles[role].name) == 0) {
                 buffer_printf(out, is_first ? "| %s | `" : ", `", roles[role].name);
                 put_name(out, &verbs[i]);
@@ -143,10 +201,9 @@ static void put_remark(struct buffer *out, const char *page, struct slice start)
 
 /* A row for each command that Redis does not have. */
 static void put_rows(struct buffer *out, const char *page) {
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
-    for (unsigned i = 0; i < count; i++) {
-        if (verbs[i].handler == NULL || (verbs[i].flags & VERB_OWN) == 0) {
+    const struct verb *verbs = verb_table();
+    for (unsigned i = 0; i < VERB_COUNT; i++) {
+        if (needs_subcommand(&verbs[i]) || (verbs[i].flags & VERB_OWN) == 0) {
             continue;
         }
         struct buffer start = {0};
@@ -167,11 +224,10 @@ static void put_rows(struct buffer *out, const char *page) {
 
 /* Lists the commands that `role` can run and `lesser` cannot. None of them may reach a shard. */
 static void put_allowed(struct buffer *out, enum session_role role, enum session_role lesser) {
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
+    const struct verb *verbs = verb_table();
     const char *separator = " ";
     buffer_printf(out, "| `%s` |", session_role_name(role, false));
-    for (unsigned i = 0; i < count; i++) {
+    for (unsigned i = 0; i < VERB_COUNT; i++) {
         if (permission_of(role, verbs[i].flags) == PERMISSION_GIVEN &&
             permission_of(lesser, verbs[i].flags) != PERMISSION_GIVEN) {
             assert_int_equal(verbs[i].flags & (VERB_READONLY | VERB_WRITE), 0);

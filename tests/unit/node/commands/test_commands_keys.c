@@ -1,7 +1,7 @@
 /* Commands that read and write keys: the operation that each becomes, and what is refused at once.
  */
 #include "base/mem.h"
-#include "node/commands/commands.h"
+#include "protocol/commands/table.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 #include "tests/unit/test.h"
 

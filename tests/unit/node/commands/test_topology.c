@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "node/commands/admin/topology.h"
+#include "protocol/slot.h"
 #include "tests/unit/test.h"
 
 #define TAIL "994ad156ee3a2d4ba78d86fed381c5dd"
@@ -43,7 +44,7 @@ static const char *taken(void) {
 }
 
 static unsigned slot(const char *key) {
-    return topology_key_slot(slice_of(key));
+    return slot_of_key(slice_of(key));
 }
 
 /* As CLUSTER KEYSLOT of a Redis server. */
@@ -58,7 +59,7 @@ TEST(key_slots) {
     assert_int_equal(slot("{}{foo}"), 2263); /* an empty tag: all of the key */
     assert_int_not_equal(slot("{foo"), slot("foo"));
     assert_int_not_equal(slot("foo}"), slot("foo"));
-    assert_int_equal(topology_key_slot(slice_make("x{\0}y", 5)), 0); /* CRC16 of one NUL */
+    assert_int_equal(slot_of_key(slice_make("x{\0}y", 5)), 0); /* CRC16 of one NUL */
 }
 
 TEST(node_ids) {

@@ -111,7 +111,7 @@ TEST(each_kind_takes_its_arguments) {
         bool repeats = kinds[i].args[round] == '*';
         assert_int_equal(command_is_write(kinds[i].kind), kinds[i].is_write);
         uint8_t kind = (uint8_t)kinds[i].kind;
-        assert_int_equal(command_may_grow(slice_make(&kind, 1)), kinds[i].may_grow);
+        assert_int_equal(command_includes(slice_make(&kind, 1), TRAIT_GROWS), kinds[i].may_grow);
         struct slice args[8];
         for (uint32_t n = 0; n <= 6; n++) {
             args[n] = round > 0 && kinds[i].args[n % round] == 'n' ? slice_of("8 bytes.")
@@ -125,9 +125,9 @@ TEST(each_kind_takes_its_arguments) {
             }
         }
     }
-    assert_false(command_may_grow((struct slice){0}));
+    assert_false(command_includes((struct slice){0}, TRAIT_GROWS));
     assert_true(command_is_write(COMMAND_ONCE));
-    assert_false(command_is_write((enum command_kind)99));
+    assert_false(command_is_write((enum command_kind)255));
 }
 
 /* A session and a nested command, which has to be a write of the same project and token. */
@@ -143,8 +143,8 @@ TEST(once_holds_a_write) {
     assert_int_equal(decode_once(&once, args, 4), ERROR_NONE);
     assert_int_equal(decode_once(&once, args, 3), ERROR_INVALID);
     struct buffer whole = encode(&once, args, 4);
-    assert_true(command_may_grow(buffer_slice(&whole)));
-    assert_false(command_may_grow(slice_make(whole.data, whole.size - 1)));
+    assert_true(command_includes(buffer_slice(&whole), TRAIT_GROWS));
+    assert_false(command_includes(slice_make(whole.data, whole.size - 1), TRAIT_GROWS));
     for (size_t size = 0; size < nested.size; size++) {
         args[3].size = size;
         assert_int_equal(decode_once(&once, args, 4), ERROR_INVALID);
@@ -169,11 +169,11 @@ TEST(once_holds_a_write) {
     assert_int_equal(decode_once(&once, args, 4), ERROR_NONE);
     buffer_free(&whole);
     whole = encode(&once, args, 4);
-    assert_false(command_may_grow(buffer_slice(&whole)));
+    assert_false(command_includes(buffer_slice(&whole), TRAIT_GROWS));
     /* Nothing else goes into it: no read, no fence, nothing of sessions, nothing unknown. */
     static const enum command_kind others[] = {COMMAND_GET,       COMMAND_FENCE,
                                                COMMAND_ONCE_OPEN, COMMAND_ONCE_CLOSE,
-                                               COMMAND_ONCE,      (enum command_kind)99};
+                                               COMMAND_ONCE,      (enum command_kind)255};
     for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
         assert_false(command_may_nest(COMMAND_ONCE, others[i]));
         nested.data[0] = (uint8_t)others[i];
@@ -231,15 +231,17 @@ TEST(atomic_holds_parts) {
                                    slice_of("8 bytes."), buffer_slice(&whole)};
         assert_int_equal(decode_once(&once, numbered, 4), parts[i].code);
         struct buffer outer = encode(&once, numbered, 4);
-        assert_int_equal(command_may_grow(buffer_slice(&whole)), parts[i].may_grow);
-        assert_int_equal(command_may_grow(buffer_slice(&outer)), parts[i].may_grow);
-        assert_true(command_ends_entry(buffer_slice(&whole)));
-        assert_true(command_ends_entry(buffer_slice(&outer)));
-        assert_false(command_ends_entry(slice_make(outer.data, outer.size - 1)));
+        assert_int_equal(command_includes(buffer_slice(&whole), TRAIT_GROWS), parts[i].may_grow);
+        assert_int_equal(command_includes(buffer_slice(&outer), TRAIT_GROWS), parts[i].may_grow);
+        assert_true(command_includes(buffer_slice(&whole), TRAIT_RETURNS_VERSIONS));
+        assert_true(command_includes(buffer_slice(&outer), TRAIT_RETURNS_VERSIONS));
+        assert_false(
+            command_includes(slice_make(outer.data, outer.size - 1), TRAIT_RETURNS_VERSIONS));
         numbered[3] = buffer_slice(&nested);
         buffer_free(&outer);
         outer = encode(&once, numbered, 4);
-        assert_int_equal(command_ends_entry(buffer_slice(&outer)), part.kind == COMMAND_ATOMIC);
+        assert_int_equal(command_includes(buffer_slice(&outer), TRAIT_RETURNS_VERSIONS),
+                         part.kind == COMMAND_ATOMIC);
         atomic.token = 8;
         assert_int_equal(decode_once(&atomic, args, 2), ERROR_INVALID);
         buffer_free(&outer);
@@ -354,9 +356,9 @@ TEST(tokens_are_checked) {
     assert_int_equal(decode_once(&authenticate, args, 2), ERROR_NONE);
     args[1].size++;
     assert_int_equal(decode_once(&authenticate, args, 2), ERROR_INVALID);
-    assert_true(command_is_administrative(COMMAND_AUTHENTICATE));
-    assert_false(command_is_administrative(COMMAND_SET));
-    assert_true(command_may_grow(slice_make("\x14", 1)));
+    assert_true(command_has(COMMAND_AUTHENTICATE, TRAIT_ADMINISTERS));
+    assert_false(command_has(COMMAND_SET, TRAIT_ADMINISTERS));
+    assert_true(command_includes(slice_make("\x14", 1), TRAIT_GROWS));
 }
 
 TEST(sizes_are_limited) {
@@ -593,11 +595,11 @@ TEST(a_transaction_that_is_cut_does_not_decode) {
     struct buffer bytes = builder_encode(&builder, &outer);
     struct command decoded;
     assert_int_equal(command_decode(buffer_slice(&bytes), &decoded, &error), ERROR_NONE);
-    assert_true(command_may_grow(buffer_slice(&bytes)));
+    assert_true(command_includes(buffer_slice(&bytes), TRAIT_GROWS));
     for (size_t size = 0; size < bytes.size; size++) {
         uint8_t *cut = mem_dup(bytes.data, size);
         assert_int_equal(command_decode(slice_make(cut, size), &decoded, &error), ERROR_INVALID);
-        (void)command_may_grow(slice_make(cut, size));
+        (void)command_includes(slice_make(cut, size), TRAIT_GROWS);
         mem_free(cut);
     }
     /* Numbers of watched keys that the arguments do not hold, or that leave no command. */
@@ -607,7 +609,7 @@ TEST(a_transaction_that_is_cut_does_not_decode) {
     for (size_t i = 0; i < sizeof(counts) / sizeof(counts[0]); i++) {
         bytes_put_u64(bytes.data + count_at, counts[i]);
         assert_int_equal(command_decode(buffer_slice(&bytes), &decoded, &error), ERROR_INVALID);
-        (void)command_may_grow(buffer_slice(&bytes));
+        (void)command_includes(buffer_slice(&bytes), TRAIT_GROWS);
     }
     buffer_free(&bytes);
 }
@@ -626,7 +628,7 @@ TEST(a_transaction_grows_as_its_commands_do) {
             builder_add(&builder, &set, args, 2);
         }
         struct buffer bytes = builder_encode(&builder, &outer);
-        assert_int_equal(command_may_grow(buffer_slice(&bytes)), grows);
+        assert_int_equal(command_includes(buffer_slice(&bytes), TRAIT_GROWS), grows);
         buffer_free(&bytes);
     }
 }

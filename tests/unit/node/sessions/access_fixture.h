@@ -5,11 +5,11 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "node/commands/commands.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/sessions/auth/credentials.h"
 #include "node/sessions/auth/logins.h"
 #include "node/sessions/session.h"
+#include "protocol/commands/table.h"
 #include "protocol/slot.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 #include "tests/unit/test.h"

@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "node/commands/commands.h"
 #include "node/metrics/metrics.h"
+#include "protocol/commands/table.h"
 #include "tests/unit/docs_table.h"
 #include "tests/unit/test.h"
 
@@ -20,9 +20,6 @@ static int setup(void **state) {
     process.build_id = "beef";
     status->node_id = 2;
     snprintf(status->cluster, sizeof status->cluster, "test");
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
-    requests_init(&status->requests, verbs, count);
     return 0;
 }
 
@@ -122,7 +119,7 @@ TEST_WITH(lag_is_told_by_the_leader_of_the_others, setup, teardown) {
 
 TEST_WITH(requests, setup, teardown) {
     struct requests *requests = &status->requests;
-    unsigned get = requests_number(requests, verb_find(slice_of("GET")));
+    unsigned get = requests_number(verb_find(slice_of("GET")));
     requests_count(requests, get, requests_result(slice_of("OK")), 80);
     requests_count(requests, get, requests_result(slice_of("NOLEADER")), 3000000);
     requests_count(requests, get, requests_result(slice_of("NOLEADER")), 60000000);
@@ -190,16 +187,14 @@ TEST_WITH(every_error_has_its_word, setup, teardown) {
 }
 
 TEST_WITH(every_verb_has_its_number, setup, teardown) {
-    const struct requests *requests = &status->requests;
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
-    assert_string_equal(requests->names[requests_number(requests, NULL)], "unknown");
-    for (unsigned i = 0; i < count; i++) {
-        unsigned number = requests_number(requests, &verbs[i]);
+    const struct verb *verbs = verb_table();
+    assert_string_equal(requests_name(requests_number(NULL)), "unknown");
+    for (unsigned i = 0; i < VERB_COUNT; i++) {
+        unsigned number = requests_number(&verbs[i]);
         assert_int_equal(number, i + 1);
-        assert_string_equal(requests->names[number], verbs[i].name);
+        assert_string_equal(requests_name(number), verbs[i].name);
     }
-    assert_int_equal(requests->n_verbs, count + 1);
+    assert_int_equal(REQUESTS_VERBS, VERB_COUNT + 1);
 }
 
 /* --- INFO ------------------------------------------------------------------------------------- */

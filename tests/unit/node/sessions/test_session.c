@@ -2,8 +2,8 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "node/commands/commands.h"
 #include "node/sessions/session.h"
+#include "protocol/commands/table.h"
 #include "protocol/slot.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 #include "tests/unit/test.h"
@@ -139,9 +139,10 @@ static void assert_counted(const char *input, char type, unsigned count, const c
 }
 
 TEST_WITH(server_commands, setup, session_fixture_end) {
-    unsigned count, n_names;
-    verb_first_words(&count);
-    verb_table(&n_names);
+    unsigned count = 0, n_names = VERB_COUNT;
+    for (unsigned i = 0; i < VERB_COUNT; i++) {
+        count += strchr(verb_table()[i].name, '|') == NULL;
+    }
     assert_counted("COMMAND COUNT\r\n", ':', count, "");
     assert_counted("COMMAND\r\n", '*', count, "*10\r\n");
     assert_counted("COMMAND DOCS\r\n", '*', 2 * count, "$6\r\nappend\r\n");

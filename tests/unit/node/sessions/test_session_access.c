@@ -236,13 +236,12 @@ static void check_verb(const struct verb *verb) {
     assert_int_equal(permission_of(ROLE_TOKEN, verb->flags),
                      admin || service ? PERMISSION_NOPERM : PERMISSION_GIVEN);
     /* What has keys is for everybody: the token decides. */
-    assert_false((admin || service || anybody) && verb->first_key > 0);
+    assert_false((admin || service || anybody) && verb_has_keys(verb));
 }
 
 TEST_WITH(every_verb_has_its_roles, setup_required, teardown) {
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
-    for (unsigned i = 0; i < count; i++) {
+    const struct verb *verbs = verb_table();
+    for (unsigned i = 0; i < VERB_COUNT; i++) {
         check_verb(&verbs[i]);
     }
 }
@@ -268,10 +267,9 @@ TEST_WITH(who_may_give_what, setup_required, teardown) {
     } lists[] = {{VERB_ADMIN, of_admins, sizeof of_admins / sizeof of_admins[0]},
                  {VERB_SERVICE, of_services, 7},
                  {VERB_NO_AUTH, of_anybody, 4}};
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
+    const struct verb *verbs = verb_table();
     for (unsigned l = 0; l < 3; l++) {
-        for (unsigned i = 0; i < count; i++) {
+        for (unsigned i = 0; i < VERB_COUNT; i++) {
             bool listed = false;
             for (unsigned k = 0; k < lists[l].n; k++) {
                 listed = listed || strcmp(lists[l].names[k], verbs[i].name) == 0;

@@ -1,8 +1,8 @@
 /* How a session counts its commands, and what it tells of slow ones. */
 #include <string.h>
 
-#include "node/commands/commands.h"
 #include "node/metrics/requests.h"
+#include "protocol/commands/table.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 #include "tests/unit/test.h"
 
@@ -41,16 +41,13 @@ static int setup(void **state) {
     session_fixture_begin(
         limits,
         (struct session_port){.now_ms = fake_now_ms, .now_us = fake_now_us, .on_slow = fake_slow});
-    unsigned count;
-    const struct verb *verbs = verb_table(&count);
-    requests_init(&extra.requests, verbs, count);
     t.host.requests = &extra.requests;
     return 0;
 }
 
 static uint64_t count_of(const char *command, const char *result) {
-    for (unsigned i = 0; i < extra.requests.n_verbs; i++) {
-        if (strcmp(extra.requests.names[i], command) == 0) {
+    for (unsigned i = 0; i < REQUESTS_VERBS; i++) {
+        if (strcmp(requests_name(i), command) == 0) {
             return extra.requests.verbs[i].results[requests_result(slice_of(result))];
         }
     }
@@ -59,7 +56,7 @@ static uint64_t count_of(const char *command, const char *result) {
 }
 
 static uint64_t sum_of(const char *command) {
-    unsigned number = requests_number(&extra.requests, verb_find(slice_of(command)));
+    unsigned number = requests_number(verb_find(slice_of(command)));
     return extra.requests.verbs[number].duration.sum_us;
 }
 

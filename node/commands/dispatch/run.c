@@ -1,0 +1,262 @@
+#include "node/commands/dispatch/run.h"
+
+#include <stdio.h>
+
+#include "node/commands/commands.h"
+#include "node/commands/data/other_types.h"
+#include "node/sessions/call.h"
+#include "node/sessions/limits.h"
+#include "node/sessions/pubsub/subscriptions.h"
+
+#define RUNS(handler) handler
+#define PARSES(kind, handler) handler
+#define SUBMITS(kind, flags) verb_submit
+#define NEEDS_SUBCOMMAND NULL
+
+static void (*const handlers[VERB_COUNT])(struct call *call) = {
+#define COMMAND(name, arity, flags, keys, syntax, summary, binding) binding,
+#include "protocol/commands/all.def"
+};
+
+static void refuse_unknown(struct call *call) {
+    enum { SHOWN = 128 };
+    struct error error;
+    if (other_types_refuse(call->argv[0], &error)) {
+        call_error(call, "ERR", "%s", error.message);
+        return;
+    }
+    /* Like Redis: the arguments until 128 bytes are shown, the last of them cut. */
+    char args[2 * SHOWN];
+    size_t size = 0;
+    args[0] = '\0';
+    for (unsigned i = 1; i < call->argc && size < SHOWN; i++) {
+        struct slice arg = call->argv[i];
+        size_t shown = arg.size < SHOWN - size ? arg.size : SHOWN - size;
+        size += (size_t)snprintf(args + size, sizeof args - size, "'%.*s' ", (int)shown,
+                                 shown > 0 ? (const char *)arg.data : "");
+    }
+    struct slice name = call->argv[0];
+    call_error(call, "ERR", "unknown command '%.*s', with args beginning with: %s",
+               (int)(name.size < SHOWN ? name.size : SHOWN),
+               name.size > 0 ? (const char *)name.data : "", args);
+}
+
+static void refuse_subcommand(struct call *call, const struct verb *container) {
+    struct slice name = call->argv[1];
+    char upper[32];
+    size_t i = 0;
+    for (; i < sizeof upper - 1 && container->name[i] != '\0'; i++) {
+        upper[i] = (char)(container->name[i] - ('a' - 'A'));
+    }
+    upper[i] = '\0';
+    call_error(call, "ERR", "unknown subcommand '%.*s'. Try %s HELP.",
+               (int)(name.size < 128 ? name.size : 128),
+               name.size > 0 ? (const char *)name.data : "", upper);
+}
+
+static bool check_permission(struct call *call, const struct verb *verb) {
+    switch (permission_of(call->session->access.role, verb->flags)) {
+    case PERMISSION_GIVEN:
+        return true;
+    case PERMISSION_NOAUTH:
+        call_error(call, "NOAUTH", "authentication required: AUTH project token");
+        return false;
+    case PERMISSION_NOPERM:
+        break;
+    }
+    call_error(call, "NOPERM", "this connection is not permitted to run the command '%s'",
+               verb->name);
+    return false;
+}
+
+/* A RESP2 client with subscriptions could not tell a reply from a push. */
+static bool refuse_while_subscribed(struct call *call, const struct verb *verb) {
+    if (call_version(call) >= 3 || (verb->flags & VERB_SUBSCRIBED) != 0 ||
+        !subscriptions_exist(call->session)) {
+        return false;
+    }
+    call_error(call, "ERR",
+               "Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
+               "are allowed in this context",
+               verb->name);
+    return true;
+}
+
+static bool check_arity(struct call *call, const struct verb *verb) {
+    if (!verb_accepts(verb, call->argc)) {
+        call_error(call, "ERR", "wrong number of arguments for '%s' command", verb->name);
+        return false;
+    }
+    return true;
+}
+
+/* Returns the command or subcommand to run, or NULL after an error reply. */
+static const struct verb *resolve(struct call *call, const struct verb *verb) {
+    call->verb = verb;
+    if (verb == NULL) {
+        refuse_unknown(call);
+        return NULL;
+    }
+    if (!check_arity(call, verb)) {
+        return NULL;
+    }
+    if (refuse_while_subscribed(call, verb)) {
+        return NULL;
+    }
+    if ((verb->flags & VERB_CONTAINER) == 0 || call->argc == 1) {
+        return check_permission(call, verb) ? verb : NULL;
+    }
+    const struct verb *subcommand = verb_find_subcommand(verb, call->argv[1]);
+    if (subcommand == NULL) {
+        refuse_subcommand(call, verb);
+        return NULL;
+    }
+    if (!check_arity(call, subcommand)) {
+        return NULL;
+    }
+    call->verb = subcommand;
+    return check_permission(call, subcommand) ? subcommand : NULL;
+}
+
+void verb_run(struct call *call, const struct verb *verb) {
+    const struct verb *leaf = resolve(call, verb);
+    if (leaf != NULL && session_limits_admit(call, leaf)) {
+        handlers[leaf->row](call);
+    }
+}
+
+/* ---- MULTI ---- */
+
+/* The command's handler runs now; what it would submit or answer goes into the queue. */
+static void queue(struct call *call, const struct verb *leaf) {
+    struct session *session = call->session;
+    struct queueing queueing = {0};
+    call->queueing = &queueing;
+    handlers[leaf->row](call);
+    call->queueing = NULL;
+    ASSERT(queueing.answered);
+    if (!queueing.is_command) {
+        call_queue_reply(session, &queueing);
+    }
+    buffer_free(&queueing.reply);
+    if (queueing.code != ERROR_NONE) {
+        transaction_break(&session->transaction);
+        call_error(call, error_prefix(queueing.code), "%s", queueing.error.message);
+    } else if (queueing.dry_run != NULL) {
+        call_submit_step(call, queueing.dry_run);
+    } else {
+        resp_write_simple(call_reply(call), "QUEUED");
+    }
+}
+
+static void refuse_to_queue(struct call *call, const struct verb *verb) {
+    call_error(call, "ERR", "Command not allowed inside a transaction%s",
+               (verb->flags & VERB_SCRIPT) != 0 ? ": a script is already atomic; run the other "
+                                                  "commands inside it instead of using MULTI"
+                                                : "");
+}
+
+/* The place to tell a client that it talks to the wrong node is the first command that it queues,
+ * as in Redis; EXEC itself is forwarded, should the leader have changed meanwhile. */
+static bool redirect(struct call *call, const struct verb *verb) {
+    bool needs_leader =
+        (verb->flags & VERB_WRITE) != 0 || call->session->consistency == READ_LINEARIZABLE;
+    return verb_has_keys(verb) && call_redirect(call, needs_leader);
+}
+
+static bool is_exec(const struct verb *verb) {
+    return verb != NULL && verb->operation == COMMAND_TRANSACTION;
+}
+
+void transaction_run(struct call *call, const struct verb *verb) {
+    struct transaction *transaction = &call->session->transaction;
+    if (is_exec(verb) && !verb_accepts(verb, call->argc)) {
+        call_abort_transaction(call, ": wrong number of arguments for 'exec' command");
+        return;
+    }
+    const struct verb *leaf = resolve(call, verb);
+    if (leaf == NULL) {
+        transaction_break(transaction);
+    } else if ((verb->flags & VERB_CONTROL) != 0) {
+        if (!is_exec(verb) || session_limits_admit(call, leaf)) {
+            handlers[leaf->row](call);
+        }
+    } else if (!verb_may_be_queued(verb)) {
+        transaction_break(transaction);
+        refuse_to_queue(call, leaf);
+    } else if (transaction->is_broken) {
+        /* As Redis: nobody will see its result. */
+        resp_write_simple(call_reply(call), "QUEUED");
+    } else if (redirect(call, leaf) || !session_limits_admit(call, leaf)) {
+        transaction_break(transaction);
+    } else {
+        queue(call, leaf);
+    }
+}
+
+unsigned transaction_flags(const struct transaction *transaction, const struct verb *verb) {
+    /* What ends a transaction, or a watch, needs to know the versions that are watched. And a read
+     * that ran beside a WATCH could be answered from an earlier moment, so that EXEC would take
+     * what the client makes of it for fresh. */
+    unsigned settled = transaction->watching > 0 ? VERB_SETTLED : 0;
+    if (!transaction->is_open && settled == 0) {
+        return verb->flags;
+    }
+    if (!transaction->is_open) {
+        bool waits = (verb->flags & VERB_READONLY) != 0 || handlers[verb->row] == verb_unwatch;
+        return waits ? verb->flags | settled : verb->flags;
+    }
+    if ((verb->flags & VERB_CONTROL) == 0) {
+        return 0; /* queued, or refused */
+    }
+    if (!is_exec(verb)) {
+        return verb->flags | settled;
+    }
+    bool submits = transaction->plan.results > 0 || transaction->n_watched > 0;
+    return settled | (transaction->writes ? VERB_WRITE : submits ? VERB_READONLY : 0);
+}
+
+/* ---- ONCE ---- */
+
+/* EXEC itself refuses a transaction that does not write. */
+static bool may_follow(const struct verb *verb) {
+    return is_exec(verb) || ((verb->flags & VERB_WRITE) != 0 && verb_may_be_queued(verb));
+}
+
+static void run_numbered(struct call *call) {
+    struct once_prefix prefix = {.low = 0};
+    unsigned first;
+    if (!once_parse_prefix(call, &prefix, &first)) {
+        return;
+    }
+    const struct verb *verb = verb_find(call->argv[first]);
+    if (call->session->transaction.is_open && !is_exec(verb)) {
+        call_error(call, "ERR", "inside MULTI, ONCE can only be used with EXEC");
+        return;
+    }
+    if (verb != NULL && !may_follow(verb)) {
+        call_error(call, "ERR", "ONCE is for commands that write keys; '%s' does not", verb->name);
+        return;
+    }
+    /* Its handler checks and encodes as ever; call_submit() puts the prefix before it. */
+    struct call numbered = *call;
+    numbered.argc = call->argc - first;
+    numbered.argv = call->argv + first;
+    numbered.once = &prefix;
+    verb_run(&numbered, verb);
+}
+
+void verb_once(struct call *call) {
+    struct transaction *transaction = &call->session->transaction;
+    bool queues = transaction->is_open;
+    if (!queues && slice_equal_nocase(call->argv[1], "OPEN")) {
+        once_submit_open(call);
+    } else if (!queues && slice_equal_nocase(call->argv[1], "CLOSE")) {
+        once_submit_close(call);
+    } else {
+        run_numbered(call);
+    }
+    if (queues && transaction->is_open) {
+        transaction_break(transaction); /* it was not EXEC */
+    }
+}
