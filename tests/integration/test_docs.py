@@ -53,10 +53,10 @@ class DocsTest(unittest.TestCase):
                 self.assertFalse(leads_nowhere("README.md", link), f"{name}: {link}")
 
     @quick
-    def test_both_indexes_list_every_page(self):
-        redirects = {"docs/consistency.md"}
+    def test_the_index_lists_every_page(self):
+        self.assertIn("(docs/README.md)", read("README.md"))
+        redirects = {"docs/consistency.md", "docs/tls.md"}
         for page in set(files("docs/*.md")) - redirects - {"docs/README.md"}:
-            self.assertIn(f"({page})", read("README.md"))
             self.assertIn(f"({os.path.basename(page)})", read("docs/README.md"))
 
     @quick
@@ -73,5 +73,6 @@ class DocsTest(unittest.TestCase):
     @quick
     def test_pages_that_released_programs_name_point_on(self):
         self.assertIn("(guarantees.md#reads)", read("docs/consistency.md"))
+        self.assertIn("(security.md#tls)", read("docs/tls.md"))
         self.assertIn("(runbook.md)", read("docs/operations.md"))
         self.assertIn("replicas differ", read("docs/runbook.md"))

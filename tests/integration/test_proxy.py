@@ -1,4 +1,4 @@
-"""The HTTP server behind nginx, configured as docs/proxy.md describes."""
+"""The HTTP server behind nginx, configured as docs/api.md describes."""
 
 import base64
 import http.client

@@ -1,4 +1,4 @@
-"""Runs nginx with the recipe in docs/proxy.md."""
+"""Runs nginx with the recipe in docs/api.md."""
 
 import re
 import socket
@@ -15,7 +15,7 @@ def start_nginx(test: unittest.TestCase, cluster: Cluster, host: str) -> int:
     """Configures node 1, which must not be running yet, and returns the proxy's port."""
     port: int = free_port()
     blocks = dict(
-        re.findall(r"```(\w+)\n(.*?)```", Path(ROOT, "docs/proxy.md").read_text("utf-8"), re.S)
+        re.findall(r"```(\w+)\n(.*?)```", Path(ROOT, "docs/api.md").read_text("utf-8"), re.S)
     )
     settings = blocks["ini"].replace("kv.example.com", f"{host}:{port}")
     cluster[1].write_config(**dict(line.split(" = ") for line in settings.splitlines()))
