@@ -3,7 +3,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/number.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/history/busy_keys.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"

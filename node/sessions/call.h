@@ -91,7 +91,7 @@ struct queueing {
     struct error error;
 };
 
-/* The arguments of ONCE that precede an idempotent write; see commands/once.c. */
+/* The arguments of ONCE that precede an idempotent write; see commands/connection/once.c. */
 struct once_prefix {
     uint8_t id[COMMAND_SESSION_SIZE];
     uint64_t sequence;

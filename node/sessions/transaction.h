@@ -1,5 +1,5 @@
 /* What a connection has queued between MULTI and EXEC, and what it watches. Pure: keeps and bounds
- * it; commands/transaction.c does the rest. */
+ * it; commands/connection/transaction.c does the rest. */
 #pragma once
 
 #include <stdbool.h>

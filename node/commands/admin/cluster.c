@@ -4,7 +4,7 @@
 
 #include "base/number.h"
 #include "node/commands/admin/topology.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/history/history.h"
 #include "node/sessions/call.h"
 #include "protocol/resp.h"

@@ -8,7 +8,7 @@
 
 #include "base/glob.h"
 #include "base/mem.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/feed/feed.h"
 #include "node/history/slow_log.h"
 #include "node/machine/catalog/notifications.h"

@@ -3,7 +3,7 @@
 
 #include "base/mem.h"
 #include "node/commands/admin/new_token.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/sessions/auth/keyring.h"
 
 static bool check_level(struct call *call) {

@@ -3,7 +3,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/metrics/metrics.h"
 #include "node/metrics/status.h"
 #include "node/process/release.h"

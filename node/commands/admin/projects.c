@@ -8,7 +8,7 @@
 #include "base/number.h"
 #include "base/shard_set.h"
 #include "node/commands/admin/new_token.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/machine/codec/project_name.h"
 #include "node/metrics/status.h"
 #include "node/sessions/call.h"

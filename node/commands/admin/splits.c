@@ -3,7 +3,7 @@
 
 #include "base/mem.h"
 #include "base/number.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/machine/codec/project_name.h"
 #include "node/metrics/status.h"
 #include "node/sessions/call.h"

@@ -1,6 +1,6 @@
 /* ATOMIC: reads, checks and writes of several keys, all of them or none. */
 #include "base/mem.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/sessions/call.h"
 
 /* The parts as they are encoded, one behind the other. */

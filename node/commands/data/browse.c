@@ -1,6 +1,6 @@
 /* BROWSE: a project's keys in their order, from any place on, folded at a delimiter. */
 #include "base/number.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/machine/machine.h"
 #include "node/metrics/status.h"
 #include "node/sessions/call.h"

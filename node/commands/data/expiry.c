@@ -1,5 +1,5 @@
 /* When keys expire. */
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/sessions/call.h"
 
 /* A relative expiry is added to the cluster's time by the leader; so that no sum passes 2^53

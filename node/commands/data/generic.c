@@ -1,6 +1,6 @@
 /* Keys of a project: existence, deletion, names, count. */
 #include "base/number.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/sessions/call.h"
 
 void verb_flushdb(struct call *call) {

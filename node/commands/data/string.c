@@ -1,5 +1,5 @@
 /* Strings: commands that read and write values. */
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/sessions/call.h"
 
 #define CONDITIONS ((unsigned)(COMMAND_FLAG_IFEQ | COMMAND_FLAG_IFVER))

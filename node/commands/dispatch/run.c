@@ -2,8 +2,8 @@
 
 #include <stdio.h>
 
-#include "node/commands/commands.h"
 #include "node/commands/data/other_types.h"
+#include "node/commands/handlers.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"

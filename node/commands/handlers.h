@@ -76,7 +76,7 @@ void once_submit_open(struct call *call);
 void once_submit_close(struct call *call);
 bool once_parse_prefix(struct call *call, struct once_prefix *prefix, unsigned *first);
 
-/* Showing a token or a credential, for AUTH and HELLO, see commands/auth.c. */
+/* Showing a token or a credential, for AUTH and HELLO, see commands/connection/auth.c. */
 
 /* What becomes of HELLO's other options once its AUTH succeeded. A name is at most
  * SESSION_CLIENT_NAME bytes. */
@@ -93,7 +93,7 @@ struct hello_rest {
 void call_authenticate(struct call *call, struct slice user, struct slice secret,
                        const struct hello_rest *hello);
 
-/* commands/connection.c: takes over the options and writes the greeting. */
+/* commands/connection/connection.c: takes over the options and writes the greeting. */
 void hello_greet(struct session *session, const struct hello_rest *hello, struct buffer *out);
 
 /* For node/telemetry/health.c. */

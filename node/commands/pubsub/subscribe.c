@@ -4,7 +4,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "base/number.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/feed/topics.h"
 #include "node/router/router.h"
 #include "node/sessions/call.h"

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/number.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"

@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "base/glob.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/sessions/call.h"
 #include "protocol/resp.h"
 

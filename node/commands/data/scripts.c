@@ -4,7 +4,7 @@
 
 #include "base/limits.h"
 #include "base/mem.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/machine.h"
 #include "node/metrics/status.h"

@@ -1,7 +1,7 @@
 /* ONCE: sessions whose writes are numbered and carried out exactly once. docs/guarantees.md */
 #include "base/limits.h"
 #include "base/number.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/sessions/call.h"
 
 static void refuse_arguments(struct call *call) {

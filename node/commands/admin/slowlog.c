@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
 #include "node/sessions/call.h"

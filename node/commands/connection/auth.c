@@ -1,7 +1,7 @@
 #include <openssl/crypto.h>
 
 #include "base/mem.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/metrics/status.h"
 #include "node/sessions/auth/keyring.h"
 #include "node/sessions/auth/logins.h"

@@ -1,9 +1,9 @@
 /* PUBLISH, SPUBLISH and PUBSUB; see docs/pubsub.md. The subscription commands are in feed.c. */
+#include "node/sessions/pubsub/publish.h"
 #include "base/mem.h"
-#include "node/commands/commands.h"
+#include "node/commands/handlers.h"
 #include "node/feed/channel_query.h"
 #include "node/sessions/call.h"
-#include "node/sessions/pubsub/publish.h"
 #include "protocol/resp.h"
 
 enum { NUMSUB_CHANNELS = 1024, NUMSUB_BYTES = 256 * 1024 };
