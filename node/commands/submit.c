@@ -1,9 +1,6 @@
-/* How handlers send a command to the state machine, wherever it stands: alone, behind ONCE, or
- * between MULTI and EXEC. */
-#include "base/assert.h"
-#include "base/limits.h"
-#include "base/number.h"
-#include "node/commands/handlers.h"
+#include "node/commands/submit.h"
+
+#include "node/commands/args.h"
 #include "node/history/busy_keys.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
@@ -119,9 +116,7 @@ static bool once_accepts(struct call *call, enum command_kind kind) {
     if (command_may_nest(COMMAND_ONCE, kind)) {
         return true;
     }
-    call_error(call, "ERR", "ONCE is for commands that write keys; '%s' does not",
-               call->verb->name);
-    return false;
+    return REJECT(call, "ONCE is for commands that write keys; '%s' does not", call->verb->name);
 }
 
 /* Of a request that stands for many: its keys count as asked. */
@@ -169,150 +164,26 @@ void call_submit(struct call *call, const struct command *command, const struct 
     call_submit_as(call, &submission);
 }
 
-void call_submit_args(struct call *call, enum command_kind kind, unsigned first) {
-    ASSERT(first <= call->argc);
-    struct command command = {.kind = kind};
-    call_submit(call, &command, call->argv + first, call->argc - first);
-}
-
-static inline bool check_key(struct call *call, struct slice key) {
-    if (key.size >= 1 && key.size <= LIMIT_KEY_SIZE) {
-        return true;
+void call_submit_words(struct call *call, const struct command *command, const struct slice *words,
+                       unsigned n_words) {
+    enum { ON_STACK = 16 };
+    struct slice few_args[ON_STACK];
+    uint64_t few_numbers[ON_STACK];
+    bool is_small = n_words < ON_STACK;
+    struct slice *args = is_small ? few_args : mem_alloc((n_words + 1) * sizeof *args);
+    uint64_t *numbers = is_small ? few_numbers : mem_alloc((n_words + 1) * sizeof *numbers);
+    unsigned n_args;
+    if (args_convert(call, command, words, n_words, args, numbers, &n_args)) {
+        call_submit(call, command, args, n_args);
     }
-    call_error(call, "TOOBIG", "key of %zu bytes is outside the limits of 1 to %d bytes", key.size,
-               LIMIT_KEY_SIZE);
-    return false;
-}
-
-bool call_check_keys(struct call *call, unsigned first, unsigned end) {
-    ASSERT(first < end && end <= call->argc);
-    for (unsigned i = first; i < end; i++) {
-        if (!check_key(call, call->argv[i])) {
-            return false;
-        }
+    if (!is_small) {
+        mem_free(args);
+        mem_free(numbers);
     }
-    return true;
-}
-
-uint64_t call_max_value(const struct call *call) {
-    return call->session->host->limits.max_value;
-}
-
-bool call_check_value(struct call *call, struct slice value) {
-    if (value.size <= call_max_value(call)) {
-        return true;
-    }
-    call_error(call, "TOOBIG", "value of %zu bytes exceeds the limit of %llu bytes (max_value)",
-               value.size, (unsigned long long)call_max_value(call));
-    return false;
-}
-
-bool call_check_pattern(struct call *call, struct slice pattern) {
-    if (pattern.size <= LIMIT_PATTERN_SIZE) {
-        return true;
-    }
-    call_error(call, "TOOBIG", "pattern of %zu bytes exceeds the limit of %d bytes", pattern.size,
-               LIMIT_PATTERN_SIZE);
-    return false;
-}
-
-bool call_parse_integer(struct call *call, struct slice text, int64_t least, int64_t *number) {
-    if (number_parse_integer(text, number) && *number >= least) {
-        return true;
-    }
-    call_error(call, "ERR", "value is not an integer or out of range");
-    return false;
-}
-
-struct slice number_arg(struct number_arg *arg, uint64_t number) {
-    bytes_put_u64(arg->bytes, number);
-    return slice_make(arg->bytes, sizeof arg->bytes);
-}
-
-static bool take_integer(struct call *call, bool from_zero, struct slice *arg,
-                         struct number_arg *number) {
-    int64_t parsed;
-    if (!call_parse_integer(call, *arg, INT64_MIN, &parsed)) {
-        return false;
-    }
-    if (from_zero && parsed < 0) {
-        call_error(call, "ERR", "offset is out of range");
-        return false;
-    }
-    *arg = number_arg(number, (uint64_t)parsed);
-    return true;
-}
-
-static bool take_option(struct call *call, char letter, struct slice *arg,
-                        struct number_arg *number) {
-    long double parsed;
-    switch (letter) {
-    case 'p':
-        return call_check_pattern(call, *arg);
-    case 'i':
-    case 'o':
-        return take_integer(call, letter == 'o', arg, number);
-    default:
-        ASSERT(letter == 'f');
-        if (!number_parse_float(*arg, &parsed)) {
-            call_error(call, "ERR", "value is not a valid float");
-            return false;
-        }
-        return true;
-    }
-}
-
-/* Makes an argument of a word; the letters are those of protocol/commands/all.def. */
-static inline bool take_word(struct call *call, char letter, struct slice *arg,
-                             struct number_arg *number) {
-    return letter == 'k'   ? check_key(call, *arg)
-           : letter == 'v' ? call_check_value(call, *arg)
-                           : take_option(call, letter, arg, number);
-}
-
-/* Words that come in rounds, such as keys, are arguments as they are. */
-static void submit_rounds(struct call *call, const struct command *command, const char *letters) {
-    const char *letter = letters;
-    struct number_arg unused; /* there are none among them */
-    for (unsigned i = 1; i < call->argc; i++) {
-        struct slice arg = call->argv[i];
-        if (!take_word(call, *letter, &arg, &unused)) {
-            return;
-        }
-        letter = letter[1] != '\0' ? letter + 1 : letters;
-    }
-    if (letter != letters) {
-        call_error(call, "ERR", "wrong number of arguments for '%s' command", call->verb->name);
-        return;
-    }
-    call_submit(call, command, call->argv + 1, call->argc - 1);
 }
 
 void verb_submit(struct call *call) {
-    enum { ARGS_MAX = 6 };
     const struct command command = {.kind = call->verb->operation,
                                     .flags = call->verb->operation_flags};
-    const struct command_rule *rule = &command_rules[command.kind];
-    const char *letters = rule->args;
-    if (rule->repeats) {
-        submit_rounds(call, &command, letters);
-        return;
-    }
-    struct slice args[ARGS_MAX];
-    struct number_arg numbers[ARGS_MAX];
-    unsigned word = 1;
-    unsigned n = 0;
-    for (; letters[n] != '\0'; n++) {
-        ASSERT(n < ARGS_MAX);
-        if (letters[n] == 'l') {
-            args[n] = number_arg(&numbers[n], call_max_value(call));
-            continue;
-        }
-        ASSERT(word < call->argc); /* the verb's arity sees to it */
-        args[n] = call->argv[word++];
-        if (!take_word(call, letters[n], &args[n], &numbers[n])) {
-            return;
-        }
-    }
-    call_submit(call, &command, args, n);
+    call_submit_words(call, &command, call->argv + 1, call->argc - 1);
 }

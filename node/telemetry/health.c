@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/commands/handlers.h"
+#include "node/commands/admin/info.h"
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
 #include "node/metrics/readiness.h"

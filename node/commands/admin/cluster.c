@@ -6,7 +6,6 @@
 #include "node/commands/admin/topology.h"
 #include "node/commands/handlers.h"
 #include "node/history/history.h"
-#include "node/sessions/call.h"
 #include "protocol/resp.h"
 #include "protocol/slot.h"
 
@@ -85,8 +84,7 @@ static void give_change(struct call *call, enum cluster_change change, uint64_t 
 /* False: answered with an error. */
 static bool parse_node(struct call *call, unsigned at, uint64_t *node) {
     if (!number_parse_range(call->argv[at], 1, INT64_MAX, node)) {
-        call_error(call, "ERR", "node id is not a positive integer");
-        return false;
+        return REJECT(call, "node id is not a positive integer");
     }
     return true;
 }
@@ -179,7 +177,7 @@ static bool parse_backup(struct call *call, struct backup_request *request) {
         return parse_trouble(call, request);
     }
     for (unsigned i = 3; i < call->argc; i++) {
-        if (!call_parse_integer(call, call->argv[i], 0, &numbers[i - 3])) {
+        if (!args_integer(call, call->argv[i], 0, &numbers[i - 3])) {
             return false;
         }
     }
@@ -238,8 +236,7 @@ static bool parse_archive(struct call *call, struct archive_request *request) {
         return false;
     }
     if (!parse_numbers(call, 3, numbers)) {
-        call_error(call, "ERR", "value is not an integer or out of range");
-        return false;
+        return REJECT(call, "value is not an integer or out of range");
     }
     *request = (struct archive_request){.kind = ARCHIVE_STATE,
                                         .incomplete = &call->session->incomplete_reports,
@@ -282,7 +279,7 @@ static bool parse_level(struct call *call, struct level_request *request) {
     }
     if (waits && slice_equal_nocase(call->argv[3], "NEVER")) {
         number = INT64_MAX;
-    } else if (call->argc == 4 && !call_parse_integer(call, call->argv[3], 0, &number)) {
+    } else if (call->argc == 4 && !args_integer(call, call->argv[3], 0, &number)) {
         return false;
     }
     request->kind = raises ? LEVEL_RAISE : waits ? LEVEL_AFTER : LEVEL_SHOW;
@@ -412,27 +409,11 @@ void verb_cluster_health(struct call *call) {
 void verb_cluster_history(struct call *call) {
     const struct session_port *port = &call->session->host->port;
     struct history_question question = {.node = 0};
-    const struct {
-        const char *word;
-        uint64_t *to;
-    } options[] = {{"NODE", &question.node},
-                   {"FROM", &question.from_ms},
-                   {"TO", &question.to_ms},
-                   {"STEP", &question.step_ms}};
-    for (unsigned i = 2; i < call->argc; i += 2) {
-        unsigned k = 0;
-        int64_t number;
-        while (k < COUNT(options) && !slice_equal_nocase(call->argv[i], options[k].word)) {
-            k++;
-        }
-        if (k == COUNT(options) || i + 1 == call->argc) {
-            call_syntax_error(call);
-            return;
-        }
-        if (!call_parse_integer(call, call->argv[i + 1], 0, &number)) {
-            return;
-        }
-        *options[k].to = (uint64_t)number;
+    const struct arg_option *options = OPTIONS({"NODE", .integer = (int64_t *)&question.node},
+                                               {"FROM", .integer = (int64_t *)&question.from_ms},
+                                               {"TO", .integer = (int64_t *)&question.to_ms},
+                                               {"STEP", .integer = (int64_t *)&question.step_ms});
+    if (args_options(call, 2, NULL, options)) {
+        port->write_history(port->data, &question, call_reply(call), call_version(call));
     }
-    port->write_history(port->data, &question, call_reply(call), call_version(call));
 }

@@ -4,7 +4,6 @@
 #include "base/assert.h"
 #include "base/glob.h"
 #include "node/commands/handlers.h"
-#include "node/sessions/call.h"
 #include "protocol/resp.h"
 
 /* ---- COMMAND ---- */
@@ -138,10 +137,8 @@ void verb_command_info(struct call *call) {
         const struct verb *verb = find_named(call->argv[i]);
         if (verb != NULL) {
             write_verb_info(out, verb);
-        } else if (call_version(call) == 3) {
-            resp_write_null(out, 3);
         } else {
-            buffer_append(out, "*-1\r\n", 5); /* RESP2 has a null of its own for arrays */
+            resp_write_null_array(out, call_version(call));
         }
     }
 }
@@ -177,22 +174,10 @@ void verb_command_docs(struct call *call) {
 enum list_filter { LIST_ALL, LIST_PATTERN, LIST_CATEGORY, LIST_MODULE };
 
 static bool parse_filter(struct call *call, enum list_filter *filter) {
-    static const char *const names[] = {
-        [LIST_PATTERN] = "PATTERN", [LIST_CATEGORY] = "ACLCAT", [LIST_MODULE] = "MODULE"};
-    *filter = LIST_ALL;
-    if (call->argc == 2) {
-        return true;
-    }
-    if (call->argc == 5 && slice_equal_nocase(call->argv[2], "FILTERBY")) {
-        for (unsigned i = LIST_PATTERN; i < COUNT(names); i++) {
-            if (slice_equal_nocase(call->argv[3], names[i])) {
-                *filter = (enum list_filter)i;
-                return true;
-            }
-        }
-    }
-    call_syntax_error(call);
-    return false;
+    bool has_filter = call->argc == 5 && slice_equal_nocase(call->argv[2], "FILTERBY");
+    int found = has_filter ? ARGS_KEYWORD(call->argv[3], "PATTERN", "ACLCAT", "MODULE") : -1;
+    *filter = (enum list_filter)(LIST_PATTERN + found);
+    return args_require(call, call->argc == 2 || found >= 0);
 }
 
 /* Categories are named without their '@'. */

@@ -12,7 +12,6 @@
 #include "node/feed/feed.h"
 #include "node/history/slow_log.h"
 #include "node/machine/catalog/notifications.h"
-#include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "protocol/resp.h"
 
@@ -186,9 +185,7 @@ void verb_config_get(struct call *call) {
 }
 
 static bool refuse_flags(struct call *call, const char *why) {
-    call_error(call, "ERR", "CONFIG SET failed (possibly related to argument '" EVENTS "') - %s",
-               why);
-    return false;
+    return REJECT(call, "CONFIG SET failed (possibly related to argument '" EVENTS "') - %s", why);
 }
 
 static bool parse_flags(struct call *call, struct slice text, unsigned *flags) {

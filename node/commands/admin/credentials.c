@@ -14,12 +14,10 @@ static bool check_name(struct call *call) {
     struct slice name = call->argv[2];
     struct error error;
     if (credential_name_check(name, &error) != ERROR_NONE) {
-        call_error(call, "ERR", "%s", error.message);
-        return false;
+        return REJECT(call, "%s", error.message);
     }
     if (token_text_id(name) != 0 || credential_text_id(name) != 0) {
-        call_error(call, "ERR", "expected the name of a credential, but this is a secret");
-        return false;
+        return REJECT(call, "expected the name of a credential, but this is a secret");
     }
     return true;
 }

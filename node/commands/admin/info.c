@@ -3,11 +3,11 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "node/commands/admin/info.h"
 #include "node/commands/handlers.h"
 #include "node/metrics/metrics.h"
 #include "node/metrics/status.h"
 #include "node/process/release.h"
-#include "node/sessions/call.h"
 #include "protocol/resp.h"
 
 static void write_server(struct buffer *out, const struct status *status) {

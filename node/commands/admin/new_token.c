@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "base/number.h"
+#include "node/commands/args.h"
 #include "node/machine/catalog/token_table.h"
 
 /* A token that this node has drawn: what the state machine gets, and the text that is shown once.
@@ -47,8 +48,7 @@ static bool draw_token(struct call *call, unsigned access, struct new_token *tok
     struct error error;
     do {
         if (port->random(port->data, &drawn, sizeof drawn, &error) != ERROR_NONE) {
-            call_error(call, "ERR", "%s", error.message);
-            return false;
+            return REJECT(call, "%s", error.message);
         }
     } while (drawn.id == COMMAND_TOKEN_OPEN || drawn.id == COMMAND_TOKEN_SERVICE);
     uint8_t digest[SECRET_DIGEST_SIZE];
@@ -86,17 +86,12 @@ void call_submit_token(struct call *call, const struct command *command, struct 
 }
 
 bool call_parse_token_expiry(struct call *call, unsigned at, struct command *command) {
+    struct slice text = {0};
     if (at == call->argc) {
         return true;
     }
-    if (at + 2 != call->argc || !slice_equal_nocase(call->argv[at], "EXPIRES")) {
-        call_syntax_error(call);
-        return false;
-    }
-    if (!number_parse_range(call->argv[at + 1], 1, INT64_MAX, &command->expiry_ms)) {
-        call_error(call, "ERR", "EXPIRES must be a positive number of milliseconds");
-        return false;
-    }
     command->expiry_mode = COMMAND_EXPIRY_AFTER;
-    return true;
+    return args_options(call, at, NULL, OPTIONS({"EXPIRES", .text = &text})) &&
+           (number_parse_range(text, 1, INT64_MAX, &command->expiry_ms) ||
+            REJECT(call, "EXPIRES must be a positive number of milliseconds"));
 }

@@ -11,7 +11,6 @@
 #include "node/commands/handlers.h"
 #include "node/machine/codec/project_name.h"
 #include "node/metrics/status.h"
-#include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "protocol/resp.h"
 #include "protocol/slot.h"
@@ -20,9 +19,7 @@
 
 static bool parse_quota(struct call *call, struct slice text, uint64_t *quota) {
     if (!number_parse_range(text, 0, LIMIT_QUOTA_MAX, quota)) {
-        call_error(call, "ERR", "quota is not a number of bytes from 0 to %" PRIu64,
-                   LIMIT_QUOTA_MAX);
-        return false;
+        return REJECT(call, "quota is not a number of bytes from 0 to %" PRIu64, LIMIT_QUOTA_MAX);
     }
     return true;
 }
@@ -53,18 +50,9 @@ static void write_missing(struct buffer *out, struct slice project) {
 /* READWRITE|READONLY [EXPIRES milliseconds], from argv[at] to the end. */
 static bool parse_token(struct call *call, unsigned at, enum command_access *access,
                         struct command *command) {
-    unsigned left = call->argc - at;
-    if (left != 1 && left != 3) {
-        call_syntax_error(call);
-        return false;
-    }
-    bool reads = slice_equal_nocase(call->argv[at], "READONLY");
-    if (!reads && !slice_equal_nocase(call->argv[at], "READWRITE")) {
-        call_syntax_error(call);
-        return false;
-    }
-    *access = reads ? COMMAND_ACCESS_READONLY : COMMAND_ACCESS_READWRITE;
-    return call_parse_token_expiry(call, at + 1, command);
+    int found = at < call->argc ? ARGS_KEYWORD(call->argv[at], "READONLY", "READWRITE") : -1;
+    *access = found == 0 ? COMMAND_ACCESS_READONLY : COMMAND_ACCESS_READWRITE;
+    return args_require(call, found >= 0) && call_parse_token_expiry(call, at + 1, command);
 }
 
 /* ---- PROJECT CREATE, DELETE, SET-QUOTA ---- */
@@ -377,13 +365,6 @@ struct list_options {
     bool is_partial;
 };
 
-static int64_t *list_option(struct list_options *options, struct slice name) {
-    return slice_equal_nocase(name, "CURSOR")  ? &options->cursor
-           : slice_equal_nocase(name, "COUNT") ? &options->count
-           : slice_equal_nocase(name, "SHARD") ? &options->shard
-                                               : NULL;
-}
-
 static bool check_list_shard(struct call *call, const struct list_options *options) {
     unsigned n_shards = slot_map_shards(session_slots(call->session));
     if (options->is_partial) {
@@ -400,22 +381,20 @@ static bool check_list_shard(struct call *call, const struct list_options *optio
 
 static bool parse_list(struct call *call, struct list_options *options) {
     *options = (struct list_options){.count = LIST_COUNT_DEFAULT, .shard = -1};
-    options->is_partial = slice_equal_nocase(call->argv[call->argc - 1], "PARTIAL");
-    unsigned end = call->argc - options->is_partial;
-    for (unsigned i = 2; i < end; i += 2) {
-        int64_t *field = list_option(options, call->argv[i]);
-        if (i + 1 == end || field == NULL) {
-            call_syntax_error(call);
-            return false;
-        }
-        if (!call_parse_integer(call, call->argv[i + 1], 0, field)) {
-            return false;
-        }
+    unsigned partial = 0;
+    const struct arg_option *syntax =
+        OPTIONS({"CURSOR", .integer = &options->cursor}, {"COUNT", .integer = &options->count},
+                {"SHARD", .integer = &options->shard}, {"PARTIAL", .flag = 1});
+    /* PARTIAL makes the count odd, so this detects an option that would take it as its value. */
+    if (!args_require(call, call->argc % 2 == 1 ||
+                                !slice_equal_nocase(call->argv[call->argc - 1], "PARTIAL")) ||
+        !args_options(call, 2, &partial, syntax)) {
+        return false;
     }
+    options->is_partial = partial != 0;
     uint64_t tag = (uint64_t)options->cursor >> CURSOR_TAG_SHIFT & CURSOR_TAG_MAX;
     if (options->cursor != 0 && tag != cursor_tag(call->session)) {
-        call_error(call, "ERR", "invalid cursor");
-        return false;
+        return REJECT(call, "invalid cursor");
     }
     int64_t shard = options->cursor >> CURSOR_PROJECT_BITS;
     if (shard >= slot_map_shards(session_slots(call->session))) {
@@ -425,8 +404,7 @@ static bool parse_list(struct call *call, struct list_options *options) {
         return false;
     }
     if (options->count < 1 || options->count > LIMIT_PROJECTS_LISTED) {
-        call_error(call, "ERR", "COUNT must be from 1 to %d", LIMIT_PROJECTS_LISTED);
-        return false;
+        return REJECT(call, "COUNT must be from 1 to %d", LIMIT_PROJECTS_LISTED);
     }
     return true;
 }
@@ -512,9 +490,7 @@ static void add_token(struct call *call) {
     struct command command = command_for(call, COMMAND_TOKEN_ADD, call->argv[3]);
     enum command_access access;
     struct slice args[4];
-    if (call->argc < 5) {
-        call_syntax_error(call);
-    } else if (parse_token(call, 4, &access, &command)) {
+    if (parse_token(call, 4, &access, &command)) {
         call_submit_token(call, &command, args, 0, access);
     }
 }

@@ -9,7 +9,6 @@
 #include "node/commands/handlers.h"
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
-#include "node/sessions/call.h"
 #include "protocol/resp.h"
 
 enum { SLOW_ALL = SLOW_PROJECTS * SLOW_KEPT, SLOW_SHOWN = 10, BUSY_SHOWN = 20 };
@@ -55,7 +54,7 @@ static bool parse_count(struct call *call, unsigned at, unsigned initial, unsign
         call_syntax_error(call);
         return false;
     }
-    if (call->argc > at && !call_parse_integer(call, call->argv[at], -1, &number)) {
+    if (call->argc > at && !args_integer(call, call->argv[at], -1, &number)) {
         return false;
     }
     *count = number < 0 || number > SLOW_ALL ? SLOW_ALL : (unsigned)number;

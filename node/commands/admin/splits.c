@@ -6,7 +6,6 @@
 #include "node/commands/handlers.h"
 #include "node/machine/codec/project_name.h"
 #include "node/metrics/status.h"
-#include "node/sessions/call.h"
 #include "protocol/resp.h"
 
 enum { PLAN_NUMBERS = 5 };

@@ -1,17 +1,15 @@
 #include <openssl/crypto.h>
 
 #include "base/mem.h"
+#include "node/commands/connection/auth.h"
 #include "node/commands/handlers.h"
 #include "node/metrics/status.h"
 #include "node/sessions/auth/keyring.h"
 #include "node/sessions/auth/logins.h"
 #include "node/sessions/auth/redaction.h"
-#include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
-
-static_assert(SESSION_CLIENT_NAME <= sizeof((struct hello_rest *)0)->name, "a name fits");
 
 /* The release of Redis whose behaviour clients find here. */
 #define REDIS_VERSION "7.0.15"
@@ -23,7 +21,7 @@ struct auth_step {
     bool login_ended;
     uint64_t token;
     bool greets;
-    struct hello_rest hello;
+    struct hello_options hello;
     struct buffer project; /* or the name of a credential */
     uint8_t digest[SECRET_DIGEST_SIZE];
 };
@@ -106,10 +104,9 @@ static void release(struct call_step *base) {
     buffer_free(&step->project);
 }
 
-void hello_greet(struct session *session, const struct hello_rest *hello, struct buffer *out) {
+void hello_greet(struct session *session, const struct hello_options *hello, struct buffer *out) {
     if (hello->has_name) {
-        slice_to_text(slice_make(hello->name, hello->name_size), session->name,
-                      sizeof session->name);
+        memcpy(session->name, hello->name, sizeof session->name);
     }
     session->version = hello->version;
     resp_write_map(out, 7, session->version);
@@ -123,7 +120,7 @@ void hello_greet(struct session *session, const struct hello_rest *hello, struct
     resp_write_array_field(out, "modules", 0);
 }
 
-static void answer(struct session *session, const struct hello_rest *hello, struct buffer *out) {
+static void answer(struct session *session, const struct hello_options *hello, struct buffer *out) {
     if (hello != NULL) {
         hello_greet(session, hello, out);
     } else {
@@ -170,7 +167,7 @@ static bool done(struct call_step *base, struct session *session, const struct r
 
 static struct auth_step *new_step(const struct session *session, struct slice user, uint64_t token,
                                   const uint8_t *digest, const struct login *login,
-                                  const struct hello_rest *hello) {
+                                  const struct hello_options *hello) {
     struct auth_step *step = mem_zalloc(1, sizeof *step);
     step->base.release = release;
     step->base.blocks = true;
@@ -263,7 +260,7 @@ static bool would_escape_revocation(const struct session *session, struct slice 
 }
 
 static void authenticate(struct call *call, struct slice user, struct slice secret,
-                         const struct hello_rest *hello) {
+                         const struct hello_options *hello) {
     struct session *session = call->session;
     const struct credentials *credentials = session->host->credentials;
     if (!call_check_project(call, user)) {
@@ -320,7 +317,7 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
 }
 
 void call_authenticate(struct call *call, struct slice user, struct slice secret,
-                       const struct hello_rest *hello) {
+                       const struct hello_options *hello) {
     authenticate(call, user, secret, hello);
     /* It stands in the parser's memory, which nobody else looks at and which is reused late. */
     if (secret.size > 0) {

@@ -2,15 +2,15 @@
 #include <stdio.h>
 
 #include "base/number.h"
+#include "node/commands/connection/auth.h"
 #include "node/commands/handlers.h"
-#include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
 
 void verb_ping(struct call *call) {
     if (call->argc > 2) {
-        call_error(call, "ERR", "wrong number of arguments for 'ping' command");
+        args_wrong_count(call);
     } else if (call_version(call) < 3 && subscriptions_exist(call->session)) {
         struct buffer *out = call_reply(call);
         resp_write_array(out, 2);
@@ -41,7 +41,7 @@ void verb_reset(struct call *call) {
 
 void verb_select(struct call *call) {
     int64_t index;
-    if (!call_parse_integer(call, call->argv[1], INT64_MIN, &index)) {
+    if (!args_integer(call, call->argv[1], INT64_MIN, &index)) {
         return;
     }
     if (index != 0) {
@@ -60,29 +60,23 @@ static bool check_name(struct call *call, struct slice name) {
     }
     for (size_t i = 0; i < name.size; i++) {
         if (name.data[i] < '!' || name.data[i] > '~') {
-            call_error(call, "ERR",
-                       "Client names cannot contain spaces, newlines or special characters.");
-            return false;
+            return REJECT(call,
+                          "Client names cannot contain spaces, newlines or special characters.");
         }
     }
     return true;
 }
 
-struct hello_options {
-    int version;
-    const struct slice *auth; /* project and token, NULL when not given */
-    const struct slice *name;
-};
-
-static bool parse_hello(struct call *call, struct hello_options *options) {
-    *options = (struct hello_options){.version = call->session->version};
+/* Points *auth at the project and token if AUTH is present. */
+static bool parse_hello(struct call *call, struct hello_options *options,
+                        const struct slice **auth) {
+    struct slice name = {0};
     if (call->argc == 1) {
         return true;
     }
     int64_t version;
     if (!number_parse_integer(call->argv[1], &version)) {
-        call_error(call, "ERR", "Protocol version is not an integer or out of range");
-        return false;
+        return REJECT(call, "Protocol version is not an integer or out of range");
     }
     if (version != 2 && version != 3) {
         call_error(call, "NOPROTO", "unsupported protocol version");
@@ -93,33 +87,27 @@ static bool parse_hello(struct call *call, struct hello_options *options) {
         struct slice word = call->argv[i];
         unsigned left = call->argc - 1 - i;
         if (slice_equal_nocase(word, "AUTH") && left >= 2) {
-            options->auth = &call->argv[i + 1];
+            *auth = &call->argv[i + 1];
             i += 2;
         } else if (slice_equal_nocase(word, "SETNAME") && left >= 1) {
-            options->name = &call->argv[i + 1];
-            i += 1;
+            options->has_name = true;
+            name = call->argv[++i];
         } else {
-            call_error(call, "ERR", "Syntax error in HELLO option '%.*s'",
-                       (int)(word.size < 128 ? word.size : 128),
-                       word.size > 0 ? (const char *)word.data : "");
-            return false;
+            return REJECT(call, "Syntax error in HELLO option '%.*s'", EXCERPT(word, 128));
         }
     }
-    return options->name == NULL || check_name(call, *options->name);
+    slice_to_text(name, options->name, sizeof options->name);
+    return check_name(call, name);
 }
 
 void verb_hello(struct call *call) {
-    struct hello_options options;
-    if (!parse_hello(call, &options)) {
+    struct hello_options hello = {.version = call_version(call)};
+    const struct slice *auth = NULL;
+    if (!parse_hello(call, &hello, &auth)) {
         return;
     }
-    struct hello_rest hello = {.version = options.version, .has_name = options.name != NULL};
-    if (options.name != NULL && options.name->size > 0) {
-        hello.name_size = options.name->size;
-        memcpy(hello.name, options.name->data, options.name->size);
-    }
-    if (options.auth != NULL) {
-        call_authenticate(call, options.auth[0], options.auth[1], &hello);
+    if (auth != NULL) {
+        call_authenticate(call, auth[0], auth[1], &hello);
     } else if (call->session->access.role == ROLE_NONE) {
         call_error(call, "NOAUTH",
                    "authentication required: HELLO protover AUTH project token, or AUTH first");
@@ -157,15 +145,12 @@ void verb_client_setinfo(struct call *call) {
         return;
     }
     struct slice word = call->argv[2];
-    call_error(call, "ERR", "Unrecognized option '%.*s'", (int)(word.size < 128 ? word.size : 128),
-               word.size > 0 ? (const char *)word.data : "");
+    call_error(call, "ERR", "Unrecognized option '%.*s'", EXCERPT(word, 128));
 }
 
 void verb_client_no_evict(struct call *call) {
-    if (slice_equal_nocase(call->argv[2], "ON") || slice_equal_nocase(call->argv[2], "OFF")) {
+    if (args_require(call, ARGS_KEYWORD(call->argv[2], "ON", "OFF") >= 0)) {
         call_ok(call);
-    } else {
-        call_syntax_error(call);
     }
 }
 
@@ -242,25 +227,11 @@ void verb_client_info(struct call *call) {
 
 enum client_type { CLIENT_ANY, CLIENT_NORMAL, CLIENT_PUBSUB, CLIENT_REPLICA };
 
-/* Replicas are no clients here: a list of them is empty. */
+/* Replicas are not clients here, so a list of them is empty. */
 static bool parse_type(struct call *call, struct slice word, enum client_type *type) {
-    static const struct {
-        const char *name;
-        enum client_type type;
-    } types[] = {{"normal", CLIENT_NORMAL},
-                 {"pubsub", CLIENT_PUBSUB},
-                 {"master", CLIENT_REPLICA},
-                 {"replica", CLIENT_REPLICA},
-                 {"slave", CLIENT_REPLICA}};
-    for (unsigned i = 0; i < COUNT(types); i++) {
-        if (slice_equal_nocase(word, types[i].name)) {
-            *type = types[i].type;
-            return true;
-        }
-    }
-    call_error(call, "ERR", "Unknown client type '%.*s'", (int)(word.size < 128 ? word.size : 128),
-               word.size > 0 ? (const char *)word.data : "");
-    return false;
+    int found = ARGS_KEYWORD(word, "normal", "pubsub", "master", "replica", "slave");
+    *type = found == 0 ? CLIENT_NORMAL : found == 1 ? CLIENT_PUBSUB : CLIENT_REPLICA;
+    return found >= 0 || REJECT(call, "Unknown client type '%.*s'", EXCERPT(word, 128));
 }
 
 /* Each is looked for among all connections, so their number is bounded. */
@@ -273,8 +244,7 @@ static bool check_ids(struct call *call) {
     for (unsigned i = 3; i < call->argc; i++) {
         int64_t id;
         if (!number_parse_integer(call->argv[i], &id) || id <= 0) {
-            call_error(call, "ERR", "Invalid client ID");
-            return false;
+            return REJECT(call, "Invalid client ID");
         }
     }
     return true;

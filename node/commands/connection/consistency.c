@@ -4,7 +4,6 @@
 #include "base/number.h"
 #include "node/commands/handlers.h"
 #include "node/machine/codec/project_name.h"
-#include "node/sessions/call.h"
 #include "node/sessions/position.h"
 #include "protocol/resp.h"
 
@@ -53,22 +52,17 @@ static void set_session(struct call *call) {
 }
 
 static void set_eventual(struct call *call) {
-    int64_t max_stale_ms = 0;
-    if (call->argc == 2) {
-        set_level(call, READ_EVENTUAL, 0);
+    struct slice text = {0};
+    uint64_t max_stale_ms = 0;
+    if (!args_options(call, 2, NULL, OPTIONS({"MAXSTALE", .text = &text}))) {
         return;
     }
-    if (call->argc != 4 || !slice_equal_nocase(call->argv[2], "MAXSTALE")) {
-        call_syntax_error(call);
-        return;
-    }
-    /* Within what can be added to a time without overflow. */
-    if (!number_parse_integer(call->argv[3], &max_stale_ms) || max_stale_ms < 1 ||
-        max_stale_ms > INT32_MAX) {
+    /* The limit prevents an overflow when the value is added to a time. */
+    if (call->argc > 2 && !number_parse_range(text, 1, INT32_MAX, &max_stale_ms)) {
         call_error(call, "ERR", "MAXSTALE must be from 1 to %d milliseconds", INT32_MAX);
         return;
     }
-    set_level(call, READ_EVENTUAL, (uint64_t)max_stale_ms);
+    set_level(call, READ_EVENTUAL, max_stale_ms);
 }
 
 /* In the words that would set it. */

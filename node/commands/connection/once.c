@@ -1,26 +1,18 @@
 /* ONCE: sessions whose writes are numbered and carried out exactly once. docs/guarantees.md */
+#include "node/commands/connection/once.h"
 #include "base/limits.h"
 #include "base/number.h"
 #include "node/commands/handlers.h"
-#include "node/sessions/call.h"
-
-static void refuse_arguments(struct call *call) {
-    call_error(call, "ERR", "wrong number of arguments for 'once' command");
-}
 
 /* A session as ONCE OPEN answered it, or an error reply. */
 static bool parse_session(struct call *call, struct slice text, uint8_t id[COMMAND_SESSION_SIZE]) {
-    bool good = hex_decode(text, id, COMMAND_SESSION_SIZE);
-    if (!good) {
-        call_error(call, "ERR", "a session ID must be the 32 digits that ONCE OPEN returned");
-    }
-    return good;
+    return hex_decode(text, id, COMMAND_SESSION_SIZE) ||
+           REJECT(call, "a session ID must be the 32 digits that ONCE OPEN returned");
 }
 
 static bool parse_number(struct call *call, struct slice text, uint64_t most, uint64_t *number) {
     if (!number_parse_range(text, 1, most, number)) {
-        call_error(call, "ERR", "value is not an integer or out of range");
-        return false;
+        return REJECT(call, "value is not an integer or out of range");
     }
     return true;
 }
@@ -29,17 +21,14 @@ static bool parse_number(struct call *call, struct slice text, uint64_t most, ui
 
 static bool parse_ttl(struct call *call, uint64_t *ttl_ms) {
     *ttl_ms = LIMIT_ONCE_TTL_DEFAULT_MS;
-    if (call->argc == 2) {
-        return true;
-    }
-    if (call->argc != 4 || !slice_equal_nocase(call->argv[2], "TTL")) {
-        call_syntax_error(call);
+    struct slice text = {0};
+    if (!args_options(call, 2, NULL, OPTIONS({"TTL", .text = &text}))) {
         return false;
     }
-    if (!number_parse_range(call->argv[3], LIMIT_ONCE_TTL_MIN_MS, LIMIT_ONCE_TTL_MAX_MS, ttl_ms)) {
-        call_error(call, "ERR", "TTL must be from %d to %d milliseconds", LIMIT_ONCE_TTL_MIN_MS,
-                   LIMIT_ONCE_TTL_MAX_MS);
-        return false;
+    if (call->argc > 2 &&
+        !number_parse_range(text, LIMIT_ONCE_TTL_MIN_MS, LIMIT_ONCE_TTL_MAX_MS, ttl_ms)) {
+        return REJECT(call, "TTL must be from %d to %d milliseconds", LIMIT_ONCE_TTL_MIN_MS,
+                      LIMIT_ONCE_TTL_MAX_MS);
     }
     return true;
 }
@@ -65,7 +54,7 @@ void once_submit_open(struct call *call) {
 void once_submit_close(struct call *call) {
     uint8_t id[COMMAND_SESSION_SIZE];
     if (call->argc != 3) {
-        refuse_arguments(call);
+        args_wrong_count(call);
         return;
     }
     if (parse_session(call, call->argv[2], id)) {
@@ -81,8 +70,7 @@ void once_submit_close(struct call *call) {
 bool once_parse_prefix(struct call *call, struct once_prefix *prefix, unsigned *first) {
     *first = 3;
     if (call->argc < 4) {
-        refuse_arguments(call);
-        return false;
+        return args_wrong_count(call);
     }
     if (!parse_session(call, call->argv[1], prefix->id) ||
         !parse_number(call, call->argv[2], INT64_MAX, &prefix->sequence)) {
@@ -93,8 +81,7 @@ bool once_parse_prefix(struct call *call, struct once_prefix *prefix, unsigned *
     }
     *first = 5;
     if (call->argc < 6) {
-        refuse_arguments(call);
-        return false;
+        return args_wrong_count(call);
     }
     return parse_number(call, call->argv[4], prefix->sequence, &prefix->low);
 }

@@ -1,10 +1,10 @@
 /* MULTI and EXEC: commands of one project as one step; docs/commands.md tells what it promises. */
 
+#include "node/commands/connection/transaction.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/number.h"
 #include "node/commands/handlers.h"
-#include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "protocol/resp.h"
 
@@ -129,7 +129,7 @@ void verb_watch(struct call *call) {
         call_error(call, "ERR", "WATCH inside MULTI is not allowed");
         return;
     }
-    if (!call_check_keys(call, 1, call->argc) || call_redirect(call, true)) {
+    if (!args_keys(call, 1, call->argc) || call_redirect(call, true)) {
         transaction->watch_failed = true;
         return;
     }
@@ -171,17 +171,14 @@ static bool watch_versions(struct call *call) {
     struct error error;
     for (unsigned i = 1; i < call->argc; i += 2) {
         int64_t version;
-        if (!call_check_keys(call, i, i + 1)) {
+        if (!args_keys(call, i, i + 1)) {
             return false;
         }
         if (!number_parse_integer(call->argv[i + 1], &version) || version < 0) {
-            call_error(call, "ERR",
-                       "a version must be a non-negative integer, as returned by GETVER");
-            return false;
+            return REJECT(call, "a version must be a non-negative integer, as returned by GETVER");
         }
         if (transaction_watches(transaction, call->argv[i])) {
-            call_error(call, "ERR", "this key is already watched; UNWATCH it first");
-            return false;
+            return REJECT(call, "this key is already watched; UNWATCH it first");
         }
         uint32_t number = transaction->n_watched;
         enum error_code code =
@@ -200,7 +197,7 @@ static bool watch_versions(struct call *call) {
 void verb_watchver(struct call *call) {
     if (call->argc % 2 == 0) {
         call->session->transaction.watch_failed = true;
-        call_error(call, "ERR", "wrong number of arguments for 'watchver' command");
+        args_wrong_count(call);
     } else if (watch_versions(call)) {
         call_ok(call);
     } else {

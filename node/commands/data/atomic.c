@@ -1,7 +1,6 @@
 /* ATOMIC: reads, checks and writes of several keys, all of them or none. */
 #include "base/mem.h"
 #include "node/commands/handlers.h"
-#include "node/sessions/call.h"
 
 /* The parts as they are encoded, one behind the other. */
 struct atomic_parts {
@@ -45,69 +44,44 @@ static const struct part_rule *find_rule(struct call *call, unsigned at) {
     call_error(call, "ERR",
                "'%.*s' is not an ATOMIC operation; expected CHECK, EQUAL, GET, SET, SUM, DEL, "
                "EXPIRE or PERSIST",
-               (int)(word.size < 64 ? word.size : 64),
-               word.size > 0 ? (const char *)word.data : "");
+               EXCERPT(word, 64));
     return NULL;
 }
 
-/* Takes the time to live that may begin at argv[*at]. */
+/* Parses the expiry option that may start at argv[*at]. */
 static bool parse_expiry(struct call *call, const struct part_rule *rule, unsigned *at,
                          struct command *command) {
-    const struct expiry_option *option =
-        *at < call->argc ? expiry_option_find(call->argv[*at]) : NULL;
-    if (rule->kind == COMMAND_SET && option == NULL) {
-        if (*at < call->argc && slice_equal_nocase(call->argv[*at], "KEEPTTL")) {
+    struct slice word = *at < call->argc ? call->argv[*at] : (struct slice){0};
+    int option = ARGS_KEYWORD(word, "EX", "PX", "EXAT", "PXAT");
+    if (option < 0 && !command_has(rule->kind, TRAIT_NEEDS_EXPIRY)) {
+        if (slice_equal_nocase(word, "KEEPTTL")) {
             command->flags = COMMAND_FLAG_KEEPTTL;
             ++*at;
         }
         return true;
     }
-    if (option == NULL || *at + 1 == call->argc) {
-        call_error(call, "ERR", "%s takes %s", rule->name, rule->syntax);
-        return false;
+    if (option < 0 || *at + 1 == call->argc) {
+        return REJECT(call, "%s takes %s", rule->name, rule->syntax);
     }
     *at += 2;
-    return call_parse_expiry(call, option, call->argv[*at - 1], command);
+    return args_expiry(call, (unsigned)OPTION_EX << option, call->argv[*at - 1], 1, command);
 }
 
-/* Makes the arguments behind the key of the word that follows it. */
-static bool parse_word(struct call *call, const struct part_rule *rule, struct slice word,
-                       struct slice args[2], struct number_arg numbers[2]) {
-    int64_t number;
-    if (rule->kind == COMMAND_SET || rule->flags == COMMAND_FLAG_IFEQ) {
-        args[0] = word;
-        return call_check_value(call, word);
-    }
-    int64_t least = rule->kind == COMMAND_CHECK ? 0 : INT64_MIN;
-    args[0] = number_arg(&numbers[0], 0);
-    args[1] = number_arg(&numbers[1], call_max_value(call));
-    if (!call_parse_integer(call, word, least, &number)) {
-        return false;
-    }
-    args[0] = number_arg(&numbers[0], (uint64_t)number);
-    return true;
-}
-
-/* Encodes the part that begins at argv[*at]; false after an error reply. */
+/* Encodes the part that starts at argv[*at]. Returns false after an error reply. */
 static bool add_part(struct call *call, unsigned *at, struct atomic_parts *parts) {
     const struct part_rule *rule = find_rule(call, *at);
-    if (rule == NULL || !call_check_keys(call, *at + 1, *at + 2)) {
+    if (rule == NULL) {
         return false;
     }
     struct command command = {.kind = rule->kind, .flags = rule->flags};
-    struct number_arg numbers[2];
-    struct slice args[3] = {call->argv[*at + 1]};
-    unsigned n_args = 1;
-    *at += 2;
-    if (rule->n_words == 3) {
-        if (!parse_word(call, rule, call->argv[*at], &args[1], numbers)) {
-            return false;
-        }
-        n_args = rule->kind == COMMAND_INCREMENT ? 3 : 2;
-        ++*at;
-    }
-    if ((rule->kind == COMMAND_SET || rule->kind == COMMAND_EXPIRE) &&
-        !parse_expiry(call, rule, at, &command)) {
+    const struct slice *words = call->argv + *at + 1;
+    unsigned n_words = rule->n_words == 3 ? 2 : 1; /* without the name and the expiry */
+    struct slice args[3];
+    uint64_t numbers[3];
+    unsigned n_args;
+    *at += 1 + n_words;
+    if (!args_convert(call, &command, words, n_words, args, numbers, &n_args) ||
+        (command_has(rule->kind, TRAIT_EXPIRES) && !parse_expiry(call, rule, at, &command))) {
         return false;
     }
     command = call_complete(call->session, &command);

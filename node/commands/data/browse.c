@@ -3,66 +3,28 @@
 #include "node/commands/handlers.h"
 #include "node/machine/machine.h"
 #include "node/metrics/status.h"
-#include "node/sessions/call.h"
 
 struct browse_options {
     struct slice delimiter;
     struct slice pattern;
     struct slice from;
     struct slice to;
-    int64_t count;
-    uint8_t flags;  /* of BROWSE_RANGE */
-    bool has_range; /* more is wanted than BROWSE does */
+    uint64_t count;
+    unsigned flags; /* of BROWSE_RANGE */
 };
 
-static uint8_t find_flag(struct slice word) {
-    return slice_equal_nocase(word, "REVERSE")  ? COMMAND_FLAG_REVERSE
-           : slice_equal_nocase(word, "VALUES") ? COMMAND_FLAG_VALUES
-                                                : 0;
-}
-
 static bool parse_options(struct call *call, struct browse_options *options) {
-    *options = (struct browse_options){.pattern = slice_of("*"), .count = 100};
-    const struct {
-        const char *name;
-        struct slice *to;
-    } texts[] = {{"DELIMITER", &options->delimiter},
-                 {"MATCH", &options->pattern},
-                 {"FROM", &options->from},
-                 {"TO", &options->to}};
-    for (unsigned i = 2; i < call->argc; i += 2) {
-        uint8_t flag = find_flag(call->argv[i]);
-        if (flag != 0) {
-            options->flags |= flag;
-            i--;
-            continue;
-        }
-        bool is_known = i + 1 < call->argc && slice_equal_nocase(call->argv[i], "COUNT");
-        if (is_known &&
-            (!number_parse_integer(call->argv[i + 1], &options->count) || options->count < 1)) {
-            call_error(call, "ERR", "COUNT must be a positive integer");
-            return false;
-        }
-        for (size_t k = 0; k < COUNT(texts) && i + 1 < call->argc; k++) {
-            if (slice_equal_nocase(call->argv[i], texts[k].name)) {
-                *texts[k].to = call->argv[i + 1];
-                is_known = true;
-            }
-        }
-        if (!is_known) {
-            call_syntax_error(call);
-            return false;
-        }
-    }
-    options->has_range = options->to.size > 0 || options->flags != 0;
-    return true;
-}
-
-static bool check_sizes(struct call *call, const struct browse_options *options) {
-    if (options->pattern.size > LIMIT_PATTERN_SIZE) {
-        call_error(call, "TOOBIG", "pattern of %zu bytes exceeds the limit of %d bytes",
-                   options->pattern.size, LIMIT_PATTERN_SIZE);
+    *options = (struct browse_options){.pattern = slice_of("*")};
+    struct slice count = slice_of("100");
+    const struct arg_option *syntax = OPTIONS(
+        {"DELIMITER", .text = &options->delimiter}, {"MATCH", .text = &options->pattern},
+        {"FROM", .text = &options->from}, {"TO", .text = &options->to}, {"COUNT", .text = &count},
+        {"REVERSE", .flag = COMMAND_FLAG_REVERSE}, {"VALUES", .flag = COMMAND_FLAG_VALUES});
+    if (!args_options(call, 2, &options->flags, syntax) || !args_pattern(call, options->pattern)) {
         return false;
+    }
+    if (!number_parse_range(count, 1, INT64_MAX, &options->count)) {
+        return REJECT(call, "COUNT must be a positive integer");
     }
     if (call->argv[1].size > LIMIT_KEY_SIZE || options->delimiter.size > LIMIT_KEY_SIZE ||
         options->from.size > LIMIT_KEY_SIZE || options->to.size > LIMIT_KEY_SIZE) {
@@ -121,15 +83,14 @@ static void submit_here(struct call *call, const struct command *command, const 
 
 void verb_browse(struct call *call) {
     struct browse_options options;
-    if (!parse_options(call, &options) || !check_sizes(call, &options)) {
+    if (!parse_options(call, &options)) {
         return;
     }
-    struct number_arg number;
-    struct slice count = number_arg(&number, (uint64_t)options.count);
-    if (options.has_range) {
+    struct slice count = SLICE_U64(options.count);
+    if (options.to.size > 0 || options.flags != 0) {
         const struct slice args[] = {call->argv[1], options.delimiter, options.pattern,
                                      options.from,  options.to,        count};
-        struct command command = {.kind = COMMAND_BROWSE_RANGE, .flags = options.flags};
+        struct command command = {.kind = COMMAND_BROWSE_RANGE, .flags = (uint8_t)options.flags};
         call_submit(call, &command, args, COUNT(args));
         return;
     }

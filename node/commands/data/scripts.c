@@ -9,7 +9,6 @@
 #include "node/machine/machine.h"
 #include "node/metrics/status.h"
 #include "node/scripts/messages.h"
-#include "node/sessions/call.h"
 #include "protocol/resp.h"
 
 /* ---- calls ---- */
@@ -41,16 +40,14 @@ static void submit_call(struct call *call, unsigned flags, const char sha[SCRIPT
 /* The number of keys, as Redis wants it; false after an error. */
 static bool read_key_count(struct call *call, uint32_t *n_keys) {
     int64_t n;
-    if (!call_parse_integer(call, call->argv[2], INT64_MIN, &n)) {
+    if (!args_integer(call, call->argv[2], INT64_MIN, &n)) {
         return false;
     }
     if (n > (int64_t)call->argc - 3) {
-        call_error(call, "ERR", "Number of keys can't be greater than number of args");
-        return false;
+        return REJECT(call, "Number of keys can't be greater than number of args");
     }
     if (n < 0) {
-        call_error(call, "ERR", "Number of keys can't be negative");
-        return false;
+        return REJECT(call, "Number of keys can't be negative");
     }
     *n_keys = (uint32_t)n;
     return true;
@@ -214,8 +211,7 @@ static void submit_guarded(struct call *call, struct guarded *guarded) {
 }
 
 void verb_script_flush(struct call *call) {
-    if (call->argc > 3 || (call->argc == 3 && !slice_equal_nocase(call->argv[2], "SYNC") &&
-                           !slice_equal_nocase(call->argv[2], "ASYNC"))) {
+    if (call->argc > 3 || (call->argc == 3 && ARGS_KEYWORD(call->argv[2], "SYNC", "ASYNC") < 0)) {
         call_error(call, "ERR", "SCRIPT FLUSH only support SYNC|ASYNC option");
         return;
     }

@@ -2,9 +2,10 @@
 
 #include <stdio.h>
 
+#include "node/commands/connection/once.h"
+#include "node/commands/connection/transaction.h"
 #include "node/commands/data/other_types.h"
 #include "node/commands/handlers.h"
-#include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
 
@@ -37,8 +38,7 @@ static void refuse_unknown(struct call *call) {
     }
     struct slice name = call->argv[0];
     call_error(call, "ERR", "unknown command '%.*s', with args beginning with: %s",
-               (int)(name.size < SHOWN ? name.size : SHOWN),
-               name.size > 0 ? (const char *)name.data : "", args);
+               EXCERPT(name, SHOWN), args);
 }
 
 static void refuse_subcommand(struct call *call, const struct verb *container) {
@@ -49,9 +49,7 @@ static void refuse_subcommand(struct call *call, const struct verb *container) {
         upper[i] = (char)(container->name[i] - ('a' - 'A'));
     }
     upper[i] = '\0';
-    call_error(call, "ERR", "unknown subcommand '%.*s'. Try %s HELP.",
-               (int)(name.size < 128 ? name.size : 128),
-               name.size > 0 ? (const char *)name.data : "", upper);
+    call_error(call, "ERR", "unknown subcommand '%.*s'. Try %s HELP.", EXCERPT(name, 128), upper);
 }
 
 static bool check_permission(struct call *call, const struct verb *verb) {
@@ -83,24 +81,17 @@ static bool refuse_while_subscribed(struct call *call, const struct verb *verb) 
 }
 
 static bool check_arity(struct call *call, const struct verb *verb) {
-    if (!verb_accepts(verb, call->argc)) {
-        call_error(call, "ERR", "wrong number of arguments for '%s' command", verb->name);
-        return false;
-    }
-    return true;
+    call->verb = verb;
+    return verb_accepts(verb, call->argc) || args_wrong_count(call);
 }
 
 /* Returns the command or subcommand to run, or NULL after an error reply. */
 static const struct verb *resolve(struct call *call, const struct verb *verb) {
-    call->verb = verb;
     if (verb == NULL) {
         refuse_unknown(call);
         return NULL;
     }
-    if (!check_arity(call, verb)) {
-        return NULL;
-    }
-    if (refuse_while_subscribed(call, verb)) {
+    if (!check_arity(call, verb) || refuse_while_subscribed(call, verb)) {
         return NULL;
     }
     if ((verb->flags & VERB_CONTAINER) == 0 || call->argc == 1) {
@@ -111,11 +102,7 @@ static const struct verb *resolve(struct call *call, const struct verb *verb) {
         refuse_subcommand(call, verb);
         return NULL;
     }
-    if (!check_arity(call, subcommand)) {
-        return NULL;
-    }
-    call->verb = subcommand;
-    return check_permission(call, subcommand) ? subcommand : NULL;
+    return check_arity(call, subcommand) && check_permission(call, subcommand) ? subcommand : NULL;
 }
 
 void verb_run(struct call *call, const struct verb *verb) {

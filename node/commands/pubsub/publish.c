@@ -3,7 +3,6 @@
 #include "base/mem.h"
 #include "node/commands/handlers.h"
 #include "node/feed/channel_query.h"
-#include "node/sessions/call.h"
 #include "protocol/resp.h"
 
 enum { NUMSUB_CHANNELS = 1024, NUMSUB_BYTES = 256 * 1024 };
@@ -76,8 +75,8 @@ static void submit_query(struct call *call, enum channel_query_kind kind) {
 
 static void list_channels(struct call *call, enum channel_query_kind kind) {
     if (call->argc > 3) {
-        call_error(call, "ERR", "wrong number of arguments for '%s' command", call->verb->name);
-    } else if (call->argc == 2 || call_check_pattern(call, call->argv[2])) {
+        args_wrong_count(call);
+    } else if (call->argc == 2 || args_pattern(call, call->argv[2])) {
         submit_query(call, kind);
     }
 }

@@ -7,7 +7,6 @@
 #include "node/commands/handlers.h"
 #include "node/feed/topics.h"
 #include "node/router/router.h"
-#include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
@@ -234,24 +233,12 @@ void verb_ssubscribe(struct call *call) {
     verb_subscribe_to(call, CHANNEL_SHARDED);
 }
 
-/* WATCHKEYS prefix [FROM index] */
 static bool parse_watch(struct call *call, bool *from_now, uint64_t *index) {
-    int64_t number = 0;
+    struct slice text = slice_of("0");
     *from_now = call->argc == 2;
-    *index = 0;
-    if (*from_now) {
-        return true;
-    }
-    if (call->argc != 4 || !slice_equal_nocase(call->argv[2], "FROM")) {
-        call_syntax_error(call);
-        return false;
-    }
-    if (!number_parse_integer(call->argv[3], &number) || number < 0) {
-        call_error(call, "ERR", "FROM must be a non-negative log index");
-        return false;
-    }
-    *index = (uint64_t)number;
-    return true;
+    return args_options(call, 2, NULL, OPTIONS({"FROM", .text = &text})) &&
+           (number_parse_range(text, 0, INT64_MAX, index) ||
+            REJECT(call, "FROM must be a non-negative log index"));
 }
 
 void verb_watchkeys(struct call *call) {

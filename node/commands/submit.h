@@ -1,0 +1,19 @@
+/* Sends a handler's operation to the state machine: directly, in ONCE or as part of MULTI. */
+#pragma once
+
+#include "node/sessions/call.h"
+
+/* Submits an operation for the session's project, and replies with its result. `command` needs only
+ * the kind, flags and expiry. The arguments are copied. */
+void call_submit(struct call *call, const struct command *command, const struct slice *args,
+                 unsigned n_args);
+/* Like call_submit(), but first checks and converts the words with args_convert(). */
+void call_submit_words(struct call *call, const struct command *command, const struct slice *words,
+                       unsigned n_words);
+/* The handler of all commands that the table binds with SUBMITS. */
+void verb_submit(struct call *call);
+
+/* Replies with -MOVED and returns true if the connection wants redirects and another node leads. */
+bool call_redirect(struct call *call, bool needs_leader);
+/* Adds a handler's immediate reply, such as ECHO's or an argument error, to the transaction. */
+void call_queue_reply(struct session *session, struct queueing *queueing);
