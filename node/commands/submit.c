@@ -9,15 +9,15 @@
 enum { SAMPLED_WORDS = 16 };
 
 /* Whether the transaction may grow by `size` bytes. */
-static enum error_code check_room(struct session *session, size_t size, struct error *error) {
+static enum error_code check_capacity(struct session *session, size_t size, struct error *error) {
     const struct session_host *host = session->host;
     const struct transaction *transaction = &session->transaction;
-    uint64_t most = host->limits.max_value + SESSION_REQUEST_SLACK;
+    uint64_t limit = host->limits.max_value + SESSION_REQUEST_SLACK;
     uint64_t wanted = transaction_size(transaction) + size;
-    if (wanted > most) {
+    if (wanted > limit) {
         return error_set(error, ERROR_TOOBIG,
                          "transaction of %llu bytes exceeds the limit of %llu bytes",
-                         (unsigned long long)wanted, (unsigned long long)most);
+                         (unsigned long long)wanted, (unsigned long long)limit);
     }
     uint64_t held = host->input_bytes - session->input_memory + transaction_memory(transaction) +
                     resp_parser_memory(session->parser) + size;
@@ -51,7 +51,7 @@ static void call_queue(struct call *call, const struct command *command, const s
     for (unsigned i = 0; i < n_args; i++) {
         size += sizeof(uint32_t) + args[i].size;
     }
-    queueing->code = check_room(session, size, &queueing->error);
+    queueing->code = check_capacity(session, size, &queueing->error);
     if (queueing->code == ERROR_NONE) {
         queueing->code =
             transaction_add_command(&session->transaction, command, args, n_args, &queueing->error);
@@ -70,18 +70,17 @@ static void call_queue(struct call *call, const struct command *command, const s
     }
 }
 
-/* The command was answered here and now: by a command that submits nothing, or because of a mistake
- * in its arguments. */
 void call_queue_reply(struct session *session, struct queueing *queueing) {
     struct slice reply = buffer_slice(&queueing->reply);
-    queueing->code = check_room(session, 1 + sizeof(uint32_t) + reply.size, &queueing->error);
+    queueing->code = check_capacity(session, 1 + sizeof(uint32_t) + reply.size, &queueing->error);
     if (queueing->code == ERROR_NONE) {
         queueing->code = transaction_add_reply(&session->transaction, reply, &queueing->error);
     }
 }
 
-/* The leader of a shard of the founding sends on for all that came from it: a library that knows no
- * splits takes whoever is named for the leader of them all, and would be sent to and fro. */
+/* The leader of an initial shard proxies for all shards that were split from it. A client that
+ * is unaware of splits assumes one leader for all of them, and would be redirected in a
+ * loop. */
 bool call_redirect(struct call *call, bool needs_leader) {
     const struct session *session = call->session;
     const struct session_port *port = &session->host->port;
@@ -106,7 +105,7 @@ bool call_redirect(struct call *call, bool needs_leader) {
     return true;
 }
 
-/* What is read while keys are watched must not be older than their versions. */
+/* A read must not be older than the versions of the watched keys. */
 static enum read_level read_level(const struct session *session) {
     bool raised = session->consistency == READ_EVENTUAL && session->transaction.n_watched > 0;
     return raised ? READ_SESSION : session->consistency;
@@ -119,7 +118,7 @@ static bool once_accepts(struct call *call, enum command_kind kind) {
     return REJECT(call, "ONCE is for commands that write keys; '%s' does not", call->verb->name);
 }
 
-/* Of a request that stands for many: its keys count as asked. */
+/* Records the keys of a sampled request in the hot key statistics. */
 static void sample_keys(const struct call *call, const struct command_rule *rule,
                         const struct slice *args, unsigned n_args) {
     struct session_host *host = call->session->host;

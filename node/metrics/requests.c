@@ -9,7 +9,7 @@
 
 enum { RESULT_IS_OK = 0, RESULT_IS_OTHER = 1 };
 
-/* Every first word of an error that a node answers. */
+/* The error prefixes that have their own counter. */
 static const char *const result_names[] = {
     [RESULT_IS_OK] = "OK",
     [RESULT_IS_OTHER] = "OTHER",
@@ -91,27 +91,27 @@ void requests_count(struct requests *requests, unsigned verb, unsigned result,
     histogram_add(&requests->verbs[verb].duration, duration_us);
 }
 
-/* --- over the last seconds -------------------------------------------------------------------- */
+/* ---- recent rate and latency ---- */
 
-static void sum_up(const struct requests *requests, struct pace_mark *mark) {
-    struct histogram *all = &mark->all;
+static void take_sample(const struct requests *requests, struct pace_sample *sample) {
+    struct histogram *all = &sample->all;
     const char *name;
-    *mark = (struct pace_mark){.at_ms = mark->at_ms};
+    *sample = (struct pace_sample){.at_ms = sample->at_ms};
     for (unsigned i = 0; i < REQUESTS_VERBS; i++) {
         const struct histogram *one = &requests->verbs[i].duration;
         for (unsigned k = 0; k <= HISTOGRAM_BOUNDS; k++) {
             all->counts[k] += one->counts[k];
         }
         for (unsigned k = RESULT_IS_OK + 1; k < RESULT_NAMES; k++) {
-            mark->errors += requests->verbs[i].results[k];
+            sample->errors += requests->verbs[i].results[k];
         }
     }
     for (unsigned i = 0; i < REQUESTS_UNSERVED; i++) {
-        mark->unserved += requests_unserved(requests, i, &name);
+        sample->unserved += requests_unserved(requests, i, &name);
     }
 }
 
-/* The least of the buckets' bounds under which so many thousandths of the requests were. */
+/* Returns the upper bound of the bucket that contains the quantile. */
 static uint64_t quantile(const struct histogram *from, const struct histogram *to,
                          unsigned thousandths) {
     uint64_t total = histogram_count(to) - histogram_count(from);
@@ -127,9 +127,9 @@ static uint64_t quantile(const struct histogram *from, const struct histogram *t
 }
 
 void pace_note(struct pace *pace, const struct requests *requests, uint64_t now_ms) {
-    struct pace_mark *newest = &pace->marks[pace->next % PACE_MARKS];
+    struct pace_sample *newest = &pace->samples[pace->next % PACE_SAMPLES];
     newest->at_ms = now_ms;
-    sum_up(requests, newest);
+    take_sample(requests, newest);
     pace->next++;
 }
 
@@ -140,12 +140,12 @@ static void write_rate(struct buffer *out, const char *name, uint64_t count, uin
 
 void pace_write(const struct pace *pace, struct buffer *out) {
     unsigned newest = pace->next - 1;
-    unsigned oldest = pace->next > PACE_MARKS ? pace->next - PACE_MARKS : 0;
+    unsigned oldest = pace->next > PACE_SAMPLES ? pace->next - PACE_SAMPLES : 0;
     if (pace->next == 0) {
         return;
     }
-    const struct pace_mark *to = &pace->marks[newest % PACE_MARKS];
-    const struct pace_mark *from = &pace->marks[oldest % PACE_MARKS];
+    const struct pace_sample *to = &pace->samples[newest % PACE_SAMPLES];
+    const struct pace_sample *from = &pace->samples[oldest % PACE_SAMPLES];
     uint64_t served = histogram_count(&to->all) - histogram_count(&from->all);
     uint64_t span_ms = to->at_ms - from->at_ms;
     buffer_printf(out, "requests:%" PRIu64 "\r\n", histogram_count(&to->all));

@@ -1,10 +1,6 @@
-/* What became of the commands of a node's clients: how many, with which result, how long they took.
- * Counted on the loop thread for each command; a copy of the struct is what /metrics is made from.
- *
- * Results are told apart by the first word of the reply, as clients see it: "OK" for every reply
- * that is no error, else "NOLEADER", "ERR" and so on.
- *
- * Pure. Threads: loop thread, but for reading a copy. */
+/* Counts client requests by command and result, and records their latency. The result is "OK" or
+ * the error prefix, such as "NOLEADER". Only the event loop updates the counters; /metrics reads a
+ * copy. */
 #pragma once
 
 #include <stdint.h>
@@ -29,36 +25,35 @@ struct requests {
 unsigned requests_number(const struct verb *verb);
 const char *requests_name(unsigned number);
 
-/* Number of a result by the first word of an error reply, without the '-'. */
+/* Returns the result number for an error prefix. */
 unsigned requests_result(struct slice word);
-/* The same for a whole reply in RESP. */
+/* Returns the result number for a RESP reply. */
 unsigned requests_result_of(struct slice reply);
-/* Those that are the cluster's fault and not the client's: NOLEADER, UNCERTAIN, BUSY and NOSPACE,
- * of all commands but logins. */
+/* Counts the requests, except logins, that failed because of the cluster. `which` selects NOLEADER,
+ * UNCERTAIN, BUSY or NOSPACE. */
 enum { REQUESTS_UNSERVED = 4 };
 uint64_t requests_unserved(const struct requests *requests, unsigned which, const char **name);
-/* NULL: there is no result of that number. */
+/* Returns NULL if the number is unused. */
 const char *requests_result_name(unsigned result);
 
 void requests_count(struct requests *requests, unsigned verb, unsigned result,
                     uint64_t duration_us);
 
-/* How many requests a node serves, and how long they take, over the last seconds: for people who
- * look. */
+/* ---- request rate and latency over the last few seconds ---- */
 
-enum { PACE_MARKS = 6 /* one a second or more: the time that the figures are about */ };
+enum { PACE_SAMPLES = 6 /* the length of the window */ };
 
 struct pace {
-    unsigned next; /* marks made so far */
-    struct pace_mark {
+    unsigned next; /* the number of samples taken */
+    struct pace_sample {
         uint64_t at_ms;
         struct histogram all; /* requests since the start */
-        uint64_t errors;      /* of these, answered with one */
-        uint64_t unserved;    /* of these, for the cluster's sake: NOLEADER, BUSY ... */
-    } marks[PACE_MARKS];
+        uint64_t errors;      /* requests that returned an error */
+        uint64_t unserved;    /* see requests_unserved() */
+    } samples[PACE_SAMPLES];
 };
 
-/* Once a second. */
+/* Takes a sample. Call this once per second. */
 void pace_note(struct pace *pace, const struct requests *requests, uint64_t now_ms);
 /* Appends lines for telemetry/health.c; latencies are the upper bounds of buckets. */
 void pace_write(const struct pace *pace, struct buffer *out);

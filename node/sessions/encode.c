@@ -1,4 +1,4 @@
-/* From a client's command to the bytes that the shard's leader gets. */
+/* Encodes a submitted operation for the shard's leader. */
 #include <string.h>
 
 #include "base/assert.h"
@@ -6,10 +6,9 @@
 #include "node/sessions/call.h"
 #include "protocol/resp.h"
 
-/* Within a COMMAND_ONCE. */
-static void encode_numbered(struct buffer *out, const struct once_prefix *prefix,
-                            const struct command *command, const struct slice *args,
-                            unsigned n_args, size_t to_follow) {
+static void encode_in_once(struct buffer *out, const struct once_prefix *prefix,
+                           const struct command *command, const struct slice *args, unsigned n_args,
+                           size_t to_follow) {
     const struct slice outer_args[] = {slice_make(prefix->id, sizeof prefix->id),
                                        SLICE_U64(prefix->sequence),
                                        SLICE_U64(prefix->low),
@@ -20,7 +19,7 @@ static void encode_numbered(struct buffer *out, const struct once_prefix *prefix
     outer.expiry_mode = COMMAND_EXPIRY_NONE;
     outer.expiry_ms = 0;
     command_encode(out, &outer, outer_args, 4);
-    /* The last argument is written in its place, since it may be large. */
+    /* The nested operation may be large, so it is encoded in place. */
     size_t start = out->size;
     command_encode(out, command, args, n_args);
     bytes_put_u32(out->data + start - sizeof(uint32_t), (uint32_t)(out->size - start + to_follow));
@@ -30,15 +29,15 @@ static void encode_numbered(struct buffer *out, const struct once_prefix *prefix
 static void encode(const struct call *call, struct buffer *out, const struct command *command,
                    const struct slice *args, unsigned n_args, size_t to_follow) {
     if (call->once != NULL) {
-        encode_numbered(out, call->once, command, args, n_args, to_follow);
+        encode_in_once(out, call->once, command, args, n_args, to_follow);
     } else {
         command_encode(out, command, args, n_args);
     }
 }
 
-/* A large value that comes last stays where it was read, and the rest of the command goes in front
- * of it: to copy 16 MiB into new memory can take a busy machine longer than an election timeout.
- * False when there is none, or no room. */
+/* Prepends the rest of the operation to a large final value in the input buffer. On a busy
+ * machine, copying 16 MiB can take longer than an election timeout. Returns false if there is
+ * no such value or no space before it. */
 static bool encode_around_value(struct call *call, struct op *op, const struct command *command,
                                 const struct submission *submission) {
     enum { ARGS_MAX = 8 };
@@ -56,8 +55,8 @@ static bool encode_around_value(struct call *call, struct op *op, const struct c
     bytes_put_u32(head.data + head.size - sizeof(uint32_t), (uint32_t)value.size);
     op->holder = resp_parser_take(call->session->parser, value, head.size);
     if (op->holder != NULL) {
-        bool has_room = payload_widen(op->holder, head.size);
-        ASSERT(has_room);
+        bool fits = payload_widen(op->holder, head.size);
+        ASSERT(fits);
         memcpy(op->holder->data, head.data, head.size);
         size_t size = op->holder->size;
         buffer_free(&op->command);
@@ -73,11 +72,11 @@ void call_encode(struct call *call, struct op *op, const struct command *command
         return;
     }
     size_t size = CALL_HEADER_SIZE + command->project.size;
-    size *= call->once != NULL ? 3 : 1; /* its own header, its arguments and that of the command */
+    size *= call->once != NULL ? 3 : 1; /* ONCE adds its own header and arguments. */
     for (unsigned i = 0; i < submission->n_args; i++) {
         size += sizeof(uint32_t) + submission->args[i].size;
     }
-    /* At once, so that a large value does not make the buffer double. */
+    /* Reserving the exact size prevents a large value from doubling the buffer. */
     op_reserve_command(op, size);
     encode(call, &op->command, command, submission->args, submission->n_args, 0);
     op_command_is_ready(op);

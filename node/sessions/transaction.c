@@ -49,7 +49,7 @@ size_t transaction_memory(const struct transaction *transaction) {
 }
 
 size_t transaction_size(const struct transaction *transaction) {
-    /* A version is an argument with its size. */
+    /* Each version is encoded as an argument, with a length prefix. */
     size_t versions = (size_t)transaction->n_watched * (sizeof(uint32_t) + sizeof(uint64_t));
     return TRANSACTION_OVERHEAD + transaction->commands.size + transaction->plan.parts.size +
            transaction->watched.size + versions;
@@ -68,9 +68,9 @@ static enum error_code add_words(struct transaction *transaction, uint64_t words
     return ERROR_NONE;
 }
 
-/* Some reads can only be carried out where nothing is written, see node/machine/codec/command.h. */
-static enum error_code check_company(const struct transaction *transaction, enum command_kind kind,
-                                     struct error *error) {
+/* Some reads are allowed only in read-only transactions; see node/machine/codec/command.h. */
+static enum error_code check_compatible(const struct transaction *transaction,
+                                        enum command_kind kind, struct error *error) {
     bool needs_reads = !command_may_nest(COMMAND_TRANSACTION, kind);
     if (needs_reads && !command_may_nest(COMMAND_READ_TRANSACTION, kind)) {
         return error_set(error, ERROR_GENERIC, "Command not allowed inside a transaction");
@@ -87,7 +87,7 @@ enum error_code transaction_add_command(struct transaction *transaction,
                                         const struct command *command, const struct slice *args,
                                         uint32_t n_args, struct error *error) {
     ASSERT(transaction->is_open && !transaction->is_broken);
-    enum error_code code = check_company(transaction, command->kind, error);
+    enum error_code code = check_compatible(transaction, command->kind, error);
     if (code == ERROR_NONE) {
         code = add_words(transaction, command_words(command->kind, n_args), error);
     }

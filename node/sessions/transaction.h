@@ -1,5 +1,4 @@
-/* What a connection has queued between MULTI and EXEC, and what it watches. Pure: keeps and bounds
- * it; commands/connection/transaction.c does the rest. */
+/* Stores a connection's queued commands and watched keys, and enforces their limits. */
 #pragma once
 
 #include <stdbool.h>
@@ -15,23 +14,21 @@ enum {
     TRANSACTION_OVERHEAD = 1024                 /* header of a transaction and its project */
 };
 
-/* What an answer of EXEC is made of: some commands were answered when they were queued, such as
- * ECHO, or for a mistake in their arguments, which Redis tells in the answer of EXEC only.
- *
- *     for each queued command: u8 0: the next result of the transaction
- *                              u8 1, u32+ bytes: this reply */
+/* Describes how to assemble EXEC's reply. Some replies are known when a command is queued, such as
+ * ECHO's or an argument error, which Redis also defers to EXEC. For each command, `parts` holds
+ * either u8 0 for the transaction's next result, or u8 1 and a u32+ reply. */
 struct transaction_plan {
     struct buffer parts;
     uint32_t count;
-    uint32_t results; /* how many of them are results */
+    uint32_t results; /* the number of parts that are results */
 };
 
-/* A zeroed struct is a connection that has said neither MULTI nor WATCH. */
+/* A zero-initialized struct has no open transaction and no watched keys. */
 struct transaction {
-    bool is_open;     /* MULTI has come, EXEC has not */
-    bool is_broken;   /* a command could not be queued: EXEC refuses */
+    bool is_open;     /* between MULTI and EXEC */
+    bool is_broken;   /* a command could not be queued, so EXEC will fail */
     bool writes;      /* holds a write */
-    bool read_only;   /* holds a command that cannot stand beside writes */
+    bool read_only;   /* holds a read that cannot be combined with writes */
     bool has_dry_run; /* in this or an earlier transaction of the pipeline: see call_queue() */
     bool clears;      /* holds a FLUSHDB */
     struct buffer commands; /* encoded: u32+ each */
@@ -43,46 +40,44 @@ struct transaction {
     struct buffer versions; /* u64 each */
     uint32_t n_watched;
     unsigned watching;      /* WATCHes whose versions are not known yet */
-    bool watch_failed;      /* the versions of some could not be learned: EXEC refuses */
-    struct buffer project;  /* whose keys they are */
+    bool watch_failed;      /* a WATCH failed, so EXEC will fail */
+    struct buffer project;  /* the project of the watched keys */
     uint64_t refused_watch; /* a digest of the WATCH that a limit refused, until it is repeated */
     unsigned rate_charged;  /* commands since WATCH or MULTI that requests_per_second has counted */
 };
 
-/* After MULTI. */
 void transaction_open(struct transaction *transaction);
-/* After EXEC and DISCARD: forgets what was queued and watched. */
+/* Discards the queued commands and the watched keys. */
 void transaction_end(struct transaction *transaction);
 void transaction_unwatch(struct transaction *transaction);
-/* Forgets what is queued: EXEC will refuse, so that nobody needs it. */
+/* Makes EXEC fail, and frees the queued commands. */
 void transaction_break(struct transaction *transaction);
-/* Bytes held. */
+/* Returns the allocated bytes. */
 size_t transaction_memory(const struct transaction *transaction);
-/* Bytes that the transaction takes as a command. */
+/* Returns an upper bound for the size of the encoded transaction. */
 size_t transaction_size(const struct transaction *transaction);
 
-/* Queues a command. Refuses with words for the client: ERROR_TOOBIG for more than LIMIT_RESP_ARGS
- * words, ERROR_GENERIC for what cannot stand in one transaction. */
+/* Queues an operation. Returns ERROR_TOOBIG beyond LIMIT_RESP_ARGS arguments, and ERROR_GENERIC if
+ * the transaction cannot contain the operation. */
 enum error_code transaction_add_command(struct transaction *transaction,
                                         const struct command *command, const struct slice *args,
                                         uint32_t n_args, struct error *error);
-/* Queues a reply that is known already, in RESP. ERROR_TOOBIG as above. */
+/* Queues a finished RESP reply, subject to the same limit. */
 enum error_code transaction_add_reply(struct transaction *transaction, struct slice reply,
                                       struct error *error);
 
 bool transaction_watches(const struct transaction *transaction, struct slice key);
-/* Adds a key of `project` whose version is still to come; `n_watched` is its number then.
- * ERROR_TOOBIG: too many or too long; ERROR_GENERIC: another project's keys are watched. */
+/* Appends a watched key, whose version is set later. Returns ERROR_TOOBIG at the limits, and
+ * ERROR_GENERIC if keys of another project are watched. */
 enum error_code transaction_watch(struct transaction *transaction, struct slice project,
                                   struct slice key, struct error *error);
-/* The versions of the keys from number `first` on. */
+/* Sets the versions of the watched keys from position `first` on. */
 void transaction_set_versions(struct transaction *transaction, uint32_t first,
                               struct slice versions);
 
-/* The next of plan.count parts, read from plan.parts. True: a reply that is known already; false:
- * the next result. */
+/* Reads the next part of a plan. Returns true for a stored reply, and false for a result. */
 bool transaction_plan_next(struct reader *parts, struct slice *reply);
-/* The arguments of the command that carries it out, *n_args of them, to be freed with mem_free().
- * They point into the transaction and into `number`. */
+/* Returns the arguments of the transaction's operation, in an array that the caller frees. They
+ * point into the transaction and into `number`. */
 struct slice *transaction_args(const struct transaction *transaction,
                                uint8_t number[sizeof(uint64_t)], uint32_t *n_args);

@@ -1,5 +1,4 @@
-/* What the table of commands says of each, and a command on its way: `struct verb` is a command as
- * clients name it, `struct command` what the state machine executes. */
+/* The context in which a command's handler runs. */
 #pragma once
 
 #include "base/bytes.h"
@@ -10,14 +9,14 @@ struct once_prefix;
 struct queueing;
 struct session;
 
-/* One command being carried out. A handler replies exactly once: it writes one RESP value to
- * call_reply(), or calls call_error(), or calls call_submit(). */
+/* A handler replies exactly once: it writes one RESP value to call_reply(), or calls call_error()
+ * or call_submit(). */
 struct call {
     struct session *session;
     const struct verb *verb;
-    unsigned argc; /* with the command's name, and that of a subcommand */
+    unsigned argc; /* includes the command and subcommand names */
     const struct slice *argv;
-    const struct once_prefix *once; /* the command stands behind ONCE; handlers need not care */
-    unsigned part;                  /* of ATOMIC, which its errors name; 0: none */
-    struct queueing *queueing;      /* between MULTI and EXEC, else NULL; handlers need not care */
+    const struct once_prefix *once; /* NULL outside ONCE */
+    unsigned part;                  /* the ATOMIC part that errors refer to, or 0 */
+    struct queueing *queueing;      /* NULL outside MULTI */
 };

@@ -57,8 +57,7 @@ enum command_flags {
     COMMAND_FLAG_XX = 2,       /* SET: only when the key exists; EXPIRE: only when it has one */
     COMMAND_FLAG_GET = 4,      /* SET returns the old value */
     COMMAND_FLAG_KEEPTTL = 8,  /* SET keeps the expiry that the key has */
-    COMMAND_FLAG_ROUND_S = 16, /* PTTL, EXPIRETIME answer seconds, rounded like Redis's TTL:
-                                * (ms + 500) / 1000 */
+    COMMAND_FLAG_ROUND_S = 16, /* PTTL and EXPIRETIME round to seconds, as in Redis */
     COMMAND_FLAG_IFEQ = 32,  /* SET, DELETE_MATCHING, CHECK: only when the value equals the one that
                               * follows as one more argument */
     COMMAND_FLAG_IFVER = 64, /* the same with the version, a number; 0: the key is missing */

@@ -1,4 +1,4 @@
-/* CLUSTER and what belongs to it: where the connection's project lives; see docs/clients.md. */
+/* CLUSTER: topology, membership, backup and recovery commands. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -66,11 +66,11 @@ void verb_cluster_redirect(struct call *call) {
 }
 
 void verb_asking(struct call *call) {
-    call_ok(call); /* slots do not move between nodes one by one, so nobody is sent to ask */
+    call_ok(call); /* The server never sends -ASK, because slots do not migrate individually. */
 }
 
-static void give_change(struct call *call, enum cluster_change change, uint64_t node,
-                        unsigned shard) {
+static void request_change(struct call *call, enum cluster_change change, uint64_t node,
+                           unsigned shard) {
     const struct session_port *port = &call->session->host->port;
     struct error error = {0};
     enum error_code code = port->change_cluster(port->data, change, node, shard, &error);
@@ -81,7 +81,7 @@ static void give_change(struct call *call, enum cluster_change change, uint64_t 
     call_ok(call);
 }
 
-/* False: answered with an error. */
+/* Returns false after an error reply. */
 static bool parse_node(struct call *call, unsigned at, uint64_t *node) {
     if (!number_parse_range(call->argv[at], 1, INT64_MAX, node)) {
         return REJECT(call, "node id is not a positive integer");
@@ -89,27 +89,27 @@ static bool parse_node(struct call *call, unsigned at, uint64_t *node) {
     return true;
 }
 
-static void change_of_node(struct call *call, enum cluster_change change) {
+static void request_node_change(struct call *call, enum cluster_change change) {
     uint64_t node;
     if (parse_node(call, 2, &node)) {
-        give_change(call, change, node, 0);
+        request_change(call, change, node, 0);
     }
 }
 
 void verb_cluster_add(struct call *call) {
-    change_of_node(call, CLUSTER_ADD);
+    request_node_change(call, CLUSTER_ADD);
 }
 
 void verb_cluster_remove(struct call *call) {
-    change_of_node(call, CLUSTER_REMOVE);
+    request_node_change(call, CLUSTER_REMOVE);
 }
 
 void verb_cluster_replace(struct call *call) {
-    change_of_node(call, CLUSTER_REPLACE);
+    request_node_change(call, CLUSTER_REPLACE);
 }
 
 void verb_cluster_drain(struct call *call) {
-    change_of_node(call, CLUSTER_DRAIN);
+    request_node_change(call, CLUSTER_DRAIN);
 }
 
 void verb_cluster_plan(struct call *call) {
@@ -118,7 +118,7 @@ void verb_cluster_plan(struct call *call) {
 }
 
 void verb_cluster_rebalance(struct call *call) {
-    give_change(call, CLUSTER_REBALANCE, 0, 0);
+    request_change(call, CLUSTER_REBALANCE, 0, 0);
 }
 
 void verb_cluster_transfer(struct call *call) {
@@ -135,11 +135,11 @@ void verb_cluster_transfer(struct call *call) {
     if (call->argc == 4 && !parse_node(call, 3, &node)) {
         return;
     }
-    give_change(call, CLUSTER_TRANSFER, node, (unsigned)shard);
+    request_change(call, CLUSTER_TRANSFER, node, (unsigned)shard);
 }
 
 /* TROUBLE task host reason */
-static bool parse_trouble(struct call *call, struct backup_request *request) {
+static bool parse_failure_report(struct call *call, struct backup_request *request) {
     struct slice task = call->argc == 6 ? call->argv[3] : slice_of("");
     bool is_archive = slice_equal_nocase(task, "archive");
     if ((!is_archive && !slice_equal_nocase(task, "backup")) || call->argv[4].size == 0) {
@@ -154,7 +154,7 @@ static bool parse_trouble(struct call *call, struct backup_request *request) {
     return true;
 }
 
-/* False: answered with an error. */
+/* Returns false after an error reply. */
 static bool parse_backup(struct call *call, struct backup_request *request) {
     static const struct {
         const char *word;
@@ -174,7 +174,7 @@ static bool parse_backup(struct call *call, struct backup_request *request) {
         return false;
     }
     if (kind == BACKUP_TROUBLE) {
-        return parse_trouble(call, request);
+        return parse_failure_report(call, request);
     }
     for (unsigned i = 3; i < call->argc; i++) {
         if (!args_integer(call, call->argv[i], 0, &numbers[i - 3])) {
@@ -192,8 +192,8 @@ static bool parse_backup(struct call *call, struct backup_request *request) {
     return true;
 }
 
-/* `reply` is a RESP value when there is no error. */
-static void answer(struct call *call, const struct error *error, struct buffer *reply) {
+/* Sends the error if there is one, and otherwise the RESP value in `reply`. Frees `reply`. */
+static void reply_or_fail(struct call *call, const struct error *error, struct buffer *reply) {
     if (error->code != ERROR_NONE) {
         call_error(call, error_prefix(error->code), "%s", error->message);
     } else {
@@ -209,11 +209,11 @@ void verb_cluster_backup(struct call *call) {
     struct buffer reply = {0};
     if (parse_backup(call, &request)) {
         (void)port->backup(port->data, &request, &reply, call_version(call), &error);
-        answer(call, &error, &reply);
+        reply_or_fail(call, &error, &reply);
     }
 }
 
-/* The words from `from` on. False: one is no number from 0 on. */
+/* Parses the arguments from argv[from] on as non-negative integers. */
 static bool parse_numbers(const struct call *call, unsigned from, uint64_t *numbers) {
     for (unsigned i = from; i < call->argc; i++) {
         if (!number_parse_range(call->argv[i], 0, INT64_MAX, &numbers[i - from])) {
@@ -223,7 +223,7 @@ static bool parse_numbers(const struct call *call, unsigned from, uint64_t *numb
     return true;
 }
 
-/* False: answered with an error. */
+/* Returns false after an error reply. */
 static bool parse_archive(struct call *call, struct archive_request *request) {
     enum { REPORT_WORDS = 4 };
     uint64_t numbers[REPORT_WORDS + LIMIT_SHARDS];
@@ -264,11 +264,11 @@ void verb_cluster_archive(struct call *call) {
     struct buffer reply = {0};
     if (parse_archive(call, &request)) {
         (void)port->archive(port->data, &request, &reply, call_version(call), &error);
-        answer(call, &error, &reply);
+        reply_or_fail(call, &error, &reply);
     }
 }
 
-/* False: answered with an error. */
+/* Returns false after an error reply. */
 static bool parse_level(struct call *call, struct level_request *request) {
     int64_t number = 0;
     bool raises = call->argc == 4 && slice_equal_nocase(call->argv[2], "RAISE");
@@ -298,7 +298,7 @@ void verb_cluster_level(struct call *call) {
         call_error(call, "NOPERM", "only an administrator can change the feature level");
     } else if (parse_level(call, &request)) {
         (void)port->order_level(port->data, &request, &reply, call_version(call), &error);
-        answer(call, &error, &reply);
+        reply_or_fail(call, &error, &reply);
     }
 }
 
@@ -339,7 +339,7 @@ void verb_cluster_recover(struct call *call) {
         return;
     }
     (void)port->recover(port->data, &request, &reply, call_version(call), &error);
-    answer(call, &error, &reply);
+    reply_or_fail(call, &error, &reply);
 }
 
 /* ---- CLUSTER MEMBERS and HEALTH ---- */

@@ -1,12 +1,10 @@
-/* About the commands themselves: COMMAND. */
+/* COMMAND and the HELP subcommands, which describe the command table. */
 #include <stdio.h>
 
 #include "base/assert.h"
 #include "base/glob.h"
 #include "node/commands/handlers.h"
 #include "protocol/resp.h"
-
-/* ---- COMMAND ---- */
 
 static const struct {
     unsigned flag;
@@ -21,14 +19,13 @@ static const struct {
 
 static unsigned shown_flags(unsigned flags) {
     if ((flags & VERB_CONTROL) != 0) {
-        flags &=
-            ~(unsigned)VERB_READONLY; /* clients may send such commands to a replica: not WATCH */
+        flags &= ~(unsigned)VERB_READONLY; /* Clients must not send WATCH to a replica. */
     }
     if ((flags & VERB_NO_KEYSPACE) != 0) {
         flags &= ~(unsigned)(VERB_WRITE | VERB_READONLY);
     }
     if ((flags & VERB_SCRIPT) != 0) {
-        flags &= ~(unsigned)VERB_WRITE; /* whether it writes is known when it runs, as in Redis */
+        flags &= ~(unsigned)VERB_WRITE; /* As in Redis, only a script's run determines this. */
     }
     return flags;
 }
@@ -104,7 +101,7 @@ static const struct verb *find_named(struct slice name) {
     return verb != NULL && is_subcommand ? verb_find_subcommand(verb, name) : verb;
 }
 
-/* Each name makes up to some kilobytes of reply, so their number is bounded. */
+/* The number of names is limited because each can add kilobytes to the reply. */
 static bool check_name_count(struct call *call) {
     enum { MAX_NAMES = 1024 };
     if (call->argc - 2 > MAX_NAMES) {
@@ -170,7 +167,6 @@ void verb_command_docs(struct call *call) {
     buffer_free(&docs);
 }
 
-/* What COMMAND LIST is narrowed to. */
 enum list_filter { LIST_ALL, LIST_PATTERN, LIST_CATEGORY, LIST_MODULE };
 
 static bool parse_filter(struct call *call, enum list_filter *filter) {
@@ -200,7 +196,7 @@ static bool is_listed(const struct verb *verb, enum list_filter filter, struct s
         return glob_match(wanted, slice_of(verb->name), true);
     case LIST_CATEGORY:
         return has_category(verb, wanted);
-    case LIST_MODULE: /* there are none */
+    case LIST_MODULE: /* The server has no modules. */
         break;
     }
     return false;

@@ -22,7 +22,7 @@ static void write_clients(struct buffer *out, const struct status *status) {
     buffer_append_slice(out, slice_of("blocked_clients:0\r\n"));
 }
 
-/* A size for people, as Redis writes it: dashboards show it as it is. */
+/* Writes a human-readable size in Redis's format, which dashboards display verbatim. */
 static void write_size(struct buffer *out, const char *name, uint64_t bytes) {
     static const char units[] = "BKMGT";
     double size = (double)bytes;
@@ -53,7 +53,7 @@ static void write_stats(struct buffer *out, const struct status *status) {
 }
 
 static void write_replication(struct buffer *out, const struct status *status) {
-    /* Clients that look for a writable node find one: every node takes writes. */
+    /* Every node accepts writes, so it reports itself as a master. */
     buffer_printf(out, "role:master\r\nconnected_slaves:0\r\nnodes:%u\r\n", status->n_nodes);
 }
 
@@ -95,7 +95,7 @@ static void write_keyspace(struct buffer *out, const struct status *status) {
     write_keys(out, keys);
 }
 
-/* What is no number, or no figure of the node alone; the table's figures follow. */
+/* `write` adds the fields that the metrics table does not define. */
 static const struct {
     const char *name; /* as in the heading */
     enum info_section number;
@@ -129,30 +129,30 @@ void info_write(struct buffer *out, const struct status *status, const char *sec
     }
 }
 
-/* Services and administrators hear of the keys of all projects, others of those of their own. */
+/* Services and administrators see the key count of all projects, and others that of their own. */
 static bool has_own_keys(const struct call *call) {
     enum session_role role = call->session->access.role;
     return role == ROLE_TOKEN || role == ROLE_OPEN;
 }
 
-/* What all projects hold together is not for the holder of one's token. */
+/* A project token must not see totals that include other projects. */
 static bool is_allowed(const struct call *call, const char *section) {
     if (strcmp(section, "Keyspace") == 0) {
         return !has_own_keys(call);
     }
-    bool is_of_all = strcmp(section, "Shards") == 0 || strcmp(section, "Figures") == 0;
-    return !is_of_all || call->session->access.role != ROLE_TOKEN;
+    bool covers_all_projects = strcmp(section, "Shards") == 0 || strcmp(section, "Figures") == 0;
+    return !covers_all_projects || call->session->access.role != ROLE_TOKEN;
 }
 
-/* Clients give INFO for each new connection, and do not want a line for each of many shards. */
+/* Clients send INFO on each new connection, so the default omits a long list of shards. */
 static bool is_wanted(const struct call *call, const char *section) {
-    bool is_usual = strcmp(section, "Shards") != 0 ||
-                    slot_map_shards(session_slots(call->session)) <= LIMIT_FEW_SHARDS;
-    bool wanted = call->argc == 1 && is_usual;
+    bool is_default = strcmp(section, "Shards") != 0 ||
+                      slot_map_shards(session_slots(call->session)) <= LIMIT_FEW_SHARDS;
+    bool wanted = call->argc == 1 && is_default;
     for (unsigned i = 1; i < call->argc; i++) {
         struct slice word = call->argv[i];
         wanted = wanted || slice_equal_nocase(word, section) || slice_equal_nocase(word, "all") ||
-                 (is_usual && slice_equal_nocase(word, "default")) ||
+                 (is_default && slice_equal_nocase(word, "default")) ||
                  slice_equal_nocase(word, "everything");
     }
     return wanted;
@@ -162,18 +162,18 @@ static void write_heading(struct buffer *text, const char *section) {
     buffer_printf(text, "%s# %s\r\n", text->size > 0 ? "\r\n" : "", section);
 }
 
-/* The keys of the connection's project. */
+/* Reads the key count of the connection's project. */
 struct own_keys {
     struct call_step base;
-    struct buffer text; /* the sections before */
+    struct buffer text; /* the preceding sections */
 };
 
 static void release_own_keys(struct call_step *base) {
     buffer_free(&((struct own_keys *)base)->text);
 }
 
-/* Clients give INFO to see whether a node works: what a shard in trouble does not tell is left out.
- */
+/* Clients use INFO as a health check, so an unavailable shard only causes the count to be
+ * omitted. */
 static bool write_own_keys(struct call_step *base, struct session *session,
                            const struct result *result, struct buffer *out) {
     struct buffer *text = &((struct own_keys *)base)->text;
@@ -186,7 +186,7 @@ static bool write_own_keys(struct call_step *base, struct session *session,
     return true;
 }
 
-/* Takes the text. */
+/* Takes ownership of `text`. */
 static void add_own_keys(struct call *call, struct buffer *text) {
     const struct session *session = call->session;
     const struct command command = {.kind = COMMAND_DBSIZE,

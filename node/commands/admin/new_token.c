@@ -7,8 +7,7 @@
 #include "node/commands/args.h"
 #include "node/machine/catalog/token_table.h"
 
-/* A token that this node has drawn: what the state machine gets, and the text that is shown once.
- */
+/* A generated token: the arguments for the state machine, and the text that is shown once. */
 struct new_token {
     uint8_t id[8];
     uint8_t access[8];
@@ -22,7 +21,7 @@ struct token_step {
     char text[TOKEN_TEXT_SIZE + 1];
 };
 
-static void forget_token(struct call_step *base) {
+static void erase_token(struct call_step *base) {
     struct token_step *step = (struct token_step *)base;
     OPENSSL_cleanse(step->text, sizeof step->text);
 }
@@ -38,37 +37,37 @@ static bool show_token(struct call_step *base, struct session *session, const st
     return true;
 }
 
-static bool draw_token(struct call *call, unsigned access, struct new_token *token) {
+static bool generate_token(struct call *call, unsigned access, struct new_token *token) {
     const struct session_port *port = &call->session->host->port;
     struct {
         uint64_t id;
         uint8_t salt[COMMAND_SALT_SIZE];
         uint8_t secret[TOKEN_SECRET_BYTES];
-    } drawn;
+    } generated;
     struct error error;
     do {
-        if (port->random(port->data, &drawn, sizeof drawn, &error) != ERROR_NONE) {
+        if (port->random(port->data, &generated, sizeof generated, &error) != ERROR_NONE) {
             return REJECT(call, "%s", error.message);
         }
-    } while (drawn.id == COMMAND_TOKEN_OPEN || drawn.id == COMMAND_TOKEN_SERVICE);
+    } while (generated.id == COMMAND_TOKEN_OPEN || generated.id == COMMAND_TOKEN_SERVICE);
     uint8_t digest[SECRET_DIGEST_SIZE];
-    token_text_write(token->text, drawn.id, drawn.secret);
+    token_text_write(token->text, generated.id, generated.secret);
     if (credential_role_is_valid(access)) {
         memcpy(token->text, CREDENTIAL_PREFIX, sizeof CREDENTIAL_PREFIX - 1);
     }
     secret_digest(slice_of(token->text), digest);
-    bytes_put_u64(token->id, drawn.id);
+    bytes_put_u64(token->id, generated.id);
     bytes_put_u64(token->access, access);
-    memcpy(token->salt, drawn.salt, sizeof token->salt);
+    memcpy(token->salt, generated.salt, sizeof token->salt);
     token_hash(token->salt, slice_make(digest, sizeof digest), token->hash);
-    OPENSSL_cleanse(&drawn, sizeof drawn);
+    OPENSSL_cleanse(&generated, sizeof generated);
     return true;
 }
 
 void call_submit_token(struct call *call, const struct command *command, struct slice *args,
                        unsigned n_args, unsigned access) {
     struct new_token token;
-    if (!draw_token(call, access, &token)) {
+    if (!generate_token(call, access, &token)) {
         return;
     }
     args[n_args++] = slice_make(token.id, sizeof token.id);
@@ -78,7 +77,7 @@ void call_submit_token(struct call *call, const struct command *command, struct 
     struct token_step *step = mem_zalloc(1, sizeof *step);
     step->base.done = show_token;
     step->base.new_id = bytes_get_u64(token.id);
-    step->base.release = forget_token;
+    step->base.release = erase_token;
     memcpy(step->text, token.text, sizeof step->text);
     call_step_prepare(&step->base, call->session, command, args, n_args);
     call_submit_step(call, &step->base);

@@ -1,5 +1,5 @@
-/* PROJECT: projects, their quotas and their tokens. Every subcommand but USE names its project, and
- * goes to the shard of that one, whatever the connection's project is. */
+/* PROJECT: manages projects, quotas and tokens. A subcommand goes to the shard of the project
+ * that it names, regardless of the connection's project. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -15,7 +15,7 @@
 #include "protocol/resp.h"
 #include "protocol/slot.h"
 
-/* ---- what they share ---- */
+/* ---- helpers ---- */
 
 static bool parse_quota(struct call *call, struct slice text, uint64_t *quota) {
     if (!number_parse_range(text, 0, LIMIT_QUOTA_MAX, quota)) {
@@ -24,14 +24,14 @@ static bool parse_quota(struct call *call, struct slice text, uint64_t *quota) {
     return true;
 }
 
-/* The command for a project that the connection need not be in. */
+/* Returns an operation on any project, with the connection's authorization. */
 static struct command command_for(const struct call *call, enum command_kind kind,
                                   struct slice project) {
     return (struct command){
         .kind = kind, .token = session_access_token(&call->session->access), .project = project};
 }
 
-/* A command whose result is the reply. */
+/* Submits an operation and replies with its result. */
 static void submit(struct call *call, const struct command *command, const struct slice *args,
                    unsigned n_args) {
     struct call_step *step = mem_zalloc(1, sizeof *step);
@@ -143,7 +143,7 @@ static void release_info(struct call_step *base) {
     buffer_free(&((struct info_step *)base)->project);
 }
 
-/* Use of the quota in percent with two digits, rounded down; a quota of 0 is always full. */
+/* Formats the quota usage as a percentage, rounded down to two decimals. A quota of 0 is full. */
 static void format_percent(char *text, size_t size, uint64_t used, uint64_t quota) {
     double percent = quota > 0 ? 100.0 * (double)used / (double)quota : 100.0;
     uint64_t hundredths = (uint64_t)(percent * 100);
@@ -214,13 +214,10 @@ void verb_project_info(struct call *call) {
     call_submit_step(call, &step->base);
 }
 
-/* ---- PROJECT LIST ----
- *
- * A cursor is the number of a shard, and that of the last project which was listed there. A bit
- * between them tells that the shard came from a split, which another node may have yet to hear of.
- * A restore may renumber shards and projects, so the cursors of a restored cluster carry a tag in
- * the upper bits of the project's number.
- */
+/* A PROJECT LIST cursor holds a shard number and the ID of the last project listed there. A
+ * bit between them marks a shard that was created by a split, which another node may not know
+ * yet. A restore may renumber shards and projects, so the cursors of a restored cluster carry
+ * a tag in the upper bits of the project ID. */
 
 enum { CURSOR_PROJECT_BITS = 48, LIST_COUNT_DEFAULT = 100, LIST_TRIES = 100 };
 enum { CURSOR_TAG_SHIFT = 34, CURSOR_TAG_MAX = (1 << 13) - 1 };
@@ -232,11 +229,11 @@ static const char split_is_unknown[] =
 struct list_step {
     struct call_step base;
     unsigned shard;
-    uint64_t after;  /* the project that was asked for last */
-    unsigned tries;  /* in vain, for this node to hear of a split */
+    uint64_t after;  /* the project ID at which the latest read started */
+    unsigned tries;  /* retries while this node is unaware of a split */
     uint64_t wanted; /* names still to be found */
     uint64_t found;
-    struct buffer names; /* as the reply will have them */
+    struct buffer names; /* in RESP */
     bool is_partial;
     bool is_one_shard;
     struct shard_set leaderless; /* empty unless `is_partial` */
@@ -291,7 +288,7 @@ static uint64_t cursor_at(const struct session *session, unsigned shard, uint64_
            cursor_tag(session) << CURSOR_TAG_SHIFT | after;
 }
 
-/* A shard that knows of splits ends its answer with the number of shards. */
+/* If a shard is aware of splits, its result ends with the number of shards. */
 static bool knows_more_shards(const struct session *session, const struct result *result) {
     const struct buffer *data = &result->data;
     return bytes_get_u32(data->data) > 2 &&
@@ -299,7 +296,7 @@ static bool knows_more_shards(const struct session *session, const struct result
                slot_map_shards(session_slots(session));
 }
 
-static void list_again(struct list_step *step, const struct session *session, struct buffer *out) {
+static void retry_list(struct list_step *step, const struct session *session, struct buffer *out) {
     if (++step->tries < LIST_TRIES) {
         prepare_list(step, session, step->after);
         step->base.again = true;
@@ -321,9 +318,9 @@ static void list_next_shard(struct list_step *step, const struct session *sessio
     }
 }
 
-/* Takes the names of one shard; goes on with the next while there is room for more. */
-static bool gather_list(struct call_step *base, struct session *session,
-                        const struct result *result, struct buffer *out) {
+/* Adds the names from one shard, and continues with the next until the page is full. */
+static bool collect_names(struct call_step *base, struct session *session,
+                          const struct result *result, struct buffer *out) {
     struct list_step *step = (struct list_step *)base;
     if (step->is_partial && result->kind == RESULT_ERROR && result->code == ERROR_NOLEADER) {
         shard_set_add(&step->skipped, step->shard);
@@ -334,11 +331,11 @@ static bool gather_list(struct call_step *base, struct session *session,
         return false;
     }
     if (!step->is_one_shard && knows_more_shards(session, result)) {
-        list_again(step, session, out);
+        retry_list(step, session, out);
         return true;
     }
     struct reader reader = reader_make(buffer_slice(&result->data));
-    (void)reader_u32(&reader); /* of elements: the number to go on with, and the names */
+    (void)reader_u32(&reader); /* The array holds the next cursor and the names. */
     (void)reader_u8(&reader);
     uint64_t next = reader_u64(&reader);
     (void)reader_u8(&reader);
@@ -398,9 +395,10 @@ static bool parse_list(struct call *call, struct list_options *options) {
     }
     int64_t shard = options->cursor >> CURSOR_PROJECT_BITS;
     if (shard >= slot_map_shards(session_slots(call->session))) {
-        bool may_come = ((uint64_t)options->cursor & CURSOR_OF_CHILD) != 0 && shard < LIMIT_SHARDS;
-        call_error(call, may_come ? "BUSY" : "ERR", "%s",
-                   may_come ? split_is_unknown : "invalid cursor");
+        bool may_be_new =
+            ((uint64_t)options->cursor & CURSOR_OF_CHILD) != 0 && shard < LIMIT_SHARDS;
+        call_error(call, may_be_new ? "BUSY" : "ERR", "%s",
+                   may_be_new ? split_is_unknown : "invalid cursor");
         return false;
     }
     if (options->count < 1 || options->count > LIMIT_PROJECTS_LISTED) {
@@ -416,7 +414,7 @@ void verb_project_list(struct call *call) {
     }
     struct list_step *step = mem_zalloc(1, sizeof *step);
     uint64_t cursor = (uint64_t)options.cursor;
-    step->base.done = gather_list;
+    step->base.done = collect_names;
     step->base.release = release_list;
     step->base.blocks = true;
     step->is_one_shard = options.shard >= 0;

@@ -1,8 +1,6 @@
-/* What was slow, and which keys are asked most: SLOWLOG, as Redis has it, and what the console asks
- * for. All nodes tell each other of both, so that any of them answers for the cluster.
- *
- * Nobody sees keys of a project without a right to it. So a read, which this node answers by
- * itself, also without a leader, tells first whether the connection's token still holds. */
+/* SLOWLOG and the hot key statistics. Nodes exchange both, so any node can reply for the
+ * cluster. The replies contain keys, so a local read, which needs no leader, first checks that
+ * the connection's token is still valid. */
 #include <stdio.h>
 
 #include "base/mem.h"
@@ -13,7 +11,7 @@
 
 enum { SLOW_ALL = SLOW_PROJECTS * SLOW_KEPT, SLOW_SHOWN = 10, BUSY_SHOWN = 20 };
 
-/* --- with a right to the project -------------------------------------------------------------- */
+/* ---- authorization ---- */
 
 typedef void (*slow_write)(struct session *session, unsigned count, struct buffer *out);
 
@@ -23,8 +21,8 @@ struct slow_step {
     unsigned count;
 };
 
-static bool is_allowed(struct call_step *base, struct session *session, const struct result *result,
-                       struct buffer *out) {
+static bool on_token_checked(struct call_step *base, struct session *session,
+                             const struct result *result, struct buffer *out) {
     const struct slow_step *step = (const struct slow_step *)base;
     if (result->kind == RESULT_ERROR) {
         return false;
@@ -33,21 +31,21 @@ static bool is_allowed(struct call_step *base, struct session *session, const st
     return true;
 }
 
-static void answer(struct call *call, slow_write write, unsigned count) {
+static void reply_if_authorized(struct call *call, slow_write write, unsigned count) {
     struct slow_step *step = mem_zalloc(1, sizeof *step);
     struct command command = {.kind = COMMAND_EXISTS};
     struct slice key = slice_of("-");
     command = call_complete(call->session, &command);
     step->write = write;
     step->count = count;
-    step->base.done = is_allowed;
+    step->base.done = on_token_checked;
     step->base.is_local = true;
-    step->base.blocks = true; /* until then it stays in the project */
+    step->base.blocks = true; /* The connection must not switch projects in the meantime. */
     call_step_prepare(&step->base, call->session, &command, &key, 1);
     call_submit_step(call, &step->base);
 }
 
-/* The word at `at`, `initial` without it; -1: all. False: answered with an error. */
+/* Parses an optional count, where -1 means all. Returns false after an error reply. */
 static bool parse_count(struct call *call, unsigned at, unsigned initial, unsigned *count) {
     int64_t number = initial;
     if (call->argc > at + 1) {
@@ -71,7 +69,7 @@ static void write_words(struct buffer *out, const struct slow_operation *operati
     }
 }
 
-/* As Redis answers: client libraries take no more and no less. */
+/* Client libraries expect exactly Redis's six fields. */
 static void write_entry(struct buffer *out, const struct slow_operation *operation, int version) {
     (void)version;
     resp_write_array(out, 6);
@@ -83,7 +81,8 @@ static void write_entry(struct buffer *out, const struct slow_operation *operati
     resp_write_bulk(out, operation->name);
 }
 
-static void write_whole(struct buffer *out, const struct slow_operation *operation, int version) {
+static void write_detailed_entry(struct buffer *out, const struct slow_operation *operation,
+                                 int version) {
     resp_write_map(out, 9, version);
     resp_write_number_field(out, "id", operation->id);
     resp_write_number_field(out, "at_ms", operation->at_ms);
@@ -120,7 +119,7 @@ static void write_slowlog(struct session *session, unsigned count, struct buffer
 void verb_slowlog_get(struct call *call) {
     unsigned count;
     if (parse_count(call, 2, SLOW_SHOWN, &count)) {
-        answer(call, write_slowlog, count);
+        reply_if_authorized(call, write_slowlog, count);
     }
 }
 
@@ -133,7 +132,7 @@ static void write_length(struct session *session, unsigned count, struct buffer 
 }
 
 void verb_slowlog_len(struct call *call) {
-    answer(call, write_length, 0);
+    reply_if_authorized(call, write_length, 0);
 }
 
 static void reset(struct session *session, unsigned count, struct buffer *out) {
@@ -146,31 +145,31 @@ static void reset(struct session *session, unsigned count, struct buffer *out) {
 
 void verb_slowlog_reset(struct call *call) {
     if (session_access_may_write(&call->session->access)) {
-        answer(call, reset, 0);
+        reply_if_authorized(call, reset, 0);
     } else {
         call_error(call, "NOPERM", "this token is read-only");
     }
 }
 
 static void write_project(struct session *session, unsigned count, struct buffer *out) {
-    write_list(session, session_project(session), count, out, write_whole);
+    write_list(session, session_project(session), count, out, write_detailed_entry);
 }
 
 void verb_project_slowlog(struct call *call) {
     unsigned count;
     if (parse_count(call, 2, SLOW_SHOWN, &count)) {
-        answer(call, write_project, count);
+        reply_if_authorized(call, write_project, count);
     }
 }
 
 void verb_cluster_slowlog(struct call *call) {
     unsigned count;
     if (parse_count(call, 2, SLOW_SHOWN, &count)) {
-        write_list(call->session, slice_of(""), count, call_reply(call), write_whole);
+        write_list(call->session, slice_of(""), count, call_reply(call), write_detailed_entry);
     }
 }
 
-/* --- busy keys -------------------------------------------------------------------------------- */
+/* ---- hot keys ---- */
 
 static void write_rate(struct buffer *out, uint64_t per_1000s) {
     char text[32];
@@ -184,8 +183,8 @@ static void write_keys(struct session *session, unsigned count, struct buffer *o
     struct busy_key keys[BUSY_KEYS];
     uint64_t now_ms = session_host_now_ms(session->host);
     uint64_t per_1000s = 0;
-    unsigned most = count < BUSY_KEYS ? count : BUSY_KEYS;
-    unsigned n = busy != NULL ? busy_keys_list(busy, session_project(session), now_ms, keys, most,
+    unsigned limit = count < BUSY_KEYS ? count : BUSY_KEYS;
+    unsigned n = busy != NULL ? busy_keys_list(busy, session_project(session), now_ms, keys, limit,
                                                &per_1000s)
                               : 0;
     resp_write_map(out, 2, session->version);
@@ -203,6 +202,6 @@ static void write_keys(struct session *session, unsigned count, struct buffer *o
 void verb_project_hotkeys(struct call *call) {
     unsigned count;
     if (parse_count(call, 2, BUSY_SHOWN, &count)) {
-        answer(call, write_keys, count);
+        reply_if_authorized(call, write_keys, count);
     }
 }

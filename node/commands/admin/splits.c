@@ -56,9 +56,9 @@ static void prepare_shard_0_update(struct split_step *step, const struct session
     step->stage = UPDATING_SHARD_0;
 }
 
-/* Where one slot has all rows, or there are none, the slots are halved. */
-static bool go_on(struct call_step *base, struct session *session, const struct result *result,
-                  struct buffer *out) {
+/* If the shard is empty or one slot has all the data, the slot range is halved. */
+static bool continue_split(struct call_step *base, struct session *session,
+                           const struct result *result, struct buffer *out) {
     struct split_step *step = (struct split_step *)base;
     (void)out;
     if (result->kind == RESULT_INTEGERS) {
@@ -82,13 +82,13 @@ static bool go_on(struct call_step *base, struct session *session, const struct 
     return false;
 }
 
-/* NULL: answered with an error. */
+/* Returns NULL after an error reply. */
 static struct split_step *begin(struct call *call, unsigned parent) {
     if (!call_check_level(call, MACHINE_LEVEL_3)) {
         return NULL;
     }
     struct split_step *step = mem_zalloc(1, sizeof *step);
-    step->base.done = go_on;
+    step->base.done = continue_split;
     step->base.blocks = true;
     step->parent = parent;
     return step;

@@ -40,7 +40,7 @@ static uint32_t owner_of(const struct status *status, unsigned shard) {
     return leader != 0 ? leader : status->node_id;
 }
 
-/* Not while it is being filled. Shard 0 is on every node. */
+/* A replica that is still catching up does not count. Every node has shard 0. */
 static bool has_shard(const struct status *status, unsigned shard, uint32_t node) {
     const struct status_shard *replica = &status->shards[shard];
     if (is_leaving(status, node)) {
@@ -92,7 +92,7 @@ static void write_slots_node(struct buffer *out, const struct status *status,
     resp_write_bulk(out, slice_of(node->client.host));
     resp_write_integer(out, node->client.port);
     write_node_id(out, status, node->id);
-    resp_write_map(out, 0, version); /* no further names of this node */
+    resp_write_map(out, 0, version); /* no alternative host names */
 }
 
 void topology_write_slots(struct buffer *out, const struct status *status, unsigned shard,
@@ -115,7 +115,7 @@ void topology_write_slots(struct buffer *out, const struct status *status, unsig
     }
 }
 
-/* An index of the log: what this node has applied; of the others what is known to be committed. */
+/* Returns the applied index for this node, and the commit index for any other. */
 static uint64_t offset_of(const struct status *status, unsigned shard, uint32_t node) {
     const struct status_shard *replica = &status->shards[shard];
     return node == status->node_id ? replica->state.applied_index : replica->commit;
@@ -172,7 +172,7 @@ static enum rank rank_of(const struct status *status, uint32_t node) {
     return RANK_OTHER;
 }
 
-/* When not all fit into `nodes`, those come first that a client needs most. */
+/* If the `nodes` field cannot hold all nodes, those that clients need most come first. */
 static void order_nodes(const struct status *status, const struct status_node **ordered) {
     bool all_fit = status->n_nodes <= TOPOLOGY_NODES;
     unsigned n = 0;
@@ -198,7 +198,7 @@ static void write_map_nodes(struct buffer *out, const char *name,
     }
 }
 
-/* Of each shard behind those of the founding: parent, first and last slot, leader. */
+/* Writes the parent, slot range and leader of each shard that a split has created. */
 static void write_map_splits(struct buffer *out, const struct status *status,
                              const struct slot_map *slots) {
     resp_write_array_field(out, "splits", slot_map_shards(slots) - slots->n_founded);
@@ -212,7 +212,8 @@ static void write_map_splits(struct buffer *out, const struct status *status,
     }
 }
 
-/* Clients that know no splits see the shards of the founding, whose leaders send operations on. */
+/* A client that is unaware of splits sees the initial shards, whose leaders forward its
+ * requests. */
 void topology_write_map(struct buffer *out, const struct status *status,
                         const struct slot_map *slots, int version) {
     const struct status_node *nodes[LIMIT_NODES];
@@ -256,7 +257,7 @@ static void write_nodes_line(struct buffer *out, const struct status *status, un
     buffer_printf(out, "%s\n", node->id == owner ? " 0-16383" : "");
 }
 
-/* Clients look for the line of `myself`: without the shard that is a master without slots. */
+/* Clients require a `myself` line. A node without the shard appears as a master without slots. */
 static bool has_line(const struct status *status, unsigned shard, uint32_t node) {
     return node == status->node_id || node == owner_of(status, shard) ||
            has_shard(status, shard, node);
@@ -284,7 +285,7 @@ void topology_write_info(struct buffer *out, const struct status *status, unsign
     buffer_printf(out, "cluster_known_nodes:%u\r\ncluster_size:1\r\n", n_known);
     buffer_printf(out, "cluster_current_epoch:%" PRIu64 "\r\ncluster_my_epoch:%" PRIu64 "\r\n",
                   term, term);
-    /* Nodes do not gossip; clients that show these expect them to be there. */
+    /* Nodes do not gossip, but some clients expect these fields. */
     buffer_printf(out, "cluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n");
     buffer_printf(out, "total_cluster_links_buffer_limit_exceeded:0\r\n");
 }

@@ -11,7 +11,7 @@
 #include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
 
-/* The release of Redis whose behaviour clients find here. */
+/* The Redis version whose behavior the server implements. */
 #define REDIS_VERSION "7.0.15"
 
 struct auth_step {
@@ -26,9 +26,9 @@ struct auth_step {
     uint8_t digest[SECRET_DIGEST_SIZE];
 };
 
-/* ---- bounds on failures ---- */
+/* ---- login throttling ---- */
 
-/* Somebody may have given the secret in the place of the name. */
+/* A user may have entered the secret as the name, which must then not be logged. */
 static bool may_be_secret(const struct credentials *credentials, struct slice user) {
     static const char prefix[] = "ikv_";
     if (user.size == 0) {
@@ -41,8 +41,8 @@ static bool may_be_secret(const struct credentials *credentials, struct slice us
            redaction_public_part(credentials, user).size < user.size;
 }
 
-static void tell_refusal(const struct session *session, enum login_kind kind, struct slice user,
-                         uint64_t id, uint64_t wait_ms) {
+static void report_refusal(const struct session *session, enum login_kind kind, struct slice user,
+                           uint64_t id, uint64_t wait_ms) {
     const struct session_host *host = session->host;
     struct session_login login = {.peer = session->peer,
                                   .kind = kind,
@@ -58,7 +58,7 @@ static void tell_refusal(const struct session *session, enum login_kind kind, st
     }
 }
 
-/* False, and answered, when too many of this kind have failed. */
+/* Replies with an error and returns false if too many similar logins have failed. */
 static bool begin_login(struct call *call, struct slice user, uint64_t token, bool is_named,
                         struct login *login) {
     const struct session *session = call->session;
@@ -74,7 +74,7 @@ static bool begin_login(struct call *call, struct slice user, uint64_t token, bo
     call_error(call, "BUSY",
                "too many failed logins from your address (login_failures); try again in %llu ms",
                (unsigned long long)wait_ms);
-    tell_refusal(session, login->kind, user, token, wait_ms);
+    report_refusal(session, login->kind, user, token, wait_ms);
     return false;
 }
 
@@ -93,9 +93,9 @@ static enum login_outcome outcome_of(const struct result *result) {
     return wrong ? LOGIN_WRONG : LOGIN_UNKNOWN;
 }
 
-/* ---- asking the shard ---- */
+/* ---- project tokens ---- */
 
-/* Without an answer, for example because the client has gone, nothing is known. */
+/* The outcome is unknown if no result arrived, for example because the client disconnected. */
 static void release(struct call_step *base) {
     struct auth_step *step = (struct auth_step *)base;
     if (!step->login_ended) {
@@ -120,7 +120,8 @@ void hello_greet(struct session *session, const struct hello_options *hello, str
     resp_write_array_field(out, "modules", 0);
 }
 
-static void answer(struct session *session, const struct hello_options *hello, struct buffer *out) {
+static void reply_success(struct session *session, const struct hello_options *hello,
+                          struct buffer *out) {
     if (hello != NULL) {
         hello_greet(session, hello, out);
     } else {
@@ -129,15 +130,15 @@ static void answer(struct session *session, const struct hello_options *hello, s
 }
 
 /* Counts the login, and logs it if it was refused. Only the first call has an effect. */
-static void conclude(struct auth_step *step, const struct session *session,
-                     enum login_outcome outcome) {
+static void record_outcome(struct auth_step *step, const struct session *session,
+                           enum login_outcome outcome) {
     if (step->login_ended) {
         return;
     }
     step->login_ended = true;
     end_login(step->host, &step->login, outcome);
     if (outcome == LOGIN_WRONG) {
-        tell_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
+        report_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
     }
 }
 
@@ -146,7 +147,7 @@ static bool done(struct call_step *base, struct session *session, const struct r
     struct auth_step *step = (struct auth_step *)base;
     struct error error;
     enum login_outcome outcome = outcome_of(result);
-    conclude(step, session, outcome);
+    record_outcome(step, session, outcome);
     if (outcome != LOGIN_GOOD) {
         return false;
     }
@@ -157,10 +158,10 @@ static bool done(struct call_step *base, struct session *session, const struct r
         code = session_access_add(&session->access, project, step->token, may_write, &error);
     }
     if (code != ERROR_NONE) {
-        session_limits_leave(session); /* counts again where it works next */
+        session_limits_leave(session); /* Its next command registers it again. */
         resp_write_error(out, error_prefix(code), error.message);
     } else {
-        answer(session, step->greets ? &step->hello : NULL, out);
+        reply_success(session, step->greets ? &step->hello : NULL, out);
     }
     return true;
 }
@@ -183,9 +184,9 @@ static struct auth_step *new_step(const struct session *session, struct slice us
     return step;
 }
 
-/* Asks the project's shard. A wrong credential goes this way too, with a token that nobody has, so
- * that all refusals look alike and take as long. */
-static void ask(struct call *call, struct auth_step *step) {
+/* A wrong credential also takes this path, with a token ID that does not exist, so that all
+ * refusals have the same reply and timing. */
+static void check_with_shard(struct call *call, struct auth_step *step) {
     const struct slice args[] = {SLICE_U64(step->token),
                                  slice_make(step->digest, sizeof step->digest)};
     const struct command command = {.kind = COMMAND_AUTHENTICATE,
@@ -210,10 +211,10 @@ static const struct named_credential *find_named(const struct auth_step *step) {
 
 static void finish_named(struct auth_step *step, struct session *session,
                          const struct named_credential *found, struct buffer *out) {
-    conclude(step, session, found != NULL ? LOGIN_GOOD : LOGIN_WRONG);
+    record_outcome(step, session, found != NULL ? LOGIN_GOOD : LOGIN_WRONG);
     if (found != NULL) {
         keyring_sign_in(session, found);
-        answer(session, step->greets ? &step->hello : NULL, out);
+        reply_success(session, step->greets ? &step->hello : NULL, out);
     } else {
         resp_write_error(out, error_prefix(ERROR_WRONGPASS), error_describe(ERROR_WRONGPASS));
     }
@@ -227,7 +228,7 @@ static bool on_leader_table(struct call_step *base, struct session *session,
     (void)keyring_update(step->host->keyring, result);
     const struct named_credential *found = find_named(step);
     if (found == NULL && result->kind == RESULT_ERROR) {
-        tell_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
+        report_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
         return false;
     }
     finish_named(step, session, found, out);
@@ -267,14 +268,14 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
         return;
     }
     if (credentials == NULL || !credentials->required) {
-        /* Any token will do. */
+        /* Authentication is off, so any token is accepted. */
         struct error error;
         if (session_limits_enter(session, user, &error) != ERROR_NONE) {
             call_error(call, error_prefix(error.code), "%s", error.message);
             return;
         }
         session_access_set_project(&session->access, user);
-        answer(session, hello, call_reply(call));
+        reply_success(session, hello, call_reply(call));
         return;
     }
     if (would_escape_revocation(session, secret)) {
@@ -300,26 +301,26 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
         end_login(session->host, &login, LOGIN_GOOD);
         session_limits_leave(session);
         session_access_become(&session->access, role, session_role_name(role, false), 0);
-        answer(session, hello, call_reply(call));
+        reply_success(session, hello, call_reply(call));
         return;
     }
     struct auth_step *step = new_step(session, user, token, digest, &login, hello);
     if (is_reserved) {
         /* The correct secret is accepted at once, so the client learns the result even if it
          * disconnects or the shard never replies. */
-        conclude(step, session, LOGIN_WRONG);
+        record_outcome(step, session, LOGIN_WRONG);
     }
     if (is_named) {
         authenticate_named(call, step);
     } else {
-        ask(call, step);
+        check_with_shard(call, step);
     }
 }
 
 void call_authenticate(struct call *call, struct slice user, struct slice secret,
                        const struct hello_options *hello) {
     authenticate(call, user, secret, hello);
-    /* It stands in the parser's memory, which nobody else looks at and which is reused late. */
+    /* The secret would otherwise stay in the parser's buffer until that is reused. */
     if (secret.size > 0) {
         OPENSSL_cleanse((void *)(uintptr_t)secret.data, secret.size);
     }
@@ -330,7 +331,7 @@ void verb_auth(struct call *call) {
         call_syntax_error(call);
         return;
     }
-    /* A token alone is that of the project `default`. */
+    /* A token without a name belongs to the project `default`. */
     struct slice user = call->argc == 3 ? call->argv[1] : slice_of("default");
     call_authenticate(call, user, call->argv[call->argc - 1], NULL);
 }

@@ -1,4 +1,4 @@
-/* The connection itself: greeting, project, name, protocol version. */
+/* Commands for the connection itself: PING, HELLO, CLIENT and similar ones. */
 #include <stdio.h>
 
 #include "base/number.h"
@@ -154,7 +154,7 @@ void verb_client_no_evict(struct call *call) {
     }
 }
 
-/* A project's name as a field that ends at a blank. */
+/* Escapes a project name for use in a space-separated field. */
 static void put_project(struct buffer *out, struct slice name) {
     for (size_t i = 0; i < name.size; i++) {
         uint8_t c = name.data[i];
@@ -166,8 +166,8 @@ static void put_project(struct buffer *out, struct slice name) {
     }
 }
 
-/* What Redis tells about memory. Clients read all of these fields and fail without one. Of a
- * client's input only the sum is known here. */
+/* Some clients fail if one of Redis's memory fields is missing. Only the total size of the
+ * input is tracked. */
 static void describe_memory(struct buffer *out, const struct session *session) {
     size_t replies = session->unsent + session->queued;
     buffer_printf(out,
@@ -178,13 +178,13 @@ static void describe_memory(struct buffer *out, const struct session *session) {
                   sizeof *session + session->input_memory + replies);
 }
 
-/* What the connection may do, by the least of the roles in docs/commands.md. */
+/* Returns the name of the connection's role, as used in docs/commands.md. */
 static const char *access_name(const struct session_access *access) {
     return session_role_name(access->role == ROLE_OPEN ? ROLE_ADMIN : access->role,
                              session_access_may_write(access));
 }
 
-/* One line about a session, in the fields that Redis has, and what it may do. */
+/* Writes one line with Redis's fields and the connection's role. */
 static void describe_session(struct buffer *out, const struct session *session, uint64_t now_ms) {
     const struct transaction *transaction = &session->transaction;
     buffer_printf(
@@ -234,7 +234,7 @@ static bool parse_type(struct call *call, struct slice word, enum client_type *t
     return found >= 0 || REJECT(call, "Unknown client type '%.*s'", EXCERPT(word, 128));
 }
 
-/* Each is looked for among all connections, so their number is bounded. */
+/* The number of IDs is limited because each is compared with every connection. */
 static bool check_ids(struct call *call) {
     enum { MAX_IDS = 1024 };
     if (call->argc - 3 > MAX_IDS) {
@@ -250,7 +250,7 @@ static bool check_ids(struct call *call) {
     return true;
 }
 
-/* [TYPE type | ID id [id ...]]; the ids stay in argv. */
+/* Parses [TYPE type | ID id [id ...]]. The IDs stay in argv. */
 static bool parse_list(struct call *call, enum client_type *type) {
     *type = CLIENT_ANY;
     if (call->argc == 2) {

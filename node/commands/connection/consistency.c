@@ -1,4 +1,4 @@
-/* How fresh the reads of a connection must be; see docs/guarantees.md. */
+/* Commands for a connection's read consistency. See docs/guarantees.md. */
 #include <stdio.h>
 
 #include "base/number.h"
@@ -13,15 +13,15 @@ static void set_level(struct call *call, enum read_level level, uint64_t max_sta
     call_ok(call);
 }
 
-/* One may have come from the other, perhaps by a split that this node has yet to hear of. */
+/* Whether the shards may share an ancestor, possibly through a split that is still unknown here. */
 static bool may_be_related(const struct slot_map *slots, unsigned shard, unsigned own) {
     return shard >= slot_map_shards(slots)
                ? shard < LIMIT_SHARDS
                : slot_map_founder(slots, shard) == slot_map_founder(slots, own);
 }
 
-/* A position only ever raises what the session has to see. */
-static bool take_position(struct call *call, struct slice text) {
+/* A session token can only raise the index that reads must see. */
+static bool apply_session_token(struct call *call, struct slice text) {
     struct session *session = call->session;
     struct error error;
     unsigned shard = 0;
@@ -46,7 +46,7 @@ static bool take_position(struct call *call, struct slice text) {
 static void set_session(struct call *call) {
     if (call->argc > 3) {
         call_syntax_error(call);
-    } else if (call->argc == 2 || take_position(call, call->argv[2])) {
+    } else if (call->argc == 2 || apply_session_token(call, call->argv[2])) {
         set_level(call, READ_SESSION, 0);
     }
 }
@@ -65,8 +65,8 @@ static void set_eventual(struct call *call) {
     set_level(call, READ_EVENTUAL, max_stale_ms);
 }
 
-/* In the words that would set it. */
-static void tell_level(struct call *call) {
+/* The reply has the syntax that would set the level. */
+static void reply_with_level(struct call *call) {
     const struct session *session = call->session;
     char text[64];
     switch (session->consistency) {
@@ -90,7 +90,7 @@ static void tell_level(struct call *call) {
 
 void verb_consistency(struct call *call) {
     if (call->argc == 1) {
-        tell_level(call);
+        reply_with_level(call);
     } else if (slice_equal_nocase(call->argv[1], "LINEARIZABLE") && call->argc == 2) {
         set_level(call, READ_LINEARIZABLE, 0);
     } else if (slice_equal_nocase(call->argv[1], "SESSION")) {

@@ -1,23 +1,20 @@
-/* ONCE: sessions whose writes are numbered and carried out exactly once. docs/guarantees.md */
+/* ONCE: idempotency sessions, whose writes apply exactly once. See docs/guarantees.md. */
 #include "node/commands/connection/once.h"
 #include "base/limits.h"
 #include "base/number.h"
 #include "node/commands/handlers.h"
 
-/* A session as ONCE OPEN answered it, or an error reply. */
 static bool parse_session(struct call *call, struct slice text, uint8_t id[COMMAND_SESSION_SIZE]) {
     return hex_decode(text, id, COMMAND_SESSION_SIZE) ||
            REJECT(call, "a session ID must be the 32 digits that ONCE OPEN returned");
 }
 
-static bool parse_number(struct call *call, struct slice text, uint64_t most, uint64_t *number) {
-    if (!number_parse_range(text, 1, most, number)) {
+static bool parse_number(struct call *call, struct slice text, uint64_t max, uint64_t *number) {
+    if (!number_parse_range(text, 1, max, number)) {
         return REJECT(call, "value is not an integer or out of range");
     }
     return true;
 }
-
-/* OPEN and CLOSE */
 
 static bool parse_ttl(struct call *call, uint64_t *ttl_ms) {
     *ttl_ms = LIMIT_ONCE_TTL_DEFAULT_MS;
@@ -64,9 +61,6 @@ void once_submit_close(struct call *call) {
     }
 }
 
-/* A numbered write */
-
-/* *first is where the command begins. False after an error reply. */
 bool once_parse_prefix(struct call *call, struct once_prefix *prefix, unsigned *first) {
     *first = 3;
     if (call->argc < 4) {

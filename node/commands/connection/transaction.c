@@ -1,4 +1,4 @@
-/* MULTI and EXEC: commands of one project as one step; docs/commands.md tells what it promises. */
+/* MULTI, EXEC and WATCH. See docs/commands.md for their guarantees. */
 
 #include "node/commands/connection/transaction.h"
 #include "base/assert.h"
@@ -39,8 +39,8 @@ void verb_discard(struct call *call) {
     call_ok(call);
 }
 
-/* The answer of a transaction that has nothing to submit. */
-static void reply_at_once(struct call *call) {
+/* Replies to a transaction that has no operations to submit. */
+static void reply_immediately(struct call *call) {
     const struct transaction_plan *plan = &call->session->transaction.plan;
     struct buffer *out = call_reply(call);
     struct reader parts = reader_make(buffer_slice(&plan->parts));
@@ -61,7 +61,7 @@ static void submit_transaction(struct call *call) {
     uint8_t number[sizeof(uint64_t)];
     struct submission submission = {
         .command = &command,
-        /* Another replica's versions say little about those that were watched. */
+        /* A lagging replica cannot validate the watched versions. */
         .level = transaction->n_watched > 0 ? READ_LINEARIZABLE : session->consistency,
         .is_exec = true,
         .plan = transaction->plan,
@@ -95,15 +95,15 @@ void verb_exec(struct call *call) {
         return;
     }
     if (transaction->plan.results == 0 && transaction->n_watched == 0) {
-        reply_at_once(call);
+        reply_immediately(call);
     } else {
         submit_transaction(call);
     }
     transaction_end(transaction);
 }
 
-/* The versions of keys from number `first` on have come, or could not be learned. The client sees
- * OK or the error. */
+/* Stores the versions of the watched keys from position `first` on, and turns a successful
+ * result into OK. */
 static void on_versions(struct session *session, uint32_t first, struct result *result) {
     struct transaction *transaction = &session->transaction;
     ASSERT(transaction->watching > 0);
@@ -139,14 +139,14 @@ void verb_watch(struct call *call) {
     struct error error;
     enum error_code code = ERROR_NONE;
     for (unsigned i = 1; i < call->argc && code == ERROR_NONE; i++) {
-        /* A key that is watched already keeps the version of then. */
+        /* A key that is already watched keeps its original version. */
         if (!transaction_watches(transaction, call->argv[i])) {
             code = transaction_watch(transaction, session_project(session), call->argv[i], &error);
             keys[n_keys++] = call->argv[i];
         }
     }
     if (code != ERROR_NONE) {
-        /* Whoever does not read this error must not believe that the keys are watched. */
+        /* EXEC must fail even if the client ignores this error. */
         transaction->watch_failed = true;
         call_error(call, error_prefix(code), "%s", error.message);
     } else if (n_keys == 0) {
@@ -165,7 +165,7 @@ void verb_watch(struct call *call) {
     mem_free(keys);
 }
 
-/* Watches the keys of WATCHVER; false when one cannot be watched, which has been answered. */
+/* Watches the keys of WATCHVER. Returns false after an error reply. */
 static bool watch_versions(struct call *call) {
     struct transaction *transaction = &call->session->transaction;
     struct error error;
@@ -192,8 +192,8 @@ static bool watch_versions(struct call *call) {
     return true;
 }
 
-/* Between MULTI and EXEC as well: a client that knows the versions sends all in one go, and
- * whatever is wrong with this command, or a server that does not have it, makes EXEC abort. */
+/* WATCHVER is allowed after MULTI, so that a client can pipeline the whole transaction. Any
+ * error, including that of a server without this command, then aborts EXEC. */
 void verb_watchver(struct call *call) {
     if (call->argc % 2 == 0) {
         call->session->transaction.watch_failed = true;
@@ -206,7 +206,7 @@ void verb_watchver(struct call *call) {
 }
 
 void verb_unwatch(struct call *call) {
-    /* Queued it has no effect: EXEC unwatches anyway. */
+    /* A queued UNWATCH has no effect, because EXEC unwatches all keys. */
     if (call->queueing == NULL) {
         ASSERT(call->session->transaction.watching == 0);
         transaction_unwatch(&call->session->transaction);

@@ -1,19 +1,19 @@
-/* ATOMIC: reads, checks and writes of several keys, all of them or none. */
+/* ATOMIC: all-or-nothing reads, checks and writes of several keys. */
 #include "base/mem.h"
 #include "node/commands/handlers.h"
 
-/* The parts as they are encoded, one behind the other. */
+/* The encoded parts, concatenated. */
 struct atomic_parts {
     struct buffer bytes;
     size_t ends[LIMIT_ATOMIC_PARTS];
     unsigned count;
 };
 
-/* The word that a part begins with, and what follows; all have a key. */
+/* The syntax of each kind of part. Every part has one key. */
 static const struct part_rule {
     const char *name;
     const char *syntax;
-    unsigned n_words; /* at least, with its name */
+    unsigned n_words; /* the minimum, including the name */
     enum command_kind kind;
     uint8_t flags;
 } rules[] = {
@@ -27,7 +27,7 @@ static const struct part_rule {
     {"PERSIST", "key", 2, COMMAND_PERSIST, 0},
 };
 
-/* The rule of the part that begins at argv[at]; NULL after an error reply. */
+/* Returns the rule for the part that starts at argv[at], or NULL after an error reply. */
 static const struct part_rule *find_rule(struct call *call, unsigned at) {
     struct slice word = call->argv[at];
     for (unsigned i = 0; i < COUNT(rules); i++) {
@@ -91,7 +91,7 @@ static bool add_part(struct call *call, unsigned *at, struct atomic_parts *parts
 }
 
 static bool add_parts(struct call *call, struct atomic_parts *parts) {
-    uint64_t most = call_max_value(call) + SESSION_REQUEST_SLACK;
+    uint64_t limit = call_max_value(call) + SESSION_REQUEST_SLACK;
     for (unsigned at = 1; at < call->argc;) {
         if (parts->count == LIMIT_ATOMIC_PARTS) {
             call_error(call, "TOOBIG", "ATOMIC accepts at most %d parts", LIMIT_ATOMIC_PARTS);
@@ -101,10 +101,10 @@ static bool add_parts(struct call *call, struct atomic_parts *parts) {
         if (!add_part(call, &at, parts)) {
             return false;
         }
-        if (parts->bytes.size + parts->count * sizeof(uint32_t) > most) {
+        if (parts->bytes.size + parts->count * sizeof(uint32_t) > limit) {
             call_error(call, "TOOBIG",
                        "the total size of the ATOMIC parts exceeds the limit of %llu bytes",
-                       (unsigned long long)most);
+                       (unsigned long long)limit);
             return false;
         }
         call->part = 0;

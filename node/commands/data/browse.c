@@ -1,4 +1,4 @@
-/* BROWSE: a project's keys in their order, from any place on, folded at a delimiter. */
+/* BROWSE: lists a range of keys in order, optionally grouped by a delimiter. */
 #include "base/number.h"
 #include "node/commands/handlers.h"
 #include "node/machine/machine.h"
@@ -34,21 +34,21 @@ static bool parse_options(struct call *call, struct browse_options *options) {
     return true;
 }
 
-/* ---- while the leader may be of the release before, which has no BROWSE ---- */
+/* ---- fallback for a leader whose release lacks BROWSE ---- */
 
-static bool may_ask_old_leader(const struct session *session) {
+static bool may_have_old_leader(const struct session *session) {
     return session->consistency == READ_LINEARIZABLE &&
            !session_has_level(session, MACHINE_LEVEL_2) && session_status(session)->n_nodes > 1;
 }
 
-struct browse_here {
+struct local_browse {
     struct call_step step;
-    struct buffer command; /* for when the leader has told what there is to see */
+    struct buffer command; /* runs after the leader has returned its index */
 };
 
-static bool go_on_here(struct call_step *step, struct session *session, const struct result *result,
-                       struct buffer *out) {
-    struct browse_here *browse = (struct browse_here *)step;
+static bool continue_locally(struct call_step *step, struct session *session,
+                             const struct result *result, struct buffer *out) {
+    struct local_browse *browse = (struct local_browse *)step;
     (void)session;
     (void)out;
     if (!step->is_local && result->kind != RESULT_ERROR) {
@@ -60,22 +60,22 @@ static bool go_on_here(struct call_step *step, struct session *session, const st
     return false;
 }
 
-static void release_here(struct call_step *step) {
-    buffer_free(&((struct browse_here *)step)->command);
+static void release_local(struct call_step *step) {
+    buffer_free(&((struct local_browse *)step)->command);
 }
 
-/* Any read tells how far the leader's log went. This node, with as much applied, answers the same
- * as the leader. */
-static void submit_here(struct call *call, const struct command *command, const struct slice *args,
-                        uint32_t n_args) {
-    struct browse_here *browse = mem_zalloc(1, sizeof *browse);
+/* Any read returns the leader's log index. Once this node has applied that index, a local read
+ * is linearizable. */
+static void submit_locally(struct call *call, const struct command *command,
+                           const struct slice *args, uint32_t n_args) {
+    struct local_browse *browse = mem_zalloc(1, sizeof *browse);
     struct command complete = call_complete(call->session, command);
     command_encode(&browse->command, &complete, args, n_args);
     complete = (struct command){.kind = COMMAND_EXISTS};
     complete = call_complete(call->session, &complete);
     struct slice key = slice_of("-");
-    browse->step.done = go_on_here;
-    browse->step.release = release_here;
+    browse->step.done = continue_locally;
+    browse->step.release = release_local;
     browse->step.blocks = true;
     call_step_prepare(&browse->step, call->session, &complete, &key, 1);
     call_submit_step(call, &browse->step);
@@ -97,8 +97,8 @@ void verb_browse(struct call *call) {
     const struct slice args[] = {call->argv[1], options.delimiter, options.pattern, options.from,
                                  count};
     struct command command = {.kind = COMMAND_BROWSE};
-    if (may_ask_old_leader(call->session)) {
-        submit_here(call, &command, args, COUNT(args));
+    if (may_have_old_leader(call->session)) {
+        submit_locally(call, &command, args, COUNT(args));
     } else {
         call_submit(call, &command, args, COUNT(args));
     }

@@ -1,4 +1,4 @@
-/* Keys of a project: existence, deletion, names, count. */
+/* Parses the commands for keys of any type. */
 #include "base/number.h"
 #include "node/commands/handlers.h"
 
@@ -66,11 +66,11 @@ void verb_pexpireat(struct call *call) {
     submit_expire(call, OPTION_PXAT);
 }
 
-/* ---- names of keys ---- */
+/* ---- listing keys ---- */
 
 void verb_randomkey(struct call *call) {
     const struct session *session = call->session;
-    /* Differs from call to call; nobody needs more of it. */
+    /* The seed only has to differ between calls. */
     struct slice arg = SLICE_U64((session->active_ms << 32) ^ session->host->stats.commands);
     struct command command = {.kind = COMMAND_RANDOM_KEY};
     call_submit(call, &command, &arg, 1);
@@ -103,7 +103,7 @@ void verb_scan(struct call *call) {
     call_submit(call, &command, args, 3);
 }
 
-/* ---- what clients ask about keys ---- */
+/* ---- OBJECT and MEMORY ---- */
 
 static void submit_inspect(struct call *call, enum command_aspect aspect) {
     struct slice args[] = {call->argv[2], SLICE_U64(aspect)};

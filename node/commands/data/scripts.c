@@ -1,5 +1,4 @@
-/* EVAL and its like: calls of scripts, for the leader of the project's shard.
- * node/scripts/scripts.h tells what becomes of them. */
+/* EVAL, its variants and SCRIPT. See node/scripts/scripts.h for how a call is executed. */
 #include <string.h>
 
 #include "base/limits.h"
@@ -13,8 +12,8 @@
 
 /* ---- calls ---- */
 
-/* What names a script, in lower case; false: nothing that could. */
-static bool read_sha(struct slice text, char sha[SCRIPT_SHA_SIZE]) {
+/* Converts a SHA-1 to lowercase. Returns false if it has the wrong length. */
+static bool parse_sha(struct slice text, char sha[SCRIPT_SHA_SIZE]) {
     for (size_t i = 0; i < text.size && i < SCRIPT_SHA_SIZE; i++) {
         sha[i] = (char)ascii_lower(text.data[i]);
     }
@@ -37,8 +36,8 @@ static void submit_call(struct call *call, unsigned flags, const char sha[SCRIPT
     buffer_free(&bytes);
 }
 
-/* The number of keys, as Redis wants it; false after an error. */
-static bool read_key_count(struct call *call, uint32_t *n_keys) {
+/* Returns false after an error reply. */
+static bool parse_numkeys(struct call *call, uint32_t *n_keys) {
     int64_t n;
     if (!args_integer(call, call->argv[2], INT64_MIN, &n)) {
         return false;
@@ -65,7 +64,7 @@ static bool check_text(struct call *call, struct slice text) {
 void verb_eval(struct call *call) {
     char sha[SCRIPT_SHA_SIZE];
     uint32_t n_keys;
-    if (check_text(call, call->argv[1]) && read_key_count(call, &n_keys)) {
+    if (check_text(call, call->argv[1]) && parse_numkeys(call, &n_keys)) {
         script_hash(call->argv[1], sha);
         submit_call(call, SCRIPT_CALL_TEXT, sha, call->argv[1], n_keys);
     }
@@ -74,10 +73,10 @@ void verb_eval(struct call *call) {
 void verb_evalsha(struct call *call) {
     char sha[SCRIPT_SHA_SIZE];
     uint32_t n_keys;
-    if (!read_key_count(call, &n_keys)) {
+    if (!parse_numkeys(call, &n_keys)) {
         return;
     }
-    if (!read_sha(call->argv[1], sha)) {
+    if (!parse_sha(call->argv[1], sha)) {
         call_error(call, "NOSCRIPT", "No matching script. Please use EVAL.");
         return;
     }
@@ -100,12 +99,12 @@ struct existing {
     unsigned n;
 };
 
-static bool tell_existing(struct call_step *step, struct session *session,
-                          const struct result *result, struct buffer *out) {
+static bool write_exists_reply(struct call_step *step, struct session *session,
+                               const struct result *result, struct buffer *out) {
     unsigned n = ((struct existing *)step)->n;
     (void)session;
     if (result->kind == RESULT_ERROR && result->code == ERROR_INVALID) {
-        /* A leader of the release before: it has none. */
+        /* The leader runs a release without scripts. */
         resp_write_array(out, n);
         for (unsigned i = 0; i < n; i++) {
             resp_write_integer(out, 0);
@@ -132,12 +131,12 @@ void verb_script_exists(struct call *call) {
     struct slice *keys = mem_zalloc(n, sizeof keys[0]);
     char(*shas)[SCRIPT_SHA_SIZE] = mem_zalloc(n, sizeof shas[0]);
     for (unsigned i = 0; i < n; i++) {
-        /* A key that no text has stands for what is no SHA-1. */
-        keys[i] = read_sha(call->argv[2 + i], shas[i]) ? slice_make(shas[i], SCRIPT_SHA_SIZE)
-                                                       : slice_of("-");
+        /* An invalid SHA-1 is replaced with a key that no script has. */
+        keys[i] = parse_sha(call->argv[2 + i], shas[i]) ? slice_make(shas[i], SCRIPT_SHA_SIZE)
+                                                        : slice_of("-");
     }
     struct command command = {.kind = COMMAND_VERSIONS, .project = buffer_slice(&name)};
-    step->done = tell_existing;
+    step->done = write_exists_reply;
     call_step_prepare(step, call->session, &command, keys, n);
     call_submit_step(call, step);
     buffer_free(&name);
@@ -145,8 +144,9 @@ void verb_script_exists(struct call *call) {
     mem_free(keys);
 }
 
-/* FLUSH and KILL. The first command changes nothing: it shows that the connection may write in its
- * project. Of those that follow, the next is for when one found nothing to do. */
+/* The state of SCRIPT FLUSH and SCRIPT KILL. A write without effect first checks the
+ * connection's permission. The commands are then tried in order until one finds something to
+ * do. */
 struct guarded {
     struct call_step step;
     struct buffer commands[2];
@@ -165,8 +165,8 @@ static bool found_nothing(const struct result *result) {
     return result->kind == RESULT_REPLY && result->data.data[0] == '-';
 }
 
-static bool go_on_guarded(struct call_step *step, struct session *session,
-                          const struct result *result, struct buffer *out) {
+static bool continue_guarded(struct call_step *step, struct session *session,
+                             const struct result *result, struct buffer *out) {
     struct guarded *guarded = (struct guarded *)step;
     (void)session;
     (void)out;
@@ -185,7 +185,7 @@ static void follow_up(struct guarded *guarded, const struct command *command,
     command_encode(&guarded->commands[guarded->n_commands++], command, args, n_args);
 }
 
-/* Of a SHA-1 that no text has. */
+/* Adds a call of a script that does not exist. */
 static void follow_up_script(struct guarded *guarded, const struct session *session,
                              const struct command *command, uint8_t flags) {
     char sha[SCRIPT_SHA_SIZE];
@@ -203,7 +203,7 @@ static void submit_guarded(struct call *call, struct guarded *guarded) {
     const struct command persist = {.kind = COMMAND_PERSIST};
     struct command first = call_complete(call->session, &persist);
     struct slice key = slice_of("-");
-    guarded->step.done = go_on_guarded;
+    guarded->step.done = continue_guarded;
     guarded->step.release = release_guarded;
     guarded->step.blocks = true;
     call_step_prepare(&guarded->step, call->session, &first, &key, 1);
@@ -218,8 +218,8 @@ void verb_script_flush(struct call *call) {
     struct buffer name = project_of_scripts(session_project(call->session));
     const struct command clear = {.kind = COMMAND_CLEAR, .project = buffer_slice(&name)};
     struct guarded *guarded = mem_zalloc(1, sizeof *guarded);
-    /* Nodes of the release before cannot read what is written. A script that nobody has waits until
-     * there are none. */
+    /* A release without scripts cannot decode this write. A script call waits until all nodes
+     * support scripts. */
     if (!session_has_level(call->session, MACHINE_LEVEL_2)) {
         const struct command eval = {.kind = COMMAND_EVAL};
         follow_up_script(guarded, call->session, &eval, 0);
@@ -229,7 +229,7 @@ void verb_script_flush(struct call *call) {
     buffer_free(&name);
 }
 
-/* Scripts that may not write run at their client's node, the others at the leader. */
+/* Read-only scripts run on their client's node, and other scripts on the leader. */
 void verb_script_kill(struct call *call) {
     const struct command here = {.kind = COMMAND_EVAL_RO}, there = {.kind = COMMAND_EVAL};
     struct guarded *guarded = mem_zalloc(1, sizeof *guarded);

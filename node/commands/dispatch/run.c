@@ -26,7 +26,7 @@ static void refuse_unknown(struct call *call) {
         call_error(call, "ERR", "%s", error.message);
         return;
     }
-    /* Like Redis: the arguments until 128 bytes are shown, the last of them cut. */
+    /* As in Redis, the error shows the first 128 bytes of the arguments. */
     char args[2 * SHOWN];
     size_t size = 0;
     args[0] = '\0';
@@ -67,7 +67,7 @@ static bool check_permission(struct call *call, const struct verb *verb) {
     return false;
 }
 
-/* A RESP2 client with subscriptions could not tell a reply from a push. */
+/* A subscribed RESP2 client could not distinguish a reply from a push. */
 static bool refuse_while_subscribed(struct call *call, const struct verb *verb) {
     if (call_version(call) >= 3 || (verb->flags & VERB_SUBSCRIBED) != 0 ||
         !subscriptions_exist(call->session)) {
@@ -114,7 +114,7 @@ void verb_run(struct call *call, const struct verb *verb) {
 
 /* ---- MULTI ---- */
 
-/* The command's handler runs now; what it would submit or answer goes into the queue. */
+/* Runs the handler now, and queues the operation or reply that it produces. */
 static void queue(struct call *call, const struct verb *leaf) {
     struct session *session = call->session;
     struct queueing queueing = {0};
@@ -143,8 +143,8 @@ static void refuse_to_queue(struct call *call, const struct verb *verb) {
                                                 : "");
 }
 
-/* The place to tell a client that it talks to the wrong node is the first command that it queues,
- * as in Redis; EXEC itself is forwarded, should the leader have changed meanwhile. */
+/* As in Redis, a transaction is redirected while its commands are queued. If the leader
+ * changes after that, EXEC is forwarded. */
 static bool redirect(struct call *call, const struct verb *verb) {
     bool needs_leader =
         (verb->flags & VERB_WRITE) != 0 || call->session->consistency == READ_LINEARIZABLE;
@@ -172,7 +172,7 @@ void transaction_run(struct call *call, const struct verb *verb) {
         transaction_break(transaction);
         refuse_to_queue(call, leaf);
     } else if (transaction->is_broken) {
-        /* As Redis: nobody will see its result. */
+        /* Redis replies in the same way, although EXEC will fail. */
         resp_write_simple(call_reply(call), "QUEUED");
     } else if (redirect(call, leaf) || !session_limits_admit(call, leaf)) {
         transaction_break(transaction);
@@ -182,9 +182,8 @@ void transaction_run(struct call *call, const struct verb *verb) {
 }
 
 unsigned transaction_flags(const struct transaction *transaction, const struct verb *verb) {
-    /* What ends a transaction, or a watch, needs to know the versions that are watched. And a read
-     * that ran beside a WATCH could be answered from an earlier moment, so that EXEC would take
-     * what the client makes of it for fresh. */
+    /* A command that ends a transaction or a watch needs the watched versions. Reads wait for them
+     * too, or they could return a state older than the one that EXEC validates. */
     unsigned settled = transaction->watching > 0 ? VERB_SETTLED : 0;
     if (!transaction->is_open && settled == 0) {
         return verb->flags;
@@ -194,7 +193,7 @@ unsigned transaction_flags(const struct transaction *transaction, const struct v
         return waits ? verb->flags | settled : verb->flags;
     }
     if ((verb->flags & VERB_CONTROL) == 0) {
-        return 0; /* queued, or refused */
+        return 0; /* The command will be queued or refused. */
     }
     if (!is_exec(verb)) {
         return verb->flags | settled;
@@ -206,11 +205,11 @@ unsigned transaction_flags(const struct transaction *transaction, const struct v
 /* ---- ONCE ---- */
 
 /* EXEC itself refuses a transaction that does not write. */
-static bool may_follow(const struct verb *verb) {
+static bool is_allowed_in_once(const struct verb *verb) {
     return is_exec(verb) || ((verb->flags & VERB_WRITE) != 0 && verb_may_be_queued(verb));
 }
 
-static void run_numbered(struct call *call) {
+static void run_idempotent(struct call *call) {
     struct once_prefix prefix = {.low = 0};
     unsigned first;
     if (!once_parse_prefix(call, &prefix, &first)) {
@@ -221,16 +220,16 @@ static void run_numbered(struct call *call) {
         call_error(call, "ERR", "inside MULTI, ONCE can only be used with EXEC");
         return;
     }
-    if (verb != NULL && !may_follow(verb)) {
+    if (verb != NULL && !is_allowed_in_once(verb)) {
         call_error(call, "ERR", "ONCE is for commands that write keys; '%s' does not", verb->name);
         return;
     }
-    /* Its handler checks and encodes as ever; call_submit() puts the prefix before it. */
-    struct call numbered = *call;
-    numbered.argc = call->argc - first;
-    numbered.argv = call->argv + first;
-    numbered.once = &prefix;
-    verb_run(&numbered, verb);
+    /* The handler is unaware of ONCE, because call_submit() adds the prefix. */
+    struct call wrapped = *call;
+    wrapped.argc = call->argc - first;
+    wrapped.argv = call->argv + first;
+    wrapped.once = &prefix;
+    verb_run(&wrapped, verb);
 }
 
 void verb_once(struct call *call) {
@@ -241,9 +240,9 @@ void verb_once(struct call *call) {
     } else if (!queues && slice_equal_nocase(call->argv[1], "CLOSE")) {
         once_submit_close(call);
     } else {
-        run_numbered(call);
+        run_idempotent(call);
     }
     if (queues && transaction->is_open) {
-        transaction_break(transaction); /* it was not EXEC */
+        transaction_break(transaction); /* The wrapped command was not EXEC. */
     }
 }

@@ -1,4 +1,4 @@
-/* PUBLISH, SPUBLISH and PUBSUB; see docs/pubsub.md. The subscription commands are in feed.c. */
+/* PUBLISH, SPUBLISH and PUBSUB. See docs/pubsub.md. */
 #include "node/sessions/pubsub/publish.h"
 #include "base/mem.h"
 #include "node/commands/handlers.h"

@@ -22,9 +22,9 @@ static unsigned reply_count(const struct session *session, enum channel_kind kin
                                          subscriptions_count(session, CHANNEL_PATTERN);
 }
 
-/* NULL stands for nil. */
-static void write_change(struct session *session, struct buffer *out, const char *what,
-                         const struct slice *name, uint64_t number) {
+/* A NULL name is written as nil. */
+static void write_confirmation(struct session *session, struct buffer *out, const char *what,
+                               const struct slice *name, uint64_t number) {
     resp_write_push(out, 3, session->version);
     resp_write_bulk(out, slice_of(what));
     if (name != NULL) {
@@ -35,10 +35,9 @@ static void write_change(struct session *session, struct buffer *out, const char
     resp_write_integer(out, (int64_t)number);
 }
 
-/* --- beginning -------------------------------------------------------------------------------- */
+/* ---- subscribing ---- */
 
-/* What a command asks for. With a token the shard is asked first whether that is good, which
- * subscriptions.h explains. */
+/* A pending subscription. The shard validates a project token first; see subscriptions.h. */
 struct feed_step {
     struct call_step base;
     bool is_watch;
@@ -62,7 +61,8 @@ static void subscribe(struct session *session, const struct feed_step *step, str
                 "the change feed discarded events while the subscription was starting; try again");
             return;
         }
-        write_change(session, out, subscribed[step->kind], &name, reply_count(session, step->kind));
+        write_confirmation(session, out, subscribed[step->kind], &name,
+                           reply_count(session, step->kind));
     }
 }
 
@@ -73,7 +73,7 @@ static void watch(struct session *session, const struct feed_step *step, struct 
     char text[160];
     switch (subscriptions_watch(session, prefix, step->from_now, &index, step->since)) {
     case WATCH_STARTED:
-        write_change(session, out, "watchkeys", &prefix, index);
+        write_confirmation(session, out, "watchkeys", &prefix, index);
         break;
     case WATCH_OFF:
         resp_write_error(out, "ERR", "the change feed of this node is off (feed_history = 0)");
@@ -98,7 +98,7 @@ static bool drop_if_stale(struct session *session, const struct feed_step *step)
     return true;
 }
 
-/* Silence from a node that waits to be added would look as if nothing happened. */
+/* A node that has not joined yet must refuse, or its subscribers would silently miss events. */
 static void begin(struct session *session, const struct feed_step *step, struct buffer *out) {
     subscriptions_end_reservation(session);
     if (!subscriptions_are_served(session)) {
@@ -121,8 +121,8 @@ static bool has_token(const struct session *session) {
     return session->access.role == ROLE_TOKEN;
 }
 
-/* Any read will do: it is refused without a good token, and waits for a feed that is far. */
-static void prepare_question(const struct session *session, struct feed_step *step) {
+/* Any read serves as the check: it fails for an invalid token, and can wait for a remote feed. */
+static void prepare_check(const struct session *session, struct feed_step *step) {
     const struct command command = {.kind = COMMAND_DBSIZE,
                                     .project = session_project(session),
                                     .token = has_token(session) || step->base.needs_feed
@@ -133,8 +133,8 @@ static void prepare_question(const struct session *session, struct feed_step *st
     call_step_prepare(&step->base, session, &command, NULL, 0);
 }
 
-static bool allowed(struct call_step *base, struct session *session, const struct result *result,
-                    struct buffer *out) {
+static bool on_checked(struct call_step *base, struct session *session, const struct result *result,
+                       struct buffer *out) {
     struct feed_step *step = (struct feed_step *)base;
     bool has_failed = result->kind == RESULT_ERROR;
     /* A missing barrier is not an error, because clients that resubscribe by themselves after a
@@ -143,13 +143,14 @@ static bool allowed(struct call_step *base, struct session *session, const struc
         subscriptions_end_reservation(session);
         return result->code != ERROR_NOAUTH && drop_if_stale(session, step);
     }
-    /* The leader is asked once the feed is here. A split or a move can take it away meanwhile. */
+    /* The read at the leader follows once the feed is available. A split or a move can remove the
+     * feed in the meantime. */
     base->again = base->needs_feed ? (has_token(session) || step->needs_barrier) &&
                                          subscriptions_are_served(session)
                                    : subscriptions_are_far(session);
     if (base->again) {
         base->needs_feed = !base->needs_feed;
-        prepare_question(session, step);
+        prepare_check(session, step);
         return false;
     }
     step->barrier = has_failed ? SUBSCRIPTIONS_NO_BARRIER : base->seen_index;
@@ -157,17 +158,17 @@ static bool allowed(struct call_step *base, struct session *session, const struc
     return true;
 }
 
-static void ask(struct call *call, struct feed_step *step) {
-    step->base.done = allowed;
+static void submit_check(struct call *call, struct feed_step *step) {
+    step->base.done = on_checked;
     step->base.release = release;
     step->base.blocks = true;
     step->base.needs_feed = subscriptions_are_far(call->session);
-    prepare_question(call->session, step);
+    prepare_check(call->session, step);
     call_submit_step(call, &step->base);
 }
 
-/* Takes the names argv[1..1 + n). */
-static void ask_or_begin(struct call *call, const struct feed_step *wanted, unsigned n) {
+/* Subscribes to the `n` names that start at argv[1]. */
+static void check_and_begin(struct call *call, const struct feed_step *wanted, unsigned n) {
     struct feed_step *step = mem_zalloc(1, sizeof *step);
     *step = *wanted;
     step->n = n;
@@ -179,7 +180,7 @@ static void ask_or_begin(struct call *call, const struct feed_step *wanted, unsi
     }
     if (has_token(call->session) || subscriptions_are_far(call->session) ||
         (step->needs_barrier && subscriptions_are_served(call->session))) {
-        ask(call, step);
+        submit_check(call, step);
         return;
     }
     step->since = SUBSCRIPTIONS_NOW;
@@ -215,22 +216,22 @@ static bool check_names(struct call *call, enum channel_kind kind) {
     return true;
 }
 
-static void verb_subscribe_to(struct call *call, enum channel_kind kind) {
+static void subscribe_to(struct call *call, enum channel_kind kind) {
     if (check_names(call, kind)) {
-        ask_or_begin(call, &(struct feed_step){.kind = kind}, call->argc - 1);
+        check_and_begin(call, &(struct feed_step){.kind = kind}, call->argc - 1);
     }
 }
 
 void verb_subscribe(struct call *call) {
-    verb_subscribe_to(call, CHANNEL_PLAIN);
+    subscribe_to(call, CHANNEL_PLAIN);
 }
 
 void verb_psubscribe(struct call *call) {
-    verb_subscribe_to(call, CHANNEL_PATTERN);
+    subscribe_to(call, CHANNEL_PATTERN);
 }
 
 void verb_ssubscribe(struct call *call) {
-    verb_subscribe_to(call, CHANNEL_SHARDED);
+    subscribe_to(call, CHANNEL_SHARDED);
 }
 
 static bool parse_watch(struct call *call, bool *from_now, uint64_t *index) {
@@ -261,18 +262,18 @@ void verb_watchkeys(struct call *call) {
         /* The prefix is charged like a channel while the leader checks the token. The limits of a
          * connection do not apply to its watch. */
         (void)subscriptions_reserve(call->session, CHANNEL_PLAIN, call->argv + 1, 1);
-        ask_or_begin(call, &wanted, 1);
+        check_and_begin(call, &wanted, 1);
     }
 }
 
-/* --- ending ----------------------------------------------------------------------------------- */
+/* ---- unsubscribing ---- */
 
 static void unsubscribe_all(struct call *call, enum channel_kind kind, const char *what) {
     struct session *session = call->session;
     struct buffer *out = call_reply(call);
     struct slice name;
     if (!subscriptions_any(session, kind, &name)) {
-        write_change(session, out, what, NULL, reply_count(session, kind));
+        write_confirmation(session, out, what, NULL, reply_count(session, kind));
         return;
     }
     do {
@@ -280,7 +281,7 @@ static void unsubscribe_all(struct call *call, enum channel_kind kind, const cha
         buffer_append_slice(&copy, name);
         name = buffer_slice(&copy);
         subscriptions_remove(session, kind, name);
-        write_change(session, out, what, &name, reply_count(session, kind));
+        write_confirmation(session, out, what, &name, reply_count(session, kind));
         buffer_free(&copy);
     } while (subscriptions_any(session, kind, &name));
 }
@@ -294,7 +295,8 @@ static void unsubscribe(struct call *call, enum channel_kind kind) {
     }
     for (unsigned i = 1; i < call->argc; i++) {
         subscriptions_remove(session, kind, call->argv[i]);
-        write_change(session, call_reply(call), what, &call->argv[i], reply_count(session, kind));
+        write_confirmation(session, call_reply(call), what, &call->argv[i],
+                           reply_count(session, kind));
     }
 }
 
@@ -314,12 +316,12 @@ void verb_unwatchkeys(struct call *call) {
     struct session *session = call->session;
     struct buffer *out = call_reply(call);
     if (!subscriptions_is_watching(session)) {
-        write_change(session, out, "unwatchkeys", NULL, 0);
+        write_confirmation(session, out, "unwatchkeys", NULL, 0);
         return;
     }
     struct buffer prefix = {0};
     buffer_append_slice(&prefix, subscriptions_prefix(session));
     struct slice name = buffer_slice(&prefix);
-    write_change(session, out, "unwatchkeys", &name, subscriptions_unwatch(session));
+    write_confirmation(session, out, "unwatchkeys", &name, subscriptions_unwatch(session));
     buffer_free(&prefix);
 }

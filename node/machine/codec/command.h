@@ -1,4 +1,4 @@
-/* Commands to the state machine, as they stand in log entries and travel between nodes.
+/* The encoding of state machine commands in log entries and in messages between nodes.
  *
  * A log entry of kind COMMAND is a batch:
  *
@@ -9,7 +9,7 @@
  *     then for each command:
  *       u32  size of the rest of this command
  *       u32  origin node id       \
- *       u64  origin boot number    > who waits for the result; node 0: nobody
+ *       u64  origin boot number    > the request that awaits the result; node 0: none
  *       u64  origin sequence      /
  *       ...  command, see below
  *     u64  only in version 2: wall time, for point-in-time recovery. A leader writes version 1
@@ -29,7 +29,7 @@
  * A session is COMMAND_SESSION_SIZE bytes. A nested command is an encoded command; it is checked
  * with the one that holds it.
  *
- * All decoding checks lengths first; a batch that does not decode is damage, not input, since
+ * All decoding checks lengths first; a batch that does not decode is corrupt, because
  * leaders check what they propose. */
 #pragma once
 
