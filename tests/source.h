@@ -8,7 +8,7 @@
 
 struct source {
     struct slice rest;
-    size_t piece; /* the most that one read gives */
+    size_t piece; /* maximum bytes per read */
 };
 
 static inline ssize_t read_source(void *data, void *buffer, size_t size) {

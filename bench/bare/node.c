@@ -19,8 +19,8 @@ struct message {
     uint16_t type;
     uint16_t kind;
     uint32_t id;    /* the client's descriptor, or the number of the round */
-    uint32_t count; /* of requests */
-    uint32_t size;  /* of the bytes that follow */
+    uint32_t count; /* number of requests */
+    uint32_t size;  /* number of bytes that follow */
 };
 
 /* Requests that a client has sent together. */

@@ -1,7 +1,7 @@
-/* What a connection of the load says to a server, and how it counts the answers. Pure.
+/* Encodes requests and counts replies for each protocol. Pure.
  *
- * Answers are counted, not matched: a connection sends only SETs and GETs of existing keys,
- * and any other answer is an error. */
+ * Replies are counted but not matched to requests. A connection sends only SETs and GETs of
+ * existing keys, so any other reply is an error. */
 #pragma once
 
 #include <stdbool.h>
@@ -12,20 +12,20 @@
 enum { KEY_SIZE = 16 };
 
 struct request {
-    const char *token; /* of the project `default`, or empty */
+    const char *token; /* token of the project `default`, or empty */
     bool is_get;
     const char *key; /* KEY_SIZE characters */
     struct slice value;
-    int64_t ttl_s;   /* of a SET; 0: none */
-    uint32_t number; /* on its connection, from 0 */
+    int64_t ttl_s;   /* TTL of a SET, or 0 */
+    uint32_t number; /* position on its connection, from 0 */
 };
 
 struct dialect {
     /* Writes what a new connection sends first. Returns the number of replies to wait for. */
     unsigned (*greet)(struct buffer *out, const char *token);
     void (*ask)(struct buffer *out, const struct request *request);
-    /* Takes what is whole at the front of `in`: its size goes to *used, the number of its answers
-     * is added to *n. `out` gets what the protocol wants said in return. */
+    /* Consumes the complete replies at the front of `in`. Stores their size in *used, adds their
+     * count to *n, and appends any required protocol response to `out`. */
     enum error_code (*take)(struct slice in, size_t *used, uint64_t *n, struct buffer *out,
                             struct error *error);
 };

@@ -23,7 +23,7 @@ enum {
     FLAG_END_HEADERS = 4
 };
 
-/* All that a connection receives: no more is granted later. */
+/* The flow control window for the connection's lifetime. It is never extended. */
 enum { WINDOW_GRANTED = 0x7fffffff - 65535 };
 
 enum { HPACK_STATUS_200 = 0x88, GRPC_PREFIX = 5 };
@@ -67,7 +67,7 @@ static void put_call(struct buffer *out, bool is_get) {
     put_field(out, "\x04", is_get ? "/etcdserverpb.KV/Range" : "/etcdserverpb.KV/Put");
     put_field(out, "\x01", "localhost");
     put_field(out, "\x0f\x10", "application/grpc");
-    buffer_put_u8(out, 0); /* a name of its own */
+    buffer_put_u8(out, 0); /* a field with a literal name */
     put_field(out, "\x02te", "trailers");
 }
 
@@ -84,7 +84,8 @@ static void put_field_bytes(struct buffer *out, uint8_t field, struct slice byte
     buffer_append_slice(out, bytes);
 }
 
-/* The size of what begins at `start` is known once it is written: its place is `bytes` long. */
+/* Stores the size of the data from `start` on in the big-endian field of `bytes` bytes at
+ * `place`. */
 static void set_big(struct buffer *out, size_t place, unsigned bytes, size_t start) {
     size_t size = out->size - start;
     for (unsigned i = 0; i < bytes; i++) {

@@ -30,8 +30,8 @@ static void ask(struct buffer *out, const struct request *request) {
     }
 }
 
-/* The answer at the front of `in`, with the elements of an array; empty when some of it has yet to
- * come. */
+/* Finds the first reply in `in`, including array elements. The result is empty if it is
+ * incomplete. */
 static enum error_code next_answer(struct slice in, struct slice *answer, struct error *error) {
     size_t at = 0;
     *answer = (struct slice){0};

@@ -17,9 +17,9 @@ struct connection {
     struct channel channel;
     struct buffer in;
     struct buffer out;
-    uint64_t n_due;      /* answers that are to come */
+    uint64_t n_due;      /* outstanding replies */
     uint32_t n_asked;    /* requests since the connection was made */
-    uint64_t started_ns; /* of the batch under way */
+    uint64_t started_ns; /* start of the batch in flight */
 };
 
 struct load {
@@ -34,14 +34,14 @@ struct load {
     uint64_t n_started; /* batches */
     uint64_t n_keys_used;
     uint64_t started_ns;
-    uint64_t heard_ns; /* when an answer came last */
+    uint64_t heard_ns; /* time of the last reply */
     int epoll;
 };
 
 /* --- requests --------------------------------------------------------------------------------- */
 
-/* Numbers below `n` in another order: a bijection of the next power of two, repeated until it gives
- * one of them ("cycle walking"). */
+/* Permutes the numbers below `n`. It repeats a bijection on the next power of two until the result
+ * is below `n` (cycle walking). */
 static uint64_t shuffled(uint64_t number, uint64_t n, uint64_t seed) {
     unsigned bits = 2;
     while (n > UINT64_C(1) << bits) {
@@ -74,7 +74,7 @@ static uint64_t next_number(struct load *load, const struct connection *connecti
     return prng_next(&load->prng);
 }
 
-/* "key:" and twelve digits, as redis-benchmark names its keys; sixteen other ones for new keys. */
+/* A key is "key:" and twelve digits, as in redis-benchmark. New keys are sixteen hex digits. */
 static void write_key(struct load *load, const struct connection *connection, char *key) {
     static const char name[KEY_SIZE] = "key:";
     bool is_new = load->options->keys == KEYS_NEW;
@@ -166,7 +166,7 @@ static enum error_code connect_one(struct load *load, struct connection *connect
     return send_all(connection, error);
 }
 
-/* Takes what has come; the connection is idle again when that was its last answer. */
+/* Reads the available replies. After the last one of its batch, the connection is idle. */
 static enum error_code receive(struct load *load, struct connection *connection,
                                struct error *error) {
     struct buffer *in = &connection->in;
@@ -197,9 +197,9 @@ static enum error_code receive(struct load *load, struct connection *connection,
     return send_all(connection, error);
 }
 
-/* --- the course of it ------------------------------------------------------------------------- */
+/* --- the main loop ---------------------------------------------------------------------------- */
 
-/* When the next batch is to start, as the rate has it. */
+/* Returns the scheduled start of the next batch. */
 static uint64_t next_start_ns(const struct load *load) {
     double batches = (double)load->n_started * load->options->pipeline;
     return load->options->rate > 0
@@ -226,7 +226,7 @@ static enum error_code start_batches(struct load *load, struct error *error) {
     return ERROR_NONE;
 }
 
-/* Waits for answers, at a rate also for the time of the next batch. */
+/* Waits for replies or, with a rate, until the next batch is due. */
 static int wait_for_events(const struct load *load, struct epoll_event *events) {
     struct timespec timeout = {.tv_sec = 1};
     uint64_t now = now_ns();

@@ -1,5 +1,5 @@
-/* Load on one server from one thread: connections that each send a batch of requests, wait for all
- * its answers and send the next, as fast as it goes or at a given rate. */
+/* Generates load from one thread. Each connection sends a batch of requests, waits for all replies
+ * and sends the next, either at once or at a given rate. */
 #pragma once
 
 #include "bench/load/dialect.h"
@@ -8,8 +8,8 @@
 
 enum keys {
     KEYS_ANY,  /* each request takes one of `n_keys` at random */
-    KEYS_EACH, /* each of them once, in no order; the load ends with the last */
-    KEYS_NEW   /* keys that nobody has used */
+    KEYS_EACH, /* each key once, in random order, after which the load ends */
+    KEYS_NEW   /* keys that do not exist yet */
 };
 
 enum { LOAD_PORTS_MAX = 16, LOAD_LOGINS_MAX = 1024 };
@@ -28,23 +28,23 @@ struct load_options {
     uint64_t n_keys;
     const char *token;
     bool has_own_keys;     /* Each connection has `n_keys` of its own. */
-    unsigned read_percent; /* of the batches */
+    unsigned read_percent; /* share of the batches that read */
     size_t value_size;
     int64_t ttl_s;
     struct slice behind; /* one more request after each batch of writes, encoded; may be empty */
     uint64_t duration_ns;
-    uint64_t n_requests; /* the load ends with whichever is over first */
-    /* Requests a second, 0: as many as it can. With a rate a batch is late when no connection is
-     * free, and what it waits for one counts as part of its time. */
+    uint64_t n_requests; /* The load ends at this count or after duration_ns, whichever is first. */
+    /* Requests per second, or 0 for unlimited. With a rate, the time that a batch waits for a free
+     * connection counts towards its latency. */
     double rate;
     uint64_t seed;
 };
 
 struct load_figures {
     uint64_t requests;
-    uint64_t elapsed_ns;       /* from the first request to the last answer */
-    struct histogram batch_ns; /* from request to last answer */
-    struct longest longest;    /* of these */
+    uint64_t elapsed_ns;       /* from the first request to the last reply */
+    struct histogram batch_ns; /* latency of each batch, until its last reply */
+    struct longest longest;    /* the slowest batch */
 };
 
 enum error_code load_run(const struct load_options *options, struct load_figures *figures,

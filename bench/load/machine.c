@@ -7,7 +7,7 @@
 
 enum {
     NAP_NS = 500000,
-    STOP_NS = 2000000, /* less than that may be an interrupt */
+    STOP_NS = 2000000, /* A shorter pause may be just an interrupt. */
     SYNC_NAP_NS = 10000000
 };
 
@@ -61,7 +61,7 @@ static void *watch_syncs(void *data) {
 
 enum error_code syncs_begin(struct syncs *syncs, const char *directory, struct error *error) {
     *syncs = (struct syncs){.fd = open(directory, O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600)};
-    /* From the second write on the block is there: only its contents go to the disk. */
+    /* Allocate the block now, so that later syncs write only data. */
     if (syncs->fd < 0 || pwrite(syncs->fd, "x", 1, 0) != 1 || fsync(syncs->fd) != 0) {
         return error_set_errno(error, errno, "a file in %s", directory);
     }

@@ -1,4 +1,4 @@
-/* What the machine does while a load runs; no server answers sooner. */
+/* Measures stalls of the machine and its disk during a load, which no server can avoid. */
 #pragma once
 
 #include <pthread.h>
@@ -15,7 +15,7 @@ static inline uint64_t now_ns(void) {
     return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
 }
 
-/* Of many waits. */
+/* The longest of several waits. */
 struct longest {
     uint64_t began_ns;
     uint64_t ns;
@@ -27,11 +27,8 @@ static inline void longest_note(struct longest *longest, uint64_t began_ns, uint
     }
 }
 
-/* Moments in which the whole machine stands still, as when a host stops its guest for having had
- * its share of the processors. No server can answer then.
- *
- * A thread that goes before all others sleeps for a moment, again and again, and looks how much
- * longer it took. */
+/* Detects pauses of the whole machine, such as a hypervisor throttling its guest. A high-priority
+ * thread sleeps repeatedly and measures how late it wakes. */
 struct stops {
     pthread_t thread;
     atomic_bool is_over;
@@ -39,9 +36,9 @@ struct stops {
     uint64_t longest_ns;
 };
 
-/* False when this process may not go before others: then nobody can tell. */
+/* Returns false if the process may not raise its priority, in which case nothing is measured. */
 bool stops_begin(struct stops *stops);
-/* Only after stops_begin() was true; the figures may be read then. */
+/* Ends the measurement, after which the totals may be read. stops_begin() must have succeeded. */
 void stops_end(struct stops *stops);
 
 /* How long the disk takes for a small write and its sync. */
@@ -52,7 +49,7 @@ struct syncs {
     struct longest longest;
 };
 
-/* Writes to a file without a name in `directory`. */
+/* Starts writing to an unnamed file in `directory`. */
 enum error_code syncs_begin(struct syncs *syncs, const char *directory, struct error *error);
-/* The figure may be read then. */
+/* Ends the measurement, after which the result may be read. */
 void syncs_end(struct syncs *syncs);

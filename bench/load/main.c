@@ -1,5 +1,5 @@
-/* bench-load: one kind of requests on one server for some seconds, and what came of it as a line of
- * JSON. bench/run uses it for all that it compares. */
+/* bench-load sends a workload to a server and prints the results as a line of JSON. bench/run uses
+ * it for all comparisons. */
 #include <getopt.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -59,7 +59,7 @@ static void put_waitaof(struct buffer *out) {
     }
 }
 
-static const char *disk; /* NULL: nobody asks */
+static const char *disk; /* directory in which to measure syncs, or NULL */
 
 static void read_logins(struct load_options *options, const char *path) {
     char *line = NULL;
@@ -220,7 +220,7 @@ static double began_s(struct longest longest, uint64_t since_ns) {
     return longest.ns > 0 ? (double)(longest.began_ns - since_ns) / 1e9 : 0;
 }
 
-/* The moments tell whether the longest request waited for the disk. */
+/* The timestamps show whether the slowest request coincided with the slowest sync. */
 static void print_syncs(const struct syncs *syncs, const struct load_figures *figures,
                         uint64_t began_ns) {
     printf(", \"longest_sync_ms\": %.4f, \"longest_sync_at_s\": %.2f, \"max_at_s\": %.2f",

@@ -1,4 +1,4 @@
-/* bench-rows: what rows in sorted files cost, without a server. See usage(). */
+/* bench-rows measures the LSM tree without a server. See usage(). */
 #include <dirent.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -27,13 +27,13 @@ static struct {
     char path[600];
     sqlite3 *shard;
     struct lsm *rows;
-    uint32_t *last; /* of each key: the SET that holds; 0: as loaded */
+    uint32_t *last; /* the last SET of each key; 0 for the initial load */
     struct prng prng;
     uint64_t peak_bytes;
     pthread_t merger;
     atomic_bool must_stop;
     atomic_bool is_idle;
-    atomic_bool has_rest; /* the merger found nothing to do */
+    atomic_bool has_rest; /* The compaction thread found nothing to do. */
 } bench = {.n_rows = 8000000, .n_sets = 3000000, .batch = 400000, .value_size = 100};
 
 static void usage(FILE *to) {
@@ -51,7 +51,7 @@ static _Noreturn void give_up(const char *what, const struct error *error) {
     exit(1);
 }
 
-/* ---- measures ---- */
+/* ---- measurements ---- */
 
 static double now_s(void) {
     struct timespec now;
@@ -66,7 +66,7 @@ static double cpu_s(void) {
            (double)(usage_now.ru_utime.tv_usec + usage_now.ru_stime.tv_usec) / 1e6;
 }
 
-/* Bytes that this process had written to disks, or read from them. */
+/* Returns a byte counter from /proc/self/io. */
 static double moved(const char *name) {
     char line[128];
     double bytes = 0;
@@ -82,7 +82,7 @@ static double moved(const char *name) {
     return bytes;
 }
 
-/* Bytes on the disk; drops the files from the kernel's cache if asked. */
+/* Returns the disk usage of the files. With `drop`, also evicts them from the page cache. */
 static uint64_t look_at_files(bool drop) {
     uint64_t bytes = 0;
     DIR *dir = opendir(bench.dir);
@@ -180,7 +180,7 @@ static void flush(void) {
     }
 }
 
-/* Lets compactions end. */
+/* Waits until compaction has nothing left to do. */
 static void rest(bool is_idle) {
     bench.is_idle = is_idle;
     bench.has_rest = false;
@@ -215,7 +215,7 @@ static void set_row(uint64_t key, uint32_t set) {
     bench.last[key] = set;
 }
 
-/* ---- the work ---- */
+/* ---- workloads ---- */
 
 static void load(void) {
     double begun = now_s();

@@ -7,12 +7,12 @@
 
 /* --- shapes ----------------------------------------------------------------------------------- */
 
-/* What an operation of a workload must carry: bits by enum value_type. */
+/* The value types that an operation may carry, as bit masks of enum value_type. */
 enum { NONE = 1 << VALUE_NONE, NIL = 1 << VALUE_NIL, INTEGER = 1 << VALUE_INTEGER };
 enum { TEXT = 1 << VALUE_TEXT, LIST = 1 << VALUE_LIST, TEXTS = 1 << VALUE_TEXTS, ANY = 63 };
 enum other_need { NO_OTHER, OLD, TO };
 
-/* Bits by enum workload. */
+/* Bit masks of enum workload. */
 #define W(name) (1U << WORKLOAD_##name)
 #define REGISTERS (W(REGISTER) | W(LARGE) | W(CAS) | W(TTL) | W(CLEAR) | W(KEY) | W(STORE))
 #define COMMANDS (W(KEY) | W(STORE))
@@ -25,7 +25,7 @@ struct shape {
     enum op_kind kind;
     bool has_key;
     unsigned in;
-    unsigned out; /* when it is ok */
+    unsigned out; /* allowed types of a successful result */
     enum other_need other;
 };
 
@@ -134,12 +134,12 @@ static enum error_code check_shapes(const struct history *history, enum workload
     return ERROR_NONE;
 }
 
-/* --- units ------------------------------------------------------------------------------------
- *
- * The parts of a workload that are checked on their own: keys, or projects whose keys depend on
- * each other. Each is linearizable exactly if all of them are (Herlihy and Wing's locality; Horn
- * and Kroening call using it P-compositionality, "Faster linearizability checking via
- * P-compositionality", 2015). */
+/* --- units ------------------------------------------------------------------------------------ */
+
+/* A unit is a part of a workload that is checked separately: a key, or a project whose keys depend
+ * on each other. The workload is linearizable exactly if all units are. This is Herlihy and Wing's
+ * locality, which Horn and Kroening use in "Faster linearizability checking via P-compositionality"
+ * (2015). */
 
 struct unit_kind {
     const struct model *model;
@@ -176,7 +176,7 @@ static int by_key(const void *left, const void *right) {
     return a < b ? -1 : a > b ? 1 : 0;
 }
 
-/* A refusal that says something about the state: the only failures that are looked at. */
+/* Quota refusals reveal the state, so they are the only failures that are checked. */
 static bool is_quota_refusal(const struct history *history, const struct op *op) {
     struct slice about = texts_get(&history->texts, op->about);
     return op->workload == WORKLOAD_QUOTA && op->kind == OP_SET && about.size >= 5 &&
@@ -205,7 +205,7 @@ static void name_unit(const struct history *history, const struct op *op, bool i
     }
 }
 
-/* --- what needs no search --------------------------------------------------------------------- */
+/* --- checks without a search ------------------------------------------------------------------ */
 
 static const struct op *find_open(const struct op *const *ops, size_t n) {
     for (size_t i = 0; i < n; i++) {
@@ -217,20 +217,20 @@ static const struct op *find_open(const struct op *const *ops, size_t n) {
 }
 
 static int64_t sum_of(const struct history *history, const struct value *list) {
-    uint64_t sum = 0; /* wraps, whatever a history says */
+    uint64_t sum = 0; /* unsigned, so that any input wraps safely */
     for (unsigned i = 0; list->type == VALUE_LIST && i < list->n; i++) {
         sum += (uint64_t)value_list_at(history, list, i);
     }
     return (int64_t)sum;
 }
 
-/* Every read of a bank, fresh or not, must find the whole of its money. */
+/* Every read of a bank, even a stale one, must see the correct total. */
 static void check_totals(const struct history *history, struct report *report,
                          const struct op *const *ops, size_t n, const struct op *open) {
     int64_t total = sum_of(history, &open->in);
     for (size_t i = 0; i < n; i++) {
         bool reads = ops[i]->kind == OP_READ || ops[i]->kind == OP_PEEK;
-        /* A replica that is behind may not have the bank yet. */
+        /* A lagging replica may not have the bank yet. */
         bool is_before = ops[i]->kind == OP_PEEK && ops[i]->out.type == VALUE_NIL;
         if (reads && ops[i]->outcome == OUTCOME_OK && !is_before &&
             sum_of(history, &ops[i]->out) != total) {

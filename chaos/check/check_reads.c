@@ -1,6 +1,6 @@
-/* Reads at the levels session and eventual, of counters that only grow. A counter of the workload
- * session has two copies, changed by one transaction; reads take one or the other, so that a
- * session is also held to what it saw of another key. */
+/* Checks session and eventual reads of counters that only grow. In the session workload, one
+ * transaction updates two copies of a counter and reads use either, so that the guarantee is also
+ * checked across keys. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,7 +18,7 @@ struct counter {
     size_t n;
     const struct op **acknowledged; /* adds, by end */
     int64_t *most;                  /* largest sum of acknowledged[0..i] */
-    const struct op **most_op;      /* ... and whose it is */
+    const struct op **most_op;      /* the operation that returned that sum */
     size_t n_acknowledged;
     uint64_t *begun; /* starts of adds that may have happened, ascending */
     size_t n_begun;
@@ -82,7 +82,7 @@ static void counter_free(struct counter *counter) {
     mem_free(counter->begun);
 }
 
-/* The largest sum that was acknowledged before `time`, and by whom; 0 and NULL for none. */
+/* Returns the largest sum acknowledged before `time` and its operation, or 0 and NULL. */
 static int64_t known_before(const struct counter *counter, uint64_t time, const struct op **by) {
     size_t low = 0;
     size_t high = counter->n_acknowledged;
@@ -113,7 +113,7 @@ static int64_t begun_until(const struct counter *counter, uint64_t time) {
     return (int64_t)low;
 }
 
-/* No read and no sum comes from nowhere, and no two adds make the same sum. */
+/* No result exceeds the number of adds that had begun, and no two adds return the same sum. */
 static void check_sums(const struct history *history, struct report *report,
                        struct counter *counter) {
     for (size_t i = 0; i < counter->n; i++) {
@@ -146,7 +146,7 @@ static int by_client(const void *left, const void *right) {
     return a->start != b->start ? (a->start < b->start ? -1 : 1) : a < b ? -1 : a > b ? 1 : 0;
 }
 
-/* A client is a session: it does one thing after another. */
+/* Each client is one session, whose operations are sequential. */
 static void check_sessions(const struct history *history, struct report *report,
                            struct counter *counter) {
     const struct op *best = NULL;

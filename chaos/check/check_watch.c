@@ -1,8 +1,7 @@
-/* Watches: what they told must be what happened, each change once, in order, without a gap unless
- * they said so.
+/* Checks that watches report each change once, in order, and without an unannounced gap.
  *
- * A stretch is what one watch told from READY on until it told of a gap, over any number of nodes.
- */
+ * A stretch consists of the events of one watch from READY to the next gap, across any
+ * reconnects. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,11 +11,11 @@
 
 struct stretch {
     const struct op *ready;
-    const struct op **changes; /* in the order in which they came */
+    const struct op **changes; /* in order of arrival */
     size_t n;
     size_t capacity;
-    int64_t complete;      /* all changes up to this index were told */
-    uint64_t newest_start; /* of the writes that were told */
+    int64_t complete;      /* All changes up to this index were reported. */
+    uint64_t newest_start; /* the latest start among the reported writes */
     const struct op *newest;
 };
 
@@ -54,12 +53,12 @@ static bool is_set(const struct watch_check *check, const struct op *change) {
     return slice_equal(texts_get(&check->history->texts, change->about), slice_of("set"));
 }
 
-/* The write that a change tells of, when its key was written only once. */
+/* Returns the write that caused a change, if its key was written only once. */
 static const struct op *write_of(const struct watch_check *check, const struct op *change) {
     return is_set(check, change) ? check->writes[change->key] : NULL;
 }
 
-/* --- what each watch tells -------------------------------------------------------------------- */
+/* --- the events of each watch ----------------------------------------------------------------- */
 
 static void on_change(struct watch_check *check, struct stretch *stretch, const struct op *change) {
     const struct op *last = stretch->n > 0 ? stretch->changes[stretch->n - 1] : stretch->ready;
@@ -163,7 +162,7 @@ static bool are_same(const struct op *a, const struct op *b) {
     return a->arg == b->arg && a->key == b->key && a->about == b->about;
 }
 
-/* Where both were there for all, both must have told the same. */
+/* Two watches must report the same events for the indexes that both cover. */
 static void compare(struct watch_check *check, const struct stretch *a, const struct stretch *b) {
     int64_t from = a->ready->arg > b->ready->arg ? a->ready->arg : b->ready->arg;
     int64_t to = a->complete < b->complete ? a->complete : b->complete;
@@ -189,7 +188,7 @@ static void compare(struct watch_check *check, const struct stretch *a, const st
 
 /* --- watches against writes ------------------------------------------------------------------- */
 
-/* A write that nobody told of although a watch was there before it, and for a write after it. */
+/* Detects an unreported write, if a watch was ready before it and reported a later write. */
 static void check_missed(struct watch_check *check, const struct op *write) {
     for (size_t i = 0; i < check->n; i++) {
         const struct stretch *stretch = &check->stretches[i];
@@ -202,7 +201,7 @@ static void check_missed(struct watch_check *check, const struct op *write) {
     }
 }
 
-/* Watches wait for the key that is written last: one that never tells of it is stuck. */
+/* A watch that never reports the final key is stuck. */
 static void check_end(struct watch_check *check, const struct stretch *stretch) {
     const struct history *history = check->history;
     uint32_t last = texts_find(&history->texts, slice_of("wend"));
@@ -223,7 +222,7 @@ static void check_end(struct watch_check *check, const struct stretch *stretch) 
     }
 }
 
-/* By project and client; a client's in the order of their lines. */
+/* Sorts by project, client and line. */
 static int by_watch(const void *left, const void *right) {
     const struct op *a = *(const struct op *const *)left;
     const struct op *b = *(const struct op *const *)right;

@@ -6,15 +6,15 @@
 #include "chaos/check/report.h"
 
 enum {
-    SHRINK_OPS = 600, /* longer windows are not thinned out, only cut off */
-    SHOWN_OPS = 40,   /* the last ones of a window that stayed long */
-    BAR = 40          /* characters of the picture */
+    SHRINK_OPS = 600, /* Longer windows are truncated but not minimized. */
+    SHOWN_OPS = 40,   /* A long window shows only this many final operations. */
+    BAR = 40          /* width of the timeline in characters */
 };
 
 struct window {
     struct op *ops; /* copies */
     size_t n;
-    uint64_t until; /* end of the last operation that ends: the one that cannot be placed */
+    uint64_t until; /* end of the operation that cannot be placed */
 };
 
 struct shrinking {
@@ -39,7 +39,7 @@ static bool is_violation(struct shrinking *shrinking, const struct window *windo
     return result->verdict == VERDICT_VIOLATION;
 }
 
-/* What was known at the time `until`: later ends are unknown. */
+/* Returns the history as of `until`. Operations that end later have an unknown outcome. */
 static struct window cut_at(const struct op *const *ops, size_t n, uint64_t until) {
     struct window window = {.ops = mem_zalloc(n + 1, sizeof *window.ops), .until = until};
     for (size_t i = 0; i < n; i++) {
@@ -65,7 +65,7 @@ static int by_time(const void *left, const void *right) {
     return a < b ? -1 : a > b ? 1 : 0;
 }
 
-/* The shortest beginning that cannot be explained: what is wrong once stays wrong. */
+/* Finds the shortest failing prefix. Binary search works, because longer prefixes also fail. */
 static struct window cut(struct shrinking *shrinking, const struct op *const *ops, size_t n) {
     uint64_t *ends = mem_zalloc(n + 1, sizeof *ends);
     struct search_result result;
@@ -93,7 +93,8 @@ static struct window cut(struct shrinking *shrinking, const struct op *const *op
     return window;
 }
 
-/* Leaves out what may rest on what is left out. False when that is the operation in question. */
+/* Also removes the operations that may depend on removed ones. Returns false if that would remove
+ * the failing operation. */
 static bool close_under_need(const struct shrinking *shrinking, const struct window *window,
                              bool *out) {
     size_t *queue = mem_zalloc(window->n + 1, sizeof *queue);
@@ -157,7 +158,7 @@ static void thin_out(struct shrinking *shrinking, struct window *window) {
     }
 }
 
-/* --- for people ------------------------------------------------------------------------------- */
+/* --- formatting ------------------------------------------------------------------------------- */
 
 static int op_by_start(const void *left, const void *right) {
     const struct op *a = left;

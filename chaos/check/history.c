@@ -9,7 +9,7 @@
 #include "base/mem.h"
 #include "base/number.h"
 
-/* Milliseconds, versions, amounts: more is a mistake, and would not fit into ns. */
+/* The limit for milliseconds, versions and amounts, so that a time fits in nanoseconds. */
 #define ARGUMENT_MAX INT64_C(1000000000000)
 
 enum { LINE_SIZE_MAX = 64 * 1024, LINES_MAX = INT32_MAX };
@@ -169,7 +169,7 @@ static bool is_nil(struct slice raw) {
     return slice_equal(raw, slice_of("null"));
 }
 
-/* What a text says: itself without the quotes, or unescaped into `space`. */
+/* Decodes a JSON string. `space` is used only if the string has escapes. */
 static bool text_of(struct slice raw, struct buffer *space, struct slice *text) {
     if (!is_text(raw)) {
         return false;
@@ -190,7 +190,7 @@ static enum error_code bad_field(struct error *error, enum field field, const ch
     return error_set(error, ERROR_SYNTAX, "field \"%s\" must be %s", field_names[field], expected);
 }
 
-/* Fields that are missing leave what is there. */
+/* A missing field leaves *number unchanged. */
 static enum error_code get_text(struct history *history, const struct line *line, enum field field,
                                 uint32_t *number, struct error *error) {
     struct slice text;
@@ -240,7 +240,7 @@ static enum error_code bad_value(struct error *error) {
                      "null, a whole number, a text, up to 16 numbers, or as many texts and nulls");
 }
 
-/* An item of a list: a number, or a text or null by the text's number. */
+/* Parses a list item. A text becomes its ID, and null becomes 0. */
 static bool get_item(struct history *history, struct slice raw, bool is_text_list,
                      int64_t *number) {
     struct slice text = {0};
@@ -309,7 +309,7 @@ static enum error_code need(const struct line *line, enum field field, struct er
                : error_set(error, ERROR_SYNTAX, "field \"%s\" is missing", field_names[field]);
 }
 
-/* --- numbers of operations -------------------------------------------------------------------- */
+/* --- operation numbers ------------------------------------------------------------------------ */
 
 static size_t seen_place(const struct history *history, uint64_t number) {
     size_t mask = history->slots - 1;
@@ -444,7 +444,7 @@ static enum error_code on_invoke(struct history *history, const struct line *lin
     }
     enum error_code code = get_invocation(history, line, op, error);
     op->end = TIME_NEVER;
-    op->outcome = OUTCOME_UNKNOWN; /* until its completion says more */
+    op->outcome = OUTCOME_UNKNOWN; /* until its completion is read */
     return code == ERROR_NONE ? add_op(history, op, error) : code;
 }
 
@@ -565,7 +565,7 @@ struct file_reader {
     size_t at;
 };
 
-/* The next line, without its end. *got is false at the end of the file. */
+/* Reads the next line without its terminator. *got is false at the end of the file. */
 static enum error_code next_line(struct file_reader *reader, struct slice *line, bool *got,
                                  struct error *error) {
     for (;;) {

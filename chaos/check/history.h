@@ -1,44 +1,46 @@
-/* Histories: what clients did, when, and what came of it. In a file one JSON object a line,
- * invocation and completion apart:
+/* A history records the operations of clients, their times and their results. A file has one JSON
+ * object per line, with separate lines for invocation and completion:
  *
  *   {"t":123,"w":"register","c":7,"n":1042,"e":"invoke","op":"set","p":1,"k":"r17","v":"x"}
  *   {"t":456,"w":"register","c":7,"n":1042,"e":"ok"}
  *
- *   t          ns of CLOCK_MONOTONIC
- *   w          workload
- *   c          client, which does one thing at a time and gets a new number after `unknown`
- *   n          number of the operation, unique in the file, from 1 on
- *   e          invoke; ok; fail: surely without effect; unknown: may take effect at any later time,
- *              or never; event: told by a watch
- *   op, p, k   operation, project chaos-WORKLOAD-p, key
- *   v          what is written, or was answered: text, whole number, null for a missing key, up to
- *              HISTORY_LIST numbers, or as many texts and nulls
- *   err, node  why it is not ok; who was asked
+ *   t          CLOCK_MONOTONIC in nanoseconds
+ *   w          the workload
+ *   c          the client, which is sequential and gets a new number after `unknown`
+ *   n          the operation's number, from 1 and unique in the file
+ *   e          invoke, ok, fail (certainly no effect), unknown (may take effect at any later
+ *              time, or never), or event (reported by a watch)
+ *   op, p, k   the operation, the project chaos-WORKLOAD-p and the key
+ *   v          the value written or returned: a string, an integer, null for a missing key, or
+ *              a list of up to HISTORY_LIST integers, or of strings and nulls
+ *   err, node  the error, and the node that received the request
  *
- * Operations and their answers (->):
+ * The workloads have these operations, whose results follow the arrow:
  *
- *   register, large   set k v; get k -> text or null; delete k -> 1 or 0. Values are written once
+ *   register, large   set k v; get k -> text or null; delete k -> 1 or 0. Values are unique.
  *   cas               the same; cas k v old -> 1 or 0; getver k -> value and ver;
  *                     casver k v ver old -> 1 or 0
- *   ttl               set k v ttl (ms, 0: none); get k; expire k ttl; persist k; delete k
- *   clear             set, get, delete, clear; count -> keys. Keys end in a number below 16, also
- *                     those of quota
- *   quota             open v (bytes); set k v (bytes); delete k; info -> [keys, used, quota]. A
- *                     refusal is `fail` with an err that begins with QUOTA
- *   bank              open v (balances); transfer k to amount -> new balances; read -> balances;
- *                     peek -> those of any replica
+ *   ttl               set k v ttl (ms, or 0); get k; expire k ttl; persist k; delete k
+ *   clear             set, get, delete, clear; count -> number of keys
+ *   quota             open v (bytes); set k v (bytes); delete k; info -> [keys, used, quota].
+ *                     A refusal is `fail` with an err that begins with QUOTA.
+ *   bank              open v (balances); transfer k to amount -> new balances;
+ *                     read -> balances; peek -> balances from any replica
  *   counter, session  add k v -> sum; get k -> number or null
- *   eventual          the same with stale (ms, 0: no bound)
+ *   eventual          the same, with stale (ms, or 0 for no limit)
  *   watch             set k; delete k; events: ready i, change i k kind, progress i, gap, end
- *   key, store        set, setkeep (KEEPTTL) k v ttl; setnx, setxx k v ttl -> 1 or null; cas k v
- * old ttl (IFEQ) -> 1 or null; getset k v ttl, getex k ttl, get, getdel k -> text or null; delete,
- * exists k -> how many; add k v -> sum, or null for a text; append, setrange k v, strlen k -> size;
- * getrange k i -> bytes 0 to i; delex k old; persist k; expire k ttl; ttl k -> ms, -1 or -2 store
- * also: delete, exists [k ...]; mset [k v ...]; msetnx [k v ...] -> 1 or 0; mget [k ...] -> [text
- * or null ...]; rename k to -> 1, or null without k; renamenx, copy k to -> 1 or 0; count; clear.
- * Keys as those of clear
+ *   key, store        set, setkeep (KEEPTTL) k v ttl; setnx, setxx k v ttl -> 1 or null;
+ *                     cas k v old ttl (IFEQ) -> 1 or null;
+ *                     getset k v ttl, getex k ttl, get, getdel k -> text or null;
+ *                     delete, exists k -> count; add k v -> sum, or null for a text;
+ *                     append, setrange k v, strlen k -> size; getrange k i -> bytes 0 to i;
+ *                     delex k old; persist k; expire k ttl; ttl k -> ms, -1 or -2
+ *   store also has    delete, exists [k ...]; mset [k v ...]; msetnx [k v ...] -> 1 or 0;
+ *                     mget [k ...] -> [text or null ...]; rename k to -> 1, or null without k;
+ *                     renamenx, copy k to -> 1 or 0; count; clear
  *
- * Strict: whatever is not in that format is refused with the number of its line. */
+ * In clear, quota, bank and store, keys end in a number below 16. Input in any other format is
+ * rejected with its line number. */
 #pragma once
 
 #include <stdbool.h>
@@ -70,7 +72,6 @@ enum workload {
         WORKLOADS
 };
 
-/* What clients do. Which workload has which, with which fields: see above. */
 #define HISTORY_OPS(X)                                                                             \
     X(GET, "get")                                                                                  \
     X(SET, "set")                                                                                  \
@@ -126,23 +127,23 @@ enum { HISTORY_LIST = 16 /* numbers or texts in a list */ };
 
 struct value {
     uint8_t type; /* enum value_type */
-    uint8_t n;    /* of a list */
+    uint8_t n;    /* length of a list */
     uint32_t text;
-    /* Of a list: index of the first number in history->numbers. Texts have theirs there, nulls 0.
-     */
+    /* For a list, the index of its first item in history->numbers. A text item is stored as its ID,
+     * and null as 0. */
     int64_t integer;
 };
 
 enum outcome {
     OUTCOME_OK,
-    OUTCOME_FAIL,   /* surely without effect */
-    OUTCOME_UNKNOWN /* may have had its effect at any time behind its start, or never */
+    OUTCOME_FAIL,   /* certainly had no effect */
+    OUTCOME_UNKNOWN /* may take effect at any time after its start, or never */
 };
 
 #define TIME_NEVER UINT64_MAX
 
 struct op {
-    uint64_t number; /* unique in the history; 0 for what a watch told */
+    uint64_t number; /* unique in the history; 0 for a watch event */
     uint64_t start;  /* ns */
     uint64_t end;    /* ns; TIME_NEVER when the outcome is unknown */
     int64_t arg;     /* ttl, ver, amount, stale or i, whichever the operation has; else 0 */
@@ -150,10 +151,10 @@ struct op {
     struct value in; /* v of the invocation */
     struct value out;
     uint32_t client;
-    uint32_t line;    /* of the invocation */
-    uint32_t at;      /* place in the history */
+    uint32_t line;    /* line of the invocation */
+    uint32_t at;      /* index in history->ops */
     uint32_t project; /* p */
-    uint32_t key;     /* texts from here on, 0: none */
+    uint32_t key;     /* This and the next three fields are text IDs, or 0. */
     uint32_t other;   /* old or to */
     uint32_t node;
     uint32_t about; /* err, or the kind of a change */
@@ -161,7 +162,7 @@ struct op {
     uint8_t outcome;
     uint8_t workload;
     bool old_is_nil;   /* "old":null */
-    bool is_completed; /* there is a line that says so */
+    bool is_completed; /* A completion line was read. */
 };
 
 struct history {
@@ -172,28 +173,28 @@ struct history {
     size_t n_numbers;
     size_t numbers_capacity;
     struct texts texts;
-    uint64_t *seen; /* numbers of operations: hash table of index + 1 */
+    uint64_t *seen; /* hash table from an operation's number to its index + 1 */
     size_t slots;
     uint64_t lines;
-    uint64_t memory_max; /* bytes; 0: no bound */
+    uint64_t memory_max; /* in bytes; 0 for unlimited */
 };
 
-/* Adds a whole operation. */
+/* Adds an operation together with its outcome. */
 void history_add(struct history *history, const struct op *op);
-/* Appends to a list, of which nothing but this was added since it began. */
+/* Appends an item to a list. Items of different lists must not be interleaved. */
 void history_add_item(struct history *history, struct value *list, int64_t number);
-/* Reads one line, without its end. ERROR_SYNTAX with a message that says what is wrong and not
- * where; ERROR_TOOBIG beyond memory_max. */
+/* Parses one line without its terminator. Returns ERROR_SYNTAX, whose message has no location, or
+ * ERROR_TOOBIG beyond memory_max. */
 enum error_code history_add_line(struct history *history, struct slice line, struct error *error);
-/* Adds a file; several may be read one after another if numbers of operations differ. The message
- * names file and line. `only`: a workload, or WORKLOADS for all; of others only the form is
- * checked. */
+/* Adds a file to the history. Operation numbers must be unique across files, and errors name the
+ * file and line. `only` selects a workload, or WORKLOADS for all. Other workloads get only a syntax
+ * check. */
 enum error_code history_read(struct history *history, const char *path, enum workload only,
                              struct error *error);
 void history_free(struct history *history);
 
 const char *workload_name(enum workload workload);
-/* WORKLOADS when there is none of that name. */
+/* Returns WORKLOADS for an unknown name. */
 enum workload workload_find(struct slice name);
 const char *op_kind_name(enum op_kind kind);
 /* Whether the operation cannot change anything. */

@@ -1,4 +1,4 @@
-/* chaos-check: decides from histories whether promises were broken. docs/testing.md. */
+/* chaos-check checks histories for violations of the guarantees. See docs/testing.md. */
 #include <getopt.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -221,7 +221,7 @@ static bool has_workload(const struct history *history, enum workload workload) 
     return false;
 }
 
-/* The exit status. */
+/* Returns the exit status. */
 static int check_all(const struct run *run, struct history *history) {
     struct buffer json = {0};
     struct error error = {0};
@@ -245,7 +245,7 @@ static int check_all(const struct run *run, struct history *history) {
         if (report.verdict == VERDICT_VIOLATION) {
             status = 1;
         } else if (report.verdict == VERDICT_UNDECIDED && status == 0) {
-            status = 3; /* until others are looked at */
+            status = 3; /* unless a later workload has a violation */
         }
         report_free(&report);
     }

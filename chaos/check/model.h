@@ -1,4 +1,4 @@
-/* The sequential models of what chaos/workload does. */
+/* Sequential models of the workloads in chaos/workload. */
 #pragma once
 
 #include <stdbool.h>
@@ -23,21 +23,22 @@ struct doubt {
     enum doubt_kind kind;
 };
 
-/* What the models know beside the operations. */
+/* The parameters of a model. */
 struct model_context {
-    struct history *history; /* gets the texts that commands make of others */
+    struct history *history; /* also stores the values that commands compute */
     bool is_project;         /* the unit is a project, not a key */
-    uint64_t early_ns;       /* how much too early a key may go, */
-    uint64_t late_ns;        /* ... and how much too late; TIME_NEVER for any */
-    uint64_t late_from;      /* ns: nothing needs to be gone before this time */
-    uint64_t steady_late_ns; /* how late a key may go under one leader, even before `late_from` */
-    double drift;            /* share of a time to live that clocks may be off */
+    uint64_t early_ns;       /* how early a key may expire */
+    uint64_t late_ns;        /* how late a key may expire; TIME_NEVER for no limit */
+    uint64_t late_from;      /* No key has to expire before this time, in ns. */
+    /* How late a key may expire under one leader, even before `late_from`. */
+    uint64_t steady_late_ns;
+    double drift; /* allowed clock error, as a fraction of the TTL */
     const struct doubt *doubts;
     size_t n_doubts;
-    int64_t total; /* bank, quota: of this unit, from its "open" */
+    int64_t total; /* the total from the "open" of a bank or quota project */
 };
 
-/* Commands on keys: where values are unique, where they are not, and on several keys at once. */
+/* Models of key commands: with unique values, with arbitrary values, and on multiple keys. */
 extern const struct model model_unique;
 extern const struct model model_key;
 extern const struct model model_store;
@@ -47,5 +48,5 @@ extern const struct model model_bank;  /* a project: open, transfer, read */
 enum { MODEL_KEYS = 16 /* keys of a project that is checked as a whole */ };
 
 struct op_times model_times(const struct op *op);
-/* The number at the end of a key's name; MODEL_KEYS when there is none below that. */
+/* Returns the number at the end of a key, or MODEL_KEYS if it is missing or too large. */
 unsigned model_key_slot(struct slice key);

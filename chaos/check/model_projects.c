@@ -27,9 +27,10 @@ static unsigned slot_of_key(const struct model_context *context, uint32_t key) {
     return model_key_slot(texts_get(&context->history->texts, key));
 }
 
-/* --- quota ------------------------------------------------------------------------------------
- *
- * words: bytes of each key and its value, 0 when it is missing. context->total: the quota. */
+/* --- quota ------------------------------------------------------------------------------------ */
+
+/* The quota model. Each word of the state is the size of a key plus its value, or 0 if the key is
+ * missing. context->total is the quota. */
 
 static int64_t count_keys(const struct model_state *state) {
     int64_t n = 0;
@@ -101,7 +102,7 @@ static enum step quota_step(const struct model_context *context, const struct op
     }
 }
 
-/* What is stored makes refusals, and what is deleted makes room. */
+/* Any earlier write can explain a result, because it uses or frees quota. */
 static bool quota_aids(const struct model_context *context, const struct op *a,
                        const struct op *b) {
     (void)context;
@@ -121,9 +122,9 @@ const struct model model_quota = {
     .describe = quota_describe,
 };
 
-/* --- bank -------------------------------------------------------------------------------------
- *
- * words: balances, and behind them how many accounts there are. */
+/* --- bank ------------------------------------------------------------------------------------- */
+
+/* The bank model. The words of the state are the balances, followed by the number of accounts. */
 
 enum { BANK_ACCOUNTS = MODEL_KEYS };
 
@@ -139,7 +140,7 @@ static enum step bank_open(const struct model_context *context, const struct op 
     return STEP_CHANGE;
 }
 
-/* Whether both accounts have what the list says; no list says nothing. */
+/* Whether both balances match the list. A missing list matches anything. */
 static bool both_are(const struct model_context *context, const struct value *list, uint64_t from,
                      uint64_t to) {
     return list->type != VALUE_LIST ||

@@ -1,4 +1,4 @@
-/* What commands do to the keys of a project, and what they answer: see history.h. */
+/* The effects and results of commands on a project's keys. See history.h. */
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -7,17 +7,18 @@
 #include "chaos/check/model.h"
 
 struct cell {
-    uint32_t value;  /* text; 0: the key is missing */
-    uint32_t ttl_by; /* place + 1 of the operation that gave it a time to live; 0: it has none */
+    uint32_t value;  /* text ID; 0 if the key is missing */
+    uint32_t ttl_by; /* index + 1 of the operation that set its TTL, or 0 */
 };
 
 struct store {
     struct cell cells[MODEL_KEYS];
-    /* Where a single key is looked at: its version if a read has told it, else one that it must be
-     * above. */
+    /* For a single key, its version if a read has revealed it, and otherwise an exclusive lower
+     * bound. */
     uint64_t version;
     uint32_t is_told;
-    uint32_t had_ttl; /* some key since the last clear: the count may include expired keys */
+    /* A key has had a TTL since the last clear, so counts may include expired keys. */
+    uint32_t had_ttl;
 };
 
 static_assert(sizeof(struct store) <= sizeof(struct model_state), "a state of the search");
@@ -34,8 +35,8 @@ static struct slice text_of(const struct model_context *context, uint32_t number
 /* --- time ------------------------------------------------------------------------------------- */
 
 struct life {
-    uint64_t may_go;  /* ns: the key is not gone before this, */
-    uint64_t must_go; /* ... and is gone behind this */
+    uint64_t may_go;  /* earliest expiry, in ns */
+    uint64_t must_go; /* latest expiry, in ns */
 };
 
 static uint64_t add_time(uint64_t time, uint64_t more) {
@@ -83,7 +84,7 @@ static bool is_late_under_one_leader(const struct model_context *context, uint32
            !is_in_doubt(context, set->start, op->end, DOUBT_WRONG_CLOCKS);
 }
 
-/* Whether a key is there that must be gone before the operation began. */
+/* Whether some key should have expired before the operation began. */
 static bool has_overdue(const struct model_context *context, const struct store *store,
                         const struct op *op) {
     for (unsigned i = 0; i < MODEL_KEYS; i++) {
@@ -96,7 +97,7 @@ static bool has_overdue(const struct model_context *context, const struct store 
     return false;
 }
 
-/* The time of the i-th key is over. */
+/* Expires key `i`, if that is possible by `now`. */
 static bool expire(const struct model_context *context, unsigned i, uint64_t now,
                    struct model_state *next) {
     struct cell cell;
@@ -108,9 +109,9 @@ static bool expire(const struct model_context *context, unsigned i, uint64_t now
     return true;
 }
 
-/* --- answers ---------------------------------------------------------------------------------- */
+/* --- results ---------------------------------------------------------------------------------- */
 
-/* Nothing, as in the answer to a condition that did not hold, is 0. */
+/* A nil result, as for a failed condition, counts as 0. */
 static bool counts(const struct op *op, int64_t number) {
     return is_unknown(op) || op->out.integer == number;
 }
@@ -134,7 +135,7 @@ static bool finds(const struct model_context *context, const struct op *op, uint
     return is_unknown(op) || value == (op->out.type == VALUE_TEXT ? op->out.text : 0);
 }
 
-/* The first to read a version tells it: it must be above all that were seen before. */
+/* The first read of a version defines it. It must exceed all earlier versions. */
 static bool finds_version(const struct op *op, struct store *store, uint32_t value) {
     uint64_t version = (uint64_t)op->result;
     if (value == 0 || store->is_told == 1) {
@@ -182,7 +183,7 @@ static bool add(const struct model_context *context, struct cell *cell, const st
     return is_unknown(op) || (op->out.type == VALUE_INTEGER && op->out.integer == sum);
 }
 
-/* Writes a text over the value from the byte `at` on. */
+/* Overwrites the value from offset `at`. */
 static bool write_at(const struct model_context *context, struct cell *cell, const struct op *op,
                      size_t at) {
     struct slice old = text_of(context, cell->value);
@@ -260,7 +261,7 @@ static bool on_keys(const struct model_context *context, struct store *store, co
     return op->kind == OP_MSET || counts(op, is_met);
 }
 
-/* Whether the answer is the store's. */
+/* Applies the operation, and returns whether its result matches the model. */
 static bool carry_out(const struct model_context *context, struct store *store,
                       const struct op *op) {
     struct cell none = {0};
@@ -331,7 +332,7 @@ static bool carry_out(const struct model_context *context, struct store *store,
     }
 }
 
-/* Whether the answer tells that nothing was changed. */
+/* Whether the result proves that nothing changed. */
 static bool has_refused(const struct op *op) {
     return !is_unknown(op) &&
            ((op->out.type == VALUE_NIL && op->kind != OP_GETSET) ||
@@ -377,13 +378,13 @@ static bool store_alike(const struct op *a, const struct op *b) {
            a->in.text == b->in.text && a->in.integer == b->in.integer;
 }
 
-/* What an operation may leave behind, where that is one value. */
+/* Finds the value that an operation may leave, if there is only one. */
 static bool leaves(const struct op *op, uint32_t *value) {
     *value = op->kind == OP_SET || op->kind == OP_CAS || op->kind == OP_CASVER ? op->in.text : 0;
     return ttl_by(op) == 0 && (*value != 0 || op->kind == OP_DELETE || op->kind == OP_CLEAR);
 }
 
-/* Whether what `op` did or answered may rest on this value. */
+/* Whether the effect or result of `op` may depend on this value. */
 static bool rests_on(const struct op *op, uint32_t value) {
     switch (op->kind) {
     case OP_SET:

@@ -6,20 +6,19 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
-enum { FEW = 64 /* unknown operations whose use is compared as sets of bits */ };
+enum { FEW = 64 /* This many unknown operations are tracked in a bit set. */ };
 #define NEVER UINT64_MAX
 
-/* A call or a return, in the order of time: a list that operations are taken out of and put back.
- */
+/* A call or return in a list ordered by time. Placing an operation unlinks its entries. */
 struct entry {
     const struct op *op;
     struct entry *next;
     struct entry *before;
-    struct entry *end; /* of a call: its return; of a return: NULL */
+    struct entry *end; /* a call's return; NULL for a return */
     uint64_t at;
-    uint64_t wanted_by; /* of a call: when its value must have been in place, */
-    uint64_t seen_at;   /* ... and when it still was */
-    uint64_t mark[2];   /* random numbers that stand for the operation */
+    uint64_t wanted_by; /* the time by which a call's value must have been written */
+    uint64_t seen_at;   /* the last time at which the value was still there */
+    uint64_t mark[2];   /* the operation's Zobrist hash */
 };
 
 struct maybe {
@@ -30,13 +29,15 @@ struct maybe {
     bool used;
 };
 
-/* A pair of Lowe's: hashes of placed operations and state; which unknown ones were used. */
+/* A memoized pair: the hash of the placed operations and the state, and the unknown operations
+ * used. */
 struct pair {
     uint64_t key[2]; /* both 0: empty */
     uint64_t used;
 };
 
-/* What is next to try: calls in their order, what happens by itself, unknown operations. */
+/* The next alternative to try. Calls come first, then spontaneous changes, then unknown
+ * operations. */
 struct place {
     size_t call;
     size_t pass;
@@ -44,10 +45,10 @@ struct place {
 };
 
 struct frame {
-    struct entry *call; /* what was placed, one of these, or NULL: something happened by itself */
+    struct entry *call; /* This or `maybe` was placed. Both are NULL for a spontaneous change. */
     struct maybe *maybe;
     bool is_only_way;
-    struct place next; /* to try in its stead */
+    struct place next; /* the alternative to try after backtracking */
     struct model_state before;
 };
 
@@ -57,12 +58,12 @@ struct candidate {
     unsigned others_before;
 };
 
-/* Who wrote a value, and who read it. */
+/* The writes and reads of one value. */
 struct zone {
     uint32_t text; /* 0: empty */
     unsigned writers;
-    uint64_t first_end;  /* of reads, NEVER without */
-    uint64_t last_start; /* 0 without */
+    uint64_t first_end;  /* earliest end of a read, or NEVER */
+    uint64_t last_start; /* latest start of a read, or 0 */
 };
 
 struct search {
@@ -88,7 +89,7 @@ struct search {
     struct model_state state;
     uint64_t placed[2];
     uint64_t used;
-    size_t n_placed; /* known ones */
+    size_t n_placed; /* excludes unknown operations */
     size_t best;
 };
 
@@ -136,8 +137,8 @@ static void find_zones(struct search *search, const struct op_times *times, size
     }
 }
 
-/* When the operation must be placed: by its end, or, of unknown outcome, by the end of the first
- * that read what only it writes. */
+/* Returns the time by which the operation must be placed. With an unknown outcome, that is the end
+ * of the first read of its unique value. */
 static uint64_t end_of(const struct search *search, const struct op_times *times) {
     if (times->end != NEVER || times->writes == 0) {
         return times->end;
@@ -158,7 +159,7 @@ static void set_times(const struct search *search, struct entry *call, uint32_t 
 
 /* --- the list --------------------------------------------------------------------------------- */
 
-/* A call comes before a return of the same moment: they overlap. */
+/* At equal times a call sorts before a return, so the two operations overlap. */
 static int by_time(const void *left, const void *right) {
     const struct entry *a = *(const struct entry *const *)left;
     const struct entry *b = *(const struct entry *const *)right;
@@ -240,7 +241,7 @@ static void relink_entry(struct entry *entry) {
     }
 }
 
-/* --- memory of what was tried ----------------------------------------------------------------- */
+/* --- memoization ------------------------------------------------------------------------------ */
 
 static void pair_key(const uint64_t placed[2], const struct model_state *state, uint64_t key[2]) {
     key[0] = placed[0];
@@ -254,7 +255,7 @@ static void pair_key(const uint64_t placed[2], const struct model_state *state, 
         key[1] = (key[1] ^ state->words[i]) * UINT64_C(0xd6e8feb86659fd93);
         key[1] ^= key[1] >> 32;
     }
-    key[0] |= 1; /* never that of an empty place */
+    key[0] |= 1; /* 0 marks an empty slot */
 }
 
 static void pairs_grow(struct search *search) {
@@ -275,7 +276,7 @@ static void pairs_grow(struct search *search) {
     mem_free(old);
 }
 
-/* False when this was tried before, with the same or fewer unknown operations used up. */
+/* Returns false if this pair was already tried with a subset of these unknown operations. */
 static bool remember(struct search *search, const uint64_t placed[2], uint64_t used,
                      const struct model_state *state) {
     uint64_t key[2];
@@ -293,7 +294,7 @@ static bool remember(struct search *search, const uint64_t placed[2], uint64_t u
             return false;
         }
         if ((used & ~pair->used) == 0) {
-            pair->used = used; /* covers all that the older one did */
+            pair->used = used; /* The new pair subsumes the old one. */
             return true;
         }
     }
@@ -349,7 +350,7 @@ static bool place_candidate(struct search *search, size_t i) {
     return true;
 }
 
-/* Whether the values' times say that `a` comes before `b`. */
+/* Whether the zones imply that `a` precedes `b`. */
 static bool comes_before(const struct entry *a, const struct entry *b) {
     return a->wanted_by < b->seen_at && !(b->wanted_by < a->seen_at);
 }
@@ -366,7 +367,7 @@ static int by_promise(const void *left, const void *right) {
     return a->call < b->call ? -1 : a->call > b->call ? 1 : 0;
 }
 
-/* Fills in the calls before the first return, and answers that. */
+/* Collects the calls before the first return entry, and returns that entry. */
 static const struct entry *find_candidates(struct search *search) {
     struct entry *entry = search->head.next;
     search->n_candidates = 0;
@@ -398,7 +399,7 @@ static bool place_pure(struct search *search) {
     return false;
 }
 
-/* Lets something happen by itself. */
+/* Tries a spontaneous change. */
 static bool place_pass(struct search *search, size_t i, uint64_t now) {
     struct model_state next = search->state;
     search->result->steps++;
@@ -439,7 +440,7 @@ static bool place_maybe(struct search *search, size_t i) {
     return true;
 }
 
-/* Takes back the last step; the frame is valid until the next push. */
+/* Undoes the last step. The frame is valid until the next push. */
 static const struct frame *take_back(struct search *search) {
     const struct frame *frame = &search->frames[--search->depth];
     search->state = frame->before;
@@ -485,7 +486,7 @@ static bool place_any_maybe(struct search *search, size_t i, uint64_t until) {
     return false;
 }
 
-/* All ways end at this return: remembers how it looks there, if no way came further. */
+/* Records the state at a dead end, unless another branch has placed more operations. */
 static void note_dead_end(struct search *search, const struct entry *blocked) {
     struct search_result *result = search->result;
     if (search->n_placed > search->best || result->blocked == NULL) {
@@ -506,7 +507,7 @@ static void note_dead_end(struct search *search, const struct entry *blocked) {
     }
 }
 
-/* One step forward; false when none is left at this place. */
+/* Takes one step. Returns false if no alternative is left. */
 static bool forward(struct search *search, const struct place *place) {
     const struct entry *first_return = find_candidates(search);
     if (place->call == 0 && place->pass == 0 && place->maybe == 0 && place_pure(search)) {
@@ -530,7 +531,7 @@ static bool forward(struct search *search, const struct place *place) {
     return false;
 }
 
-/* Takes steps back to where there is another way. False when there is none. */
+/* Backtracks to the next alternative. Returns false if there is none. */
 static bool backward(struct search *search, struct place *place) {
     while (search->depth > 0) {
         const struct frame *frame = take_back(search);

@@ -14,7 +14,7 @@ static uint64_t hash_of(struct slice text) {
     return hash ^ hash >> 32;
 }
 
-/* Where the text is in the table, or the empty place where it belongs. */
+/* Returns the text's slot in the table, or the empty slot where it belongs. */
 static uint32_t place_of(const struct texts *texts, struct slice text) {
     uint32_t mask = texts->slots - 1;
     uint32_t at = (uint32_t)hash_of(text) & mask;

@@ -1,4 +1,4 @@
-/* Texts of a history, each kept once and known by a number. */
+/* Interns the strings of a history, and identifies each by a number. */
 #pragma once
 
 #include <stdint.h>
@@ -7,7 +7,7 @@
 
 /* A zeroed struct is empty. Numbers begin with 1. */
 struct texts {
-    struct slice *list; /* of `n`, by number - 1 */
+    struct slice *list; /* `n` strings, indexed by number - 1 */
     uint32_t n;
     uint32_t capacity;
     uint32_t *table; /* hash to number, 0: empty */
@@ -17,7 +17,7 @@ struct texts {
     uint64_t bytes; /* all memory in use */
 };
 
-/* The number of this text, a new one when it was not there. */
+/* Returns the number of the text, and adds it if it is new. */
 uint32_t texts_add(struct texts *texts, struct slice text);
 /* The number, or 0 when the text was never added. */
 uint32_t texts_find(const struct texts *texts, struct slice text);

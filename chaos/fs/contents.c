@@ -35,7 +35,7 @@ static uint32_t sectors_between(size_t from, size_t to) {
     return (uint32_t)mask;
 }
 
-/* Before the bytes [from, to) of a piece change: what the disk has of them is kept. */
+/* Saves the durable contents before the bytes [from, to) of a piece change. */
 static void touch(struct piece *piece, size_t from, size_t to) {
     if (piece->dirty == 0 && piece->forgotten == 0) {
         ASSERT(piece->durable == NULL);
@@ -72,7 +72,7 @@ static const uint8_t *bytes_or_zeros(const uint8_t *bytes) {
     return bytes != NULL ? bytes : zeros;
 }
 
-/* Up to the end of the sector; returns how many. */
+/* Reads at most to the end of the sector, and returns the number of bytes. */
 static size_t read_sector(const struct contents *contents, bool direct, uint8_t *to, size_t size,
                           uint64_t offset) {
     size_t number = (size_t)(offset / PIECE_SIZE);
@@ -110,7 +110,7 @@ size_t contents_read_direct(const struct contents *contents, void *data, size_t 
     return read_either(contents, true, data, size, offset);
 }
 
-/* Behind the end of a file everything is zero, so that lengthening it shows nothing old. */
+/* Zeroes everything after the end of the file, so that extending it reveals no old data. */
 static void clear_from(struct contents *contents, uint64_t size, bool remember) {
     for (size_t i = (size_t)(size / PIECE_SIZE); i < contents->n_pieces; i++) {
         struct piece *piece = &contents->pieces[i];

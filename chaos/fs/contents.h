@@ -1,13 +1,11 @@
-/* Bytes of one file of the chaos disk: as programs see them, and as they would be after a power
- * loss.
+/* The contents of one file on the chaos disk, both as programs see them and as they are durable.
  *
- * What was written since the last sync is kept apart by sectors of 512 bytes: on a power loss each
- * of them survives or not, and so does the file's new length. A failed sync forgets, as ext4, XFS
- * and Btrfs do: what it did not write can be read until the power fails, and no later sync writes
- * it, unless it is written again. Everything is in memory; pieces that were never written take
- * none.
+ * Each unsynced 512-byte sector may or may not survive a power loss, and so may an unsynced file
+ * length. A failed sync behaves as on ext4, XFS and Btrfs. Its data stays readable until the power
+ * fails, and no later sync writes it unless it is written again.
  *
- * No I/O, no clock; the caller serialises calls. */
+ * All data is in memory, and unwritten pieces take none. The module does no I/O, and the caller
+ * serializes calls. */
 #pragma once
 
 #include <stdbool.h>
@@ -21,7 +19,7 @@ enum { SECTOR_SIZE = 512, PIECE_SECTORS = 32, PIECE_SIZE = SECTOR_SIZE * PIECE_S
 /* 16 KiB of a file. A NULL pointer stands for zeros. */
 struct piece {
     uint8_t *data;
-    uint8_t *durable;   /* as of the last sync; its sectors count that are dirty or forgotten */
+    uint8_t *durable;   /* the synced contents; valid only for dirty or forgotten sectors */
     uint32_t dirty;     /* sectors written since the last sync, one bit each */
     uint32_t forgotten; /* sectors that a failed sync did not write, none of them dirty */
 };
@@ -33,32 +31,33 @@ struct contents {
     uint64_t durable_size;
 };
 
-/* What a power loss did. */
+/* Statistics of a power loss. */
 struct crash_count {
     uint64_t unsynced; /* sectors that were written and not synced */
-    uint64_t lost;     /* of those, sectors that are as before */
-    uint64_t names;    /* changes of names that were not synced */
+    uint64_t lost;     /* unsynced sectors that reverted */
+    uint64_t names;    /* unsynced directory changes */
     uint64_t names_lost;
 };
 
-/* How much of what is not synced survives, in thousandths; CRASH_DRAWN: drawn for each file anew,
- * so that one file keeps everything and another one nothing. */
+/* The share of unsynced data that survives, in thousandths. CRASH_DRAWN picks a share per file, so
+ * that one file can keep everything and another nothing. */
 enum { CRASH_SURVIVE_NONE = 0, CRASH_SURVIVE_ALL = 1000, CRASH_DRAWN = -1 };
 
 void contents_free(struct contents *contents);
 /* Writes `size` bytes at `offset`; the file grows as needed. */
 void contents_write(struct contents *contents, const void *data, size_t size, uint64_t offset);
-/* Reads up to `size` bytes; returns how many there are. */
+/* Reads up to `size` bytes, and returns the number read. */
 size_t contents_read(const struct contents *contents, void *data, size_t size, uint64_t offset);
-/* The same past the page cache, which is all that knows what was forgotten. */
+/* Like contents_read(), but bypasses the page cache, and so misses data that a failed sync
+ * dropped. */
 size_t contents_read_direct(const struct contents *contents, void *data, size_t size,
                             uint64_t offset);
-/* Cuts the file or lengthens it with zeros. */
+/* Truncates the file, or extends it with zeros. */
 void contents_resize(struct contents *contents, uint64_t size);
-/* From here on a power loss keeps what the file is now. */
+/* Makes the dirty sectors and the length durable. */
 void contents_sync(struct contents *contents);
-/* A sync fails and writes nothing. */
+/* Simulates a failed sync that writes nothing. */
 void contents_forget(struct contents *contents);
-/* The power fails: the file becomes what the disk had. */
+/* Simulates a power loss. */
 void contents_crash(struct contents *contents, struct prng *prng, int survive,
                     struct crash_count *count);

@@ -37,7 +37,7 @@ static void answer_status(const struct disk *disk, char *answer) {
                    disk->n_syncs);
 }
 
-/* Numbers beside the command word. */
+/* Executes the commands that have numeric arguments. */
 static bool carry_out_numbers(struct disk *disk, const char *line, char *answer) {
     struct faults *faults = &disk->faults;
     uint64_t first;
@@ -79,7 +79,7 @@ static void carry_out(struct disk *disk, const char *line, char *answer) {
     }
 }
 
-/* One line, one answer. */
+/* Serves one command. Returns false after "end". */
 static bool serve(struct control *control, int connection) {
     char line[LINE_SIZE];
     char answer[LINE_SIZE + 1];
@@ -98,7 +98,7 @@ static bool serve(struct control *control, int connection) {
         pthread_mutex_unlock(&control->disk->lock);
     }
     size_t length = strlen(answer);
-    answer[length] = '\n'; /* instead of the 0 */
+    answer[length] = '\n'; /* replaces the terminating NUL */
     (void)send(connection, answer, length + 1, MSG_NOSIGNAL);
     return !ends;
 }
@@ -108,7 +108,7 @@ static void *control_main(void *data) {
     bool goes_on = true;
     sigset_t all;
     sigfillset(&all);
-    pthread_sigmask(SIG_BLOCK, &all, NULL); /* signals are the first thread's business */
+    pthread_sigmask(SIG_BLOCK, &all, NULL); /* The main thread handles signals. */
     while (goes_on) {
         int connection = accept(control->listener, NULL, NULL);
         if (connection < 0) {

@@ -1,4 +1,4 @@
-/* The chaos disk as its two sides see it: files served through FUSE, commands on a socket. */
+/* The state of the chaos disk, shared by the FUSE handlers and the control socket. */
 #pragma once
 
 #include <pthread.h>
@@ -12,7 +12,7 @@ struct faults {
     unsigned sync_delay_ms;
     uint64_t capacity; /* bytes of all files together */
     bool read_only;    /* every change fails with EROFS */
-    bool sync_fails;   /* fsync fails with EIO, and the files forget what they had to write */
+    bool sync_fails;   /* fsync fails with EIO and marks the dirty data as clean */
 };
 
 struct disk {
@@ -25,5 +25,6 @@ struct disk {
 
 /* Serves commands on a Unix socket until the process ends; runs on a thread of its own. */
 struct control;
-/* NULL when the socket cannot be made; says why on stderr. `end` is called at the command "end". */
+/* Returns NULL, with a message on stderr, if the socket cannot be created. The command "end" calls
+ * `end`. */
 struct control *control_start(struct disk *disk, const char *socket_path, void (*end)(void));

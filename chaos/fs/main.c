@@ -1,8 +1,8 @@
-/* chaos-fs MOUNTPOINT SOCKET: a disk in memory, mounted by FUSE, whose power can fail.
+/* chaos-fs MOUNTPOINT SOCKET mounts an in-memory FUSE disk that can simulate a power loss.
  *
- * Commands come over the Unix socket, one a connection (fs/control.c). The programs that use the
- * disk are killed first, then "unplug" takes away what they did not sync: together that is a power
- * loss. SIGTERM and SIGINT unmount and end. */
+ * It accepts one command per connection on the Unix socket (fs/control.c). For a power loss, kill
+ * the programs that use the disk, and then send "unplug" to discard unsynced data. SIGTERM and
+ * SIGINT unmount the disk and exit. */
 #define FUSE_USE_VERSION 312
 
 #include <errno.h>
@@ -20,8 +20,8 @@
 
 enum { BLOCK_SIZE = 4096, MAX_THREADS = 16, MAX_FILE_SIZE_GIB = 64 };
 
-/* Nothing is cached by the kernel but pages of open files: names and sizes change behind its back.
- */
+/* The kernel may cache only the pages of open files, because a power loss changes names and
+ * sizes. */
 static const double no_cache_s = 0;
 
 static struct disk disk = {.lock = PTHREAD_MUTEX_INITIALIZER};
@@ -45,7 +45,7 @@ static void pause_ms(unsigned ms) {
     }
 }
 
-/* Slowness is that of the device: other calls go on meanwhile. */
+/* Sleeps without the lock, so that other calls continue as they would with a slow device. */
 static void wait_for_device(bool is_sync) {
     lock_disk();
     unsigned ms = is_sync ? disk.faults.sync_delay_ms : disk.faults.write_delay_ms;
@@ -75,7 +75,7 @@ static struct fuse_entry_param entry_of(struct inode *inode) {
     return entry;
 }
 
-/* 0, or the error that a change meets on this disk now. */
+/* Returns the errno with which modifications currently fail, or 0. */
 static int change_error(void) {
     return disk.faults.read_only ? EROFS : 0;
 }
@@ -500,7 +500,7 @@ static const struct fuse_lowlevel_ops operations = {
 /* --- the process ------------------------------------------------------------------------------ */
 
 static void end_session(void) {
-    /* As an operator would: the handler interrupts the first thread, which waits for it. */
+    /* The signal handler interrupts the main thread, as it does for an external SIGTERM. */
     kill(getpid(), SIGTERM);
 }
 

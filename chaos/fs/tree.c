@@ -219,7 +219,7 @@ void tree_sync_names(struct tree *tree, struct inode *directory) {
     tree_collect(tree);
 }
 
-/* --- what is still referred to ---------------------------------------------------------------- */
+/* --- references ------------------------------------------------------------------------------- */
 
 static bool has_inode(const struct names *names, const struct inode *inode) {
     for (size_t i = 0; i < names->n; i++) {
@@ -316,7 +316,7 @@ static void crash_names(struct directory *directory, struct prng *prng, int surv
 }
 
 void tree_crash(struct tree *tree, struct prng *prng, int survive, struct crash_count *count) {
-    /* From the oldest inode on, so that the same history and seed give the same result. */
+    /* Visit inodes in order, so that the same history and seed give the same result. */
     for (uint64_t number = ROOT_NUMBER; number <= tree->last_number; number++) {
         struct inode *inode = tree_find(tree, number);
         if (inode != NULL && inode->is_directory) {

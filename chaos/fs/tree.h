@@ -1,9 +1,8 @@
-/* Files and directories of the chaos disk. Names have a live and a durable side like contents: a
- * file that was made, renamed or removed since its directory was last synced may be as before after
- * a power loss. The changes of a directory survive in their order, a part of them from the first
- * on.
+/* Files and directories of the chaos disk. A power loss may undo any creation, rename or removal
+ * since the directory was last synced. A prefix of each directory's changes survives.
  *
- * Syncing a file makes its bytes durable, not its name. No I/O; the caller serialises calls. */
+ * Syncing a file makes its contents durable, but not its name. The module does no I/O, and the
+ * caller serializes calls. */
 #pragma once
 
 #include <time.h>
@@ -27,7 +26,7 @@ struct names {
 
 enum change_kind { CHANGE_SET, CHANGE_REMOVED, CHANGE_MOVED };
 
-/* A change that the disk may not have yet. */
+/* An unsynced directory change. */
 struct change {
     enum change_kind kind;
     char text[NAME_SIZE];
@@ -56,7 +55,7 @@ struct inode {
 };
 
 struct tree {
-    struct inode *inodes; /* all of them; the first made is the root */
+    struct inode *inodes; /* all inodes; the oldest is the root */
     struct inode *root;
     uint64_t last_number;
 };
@@ -70,14 +69,14 @@ struct inode *tree_lookup(const struct inode *directory, const char *name);
 int tree_create(struct tree *tree, struct inode *directory, const char *name, bool is_directory,
                 uint32_t permissions, struct inode **made);
 int tree_remove(struct tree *tree, struct inode *directory, const char *name, bool is_directory);
-/* Gives a file one more name. */
+/* Creates a hard link. */
 int tree_link(struct inode *inode, struct inode *directory, const char *name);
 unsigned tree_count_names(const struct tree *tree, const struct inode *inode);
 int tree_rename(struct tree *tree, struct inode *from, const char *name, struct inode *to,
                 const char *new_name, bool replace);
-/* The names in a directory are what a power loss leaves from here on. */
+/* Makes the directory's entries durable. */
 void tree_sync_names(struct tree *tree, struct inode *directory);
-/* Frees what nothing refers to any more. */
+/* Frees unreferenced inodes. */
 void tree_collect(struct tree *tree);
 /* Bytes of all files that have a name or are open. */
 uint64_t tree_used_bytes(const struct tree *tree);

@@ -1,13 +1,12 @@
-/* chaos-wire INTERFACE INTERFACE DELAY_MS JITTER_MS RATE_KBIT FAST_ADDRESS: a slow cable between
- * two interfaces.
+/* chaos-wire INTERFACE INTERFACE DELAY_MS JITTER_MS RATE_KBIT FAST_ADDRESS simulates a slow link.
  *
- * Frames are taken from either interface and given to the other one after DELAY_MS and up to
- * JITTER_MS more, in their order, and not faster than RATE_KBIT (0: no limit). IPv4 frames from or
- * to FAST_ADDRESS, and those that are not IPv4, go at once. What does not fit into the queue, which
- * holds what the cable passes on in 300 ms, is dropped, as by any switch.
+ * It forwards frames between the interfaces in order, after DELAY_MS plus up to JITTER_MS, and at
+ * no more than RATE_KBIT (0 for unlimited). Frames that are not IPv4, or are from or to
+ * FAST_ADDRESS, pass at once. Like a switch, it drops frames that overflow its queue, which holds
+ * 300 ms of traffic.
  *
- * Headers of the kernel for unfinished checksums and large segments (PACKET_VNET_HDR) travel with
- * the frames, so that offloading need not be turned off. SIGTERM ends it. */
+ * Frames keep their PACKET_VNET_HDR, so checksum and segmentation offloading can stay enabled.
+ * SIGTERM ends the program. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <linux/if_packet.h>
@@ -48,7 +47,7 @@ struct direction {
     struct frame *first;
     struct frame *last;
     size_t bytes;
-    uint64_t free_ns; /* when the cable has passed on all before */
+    uint64_t free_ns; /* when the link will have sent all queued frames */
     int to;
 };
 
@@ -57,7 +56,7 @@ struct wire {
     struct direction directions[2]; /* by the interface that frames come from */
     uint64_t delay_ns;
     uint64_t jitter_ns;
-    uint64_t rate_bits; /* a second; 0: no limit */
+    uint64_t rate_bits; /* per second; 0 for unlimited */
     in_addr_t fast;
     struct prng prng;
 };
@@ -109,7 +108,7 @@ static bool is_fast(const struct wire *wire, const uint8_t *data, size_t size) {
 }
 
 static void deliver(const struct direction *direction, const void *data, size_t size) {
-    /* A full device drops frames, as cables do. */
+    /* A full device drops the frame, as a real network would. */
     (void)!write(direction->to, data, size);
 }
 

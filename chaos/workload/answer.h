@@ -1,4 +1,4 @@
-/* What came of a command, whichever way it went. */
+/* The result of a command, from either the library or a RESP connection. */
 #pragma once
 
 #include <stdbool.h>
@@ -30,17 +30,17 @@ enum { ANSWER_MESSAGE = 160 };
 /* A zeroed struct is empty. */
 struct answer {
     enum answer_outcome outcome;
-    char message[ANSWER_MESSAGE]; /* why it is not OK */
+    char message[ANSWER_MESSAGE]; /* the error, unless the outcome is ANSWER_OK */
     struct answer_value value;
 };
 
 void answer_value_free(struct answer_value *value);
-/* Frees what is in it, and leaves it empty. */
+/* Frees the contents and leaves the struct empty. */
 void answer_reset(struct answer *answer);
 void answer_set_text(struct answer_value *value, enum answer_type type, const void *data,
                      size_t size);
 void answer_fail(struct answer *answer, enum answer_outcome outcome, const char *message);
 struct slice answer_text(const struct answer_value *value);
 bool answer_is(const struct answer_value *value, const char *text);
-/* The number of an integer, or of a text that is one; `otherwise` if it is none. */
+/* Returns the value of an integer or a numeric text, and `otherwise` for anything else. */
 int64_t answer_number(const struct answer_value *value, int64_t otherwise);

@@ -38,8 +38,7 @@ static void carry_out(struct client *client, const struct target *target, const 
     op_end(client);
 }
 
-/* The value that a read found. What a read must never answer is told as a text that nobody wrote.
- */
+/* Records the value of a read. An invalid reply is recorded as a value that was never written. */
 static void end_with_value(struct client *client, const struct answer_value *value) {
     if (client->answer.outcome != ANSWER_OK) {
         return;
@@ -85,7 +84,7 @@ static void do_set(struct client *client, const struct target *target) {
     op_done(client);
 }
 
-/* Reads each key that ever was until that works; clients share the work. */
+/* Reads every key that was ever used, with retries. The clients divide the keys among them. */
 static void read_all(struct client *client, void (*read)(struct client *, const struct target *)) {
     uint32_t n = arena_units(client->group);
     for (uint32_t unit = client->index; unit < n; unit += client->group->n_clients) {
@@ -188,7 +187,7 @@ const struct workload_kind workload_counter = {
 
 /* --- compare and set -------------------------------------------------------------------------- */
 
-/* What the client read last of a key, and may compare with. */
+/* The client's last read of a key, for use in a condition. */
 struct seen {
     bool is_there;
     char value[64];
@@ -285,10 +284,10 @@ const struct workload_kind workload_cas = {
     .finish = finish_register,
 };
 
-/* --- large values ------------------------------------------------------------------------------
- *
- * A value is its own name, "client.operation/size", and bytes that follow from it. In the history
- * stands the name with a checksum of all: what comes back is named anew from its bytes. */
+/* --- large values ----------------------------------------------------------------------------- */
+
+/* A large value consists of a unique name and pseudorandom bytes derived from it. The history
+ * stores only "client.operation/size" and a checksum, which a read recomputes from the bytes. */
 
 static void fill(uint8_t *data, size_t size, const char *name) {
     struct prng prng;
@@ -303,8 +302,8 @@ static void fill(uint8_t *data, size_t size, const char *name) {
     }
 }
 
-/* Small ones have no room for a name: the checksum alone, of few bits, would not be unique. They
- * count by the bytes themselves, which are the client's and operation's numbers. */
+/* A small value is recorded in full. It consists of the client and operation numbers, and its
+ * checksum alone would not be unique. */
 static void name_value(const uint8_t *data, size_t size, char *name, size_t name_size) {
     if (size <= 64) {
         (void)snprintf(name, name_size, "%.*s", (int)size, (const char *)data);
@@ -315,7 +314,7 @@ static void name_value(const uint8_t *data, size_t size, char *name, size_t name
                    crc32c(0, data, size));
 }
 
-/* Each power of two is as likely. Those up to 64 bytes are the unique text itself. */
+/* Each power of two is equally likely. 0 selects a small value, which is just the unique text. */
 static size_t random_size(struct client *client) {
     uint64_t power = client_below(client, 17); /* 2^6 to 2^22 */
     size_t size = (size_t)1 << (6 + power);
@@ -380,7 +379,7 @@ const struct workload_kind workload_large = {
     .weight = 2,
     .least = 2,
     .pace = 0.15,
-    .rotate = 0, /* so that what is on the disks stays bounded */
+    .rotate = 0, /* keeps the disk usage bounded */
     .slots = 12,
     .begin = begin_keys,
     .step = step_large,

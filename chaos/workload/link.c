@@ -17,18 +17,18 @@ struct link {
     ikv_client *client;
     enum ikv_level level;
     uint32_t max_stale_ms;
-    ikv_project *projects[PROJECTS]; /* the latest, in turn */
+    ikv_project *projects[PROJECTS]; /* a ring of recently used projects */
     unsigned n_projects;
     /* Over RESP. */
     const struct link_nodes *nodes;
     unsigned node;
     redisContext *context;
-    char project[96]; /* of the connection */
+    char project[96]; /* the connection's current project */
     char consistency[160];
     uint32_t timeout_ms;
 };
 
-/* --- words and nodes -------------------------------------------------------------------------- */
+/* --- arguments and nodes ---------------------------------------------------------------------- */
 
 void words_add(struct words *words, const void *data, size_t size) {
     ASSERT(words->n < LINK_WORDS);
@@ -259,7 +259,7 @@ static void append(struct link *link, const struct words *words) {
     (void)redisAppendCommandArgv(link->context, (int)words->n, texts, sizes);
 }
 
-/* The next reply; NULL when the connection is lost, which it is then let go of. */
+/* Returns the next reply. If the connection is lost, closes it and returns NULL. */
 static redisReply *next_reply(struct link *link, struct answer *answer) {
     void *reply = NULL;
     if (redisGetReply(link->context, &reply) == REDIS_OK && reply != NULL) {
@@ -272,7 +272,7 @@ static redisReply *next_reply(struct link *link, struct answer *answer) {
     return NULL;
 }
 
-/* -UNCERTAIN is the only error of the server that leaves open what happened. */
+/* -UNCERTAIN is the only server error with an unknown outcome. */
 static void resp_answer(const redisReply *reply, struct answer *answer) {
     if (reply->type != REDIS_REPLY_ERROR) {
         answer_reset(answer);
@@ -304,7 +304,8 @@ static void set_consistency(struct link *link, struct answer *answer) {
     resp_call(link, &words, answer);
 }
 
-/* Connects, and puts the project into use. False: *answer tells why; nothing was sent then. */
+/* Connects and selects the project. On failure, fills *answer and returns false before the command
+ * is sent. */
 static bool resp_ready(struct link *link, const char *project, struct answer *answer) {
     const char *name = link->nodes->names[link->node];
     if (link->context == NULL) {

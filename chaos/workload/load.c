@@ -221,7 +221,7 @@ uint32_t arena_units(struct group *group) {
 
 /* --- running ---------------------------------------------------------------------------------- */
 
-/* ns between two operations of a client. */
+/* Returns the nanoseconds between two operations of a client. */
 static uint64_t interval_of(const struct client *client) {
     const struct load *load = client->load;
     double rate = load->rate * client->group->kind->pace / load->n_clients;
@@ -238,7 +238,7 @@ static void run_steps(struct client *client) {
             sleep_until(next < soon ? next : soon);
             continue;
         }
-        /* What was missed while the cluster was slow is not made up for. */
+        /* Do not catch up on operations that were missed while the cluster was slow. */
         next = now > next + interval ? now + interval : next + interval;
         client->group->kind->step(client);
         if (client_below(client, 200) == 0) {

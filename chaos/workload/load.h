@@ -1,8 +1,8 @@
-/* Logical clients and what they have in common.
+/* The shared code of logical clients.
  *
- * A logical client is a thread that does one thing after another; what it does, when, and what came
- * of it goes to the history. After an operation whose outcome is unknown it goes on under another
- * number, since what it did may still happen beside what it does next. */
+ * A logical client is a thread that runs one operation at a time and records it in the history.
+ * After an unknown outcome it takes a new client number, because that operation may still take
+ * effect concurrently with the next. */
 #pragma once
 
 #include <pthread.h>
@@ -18,20 +18,20 @@ enum { CLIENTS_MAX = 1024, ARENA_SLOTS = 16, PROJECTS_OF_WORKLOAD = 4 };
 
 struct client;
 
-/* What a kind of client does. */
+/* The definition of a workload. */
 struct workload_kind {
     const char *name;
-    unsigned weight; /* clients: share of all */
-    unsigned least;  /* ... and at least so many */
-    double pace;     /* operations of a client, against those of others */
-    uint32_t rotate; /* operations on a key or project before another takes its place; 0: never */
+    unsigned weight; /* relative share of the clients */
+    unsigned least;  /* minimum number of clients */
+    double pace;     /* relative operation rate of each client */
+    uint32_t rotate; /* operations after which a key or project is replaced; 0 for never */
     unsigned slots;  /* keys or projects in use at a time; at most ARENA_SLOTS */
     /* All run on the client's thread. */
-    void (*begin)(struct client *client);  /* opens client->link; may set client->own */
-    void (*step)(struct client *client);   /* one thing */
-    void (*finish)(struct client *client); /* last reads, when all of the workload have ended; or
-                                              NULL */
-    void (*end)(struct client *client);    /* frees client->own; or NULL */
+    void (*begin)(struct client *client); /* opens client->link; may set client->own */
+    void (*step)(struct client *client);  /* runs one step */
+    /* Makes the final reads after all of the workload's clients have stopped. May be NULL. */
+    void (*finish)(struct client *client);
+    void (*end)(struct client *client); /* frees client->own; or NULL */
 };
 
 extern const struct workload_kind workload_register;
@@ -46,9 +46,9 @@ extern const struct workload_kind workload_session;
 extern const struct workload_kind workload_eventual;
 extern const struct workload_kind workload_watch;
 
-/* The keys or projects that are in use. Each has a number that is never used again; one that has
- * seen its share of operations gives its place to a new one, so that histories of one stay short
- * enough to be searched. The first gets a third of all and more: it is hot. */
+/* The keys or projects in use, each with a unique number. They are replaced after `rotate`
+ * operations, so that their histories stay short enough to search. The first slot is hot and gets
+ * over a third of the operations. */
 struct arena {
     pthread_mutex_t lock;
     uint32_t next;
@@ -64,14 +64,14 @@ struct arena {
 struct group {
     const struct workload_kind *kind;
     struct load *load;
-    ikv_client *library; /* of all its clients */
+    ikv_client *library; /* shared by the group's clients */
     struct arena arena;
     unsigned n_clients;
     atomic_uint stepping; /* clients that have not ended */
     atomic_ullong ok;
     atomic_ullong failed;
     atomic_ullong unknown;
-    void *shared; /* the workload's own */
+    void *shared; /* workload-specific state */
 };
 
 struct load {
@@ -80,10 +80,10 @@ struct load {
     struct record *record;
     enum via via;
     uint64_t seed;
-    double rate; /* operations a second of all clients together; 0: as fast as it goes */
+    double rate; /* total operations per second; 0 for unlimited */
     unsigned n_clients;
     uint32_t timeout_ms;
-    uint64_t finish_by; /* ns; last reads are given up then. 0 until all clients are told to stop */
+    uint64_t finish_by; /* deadline for the final reads in ns; 0 until the clients are stopped */
     atomic_bool stopping;
     atomic_ullong next_operation;
     atomic_uint next_client;
@@ -96,14 +96,15 @@ struct client {
     uint32_t id;
     struct prng prng;
     struct link *link;
-    struct answer answer; /* of the operation at hand */
-    uint64_t operation;   /* its number */
+    struct answer answer; /* result of the current operation */
+    uint64_t operation;   /* number of the current operation */
     struct buffer line;
     void *own;
     pthread_t thread;
 };
 
-/* --- operations: begin, add fields, invoke; carry out; end, add fields, done. ---------------- */
+/* To record an operation, call op_begin(), add fields and call op_invoke(). After running it, call
+ * op_end(), add the result's fields and call op_done(). */
 
 void op_begin(struct client *client, const char *op);
 void op_text(struct client *client, const char *field, const char *text);
@@ -111,41 +112,40 @@ void op_bytes(struct client *client, const char *field, struct slice text);
 void op_integer(struct client *client, const char *field, int64_t number);
 void op_nil(struct client *client, const char *field);
 void op_list(struct client *client, const char *field, const int64_t *numbers, size_t n);
-/* Writes the invocation. The node that it goes to is told with it. */
+/* Writes the invocation, including the target node. */
 void op_invoke(struct client *client);
-/* Begins the completion, of client->answer's outcome. */
+/* Begins the completion line with the outcome of client->answer. */
 void op_end(struct client *client);
-/* Writes it, and counts. */
+/* Writes the completion and counts its outcome. */
 void op_done(struct client *client);
-/* A line that is no operation: what a watch told. */
+/* Begins the line of a watch event, which op_told() writes. */
 void op_event(struct client *client, const char *op);
 void op_told(struct client *client);
 
 /* --- clients ---------------------------------------------------------------------------------- */
 
-/* Whether the clients of the group are to go on. */
+/* Whether the client should keep running. */
 bool client_goes_on(const struct client *client);
-/* Whether a last read that failed is to be tried again, after a short wait. */
+/* Whether to retry a failed final read. Waits briefly first. */
 bool client_tries_again(struct client *client);
 /* Opens a link as --via says. */
 struct link *client_open_link(struct client *client);
 uint64_t client_below(struct client *client, uint64_t bound);
 /* chaos-WORKLOAD-N */
 void project_name(const struct group *group, uint32_t number, char *name, size_t size);
-/* A text that is nowhere else: the workload's values. */
+/* Generates a value that no other operation writes. */
 void unique_value(struct client *client, char *text, size_t size);
-/* One key or project of those in use, and counts an operation on it. `kind->rotate` tells when
- * another takes its place. */
+/* Picks a key or project, and counts an operation towards `kind->rotate`. */
 uint32_t arena_take(struct client *client);
-/* The same for projects that must be opened: *must_open tells the caller to do that and to call
- * arena_opened(). False when the one that was picked is being opened by another client. */
+/* Like arena_take(), for projects that need setup. If *must_open is set, the caller must open the
+ * project and call arena_opened(). Returns false if another client is opening it. */
 bool arena_take_open(struct client *client, uint32_t *unit, bool *must_open);
-/* `is_open` false: the unit is given up. */
+/* Abandons the unit if `is_open` is false. */
 void arena_opened(struct client *client, uint32_t unit, bool is_open);
-/* All units from 0 on that ever were. */
+/* Returns the number of units created so far. They are numbered from 0. */
 uint32_t arena_units(struct group *group);
 
-/* Runs all of a client, on its thread; `data` is the client. */
+/* The main function of a client's thread. `data` is the client. */
 void *client_run(void *data);
 void group_open(struct group *group);
 void group_close(struct group *group);

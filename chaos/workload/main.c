@@ -1,5 +1,4 @@
-/* chaos-workload: clients that do many things at once and write down what came of them.
- * docs/testing.md. */
+/* chaos-workload runs concurrent clients and records their history. See docs/testing.md. */
 #include <errno.h>
 #include <getopt.h>
 #include <inttypes.h>
@@ -162,7 +161,8 @@ struct run {
     unsigned n_clients;
 };
 
-/* Each workload its share, rounded up to what it needs: all may be more than was asked for. */
+/* Divides the clients by weight. Each workload gets its minimum, so the total may exceed the
+ * request. */
 static void share_out(struct run *run, const struct arguments *arguments) {
     unsigned wanted = run->load.n_clients;
     unsigned weights = 0;

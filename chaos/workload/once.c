@@ -11,7 +11,7 @@ static bool open_session(struct client *client, struct once *once, const char *p
     if (once->id[0] != '\0') {
         return true;
     }
-    /* One that was opened without our knowing expires by itself. */
+    /* If the reply is lost, the unused session expires. */
     link_command(client->link, project, &words, false, &client->answer);
     if (client->answer.outcome != ANSWER_OK || client->answer.value.type != ANSWER_TEXT ||
         client->answer.value.size >= sizeof once->id) {
@@ -23,7 +23,7 @@ static bool open_session(struct client *client, struct once *once, const char *p
     return true;
 }
 
-/* Answers that are about the attempt, not about the write: it is to be sent again. */
+/* Whether the error applies only to this attempt, so that the write should be retried. */
 static bool is_of_attempt(const struct answer *answer) {
     static const char *const prefixes[] = {"NOLEADER", "BUSY", "NOSPACE", "cannot connect",
                                            "connection lost"};
@@ -64,6 +64,6 @@ void once_command(struct client *client, struct once *once, const char *project,
     }
     if (client->answer.outcome == ANSWER_FAIL && is_open &&
         (is_of_attempt(&client->answer) || once->id[0] == '\0')) {
-        client->answer.outcome = ANSWER_UNKNOWN; /* that of an earlier attempt */
+        client->answer.outcome = ANSWER_UNKNOWN; /* An earlier attempt may have taken effect. */
     }
 }

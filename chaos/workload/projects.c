@@ -1,5 +1,5 @@
-/* Workloads that concern whole projects: clear against everything else, quotas at their edge,
- * banks. Each project is used for a while, then a new one takes its place. */
+/* Workloads on whole projects: clears among other commands, nearly full quotas, and banks. Each
+ * project is replaced after a while. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -55,7 +55,7 @@ static void do_delete(struct client *client, const struct place *place, const ch
     end_with_number(client);
 }
 
-/* The latest projects: what was used long ago has been looked at in its time. */
+/* Reads only the latest projects, because older ones were checked while they were in use. */
 static void finish_latest(struct client *client,
                           void (*look)(struct client *, const struct place *)) {
     uint32_t n = arena_units(client->group);
@@ -172,7 +172,7 @@ static void quota_set(struct client *client, const struct place *place, const ch
     mem_free(data);
 }
 
-/* The number behind a name in a map that stands as names and values in turn. */
+/* Returns an integer field of a RESP2 map, or -1. */
 static int64_t field_of(const struct answer_value *map, const char *name) {
     for (size_t i = 0; map->type == ANSWER_ARRAY && i + 1 < map->size; i += 2) {
         if (answer_is(&map->elements[i], name)) {
@@ -221,7 +221,7 @@ static void step_quota(struct client *client) {
     }
 }
 
-/* Of a project that was never opened there is nothing to tell: it may be missing. */
+/* Skips projects that were never opened, because they may not exist. */
 static void finish_quota(struct client *client) {
     struct arena *arena = &client->group->arena;
     for (unsigned i = client->index; i < client->group->kind->slots;
@@ -252,9 +252,8 @@ const struct workload_kind workload_quota = {
 
 enum { ACCOUNTS = 5, BALANCE = 100, AMOUNT = 20 };
 
-/* For reads of any replica. */
 struct bank_client {
-    struct link *any; /* eventual */
+    struct link *any; /* for eventual reads */
 };
 
 static void add_gets(struct words *commands, char keys[ACCOUNTS][8]) {
@@ -301,7 +300,7 @@ static void end_with_balances(struct client *client, const struct answer *answer
     }
 }
 
-/* A transaction of reads, or one MGET: both are one moment. */
+/* Reads all accounts atomically, with a transaction or MGET. */
 static void bank_read_over(struct client *client, const struct place *place, const char *op,
                            struct link *link) {
     char keys[ACCOUNTS][8];
@@ -354,7 +353,7 @@ static void begin_transfer(struct client *client, const struct place *place,
     op_integer(client, "amount", transfer->amount);
 }
 
-/* Both sums by ATOMIC, which tells the new balances. */
+/* Updates both accounts with ATOMIC, which returns the new balances. */
 static void transfer_atomically(struct client *client, const struct place *place,
                                 const struct transfer *transfer) {
     char less[32];
@@ -382,7 +381,7 @@ static void transfer_atomically(struct client *client, const struct place *place
     op_done(client);
 }
 
-/* DECRBY and INCRBY in one transaction: it always happens, and tells both balances. */
+/* Runs DECRBY and INCRBY in an unconditional transaction, which returns both balances. */
 static void transfer_blindly(struct client *client, const struct place *place,
                              const struct transfer *transfer) {
     char amount[32];
@@ -405,7 +404,7 @@ static void transfer_blindly(struct client *client, const struct place *place,
     op_done(client);
 }
 
-/* What a client has read of the two accounts, to write only if nobody else does in between. */
+/* The two accounts as read for an optimistic transaction. */
 struct watched {
     int64_t balances[2];
     uint64_t versions[2];
@@ -427,7 +426,7 @@ static bool watch_by_version(struct client *client, const struct place *place,
     return true;
 }
 
-/* WATCH stands on the connection: when that breaks, so does what comes next. */
+/* WATCH belongs to the connection, so the transfer must fail if the connection breaks. */
 static bool watch_by_connection(struct client *client, const struct place *place,
                                 const char *const *keys, struct watched *watched) {
     struct words words = words_make(3, (const char *const[]){"WATCH", keys[0], keys[1]});
@@ -448,7 +447,7 @@ static void transfer_watched(struct client *client, const struct place *place,
     char texts[2][32];
     if (!(by_library ? watch_by_version(client, place, keys, &watched)
                      : watch_by_connection(client, place, keys, &watched))) {
-        link_move(client->link); /* also forgets what is watched */
+        link_move(client->link); /* This also clears the watched keys. */
         return;
     }
     int64_t balances[2] = {watched.balances[0] - transfer->amount,

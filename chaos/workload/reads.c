@@ -1,5 +1,5 @@
-/* Reads by replicas: sessions that move between nodes, and eventual reads with a bound. Both of
- * counters that only grow. */
+/* Follower reads of counters that only grow: sessions that move between nodes, and eventual reads
+ * with MAXSTALE. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "chaos/workload/load.h"
 
-enum { COUNTERS = 4 /* of a project */ };
+enum { COUNTERS = 4 /* per project */ };
 
 struct replica_reader {
     uint32_t project;
@@ -65,8 +65,8 @@ static void begin_session(struct client *client) {
     client->link = link_open_library(own->library, IKV_SESSION, 0, client->load->timeout_ms);
 }
 
-/* A connection's token covers what it has seen so far: with it the session goes on anywhere. A
- * session whose token is lost with its connection is over. */
+/* Saves the session token, with which the session can continue on any node. If the token is lost, a
+ * new session begins. */
 static void keep_token(struct client *client) {
     struct words words = words_make(1, (const char *const[]){"TOKEN"});
     const struct replica_reader *own = client->own;
@@ -85,7 +85,7 @@ static void keep_token(struct client *client) {
     client->id = atomic_fetch_add(&client->load->next_client, 1);
 }
 
-/* Both copies of the counter in one transaction: reads take either. */
+/* Increments both copies of the counter in one transaction. Reads use either copy. */
 static void session_add(struct client *client, unsigned counter) {
     const struct replica_reader *own = client->own;
     char keys[2][16];
@@ -155,8 +155,8 @@ const struct workload_kind workload_session = {
 
 /* --- eventual --------------------------------------------------------------------------------- */
 
-/* A reader over RESP stays at one node, so that each node is asked all the time within the shortest
- * bound, also right after it was cut off or paused. */
+/* A RESP reader stays with one node, so that every node constantly gets reads with the tightest
+ * limit, including just after a partition or pause. */
 static void begin_eventual(struct client *client) {
     static const int64_t bounds[] = {500, 0, 3000, 1000};
     struct load *load = client->load;

@@ -10,13 +10,13 @@ struct record;
 
 /* Opens a new file; NULL with a message on stderr when that fails. */
 struct record *record_open(const char *path);
-/* Writes what is left. False when not all of the history is in the file. */
+/* Flushes and closes the file. Returns false if the history is incomplete. */
 bool record_close(struct record *record);
-/* Hands what was written to the system. */
+/* Passes the buffered lines to the kernel. */
 void record_flush(struct record *record);
-/* A line without its end; all threads. When the disk refuses it the process ends: a history with
- * holes is worth nothing. */
+/* Writes a line and its terminator. Thread-safe. A write error ends the process, because an
+ * incomplete history cannot be checked. */
 void record_write(struct record *record, struct slice line);
 
-/* ns of CLOCK_MONOTONIC. */
+/* Returns CLOCK_MONOTONIC in nanoseconds. */
 uint64_t clock_now(void);

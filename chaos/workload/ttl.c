@@ -1,5 +1,5 @@
-/* Keys with a time to live. Each key has one client that writes it, and lives through one story: it
- * is set, perhaps kept longer or for ever, and watched by all until it is gone. */
+/* Keys with a TTL. One client sets each key and may extend or remove its TTL. All clients read the
+ * key until it is gone. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -7,17 +7,17 @@
 #include "base/mem.h"
 #include "chaos/workload/load.h"
 
-enum { WATCHED = 4 /* keys of a client at a time */ };
+enum { WATCHED = 4 /* live keys per client */ };
 enum { PROBED_TTL_MS = 50, PROBE_DELAY_MS = 3 };
 
 struct story {
     uint32_t unit;
-    int64_t ttl_ms;   /* as last set; 0: for ever */
-    uint64_t set_at;  /* ns; 0: not yet */
+    int64_t ttl_ms;   /* the last TTL set; 0 for none */
+    uint64_t set_at;  /* in ns; 0 until the key is set */
     bool was_changed; /* PEXPIRE or PERSIST was tried */
 };
 
-/* One list for all clients of the group: anybody reads, the owner writes. */
+/* The keys of all clients in the group. Any client reads an entry, but only its owner writes it. */
 struct stories {
     pthread_mutex_t lock;
     struct story list[CLIENTS_MAX][WATCHED];
@@ -101,7 +101,7 @@ static void change_key(struct client *client, struct story *story) {
         op_integer(client, "ttl", story->ttl_ms);
         words_add_text(&words, ttl);
     } else if (dice == 3) {
-        story->ttl_ms = 2000; /* watched for as long as if it went then */
+        story->ttl_ms = 2000; /* Keep reading the persistent key for this long. */
     }
     carry_out(client, project, &words, true);
     if (client->answer.outcome == ANSWER_OK) {
@@ -151,7 +151,7 @@ static void begin_ttl(struct client *client) {
     (void)pthread_mutex_unlock(&all.lock);
 }
 
-/* By now all of it is set; a last look at what is still told to live. */
+/* Reads each of the client's current keys one last time. */
 static void finish_ttl(struct client *client) {
     for (unsigned i = 0; i < WATCHED; i++) {
         const struct story *story = &((struct story *)client->own)[i];

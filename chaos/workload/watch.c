@@ -1,5 +1,5 @@
-/* Watches over writes: half of the clients write keys, most of them once only, the others watch,
- * through the library or over a connection that moves between nodes and resumes by itself. */
+/* Half of the clients write keys, mostly once each. The others watch, through the library or over a
+ * RESP connection that moves between nodes and resumes. */
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -16,7 +16,7 @@
 
 enum { WATCH_PROJECTS = 2, HOT_KEYS = 4, SILENCE_S = 12, MOVE_S = 7 };
 
-static const char last_key[] = "wend"; /* written at the end, when nobody writes any more */
+static const char last_key[] = "wend"; /* written after all other writes */
 
 #define SECOND_NS UINT64_C(1000000000)
 
@@ -25,8 +25,8 @@ struct watcher {
     char project_name[64];
     bool is_watcher;
     atomic_bool has_seen_end;
-    uint64_t told_progress_at; /* ns; progress is told now and then */
-    int64_t progress;          /* not told yet, 0: none */
+    uint64_t told_progress_at; /* when progress was last recorded, in ns */
+    int64_t progress;          /* progress that is not recorded yet, or 0 */
     /* Through the library. */
     ikv_project *handle;
     ikv_watch *watch;
@@ -35,15 +35,15 @@ struct watcher {
     redisContext *context;
     uint64_t heard_at;
     uint64_t move_at;
-    int64_t complete; /* everything up to this index was told */
-    int64_t partial;  /* an index of which some was told, 0: none */
-    unsigned told;    /* how much of it */
-    unsigned to_skip; /* of these still to come again */
+    int64_t complete; /* All events up to this index are recorded. */
+    int64_t partial;  /* an index that is partly recorded, or 0 */
+    unsigned told;    /* recorded events of that index */
+    unsigned to_skip; /* recorded events that will be repeated */
     bool is_ready;    /* has begun, and had no gap since */
-    unsigned gone;    /* nodes in a row that have no history left */
+    unsigned gone;    /* consecutive nodes that replied with -GONE */
 };
 
-/* --- what a watch tells ----------------------------------------------------------------------- */
+/* --- recording events ------------------------------------------------------------------------- */
 
 static void tell(struct client *client, const char *what, int64_t index) {
     const struct watcher *own = client->own;
@@ -117,7 +117,7 @@ static void let_go(struct client *client) {
         own->context = NULL;
     }
     own->node = (own->node + 1) % client->load->nodes.n;
-    /* What was told of an index that is not complete comes again. */
+    /* The events of an incomplete index are repeated. */
     own->to_skip = own->told;
 }
 
@@ -143,7 +143,7 @@ static void on_gap(struct client *client) {
     own->to_skip = 0;
 }
 
-/* No node can go on from where the watch is: it says so and begins anew. */
+/* If no node can resume the watch, records a gap and starts over. */
 static void on_gone(struct client *client) {
     struct watcher *own = client->own;
     own->gone++;
@@ -231,7 +231,7 @@ static void on_message(struct client *client, const redisReply *reply) {
                     reply->element[3]->type == REDIS_REPLY_STRING;
     own->heard_at = clock_now();
     if (!is_event) {
-        let_go(client); /* -GONE: another node may go on; else it is no node of ours */
+        let_go(client); /* This is -GONE or an invalid reply, so try another node. */
         return;
     }
     int64_t index = reply->element[1]->integer;
@@ -249,7 +249,7 @@ static void on_message(struct client *client, const redisReply *reply) {
     tell_progress(client, false);
 }
 
-/* Takes what has come; waits up to 50 ms for it. */
+/* Processes the received events, waiting up to 50 ms for them. */
 static void listen_to(struct client *client) {
     struct watcher *own = client->own;
     struct pollfd poll_fd = {.fd = own->context->fd, .events = POLLIN};
@@ -331,7 +331,7 @@ static void step_watch(struct client *client) {
         write_step(client);
         return;
     }
-    /* A watcher has no pace of its own. */
+    /* Watchers are not rate-limited. */
     do {
         watch_step(client);
     } while (client_goes_on(client));

@@ -64,7 +64,7 @@ static void got(void *data, ikv_reply *reply) {
     atomic_fetch_add(&answers, 1);
 }
 
-/* Many projects over the same connections, each sees its own values. */
+/* Projects that share connections see only their own values. */
 static void check_projects(ikv_client *client) {
     ikv_project *projects[PROJECTS];
     char names[PROJECTS][32];

@@ -1,6 +1,7 @@
-/* For each line of its input a read and a write, and what became of them: asking SEEDS TIMEOUT_MS.
- * A line "new" does it with a new client. Output: "get ERROR MS TEXT", the same with "set", then
- * "done". */
+/* Usage: asking SEEDS TIMEOUT_MS
+ *
+ * Runs a read and a write for each input line, with a new client if the line is "new". Prints "get
+ * ERROR MS TEXT", the same for "set", and then "done". */
 #include "check.h"
 
 #include <time.h>

@@ -1,7 +1,7 @@
-/* Atomic writes: atomic SEEDS THREADS SECONDS
+/* Usage: atomic SEEDS THREADS SECONDS
  *
- * Each thread moves amounts between accounts and counts its moves in the same step, for so many
- * seconds; whatever happens to the nodes meanwhile, sum and count are exact. */
+ * Each thread transfers amounts between accounts, and counts the transfer in the same atomic
+ * operation. The total and the count must be exact despite any node failures. */
 #include "check.h"
 
 #include <pthread.h>

@@ -1,6 +1,7 @@
-/* One call in flight, with the library and with hiredis alone, in turns so that both meet the same
- * machine: beside_hiredis HOST PORT SECONDS. Tells how many times as many calls the library makes.
- */
+/* Usage: beside_hiredis HOST PORT SECONDS
+ *
+ * Prints the library's throughput relative to plain hiredis, with one call in flight. The two
+ * alternate, so that both see the same machine load. */
 #include "check.h"
 
 #include <stdbool.h>
@@ -48,7 +49,7 @@ static int by_number(const void *a, const void *b) {
     return (x > y) - (x < y);
 }
 
-/* The median of the turns: what another process takes of the machine falls on few of them. */
+/* Uses the median ratio, because other processes disturb only a few rounds. */
 static void compare(redisContext *context, ikv_project *project, bool writes, double seconds) {
     static double ratios[100000];
     size_t n = 0;

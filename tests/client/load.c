@@ -1,12 +1,13 @@
-/* Counters that know what they must be:
+/* Generates load on counters and checks their values.
  *
  *     client_load [-c CA_FILE -s SECRET_FILE] [-p PAUSE_US] SEEDS NAME PROJECTS THREADS SECONDS
  *
- * Each thread adds 1 to the counters of the projects NAME-0, NAME-1 ... in turn, which must be
- * empty, reads them, and keeps what it was told: a counter is at least the acknowledged additions,
- * and at most those plus the ones whose outcome is not known. With a pause all calls block, else
- * most are asynchronous. SECONDS 0: until SIGTERM. At the end it prints a JSON object; the exit
- * status is 1 when a counter was wrong. -s: of the user admin. */
+ * Each thread increments and reads a counter in each of the projects NAME-0, NAME-1 and so on,
+ * which must start empty. A counter must include all acknowledged increments, and may include those
+ * with an unknown outcome. Calls block if there is a pause, and are otherwise mostly asynchronous.
+ *
+ * With SECONDS 0, the program runs until SIGTERM. It prints a JSON object, and exits with status 1
+ * if a counter was wrong. -s names the secret of `admin`. */
 #include "check.h"
 
 #include <pthread.h>
@@ -101,7 +102,7 @@ static void add(struct counter *counter) {
     note_addition(counter, error, ikv_last_message());
 }
 
-/* `most`: may grow while the answer is on its way. */
+/* `most` is a pointer because it may grow while the read is in flight. */
 static void check(const struct counter *counter, const atomic_llong *most, long long more) {
     long long least = atomic_load(&counter->acknowledged);
     ikv_reply *reply = NULL;
@@ -119,7 +120,7 @@ static void check(const struct counter *counter, const atomic_llong *most, long 
     ikv_reply_free(reply);
 }
 
-/* Eventual reads, of every third project, may be older than what was acknowledged. */
+/* Every third project uses eventual reads, which may miss acknowledged writes. */
 static void call(int i, struct counter *counter) {
     long long started_ms = now_ms();
     if (i / n_projects % 2 == 0 || (counter - counters) % 3 == IKV_EVENTUAL) {

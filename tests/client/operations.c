@@ -166,7 +166,7 @@ static void check_sizes(void) {
     ikv_reply *reply = NULL;
     CHECK(large != NULL);
     memset(large, 'x', size);
-    /* On a busy machine it may take longer than a leader lasts. */
+    /* On a busy machine, the leader may change during this write. */
     int error = IKV_ERR_UNKNOWN_OUTCOME;
     for (int i = 0; i < 10 && error == IKV_ERR_UNKNOWN_OUTCOME; i++) {
         error = ikv_set(project, ikv_text("large"), ikv_bytes_of(large, size), NULL, 30000, NULL);
@@ -196,8 +196,7 @@ static void check_usage(void) {
     CHECK(usage.keys == 1 && usage.used_bytes == 8 && usage.quota_bytes > 8 && usage.leader > 0);
 }
 
-/* What this level promises: a read answers something that was once there, and the newest in the
- * end. */
+/* An eventual read returns some past value, and eventually the newest. */
 static void check_eventual(void) {
     CHECK_OK(ikv_set(project, ikv_text("k"), ikv_text("v"), NULL, 0, NULL));
     for (int i = 0; i < 1000; i++) {

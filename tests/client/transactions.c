@@ -1,6 +1,7 @@
-/* Transactions, watched versions, tokens that take turns: transactions SEEDS THREADS
+/* Usage: transactions SEEDS THREADS
  *
- * Each thread moves amounts between accounts by optimistic transactions; the sum must stay. */
+ * Tests transactions and watched versions. Each thread transfers amounts between accounts with
+ * optimistic transactions, and the total must not change. */
 #include "check.h"
 
 #include <pthread.h>
@@ -25,7 +26,7 @@ static long long read_account(const char *name, uint64_t *version) {
     return amount;
 }
 
-/* 1 when it happened, 0 when somebody else was quicker. */
+/* Returns 1 on success and 0 after a conflict. */
 static int move_once(const char *from, const char *to) {
     uint64_t from_version;
     uint64_t to_version;
@@ -79,13 +80,13 @@ static void check_values(void) {
     CHECK(value->elements[0].type == IKV_STATUS && value->elements[1].type == IKV_ERROR);
     CHECK(check_is(&value->elements[2], "word"));
     ikv_reply_free(reply);
-    /* A version that is not the key's: nothing happens. */
+    /* With a wrong version, the transaction has no effect. */
     CHECK_OK(ikv_transaction_watch(transaction, ikv_text("t"), 1));
     CHECK_OK(ikv_transaction_run(transaction, 0, &reply));
     CHECK(ikv_reply_value(reply)->type == IKV_NIL);
     ikv_reply_free(reply);
     ikv_transaction_free(transaction);
-    /* Reads alone, and commands that the server refuses. */
+    /* A read-only transaction, and one with a command that the server refuses. */
     transaction = ikv_transaction_new(project);
     CHECK_OK(ikv_transaction_add(transaction, 2, get));
     CHECK_OK(ikv_transaction_run(transaction, 0, &reply));

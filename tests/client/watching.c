@@ -1,7 +1,7 @@
-/* A watch through whatever happens to the nodes: watching SEEDS
+/* Usage: watching SEEDS
  *
- * One thread counts a key up until the standard input ends; the watch must tell each value's event
- * once, in order, and the progress must reach the last write. */
+ * One thread increments a key until standard input ends. Despite node failures, the watch must
+ * report each change once and in order, and its progress must reach the last write. */
 #include "check.h"
 
 #include <poll.h>
@@ -12,7 +12,7 @@
 
 static atomic_llong changes;
 static atomic_llong newest;   /* index of the newest change */
-static atomic_llong complete; /* of the newest progress */
+static atomic_llong complete; /* index of the newest progress event */
 static atomic_int ready;
 static atomic_int gaps;
 static atomic_int ended;
@@ -90,7 +90,7 @@ int main(int argc, char **argv) {
     CHECK(atomic_load(&gaps) > 0 || atomic_load(&changes) == writes);
     ikv_watch_close(watch);
     CHECK(atomic_load(&ended) == 0);
-    /* One that is open when the client closes ends with an event, and is closed later. */
+    /* A watch that outlives its client gets a final event, and can be closed afterwards. */
     CHECK_OK(ikv_watch_open(project, ikv_text(""), 0, note, NULL, &other));
     CHECK_OK(ikv_close(client));
     CHECK(atomic_load(&ended) == 1);

@@ -1,10 +1,10 @@
-/* Sessions, commands and a state machine behind a socket, without cluster, log and clock: for the
- * texts beside it, and quick enough for a look by hand.
+/* A server with sessions, commands and a state machine, but no cluster, log or real clock. It runs
+ * the conversations in this directory, and is also convenient for manual checks.
  *
  *     conversation_server [secured]    with `secured` clients must authenticate
  *
- * Prints its port. A number on the standard input lets so many milliseconds pass and is answered by
- * a line; the end of the input ends the process, after a recount of everything. */
+ * It prints its port. A number on standard input advances the clock by that many milliseconds, and
+ * is acknowledged with a line. At the end of the input, it recounts all data and exits. */
 #include <arpa/inet.h>
 #include <netinet/tcp.h>
 #include <poll.h>
@@ -16,7 +16,7 @@
 #include "tests/unit/node/sessions/session_fixture.h"
 
 enum { CONNECTIONS = 16 };
-#define MAX_VALUE (16 * MIB) /* as it is by default */
+#define MAX_VALUE (16 * MIB) /* the server's default */
 
 static struct fixture f;
 static uint64_t now_ms = UINT64_C(1700000000000);
@@ -69,7 +69,7 @@ static struct result carry_out(struct op *op) {
     return result;
 }
 
-/* Operations are done in the order in which the session asks for them. */
+/* Executes operations in the order in which the session submitted them. */
 static void carry_out_all(void) {
     do {
         for (unsigned i = 0; i < t.n_ops; i++) {
@@ -118,7 +118,7 @@ static void take_connection(void) {
     sessions[i] = open_session();
 }
 
-/* False: the connection has ended. */
+/* Returns false if the connection has ended. */
 static bool serve(struct session *session, struct pollfd *polled) {
     struct output *output = session_output(session);
     struct slice part;

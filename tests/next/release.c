@@ -1,5 +1,4 @@
-/* Takes the place of node/process/release.c in a server that passes for the next release, for the
- * tests of upgrades. */
+/* Replaces node/process/release.c in a server that poses as the next release in upgrade tests. */
 #include "node/process/release.h"
 
 #ifndef RELEASE_LEVEL
@@ -7,7 +6,7 @@
 #endif
 
 const char *release_name(void) {
-    return "99.0.0"; /* and so does CMakeLists.txt */
+    return "99.0.0"; /* must match CMakeLists.txt */
 }
 
 uint32_t release_level(void) {

@@ -1,5 +1,5 @@
-/* The simulator's listening socket: the simulated libuv's own, which knows no shortage. In the
- * place of node/connections/acceptor_uv.c. */
+/* Replaces node/connections/acceptor_uv.c with a listener of the simulated libuv, which never runs
+ * out of descriptors. */
 #include "node/connections/acceptor_uv.h"
 
 #include "base/mem.h"

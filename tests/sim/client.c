@@ -114,7 +114,7 @@ bool reply_is_refusal(const struct line_value *reply) {
     return false;
 }
 
-/* "MOVED slot 10.0.0.N:port": nothing was done, node N is said to lead. */
+/* The reply has the form "MOVED slot 10.0.0.N:port", where node N is the leader. */
 bool client_is_redirected(struct client *client, const struct line_value *reply) {
     char text[80];
     unsigned node = 0;
@@ -196,7 +196,7 @@ static void client_connect(struct client *client) {
     watch(client, CONNECT_TIMEOUT_S * SIM_S);
 }
 
-/* What is under way has an unknown outcome from now on. */
+/* Closes the connection. The outcome of operations in flight becomes unknown. */
 static void client_drop(struct client *client) {
     line_close(client->line);
     client->epoch++;
@@ -286,7 +286,7 @@ static void client_plan(struct client *client, uint64_t after_ns) {
     }
 }
 
-/* ---- all of them ---- */
+/* ---- all clients ---- */
 
 void clients_start(const struct client_options *wanted) {
     options = *wanted;

@@ -1,10 +1,9 @@
-/* Clients of the simulated cluster. They speak RESP over simulated connections, to any node, and
- * reconnect when they hear nothing.
+/* Clients of the simulated cluster. They send RESP to any node, and reconnect after a timeout.
  *
- * Model clients share small projects and write down what they did; the histories are checked by
- * chaos/check. Owners have keys that nobody else writes and know therefore what each kind of read
- * may answer: linearizable, session (with tokens carried from node to node) and eventual, with and
- * without a bound. Some of what they write is large, so that logs and databases grow. */
+ * Model clients share small projects and record histories, which chaos/check verifies. Owner
+ * clients have keys that no other client writes, so they know what a read may return at each
+ * consistency level: linearizable, session (with tokens carried between nodes), and eventual with
+ * and without MAXSTALE. They write some large values, so that logs and databases grow. */
 #pragma once
 
 #include "tests/sim/kernel.h"
@@ -16,34 +15,34 @@ struct client_options {
     unsigned n_owners;
     unsigned n_projects;
     uint64_t think_ns;    /* mean pause between operations */
-    uint64_t patience_ns; /* how long they wait for an answer before they go elsewhere */
-    unsigned depth;       /* most commands on their way per model client */
-    unsigned n_per_check; /* operations of a project until its history is checked */
-    uint32_t large_bytes; /* largest value of owners */
-    /* How much older than their bound eventual reads may be: leaders that were deposed without
-     * knowing it (docs/guarantees.md). Messages that were read late come on top. */
+    uint64_t patience_ns; /* reply timeout, after which a client tries another node */
+    unsigned depth;       /* maximum commands in flight per model client */
+    unsigned n_per_check; /* operations on a project before its history is checked */
+    uint32_t large_bytes; /* largest value that an owner writes */
+    /* How far an eventual read may exceed MAXSTALE, because a leader may not know that it was
+     * deposed (docs/guarantees.md). This excludes messages that a node reads late. */
     uint64_t stale_slack_ns;
     double multi_key;    /* share of projects with operations on several keys */
-    double numbering;    /* share of model clients that number their writes (ONCE) */
+    double numbering;    /* share of model clients that use idempotent writes (ONCE) */
     double expiry;       /* share of writes with an expiry */
-    double drift;        /* most that a clock is off */
-    uint64_t kinds;      /* bit by enum op_kind: which ones occur */
-    bool keeps_sessions; /* for the next project, if that began in the same shard */
+    double drift;        /* maximum clock drift */
+    uint64_t kinds;      /* the operations to use, as a bit mask of enum op_kind */
+    bool keeps_sessions; /* reuse a session for the next project of the same initial shard */
 };
 
 void clients_start(const struct client_options *options);
-/* No further operations; what is under way comes to its end. */
+/* Starts no further operations. Those in flight complete. */
 void clients_stop(void);
 bool clients_are_idle(void);
-/* One that they work in now. */
+/* Returns a project that the clients are using. */
 const char *clients_some_project(void);
-/* Checks all histories to their end. */
+/* Checks the remaining operations of all histories. */
 void clients_finish(void);
-/* From now on keys must be gone when their time is over. */
+/* From now on, keys must expire on time. */
 void clients_expect_expiry(void);
-/* Wall clocks may decide the time now: what was written before may expire early. */
+/* Wall clocks may now set the cluster time, so keys written earlier may expire early. */
 void clients_allow_early_expiry(void);
-/* What the two have said so far, see struct history. */
+/* The tolerances that the two functions above have set. */
 struct client_expiry {
     uint64_t strict_from;
     uint64_t early_until;
@@ -53,7 +52,7 @@ struct client_expiry clients_expiry(void);
 /* A shard has a new leader, or is below feature level 4: keys that live now may expire late. All
  * others must be gone a millisecond after their time, whatever the faults. */
 void clients_allow_late_expiry(void);
-/* Operations that were answered, of the client that has the fewest since the last call. */
+/* Returns the fewest operations that any client has completed since the last call. */
 uint64_t clients_progress(void);
 uint64_t clients_operations(void);
 uint64_t clients_checked(void);

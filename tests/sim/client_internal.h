@@ -1,6 +1,5 @@
-/* What the parts of the clients share: client.c has their connections and replies, client_model.c
- * those whose histories are checked, client_ops.c what these do, client_owner.c those that have
- * keys for themselves. */
+/* Shared by the client files. client.c handles connections and replies, client_model.c runs the
+ * model clients, client_ops.c generates their operations, and client_owner.c runs the owners. */
 #pragma once
 
 #include "base/bytes.h"
@@ -10,14 +9,14 @@
 
 enum {
     PENDING_MAX = 8,
-    PROJECT_KEYS = 4, /* of a project whose history is checked */
+    PROJECT_KEYS = 4, /* keys in a project of the model clients */
     OWNED_KEYS = 3,
-    SHORT_TEXT = 40 /* a value of such a project, a session */
+    SHORT_TEXT = 40 /* size of a model value or a session ID */
 };
 
 enum pending_kind {
     PENDING_META,
-    PENDING_PROJECT, /* PROJECT CREATE, where tokens are asked for */
+    PENDING_PROJECT, /* PROJECT CREATE, if authentication is required */
     PENDING_SESSION,
     PENDING_MODEL,
     PENDING_WRITE,
@@ -25,13 +24,14 @@ enum pending_kind {
     PENDING_TOKEN
 };
 
-/* A project at a time: it gets a new name, and an empty store, when its history is long. */
+/* One incarnation of a project. When its history gets long, the clients move to an empty project
+ * with a new name. */
 struct generation {
     char name[32];
     struct history history;
-    bool multi_key; /* operations on several keys occur: it is checked as a whole */
-    unsigned users; /* operations under way */
-    bool exists;    /* its project can be worked in */
+    bool multi_key; /* Multi-key operations occur, so all keys are checked together. */
+    unsigned users; /* operations in flight */
+    bool exists;    /* The project has been created. */
     bool closed;
 };
 
@@ -46,12 +46,12 @@ struct project {
 struct attempt {
     bool is_delete;
     uint32_t size;
-    uint64_t acknowledged; /* when, 0: not */
-    bool refused;          /* certainly not carried out */
+    uint64_t acknowledged; /* time of the acknowledgment, or 0 */
+    bool refused;          /* The write certainly had no effect. */
 };
 
 struct owned {
-    struct attempt *attempts; /* by sequence number; 0 is the empty beginning */
+    struct attempt *attempts; /* by sequence number; 0 is the initial, absent state */
     uint64_t n;
     uint64_t capacity;
 };
@@ -61,22 +61,22 @@ enum level { LEVEL_LINEARIZABLE, LEVEL_SESSION, LEVEL_EVENTUAL, LEVEL_BOUNDED };
 struct pending {
     enum pending_kind kind;
     struct op op;
-    bool other_name; /* asked for by another command that means the same */
-    bool by_script;  /* and by a script of tests/sim/sandboxes.c */
+    bool other_name; /* sent as an equivalent command */
+    bool by_script;  /* sent as a script of tests/sim/sandboxes.c */
     struct generation *generation;
-    unsigned key;      /* of an owner */
-    uint64_t sequence; /* of its write */
-    uint64_t number;   /* of a numbered write, 0: not one */
-    uint64_t reflects; /* its read must reflect what was acknowledged before this time */
+    unsigned key;      /* index of the owner's key */
+    uint64_t sequence; /* index of the owner's write attempt */
+    uint64_t number;   /* ONCE sequence number, or 0 */
+    uint64_t reflects; /* The read must see all writes acknowledged before this time. */
 };
 
 struct client {
     unsigned number;
     bool is_owner;
     struct project *project;
-    struct generation *bound; /* the connection is bound to this one's project */
+    struct generation *bound; /* the project that the connection has selected */
     struct line *line;
-    uint64_t epoch;    /* of the connection, so that late timers are recognised */
+    uint64_t epoch;    /* counts connections, to detect stale timers */
     struct buffer out; /* commands that are not sent yet */
     struct pending pending[PENDING_MAX];
     unsigned n_pending;
@@ -85,14 +85,14 @@ struct client {
     uint64_t n_since;
     uint64_t counter;
 
-    /* Those that number their writes: one at a time, sent again until it is answered. */
+    /* Uses idempotent writes, one at a time, and retries each until it gets a reply. */
     bool numbers_writes;
-    bool only_reads;          /* goes on where a writer would wait: at a leader that is cut off */
-    bool follows;             /* wants to be sent to the leader (CLUSTER REDIRECT) */
-    unsigned sent_to;         /* by a node that does not lead; 0: nowhere */
-    char session[SHORT_TEXT]; /* empty: none */
+    bool only_reads;  /* Never blocks on a write, so it keeps reading from a partitioned leader. */
+    bool follows;     /* uses CLUSTER REDIRECT */
+    unsigned sent_to; /* the node named by the last -MOVED, or 0 */
+    char session[SHORT_TEXT]; /* empty if no session is open */
     uint64_t session_asked_at;
-    unsigned session_slot; /* of the project in which it was opened */
+    unsigned session_slot; /* slot of the project that opened the session */
     uint64_t n_numbered;
     bool has_retry;
     struct pending retry;
@@ -101,10 +101,10 @@ struct client {
     struct owned owned[OWNED_KEYS];
     enum level level;
     uint64_t stale_ms;
-    uint64_t session_since; /* its session, at any level, reflects what was acknowledged before */
+    uint64_t session_since; /* Session reads must see all writes acknowledged before this time. */
     char token[100];
     uint64_t token_since;
-    bool leaving; /* goes to another node when the token is there */
+    bool leaving; /* moves to another node once the pending replies have arrived */
 };
 
 struct client_counts {
@@ -118,33 +118,32 @@ const struct client_options *clients_options(void);
 
 /* ---- connections (client.c) ---- */
 
-/* Adds a command to the next ones to be sent, as words between blanks, and a place for its reply.
- */
+/* Queues a command of space-separated arguments, and returns the slot for its reply. */
 struct pending *client_ask(struct client *client, enum pending_kind kind, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* The same with a value of any bytes as the last word. */
+/* Like client_ask(), with a binary value as the last argument. */
 struct pending *client_ask_with(struct client *client, enum pending_kind kind, struct slice value,
                                 const char *text);
-/* Logs in for a project. Where a token is asked for they are a service, which may work in every
- * project that exists. */
+/* Selects a project. If authentication is required, the client signs in as `service`, which can
+ * access every existing project. */
 void client_log_in(struct client *client, const char *project);
-/* Makes a project; `generation`: NULL for the one of the owners. */
+/* Creates a project. `generation` is NULL for the owners' project. */
 void client_make_project(struct client *client, struct generation *generation);
-/* Nobody begins anything new in it. */
+/* Stops all clients from starting operations in this generation. */
 void client_forget(const struct generation *generation);
 
 _Noreturn void client_fail(const struct client *client, const char *what,
                            const struct line_value *reply);
-/* The server says that nothing was done. */
+/* Whether the error guarantees that the command had no effect. */
 bool reply_is_refusal(const struct line_value *reply);
-/* Nothing was done, and the client is led to another node. */
+/* Returns true for -MOVED, and makes the client reconnect to the named node. */
 bool client_is_redirected(struct client *client, const struct line_value *reply);
 
 /* ---- model clients ---- */
 
-/* Draws an operation that the client may begin now, in the project that it is bound to. */
+/* Picks a random operation that the client may start in its current project. */
 void op_draw(struct client *client, struct pending *pending);
-/* The command, as words between blanks. */
+/* Formats the operation as a command with space-separated arguments. */
 enum { OP_TEXT = 512 };
 void op_text(const struct pending *pending, char text[OP_TEXT]);
 
@@ -153,13 +152,13 @@ void model_finish(void);
 struct project *model_project(unsigned number);
 void model_send(struct client *client);
 void model_answered(struct client *client, struct pending *pending, const struct line_value *reply);
-/* The outcome stays unknown. */
+/* Records the operation with an unknown outcome. */
 void model_lost(struct pending *pending);
 void generation_release(struct generation *generation);
 
 /* ---- owners ---- */
 
-/* Their project. */
+/* The name of the owners' project. */
 #define OWNERS "owners"
 
 void owner_start(struct client *client);

@@ -9,7 +9,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/splits.h"
 
-/* Of the search through one history. */
+/* Limits on the search through one history. */
 enum { PAIRS_MAX = 300000, STEPS_MAX = 100 * PAIRS_MAX };
 
 static struct project projects[PROJECTS_MAX];
@@ -85,7 +85,7 @@ static void project_turn(struct project *project) {
     }
 }
 
-/* What an answer says, in the words of a history. */
+/* Converts a reply to a history value. */
 static struct value value_of(struct history *history, const struct line_value *reply) {
     struct value value = {.type = VALUE_NIL};
     const struct line_value *item = reply + 1;
@@ -108,7 +108,7 @@ static struct value value_of(struct history *history, const struct line_value *r
     }
 }
 
-/* `reply`: NULL when the outcome stays unknown. */
+/* `reply` is NULL if the outcome is unknown. */
 static void note_op(struct pending *pending, const struct line_value *reply) {
     struct history *history = &pending->generation->history;
     struct op *op = &pending->op;
@@ -123,7 +123,7 @@ static void note_op(struct pending *pending, const struct line_value *reply) {
 
 /* ---- sending ---- */
 
-/* False when the project has to be made first, which has been asked for now. */
+/* Returns false if the project does not exist yet, after requesting its creation. */
 static bool bind_project(struct client *client) {
     struct generation *generation = client->project->now;
     if (!generation->exists) {
@@ -164,12 +164,12 @@ static void send_again(struct client *client) {
     send_op(client, &client->retry);
 }
 
-/* Far less than a session lasts. */
+/* Whether the session is far from its TTL. */
 static bool has_young_session(const struct client *client) {
     return client->session[0] != '\0' && kernel_now() < client->session_asked_at + 20 * SIM_S;
 }
 
-/* A session is valid in all shards that came from one of the founding. */
+/* A session is valid in all shards that descend from the same initial shard. */
 static bool keeps_session(const struct client *client, unsigned slot) {
     const struct slot_map *slots = splits_known();
     if (!clients_options()->keeps_sessions || !has_young_session(client) ||
@@ -218,7 +218,7 @@ void model_send(struct client *client) {
     }
     if (client->bound == NULL) {
         if (client->n_pending > 0) {
-            return; /* answers first, then the other project */
+            return; /* Wait for the replies before switching projects. */
         }
         if (!bind_project(client)) {
             return;
@@ -242,8 +242,8 @@ void model_lost(struct pending *pending) {
     generation_release(pending->generation);
 }
 
-/* An answer about the attempt, not about the write: it is sent again, or, when the session is gone,
- * its outcome stays unknown. */
+/* Handles errors that apply only to this attempt. The write is retried, or recorded with an unknown
+ * outcome if the session is gone. */
 static bool is_about_attempt(struct client *client, struct pending *pending,
                              const struct line_value *reply) {
     if (pending->number == 0) {
@@ -278,7 +278,7 @@ void model_answered(struct client *client, struct pending *pending,
         cover("uncertain outcomes");
         note_op(pending, NULL);
     } else if (client_is_redirected(client, reply)) {
-        client->n_since++; /* it is led on */
+        client->n_since++; /* A redirect counts as progress. */
     } else if (reply->kind == LINE_ERROR && !reply_is_refusal(reply) &&
                !may_err((enum op_kind)pending->op.kind)) {
         client_fail(client, "unexpected error", reply);
@@ -288,7 +288,7 @@ void model_answered(struct client *client, struct pending *pending,
     generation_release(pending->generation);
 }
 
-/* ---- all of them ---- */
+/* ---- all model clients ---- */
 
 void model_start(void) {
     for (unsigned i = 0; i < clients_options()->n_projects; i++) {

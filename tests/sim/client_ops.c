@@ -7,7 +7,7 @@
 
 #include "base/assert.h"
 
-/* A value that nobody wrote before, by its number in the history. */
+/* Returns the history's ID for a value that was never written before. */
 static uint32_t unique_value(struct client *client) {
     char text[SHORT_TEXT];
     snprintf(text, sizeof text, "%u%07" PRIu64, client->number + 1, ++client->counter);
@@ -54,7 +54,7 @@ static struct keys draw_keys(void) {
     return keys;
 }
 
-/* One key, or a list of several; of MSET a list with values. */
+/* Picks one key or a list of keys. For MSET and MSETNX, the list includes values. */
 static void draw_list(struct client *client, struct op *op, unsigned n) {
     struct history *history = &client->bound->history;
     const struct keys keys = draw_keys();
@@ -84,7 +84,7 @@ static void draw_set(struct client *client, struct op *op) {
     }
 }
 
-/* The newest value that some client wrote or saw: conditions should hold now and then. */
+/* Finds the newest value that a client wrote or read, so that conditions sometimes hold. */
 static void likely_value(const struct history *history, const struct op *wanted, uint32_t *value) {
     for (size_t i = history->n; i-- > 0 && history->n - i < 12;) {
         const struct op *op = &history->ops[i];
@@ -181,7 +181,7 @@ static void add(char text[OP_TEXT], const char *format, ...) {
     ASSERT(size > 0 && (size_t)size < OP_TEXT - used);
 }
 
-/* A key or a value: they have no blanks in them. */
+/* Appends a key or a value, neither of which contains spaces. */
 static void add_word(char text[OP_TEXT], const struct pending *pending, uint32_t number) {
     struct slice word = texts_get(&pending->generation->history.texts, number);
     add(text, " %.*s", (int)word.size, word.data);
@@ -196,7 +196,7 @@ static void add_set(char text[OP_TEXT], const struct pending *pending) {
     const struct op *op = &pending->op;
     bool is_getset = pending->other_name && op->kind == OP_GETSET && op->arg == 0;
     bool is_psetex = pending->other_name && op->kind == OP_SET && op->arg > 0;
-    /* By SETNX it would have another answer. */
+    /* SETNX is not used as an alias, because its reply differs. */
     add(text, is_getset ? "GETSET" : is_psetex ? "PSETEX" : "SET");
     add_word(text, pending, op->key);
     if (is_psetex) {
@@ -233,7 +233,7 @@ static void add_increment(char text[OP_TEXT], const struct pending *pending) {
     }
 }
 
-/* What follows the keys. */
+/* Appends the arguments that follow the keys. */
 static void add_rest(char text[OP_TEXT], const struct pending *pending) {
     const struct op *op = &pending->op;
     switch (op->kind) {

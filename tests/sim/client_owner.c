@@ -62,7 +62,7 @@ static void owner_read(struct client *client) {
         pending->reflects = now;
         break;
     case LEVEL_SESSION:
-        /* The same connection since then, or a token of that time. */
+        /* The client has kept its connection since then, or has passed a token from then. */
         pending->reflects = client->session_since;
         break;
     case LEVEL_EVENTUAL:
@@ -148,7 +148,7 @@ static bool may_see(const struct owned *owned, uint64_t sequence, uint64_t refle
     if (seen->refused) {
         return false;
     }
-    /* An older one that was never answered may have come later than its successors. */
+    /* An older write that was never acknowledged may have been applied after its successors. */
     return sequence >= newest || (sequence > 0 && seen->acknowledged == 0);
 }
 
@@ -191,7 +191,7 @@ void owner_answered(struct client *client, struct pending *pending,
     struct owned *owned = &client->owned[pending->key];
     if (pending->kind == PENDING_READ && client->level != LEVEL_LINEARIZABLE &&
         line_is_error(reply, "NOPROJECT")) {
-        /* This replica has not heard of the project yet: it holds nothing of it. */
+        /* This replica does not have the project yet, which is equivalent to a missing key. */
         const struct line_value nothing = {.kind = LINE_NIL};
         owner_saw(client, pending, &nothing);
         return;

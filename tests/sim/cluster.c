@@ -105,7 +105,7 @@ static void make_config(const struct node *node, struct config *config) {
         set(config, "auth=required");
         set(config, "service_token_file=%s", SERVICE_FILE);
         set(config, "admin_token_file=%s", ADMIN_FILE);
-        /* All clients have one address, and some show tokens that have ended all the time. */
+        /* All clients share one address, and some keep presenting invalid tokens. */
         set(config, "login_failures=%d", LIMIT_LOGIN_FAILURES);
     }
     if (config_finish(config, &error) != ERROR_NONE) {
@@ -148,8 +148,8 @@ static void node_main(void *data) {
     (void)uv_loop_close(&loop);
 }
 
-/* An operator puts a secret where the node looks for it, also on a new disk. When that is full the
- * node cannot start, and gets it the next time. */
+/* Installs a secret file, also on a new disk. If the disk is full, the node cannot start, and the
+ * next start tries again. */
 static void provide_secret(struct disk *disk, const char *path, const char *secret) {
     struct inode *inode = disk_find(disk, path);
     bool is_there = inode != NULL || disk_create(disk, path, false, &inode) == 0;
@@ -210,7 +210,7 @@ static void stop_server(void *data) {
     struct node *node = data;
     if (node->server != NULL) {
         struct server *server = node->server;
-        node->server = NULL; /* it is freed before its process ends */
+        node->server = NULL; /* The server is freed before its process ends. */
         server_stop(server);
     }
 }
@@ -291,7 +291,7 @@ void cluster_start(const struct cluster_options *wanted) {
     }
 }
 
-/* ---- looking at it ---- */
+/* ---- inspection ---- */
 
 unsigned cluster_count_members(void) {
     unsigned n = 0;

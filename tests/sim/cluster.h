@@ -1,4 +1,4 @@
-/* The nodes of the simulated cluster, and what must always hold of them. */
+/* The nodes of the simulated cluster and their invariants. */
 #pragma once
 
 #include "node/config/config.h"
@@ -7,7 +7,7 @@
 enum { SIM_NODES = 7, SIM_SHARDS = 12 };
 enum { CLIENT_PORT = 7101, PEER_PORT = 7201 };
 
-/* What the users `service` and `admin` show where a token is asked for. */
+/* The secrets of `service` and `admin`, if authentication is required. */
 #define CLUSTER_SERVICE_SECRET "the-secret-of-services"
 #define CLUSTER_ADMIN_SECRET "the-secret-of-administrators"
 
@@ -20,27 +20,27 @@ struct node {
     struct host *host;
     enum node_state state;
     struct process *process;
-    struct server *server; /* while its process serves */
+    struct server *server; /* NULL unless the node is serving */
     struct config config;
-    bool ready;      /* as /readyz would say */
-    bool damaged;    /* the simulator damaged its files: it may refuse to start */
-    bool refused;    /* ... and did */
+    bool ready;      /* the result of /readyz */
+    bool damaged;    /* The simulator corrupted its files, so it may refuse to start. */
+    bool refused;    /* It has refused to start. */
     bool is_rotten;  /* its shard files may be corrupt: see rot.h */
-    bool blank;      /* its disk is empty: it has to be replaced */
-    bool clean_stop; /* the last end was an orderly one */
-    bool listed;     /* the files of all nodes have its line: it may run */
-    bool joins;      /* its file says join = yes */
-    bool reads;      /* its file says role = reader; it is no `member`, which votes */
-    bool member;     /* one of those that make up the cluster */
+    bool blank;      /* Its disk was wiped, so it must be replaced. */
+    bool clean_stop; /* Its last shutdown was graceful. */
+    bool listed;     /* Every configuration has its `node` line, so it may run. */
+    bool joins;      /* configured with join = yes */
+    bool reads;      /* a read replica, for which `member` is false */
+    bool member;     /* a voting member of the cluster */
     uint64_t starts;
-    unsigned release; /* the newest feature level that it knows */
+    unsigned release; /* the newest feature level that it supports */
 };
 
-/* What a seed decides about the cluster. */
+/* The properties of the cluster that a seed determines. */
 struct cluster_options {
-    unsigned n_nodes;    /* that there may be */
-    unsigned n_founders; /* the first of them: members from the beginning */
-    unsigned n_shards;   /* of the founding */
+    unsigned n_nodes;    /* maximum number of nodes */
+    unsigned n_founders; /* The first this many nodes are the initial members. */
+    unsigned n_shards;   /* initial number of shards */
     uint64_t heartbeat_ms;
     uint64_t election_ms;
     uint64_t snapshot_log_bytes;
@@ -52,21 +52,21 @@ struct cluster_options {
     bool rebalance;
     uint64_t request_timeout_ms;
     uint64_t default_quota;
-    unsigned replicas; /* at first: places.h */
-    unsigned n_zones;  /* nodes are in them in turn; 0: they name none */
+    unsigned replicas; /* initial value; see places.h */
+    unsigned n_zones;  /* assigned round-robin; 0 for no zones */
     uint64_t repair_after_ms;
-    uint64_t split_size;        /* shard_split_size, ... */
-    uint64_t split_load;        /* ... _load and ... */
-    uint64_t split_after_ms;    /* ... _after; 0: shards do not split by themselves */
+    uint64_t split_size;        /* shard_split_size */
+    uint64_t split_load;        /* shard_split_load */
+    uint64_t split_after_ms;    /* shard_split_after; 0 disables automatic splits */
     uint64_t scrub_interval_ms; /* 0: the default */
     bool upgrades;              /* The cluster starts on the previous release: upgrades.h */
-    bool auth;                  /* clients must show a token, or one of the secrets above */
+    bool auth;                  /* auth = required */
 };
 
 void cluster_start(const struct cluster_options *options);
 const struct cluster_options *cluster_options(void);
 struct node *cluster_node(unsigned id); /* 1 to n_nodes */
-/* With those that came from splits, whether a node knows of them or not. */
+/* Counts all shards, including children that some nodes do not know of yet. */
 unsigned cluster_shards(void);
 /* Fills in node->config, as node_start() does. */
 void node_configure(struct node *node);
@@ -77,24 +77,23 @@ void node_kill(struct node *node, bool by_power);
 void node_stop(struct node *node);
 bool node_may_end(const struct node *node);
 void node_set_ready(struct node *node, bool ready);
-/* Of the members. */
 unsigned cluster_count_members(void);
 unsigned cluster_some_member(void);
-/* Running nodes whose files have changed read them again. */
+/* Makes running nodes reload their configuration if it has changed. */
 void cluster_reread_files(void);
-/* Every member is up, joined and led; for the liveness check. */
+/* Whether every member is up, has joined and knows the leaders. Used by the liveness check. */
 bool cluster_is_healthy(char *reason, size_t size);
-/* All members have applied the same index of every shard, with the same digest. */
+/* Whether all members have the same applied index and digest in every shard. */
 bool cluster_is_even(void);
 /* The real leader of the shard, or 0. The macro avoids a clash with the function of
  * protocol/health/node_info.h, which a scenario must include before this header. */
 #define cluster_leader sim_cluster_leader
 unsigned cluster_leader(unsigned shard);
 bool cluster_transfer(unsigned shard, unsigned to);
-/* At every member the voters of every shard are the members, and nobody else, but for readers; or,
- * where there is a map, places_are_settled(). */
+/* Whether every member sees exactly the members as the voters of every shard. With a placement map,
+ * returns places_are_settled(). */
 bool cluster_has_all_voters(void);
-/* All other members have links to it: none refuses its data directory. */
+/* Whether all other members are connected to the node, and thus accept its data directory. */
 bool cluster_is_met_by_all(const struct node *node);
 /* Recounts the databases of a node that is down. */
 void cluster_verify_files(struct node *node);
@@ -102,26 +101,26 @@ void cluster_verify_files(struct node *node);
 /* invariants.c: called after each iteration of a node's loop. */
 void invariants_start(unsigned n_shards);
 void invariants_check(struct node *node);
-/* The node has told another one that it is in this term, and voted in it (0: not): that must hold
- * whatever happens to it. */
+/* Records that the node has announced this term and vote (0 for none) to a peer. Both must survive
+ * any crash. */
 void invariants_note_promise(const struct node *node, unsigned shard, uint64_t term,
                              uint64_t voted_for);
-/* The node's disk is empty now: what it had promised is void. */
+/* Forgets the node's terms and votes, because its disk was wiped. */
 void invariants_forget_node(const struct node *node);
-/* A replica has applied the entry that makes this shard, which goes on from there: with this
- * configuration, from the entry of that index, and at this time. */
+/* Records that a replica has applied the split that creates `child`. The child must start with this
+ * configuration and clock. */
 void invariants_note_split(unsigned child, uint64_t config_index, struct slice config,
                            uint64_t clock_ms);
-/* Somebody takes the split that made this shard for done. */
+/* Called when a node considers the split that created `child` complete. */
 void invariants_check_settled(unsigned child);
-/* So many voters of some shard do not know its time that a majority may go by wall clocks. */
+/* Whether so many voters of some shard lack its cluster time that a quorum may use wall clocks. */
 bool invariants_walls_may_decide(void);
 uint64_t invariants_checked(void);
 
-/* covered.c: the same. */
+/* covered.c: called after each iteration of a node's loop. */
 void covered_check(const struct node *node);
 
-/* origins.c: of each committed entry with commands, once. */
+/* origins.c: called once for each committed entry that contains commands. */
 void origins_note_committed(unsigned shard, uint64_t index, struct slice entry);
-/* The shard begins behind this entry of its parent, at this time. */
+/* Records that the child starts after this entry of its parent, at this cluster time. */
 void origins_note_split(unsigned child, uint64_t index, uint64_t time_ms);

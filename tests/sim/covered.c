@@ -1,6 +1,5 @@
-/* What nodes tell an archiver: that a moment is covered by the entries that they have. A write that
- * was acknowledged before it and stands behind them would be missing from a restore, should the
- * archive end there. */
+/* Checks the time up to which a node tells the archiver that its entries are complete. If a write
+ * was acknowledged before that time but comes after those entries, a restore could miss it. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,8 +10,7 @@
 
 #define ASK_EVERY_NS UINT64_C(20000000)
 
-/* Cluster time at which entries were committed, the earliest that they can have been acknowledged.
- */
+/* The cluster time at which each entry committed, which is its earliest possible acknowledgment. */
 struct acknowledged {
     uint64_t *at_ms; /* by index; 0: not seen */
     uint64_t n;
@@ -34,7 +32,7 @@ static void note_committed(struct acknowledged *shard, uint64_t commit, uint64_t
     }
 }
 
-/* Whoever has the newest commit first leads. */
+/* The first node to see a commit is the leader. */
 static void note_commits(const struct server *server) {
     for (unsigned k = 0; k < shards_count(server->shards); k++) {
         uint64_t commit = group_commit(shards_group(server->shards, k));
@@ -60,7 +58,7 @@ static void check_claim(const struct node *node, unsigned k, uint64_t last, uint
     }
 }
 
-/* The next number of a reply, behind its type. */
+/* Parses the next integer or array length of a RESP reply. */
 static uint64_t next_number(char **at) {
     *at += strcspn(*at, "*:") + 1;
     return strtoull(*at, at, 10);

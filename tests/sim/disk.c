@@ -100,7 +100,7 @@ static bool path_is_in(const char *path, const char *dir) {
     return strlen(dir) == size && strncmp(path, dir, size) == 0;
 }
 
-/* Makes the changes in `dir` durable, or when `most` allows less, the first of them. */
+/* Makes the first `most` pending changes in `dir` durable. */
 static void settle_dir(struct disk *disk, const char *dir, size_t most) {
     size_t kept = 0;
     for (size_t i = 0; i < disk->n_pending; i++) {
@@ -363,8 +363,8 @@ static void write_back(struct inode *inode, uint64_t sector) {
     inode->dirty[sector] = 0;
 }
 
-/* A sync that is under way covers what was written before it began, also where that is written over
- * meanwhile: then the disk has what was there before, the file the new bytes. */
+/* A sync in progress covers the data that was written before it began. If that data is overwritten
+ * meanwhile, the disk gets the old bytes and the page cache the new ones. */
 static void keep_promised(struct inode *inode, uint64_t from, uint64_t to) {
     uint64_t first = from / DISK_SECTOR;
     uint64_t end = (to + DISK_SECTOR - 1) / DISK_SECTOR;
@@ -437,7 +437,7 @@ static bool write_finds_no_room(struct disk *disk) {
 
 ssize_t disk_write(struct disk *disk, struct inode *inode, const void *data, size_t size,
                    uint64_t offset) {
-    /* The crash of this call comes before its bytes are there, that of the next one behind them. */
+    /* A crash in this call precedes the write, and a crash in the next call follows it. */
     int failure = disk_call(disk);
     if (failure != 0 || call_fails(disk->faults.write_error)) {
         cover("failed write");
@@ -463,8 +463,8 @@ ssize_t disk_write(struct disk *disk, struct inode *inode, const void *data, siz
     return (ssize_t)size;
 }
 
-/* What is dirty up to generation `to` goes to the disk. When the sync fails that is true of some of
- * it only, and the kernel forgets that the rest did not. */
+/* Writes back the sectors that are dirty up to generation `to`. A failed sync writes only some of
+ * them, and marks the rest as clean. */
 static void settle_sectors(struct inode *inode, uint32_t to, bool fails) {
     uint64_t from = inode->dirty_to;
     uint64_t end = inode->dirty_from;
@@ -514,7 +514,7 @@ int disk_sync(struct disk *disk, struct inode *inode) {
         return -EIO;
     }
     settle_sectors(inode, generation, false);
-    /* One that began later and has ended already knows a newer size. */
+    /* A later sync may already have completed and recorded a newer size. */
     if (generation > inode->sync_ended) {
         inode->sync_ended = generation;
         inode->durable_size = size < inode->size ? size : inode->size;
@@ -527,7 +527,7 @@ bool disk_is_synced(struct disk *disk, const char *path) {
     return inode == NULL || inode->dirty_from == inode->dirty_to;
 }
 
-/* ---- what nobody wishes for ---- */
+/* ---- power loss and corruption ---- */
 
 static void inode_lose_power(struct disk *disk, struct inode *inode, double survives) {
     uint64_t n_dirty = 0;
@@ -642,7 +642,7 @@ bool disk_flip_bit(struct disk *disk, const char *word, char *path, uint64_t *of
         return false;
     }
     struct inode *inode = name->inode;
-    /* Where something was written, so that the flip is worth it. */
+    /* Skip trailing zeros, so that the flip hits data. */
     uint64_t used = inode->size;
     const uint8_t *bytes = inode_bytes(inode);
     while (used > 1 && bytes[used - 1] == 0) {

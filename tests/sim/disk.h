@@ -1,12 +1,11 @@
-/* The disk of one simulated host. What was written and not synced may or may not survive a power
- * loss, 512-byte sector by sector; so may the length of a file, and the newest changes of names in
- * a directory that was not synced (in their order: a prefix of them survives). What was synced
- * stays. A process that is killed loses nothing.
+/* The disk of one simulated host. Each unsynced 512-byte sector may or may not survive a power
+ * loss, and so may an unsynced file length. Of the unsynced changes to a directory, a prefix
+ * survives. Synced data always survives, and killing a process loses nothing.
  *
- * A failed sync forgets, as ext4, XFS and Btrfs do: what did not reach the disk can be read until
- * the power fails, and no later sync writes it, unless it is written again.
+ * A failed sync behaves as on ext4, XFS and Btrfs. The data that did not reach the disk stays
+ * readable until the power fails, and no later sync writes it unless it is written again.
  *
- * Functions return -errno on failure and take simulated time when a thread calls them. */
+ * Functions return -errno on failure, and take simulated time when a thread calls them. */
 #pragma once
 
 #include <stdbool.h>
@@ -29,11 +28,12 @@ struct inode {
     uint8_t *durable;
     uint64_t durable_size;
     uint64_t durable_capacity;
-    uint32_t *dirty; /* by sector: number of the write generation, 0: as on the disk, or
-                      * DISK_FORGOTTEN: taken for written since a failed sync */
+    /* The write generation of each sector. 0 means clean, and DISK_FORGOTTEN means that a failed
+     * sync wrongly marked the sector as clean. */
+    uint32_t *dirty;
     uint64_t n_sectors;
-    uint32_t sync_begun; /* generation of the newest sync that began ... */
-    uint32_t sync_ended; /* ... and of the newest that ended well; 0: none yet */
+    uint32_t sync_begun; /* generation of the newest sync that began */
+    uint32_t sync_ended; /* generation of the newest successful sync, or 0 */
     uint64_t dirty_from; /* bounds of the dirty sectors */
     uint64_t dirty_to;
     struct process *locked_by;
@@ -62,16 +62,16 @@ struct pending_name {
 };
 
 struct disk_faults {
-    uint64_t write_ns; /* mean time of calls */
+    uint64_t write_ns; /* mean duration of a call */
     uint64_t sync_ns;
-    double stall; /* chance that a sync takes long ... */
+    double stall; /* probability of a slow sync */
     uint64_t stall_ns;
     double write_error;
     double sync_error;
-    double database_sync_error; /* of databases and their WALs, which are synced rarely */
-    double survives; /* chance of an unsynced sector to survive a power loss; < 0: drawn anew */
-    bool holds;      /* syncs, and writes to databases, do not end before this is false */
-    bool lies;       /* syncs say that they have written what they have not */
+    double database_sync_error; /* for databases and their WALs, which are rarely synced */
+    double survives; /* probability that an unsynced sector survives; random if negative */
+    bool holds;      /* Syncs and database writes block while this is true. */
+    bool lies;       /* Syncs succeed without persisting anything. */
 };
 
 struct disk {
@@ -81,23 +81,23 @@ struct disk {
     struct pending_name *pending;
     size_t n_pending;
     size_t pending_capacity;
-    uint64_t capacity; /* bytes; more does not fit */
+    uint64_t capacity; /* in bytes */
     uint64_t used;
     uint32_t generation;
-    bool forgot;          /* a sync failed, and the power has not since */
-    bool forgot_database; /* that of a database or its WAL */
+    bool forgot;          /* A sync has failed since the last power loss. */
+    bool forgot_database; /* That sync was of a database or its WAL. */
     bool has_holes;       /* the file system can punch holes */
     bool lacks_links;     /* the file system has no hard links */
     struct disk_faults faults;
-    uint64_t fails_after; /* so many calls one fails, of any kind; 0: none does */
-    uint64_t full_after;  /* so many writes one finds no room ... */
-    bool stays_full;      /* ... and so do all that follow */
+    uint64_t fails_after; /* countdown of calls until one fails; 0 disables it */
+    uint64_t full_after;  /* countdown of writes until one gets ENOSPC */
+    bool stays_full;      /* All later writes get ENOSPC too. */
 };
 
 struct disk *disk_new(struct host *host);
 /* Copies the files with their hard links and unsynced changes, but none of the faults. */
 struct disk *disk_clone(const struct disk *disk, struct host *host);
-/* Without slashes at its end. */
+/* Removes trailing slashes. */
 void disk_plain_path(const char *path, char plain[DISK_PATH]);
 struct inode *disk_find(struct disk *disk, const char *path);
 int disk_create(struct disk *disk, const char *path, bool is_dir, struct inode **inode);
@@ -122,18 +122,18 @@ int disk_punch_hole(struct disk *disk, struct inode *inode, uint64_t offset, uin
 int disk_sync(struct disk *disk, struct inode *inode);
 /* Also true when there is no such file. */
 bool disk_is_synced(struct disk *disk, const char *path);
-/* Calls take this time; 0: a usual one. */
+/* Sleeps for the duration of a disk call. With 0, the duration is random. */
 void disk_wait(struct disk *disk, uint64_t ns);
-/* The same for a call that may be the one to fail, see disk.fails_after: 0 or -EIO. */
+/* Like disk_wait(), for a call that disk.fails_after can fail. Returns 0 or -EIO. */
 int disk_call(struct disk *disk);
-/* Waits while the disk stands still, see disk_faults.holds. */
+/* Blocks while disk_faults.holds is set. */
 void disk_wait_while_held(const struct disk *disk);
 
-/* Everything that was not synced is at risk. */
+/* Discards a random part of the unsynced changes. */
 void disk_lose_power(struct disk *disk);
-/* No names, no files. */
+/* Removes all files. */
 void disk_wipe(struct disk *disk);
-/* Flips one bit of a file whose name contains `word`; false when there is none that has bytes. */
+/* Flips one bit in a nonempty file whose name contains `word`. Returns false if there is none. */
 bool disk_flip_bit(struct disk *disk, const char *word, char *path, uint64_t *offset);
-/* Removes such a file. *is_oldest tells that it was the first by name of several. */
+/* Removes such a file. Sets *is_oldest if it was the first by name of several matches. */
 bool disk_lose_file(struct disk *disk, const char *word, char *path, bool *is_oldest);

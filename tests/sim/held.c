@@ -8,13 +8,13 @@
 
 static struct held {
     struct list_node jobs;
-    uint64_t starts; /* of the node that these jobs are of */
+    uint64_t starts; /* the node's start count, to detect jobs of an earlier process */
     bool is_held;
     bool holds_entries;
     unsigned failing;
     bool holds_flush;
-    struct job *flush;             /* is written, ... */
-    void (*done)(struct job *job); /* ... and would call this */
+    struct job *flush;             /* the flush whose completion is delayed */
+    void (*done)(struct job *job); /* its original callback */
     uint64_t compacts_after_ns;
     unsigned flushes[SIM_SHARDS]; /* since the delay began */
 } all[SIM_NODES + 1];
@@ -158,5 +158,5 @@ void fill_disks(bool full) {
     for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
         UNTIL(disk_usage(cluster_node(id)->server->disk)->is_low == full);
     }
-    run_for_ms(1000); /* until the others know */
+    run_for_ms(1000); /* Let the peers learn of it. */
 }

@@ -1,26 +1,26 @@
-/* What a scenario takes from a node: its state machines' jobs, and messages to other nodes. */
+/* Lets a scenario delay or fail a node's state machine jobs, and drop its peer messages. */
 #pragma once
 
 #include "node/worker/jobs.h"
 #include "raft/transport/peers.h"
 #include "tests/sim/cluster.h"
 
-/* From now on its state machines do not get on, or do again. */
+/* Suspends or resumes all state machine jobs of the node. */
 void hold_jobs(struct node *node, bool held);
-/* The same for entries alone. */
+/* Suspends or resumes only the jobs that apply entries. */
 void hold_entries(struct node *node, bool held);
-/* To write the rows of a flush takes long: the node hears of its end when this is false again.
- * True: one is waiting for that. */
+/* Delays the completion of flush writes while `held` is true. Returns true if a flush is
+ * waiting. */
 bool hold_flush(struct node *node, bool held);
-/* Jobs of these kinds fail for lack of space: bits by enum job_kind. */
+/* Makes jobs fail for lack of disk space. `kinds` is a bit mask of enum job_kind. */
 void fail_jobs(struct node *node, unsigned kinds);
 
-/* Messages for which this is true are lost while the link stays up; NULL: none. */
+/* Drops the messages that the function selects, while the connection stays up. NULL drops none. */
 typedef bool (*lose_fn)(unsigned from, unsigned to, const struct peer_message *message);
 void lose_messages(lose_fn is_lost);
 bool message_is_lost(unsigned from, unsigned to, const struct peer_message *message);
 
-/* All disks are so full that nobody takes what grows, or have room again. */
+/* Fills all disks until the nodes refuse writes that need space, or frees them again. */
 void fill_disks(bool full);
 /* Large shards share files for a long time after a split, whereas small ones would compact them at
  * once. This makes small shards behave like large ones. */

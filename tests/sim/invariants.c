@@ -1,5 +1,5 @@
-/* What holds at every moment, whatever happens (DESIGN section 8, and Raft's own): checked from the
- * inside, after each iteration of a node's loop. */
+/* Checks the invariants of Raft and of the store on a node's internal state, after each iteration
+ * of its loop. */
 #include <string.h>
 
 #include "base/assert.h"
@@ -13,12 +13,12 @@
 #include "tests/sim/splits.h"
 
 struct entry {
-    uint64_t term; /* 0: not committed as far as anybody was seen */
+    uint64_t term; /* 0 if no node was seen to commit the entry */
     uint32_t crc;
     bool has_crc;
     bool has_digest;
     uint64_t digest;
-    uint64_t clock_ms; /* the shard's, with the digest */
+    uint64_t clock_ms; /* the shard's clock, valid if has_digest */
 };
 
 struct term_leader {
@@ -26,20 +26,20 @@ struct term_leader {
     unsigned node;
 };
 
-/* A shard's configuration: bits of nodes, node n is bit n. */
+/* A shard's configuration, in which node n is bit n. */
 struct members {
-    uint64_t index; /* of the entry, 0: the one that the cluster was founded with */
+    uint64_t index; /* index of the entry; 0 for the initial configuration */
     uint64_t voters;
     uint64_t all;
 };
 
-/* From this time on, so much was committed. */
+/* The time at which the commit index reached `index`. */
 struct commit {
     uint64_t at_ns;
     uint64_t index;
 };
 
-/* What is known of a shard for all nodes together. */
+/* The observations of one shard across all nodes. */
 struct shard_facts {
     struct entry *entries; /* by index */
     uint64_t n_entries;
@@ -47,33 +47,33 @@ struct shard_facts {
     struct commit *commits; /* by time */
     unsigned n_commits;
     unsigned commits_capacity;
-    struct members members; /* the newest committed ones */
-    uint64_t born_ms;       /* its clock, when it came from a split */
+    struct members members; /* the newest committed configuration */
+    uint64_t born_ms;       /* the clock at the split that created the shard */
     struct term_leader *leaders;
     unsigned n_leaders;
     unsigned leaders_capacity;
 };
 
-/* And of one node, across its restarts. */
+/* The observations of one replica across restarts. */
 struct node_facts {
     uint64_t term;
     uint64_t voted_for;
-    uint64_t process; /* number of the one that what follows is about */
+    uint64_t process; /* number of the process that the following fields describe */
     uint64_t commit;
     uint64_t applied;
-    uint64_t clock_ms; /* the shard's, at that entry */
+    uint64_t clock_ms; /* the shard's clock at the applied entry */
     uint64_t settled;
-    uint64_t fresh_ms;   /* as it claims, see check_fresh() */
-    uint64_t led_term;   /* the one that it led in after the iteration before, 0: none */
-    uint64_t led_voters; /* ... and by these voters */
-    uint64_t reads;      /* newest round of reads that was confirmed then */
-    uint64_t changing;   /* entry of the change of members that was open then, 0: none */
+    uint64_t fresh_ms;   /* the claimed freshness; see check_fresh() */
+    uint64_t led_term;   /* its term if it led after the previous iteration, or 0 */
+    uint64_t led_voters; /* the voters at that time */
+    uint64_t reads;      /* the newest confirmed read round at that time */
+    uint64_t changing;   /* index of the uncommitted membership change at that time, or 0 */
 };
 
 static struct shard_facts shards[SIM_SHARDS];
 static struct node_facts node_facts[SIM_NODES + 1][SIM_SHARDS];
 static uint64_t emptied_at[SIM_NODES + 1]
-                          [SIM_SHARDS]; /* newest entry committed by then, 0: never */
+                          [SIM_SHARDS]; /* The commit index when the node's disk was wiped, or 0. */
 static uint64_t n_checked;
 
 void invariants_start(unsigned n_shards) {
@@ -91,8 +91,8 @@ void invariants_forget_node(const struct node *node) {
     }
 }
 
-/* Who lost its disk has forgotten what it promised: it must not take part before the voters have
- * taken out the node that it was. */
+/* A node that lost its disk has forgotten its votes. It must not participate until its old identity
+ * has been removed. */
 static void check_emptied(const struct node *node, unsigned shard) {
     const struct members *members = &shards[shard].members;
     uint64_t emptied = emptied_at[node->id][shard];
@@ -169,7 +169,7 @@ static unsigned count(uint64_t bits) {
     return (unsigned)__builtin_popcountll(bits);
 }
 
-/* Of the group as it stands. */
+/* Returns the group's current configuration. */
 static struct members members_of(const struct group *group) {
     struct group_server servers[LIMIT_NODES];
     struct members members = {0};
@@ -198,7 +198,7 @@ static struct members read_members(unsigned k, uint64_t index, struct slice byte
     return members;
 }
 
-/* One server at a time, and only nodes that an operator has let in. */
+/* A change affects one server, and adds only nodes that an operator has listed. */
 static void check_change(struct shard_facts *facts, const struct node *node, unsigned k,
                          uint64_t index, struct slice bytes) {
     if (index <= facts->members.index) {
@@ -223,8 +223,8 @@ static void check_change(struct shard_facts *facts, const struct node *node, uns
     cover("committed changes of members");
 }
 
-/* A change is under way until it is committed, and no longer. Its leader proposes it only when an
- * entry of its own term is committed: what an earlier leader proposed cannot come through then. */
+/* A change is pending exactly until it commits. A leader proposes one only after an entry of its
+ * own term has committed, which rules out a competing change of an earlier leader. */
 static void check_changing(struct node_facts *own, const struct node *node, unsigned k,
                            uint64_t commit) {
     const struct group *group = shards_group(node->server->shards, k);
@@ -258,7 +258,7 @@ static void check_changing(struct node_facts *own, const struct node *node, unsi
     members_on_proposal(node);
 }
 
-/* A leader votes, and goes by the newest configuration. */
+/* A leader is a voter and uses the newest configuration. */
 static void check_leading(struct shard_facts *facts, const struct node *node, unsigned k,
                           uint64_t commit) {
     const struct group *group = shards_group(node->server->shards, k);
@@ -266,8 +266,8 @@ static void check_leading(struct shard_facts *facts, const struct node *node, un
     if ((members.voters >> node->id & 1) == 0) {
         sim_fail("MEMBERS shard %u: node %u leads without a vote", k, node->id);
     }
-    /* What was committed right before a crash nobody may have seen here: it stands in the database.
-     */
+    /* The checker may have missed a change that committed just before a crash and is now only in
+     * the database. */
     uint64_t newest = libraft_committed_configuration(&group->raft);
     if (newest > facts->members.index) {
         if (group_is_changing(group)) {
@@ -285,7 +285,7 @@ static void check_leading(struct shard_facts *facts, const struct node *node, un
     }
 }
 
-/* What a leader commits most voters hold, and nobody else counts. */
+/* A majority of the voters must hold each entry that a leader commits. */
 static void check_quorum(const struct node *node, unsigned k, uint64_t commit) {
     const struct group *group = shards_group(node->server->shards, k);
     uint64_t voters = members_of(group).voters;
@@ -305,7 +305,8 @@ static void check_quorum(const struct node *node, unsigned k, uint64_t commit) {
     n_checked++;
 }
 
-/* A read is answered when most voters have said, since it arrived, that they follow this leader. */
+/* A read is served only after a majority of the voters has confirmed the leader since it
+ * arrived. */
 static void check_reads(const struct node *node, unsigned k, uint64_t round) {
     const struct group *group = shards_group(node->server->shards, k);
     uint64_t voters = members_of(group).voters;
@@ -333,7 +334,7 @@ static bool knows_time(const struct server *server, unsigned k) {
            knows_time(server, split->parent);
 }
 
-/* One voter more than needed counts as ignorant: a change of members may be under way. */
+/* Errs by one voter on the side of wall clocks, because a membership change may be in progress. */
 static bool walls_may_decide(unsigned k) {
     unsigned n_voters = 0;
     unsigned n_know = 0;
@@ -359,7 +360,7 @@ bool invariants_walls_may_decide(void) {
 
 /* ---- entries ---- */
 
-/* What one node knows as committed is so for all. */
+/* A committed entry is identical on all nodes. */
 static void check_committed(struct shard_facts *facts, const struct node *node, unsigned k,
                             uint64_t index) {
     const struct log *log = shards_log(node->server->shards);
@@ -426,9 +427,9 @@ static void check_digest(struct shard_facts *facts, const struct node *node, uns
     n_checked++;
 }
 
-/* ---- readers ---- */
+/* ---- read replicas ---- */
 
-/* Who only reads takes part in no decision. */
+/* A read replica never votes or campaigns. */
 static void check_reader(const struct node *node, unsigned k) {
     const struct group *group = shards_group(node->server->shards, k);
     if (group_role(group) != GROUP_FOLLOWER || raft_voted_for(&group->raft) != 0 ||
@@ -460,11 +461,11 @@ static uint64_t committed_at(const struct shard_facts *facts, uint64_t at_ns) {
     return n > 0 ? facts->commits[n - 1].index : 0;
 }
 
-/* What MAXSTALE goes by: a replica that takes its state for that of a time, by its own clock, has
- * all that anybody had committed by then. */
+/* MAXSTALE relies on this rule. A replica that claims to be fresh as of some time on its own clock
+ * has every entry that was committed by then. */
 static void check_fresh(const struct shard_facts *facts, struct node_facts *own,
                         const struct node *node, unsigned k) {
-    enum { DRIFT_MS = 5 }; /* of two clocks, while a leader waits for answers */
+    enum { DRIFT_MS = 5 }; /* drift between two clocks while a leader waits for replies */
     const struct shard *shard = shards_get(node->server->shards, k);
     uint64_t fresh_ms = router_fresh_ms(node->server->router, k);
     uint64_t now_ms = host_monotonic_ns(node->host) / SIM_MS;
@@ -485,7 +486,7 @@ static void check_fresh(const struct shard_facts *facts, struct node_facts *own,
     n_checked++;
 }
 
-/* ---- shards that came from splits ---- */
+/* ---- child shards ---- */
 
 void invariants_note_split(unsigned child, uint64_t config_index, struct slice config,
                            uint64_t clock_ms) {
@@ -506,7 +507,7 @@ void invariants_check_settled(unsigned child) {
     }
 }
 
-/* Versions are indexes: they go on from the parent's, and so does the clock. */
+/* A child continues its parent's indexes, which are the versions, and its parent's clock. */
 static void check_child(const struct node *node, unsigned k, const struct split *split) {
     const struct machine_state *state = &shards_get(node->server->shards, k)->state;
     bool leads = shards_is_leader(node->server->shards, k);
@@ -520,7 +521,7 @@ static void check_child(const struct node *node, unsigned k, const struct split 
     }
 }
 
-/* ---- all of it ---- */
+/* ---- the check of a whole node ---- */
 
 static void check_clock(struct node_facts *own, const struct node *node, unsigned k) {
     const struct machine_state *state = &shards_get(node->server->shards, k)->state;
@@ -557,13 +558,13 @@ static void check_shard(const struct node *node, unsigned k) {
     uint64_t term = raft_current_term(&group->raft);
     uint64_t voted_for = raft_voted_for(&group->raft);
     check_vote(own, node, k, term, voted_for);
-    /* What is not on disk yet was told to nobody: a crash may undo it. */
+    /* A vote that is not durable has not been sent, so a crash may undo it. */
     if (group->votes_pending == 0) {
         own->term = term;
         own->voted_for = voted_for;
     }
     uint64_t commit = group_commit(group);
-    /* A snapshot is in the place of the database before the log goes on behind it. */
+    /* A snapshot replaces the database before the log is reset to follow it. */
     bool ahead = shard->state.applied_index > commit &&
                  shard->state.applied_index > shard->proven_commit && !group_is_installing(group);
     if (commit < own->commit || ahead) {
@@ -606,7 +607,7 @@ static void check_shard(const struct node *node, unsigned k) {
     if (node->reads) {
         check_reader(node, k);
     }
-    /* 0: a scenario has the node say that it has nothing. */
+    /* A scenario may make the node report an applied index of 0. */
     uint64_t applied = shard->state.applied_index;
     if (shard->settled < own->settled || (applied > 0 && applied < own->applied)) {
         sim_fail("APPLIED shard %u: node %u went back from %llu to %llu", k, node->id,

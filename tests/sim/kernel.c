@@ -31,7 +31,8 @@ struct event {
 struct thread {
     struct list_node node;
     struct process *process;
-    ucontext_t context; /* its beginning; later switches save no signal mask, which is faster */
+    /* Used only to start the thread. Later switches skip the signal mask, which is faster. */
+    ucontext_t context;
     jmp_buf resume;
     bool begun;
     void *stack;
@@ -74,11 +75,11 @@ static struct {
 
 void (*process_ended)(struct process *process);
 
-/* ---- time and chance ---- */
+/* ---- time and randomness ---- */
 
 void kernel_start(uint64_t seed) {
     memset(&kernel, 0, sizeof kernel);
-    /* Files live in the heap here: large blocks come and go all the time. */
+    /* Simulated files are on the heap, so large blocks are constantly allocated and freed. */
     (void)mallopt(M_MMAP_THRESHOLD, 1 << 30);
     (void)mallopt(M_TRIM_THRESHOLD, 1 << 30);
     prng_seed(&kernel.prng, seed);
@@ -198,7 +199,7 @@ struct host *host_get(unsigned number) {
     return &kernel.hosts[number];
 }
 
-/* An hour: nothing may depend on clocks that begin at zero. */
+/* Nothing may depend on a monotonic clock that starts at zero. */
 static const uint64_t monotonic_start = 3600 * SIM_S;
 static const uint64_t wall_start_ms = 1790000000000U;
 
@@ -260,7 +261,7 @@ static void enter_thread(struct thread *thread) {
     kernel.running = NULL;
 }
 
-/* Back to the scheduler; returns when the thread is resumed. */
+/* Switches to the scheduler, and returns when the thread is resumed. */
 static void leave_thread(struct thread *thread, bool for_good) {
 #if HAVE_ASAN
     __sanitizer_start_switch_fiber(for_good ? NULL : &thread->fake_stack, kernel.scheduler_bottom,

@@ -61,7 +61,8 @@ int64_t line_field(const struct line_value *map, const char *name) {
 
 /* ---- replies ---- */
 
-/* The line that starts at *at, without its end; false when it is not whole yet. */
+/* Reads the line at *at, without its type byte and terminator. Returns false if it is
+ * incomplete. */
 static bool take_line(struct slice in, size_t *at, struct slice *text) {
     const uint8_t *end = memchr(in.data + *at, '\r', in.size - *at);
     if (end == NULL || (size_t)(end - in.data) + 2 > in.size) {

@@ -1,5 +1,4 @@
-/* A connection of a simulated client that speaks RESP2: one command after the other, replies as
- * trees. */
+/* A simulated client's RESP2 connection, which parses replies into trees. */
 #pragma once
 
 #include <stdbool.h>
@@ -12,12 +11,12 @@ enum { LINE_VALUES = 512 /* values of one reply, nested ones included */ };
 
 enum line_kind { LINE_NIL, LINE_TEXT, LINE_ERROR, LINE_INTEGER, LINE_BULK, LINE_ARRAY };
 
-/* `text` is valid during the call that hands the value out. */
+/* `text` is valid only during the callback. */
 struct line_value {
     enum line_kind kind;
-    int64_t integer; /* of an array: how many items follow it */
+    int64_t integer; /* for an array, the number of items that follow */
     struct slice text;
-    const struct line_value *next; /* behind this value and all its items */
+    const struct line_value *next; /* the value after this one and all of its items */
 };
 
 struct line;
@@ -26,9 +25,9 @@ struct line_events {
     void (*up)(void *data);
     /* A reply, or an event of a watch. */
     void (*reply)(void *data, const struct line_value *value);
-    /* All replies that have come were handed out; or NULL. */
+    /* Called after all received replies have been delivered. May be NULL. */
     void (*done)(void *data);
-    /* The connection is gone, or was never made. Replies that did not come never will. */
+    /* Called when the connection breaks or cannot be made. Outstanding replies are lost. */
     void (*down)(void *data);
 };
 
@@ -37,17 +36,17 @@ struct line *line_new(const struct line_events *events, void *data);
 void line_open(struct line *line, unsigned node);
 /* Closes without a call of `down`. */
 void line_close(struct line *line);
-bool line_is_open(const struct line *line); /* up, or on the way there */
+bool line_is_open(const struct line *line); /* connected or connecting */
 bool line_is_up(const struct line *line);
 /* Sends whole commands, and empties the buffer. */
 void line_write(struct line *line, struct buffer *commands);
-/* Appends a command: words between blanks, and the value behind them unless it is NULL. */
+/* Appends a command of space-separated arguments, followed by `value` unless that is NULL. */
 void line_add_command(struct buffer *commands, struct slice value, const char *text);
-/* Sends a command, given as words between blanks. */
+/* Sends a command of space-separated arguments. */
 void line_send(struct line *line, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 bool line_is(const struct line_value *value, const char *text);
-/* The number under a name in a map, -1 when there is none. */
+/* Returns the integer field of a map, or -1 if it is missing. */
 int64_t line_field(const struct line_value *map, const char *name);
-/* An error that begins with this word. */
+/* Whether the value is an error with this prefix. */
 bool line_is_error(const struct line_value *value, const char *prefix);

@@ -1,4 +1,4 @@
-/* sim: command line. */
+/* The simulator's command line. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 #include "tests/sim/swarm.h"
 
 #ifdef __SANITIZE_ADDRESS__
-/* The simulator counts leaks itself, per process; killed ones leave their memory to it. */
+/* The simulator detects leaks per process itself, and takes over the memory of killed processes. */
 const char *__asan_default_options(void);
 const char *__asan_default_options(void) {
     return "detect_leaks=0:detect_stack_use_after_return=0";

@@ -10,7 +10,7 @@
 enum change { CHANGE_NONE, CHANGE_ADDING, CHANGE_REMOVING, CHANGE_LINGERING, CHANGE_STOPPING };
 
 static enum change change;
-static unsigned subject; /* the node that comes or goes */
+static unsigned subject; /* the node that is being added or removed */
 static bool wanted;
 static bool healing;
 static uint64_t change_again_at;
@@ -53,7 +53,7 @@ static void give_change(void *data) {
         membership_change(server->membership, request.kind, request.node, &error);
     sim_log("n%u told to %s %u: %s", request.at, request.kind == CLUSTER_ADD ? "add" : "remove",
             request.node, code == ERROR_NONE ? "OK" : error.message);
-    /* Given again now and then although it was taken: that is harmless. */
+    /* An accepted command is occasionally repeated, which must be harmless. */
     change_again_at = kernel_now() + (code == ERROR_NONE ? 5 + kernel_random(60) : 1) * SIM_S;
 }
 
@@ -68,7 +68,8 @@ static void change_now_and_then(enum cluster_change kind) {
     uv_loop_signal(cluster_node(at)->process, give_change, request);
 }
 
-/* In the committed configurations of all shards, as their leaders see them. */
+/* Whether the node has this role in every shard's committed configuration, as its leader sees
+ * it. */
 static bool is_everywhere(enum presence presence) {
     for (unsigned k = 0; k < cluster_shards(); k++) {
         unsigned leader = cluster_leader(k);
@@ -84,7 +85,7 @@ static bool is_everywhere(enum presence presence) {
     return true;
 }
 
-/* With a map it is a member long before it votes anywhere, if ever. */
+/* With placement, a node becomes a member long before it votes in any shard, if it ever does. */
 static bool is_added(void) {
     unsigned leader = cluster_leader(0);
     const struct server *server = leader != 0 ? cluster_node(leader)->server : NULL;
@@ -153,7 +154,7 @@ static void note_removed(void) {
     change = CHANGE_LINGERING;
     sim_log("n%u is no member any more", subject);
     cover("nodes removed");
-    /* The one that must not count beside the one that would like to go on leading. */
+    /* Isolate the leader with the removed node, which must not count towards its quorum. */
     if (!healing && kernel_random(3) == 0) {
         nemesis_part_from_others(bit_of(subject) | bit_of(leader));
         return;
@@ -172,7 +173,7 @@ static void retire(void) {
     change = CHANGE_NONE;
 }
 
-/* The operator wants it back, with the directory that it still has. */
+/* Adds the removed node again, with its old data directory. */
 static void take_back(void) {
     change = CHANGE_ADDING;
     change_again_at = 0;
@@ -186,8 +187,8 @@ static bool is_under_way(void) {
     return !healing && (change == CHANGE_ADDING || change == CHANGE_REMOVING);
 }
 
-/* Where the number of voters is even, a majority by this change and one by what the next leader
- * changes can do without a common voter. */
+/* With an even number of voters, the quorum after this change may be disjoint from the quorum after
+ * a change by the next leader. */
 void members_on_proposal(const struct node *leader) {
     if (!is_under_way() || kernel_random(4) != 0) {
         return;
@@ -199,7 +200,7 @@ void members_on_proposal(const struct node *leader) {
     nemesis_part_from_others(side);
 }
 
-/* It must not change members before something of its own term is committed, which takes long. */
+/* Delays the new leader's first commit, before which it must not change the membership. */
 void members_on_election(const struct node *leader) {
     if (!is_under_way() || kernel_random(2) != 0) {
         return;

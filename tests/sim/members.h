@@ -1,23 +1,23 @@
-/* What operators do to the membership while everything else goes wrong: nodes with empty disks are
- * added, nodes are removed, run on for a while without being members, are stopped and may come back
- * later as fresh ones. One change at a time, as docs/operations.md tells. */
+/* An operator who changes the membership during other faults, one change at a time
+ * (docs/operations.md). Empty nodes are added. Removed nodes keep running for a while, are stopped,
+ * and may later return with an empty disk. */
 #pragma once
 
 #include "tests/sim/kernel.h"
 
 struct node;
 
-/* A change is to be begun as soon as all is well. */
+/* Requests a membership change, which begins as soon as the cluster allows it. */
 void members_want_change(void);
-/* Carries on with what has begun; `may_begin`: nothing else is being done to a node. */
+/* Advances the current change. `may_begin` means that no other node operation is in progress. */
 void members_watch(bool may_begin);
-/* A change is under way: the disks of nodes should not get lost meanwhile. */
+/* Whether a change is in progress. No disk should be wiped meanwhile. */
 bool members_are_changing(void);
-/* No new change begins; the one under way goes on. */
+/* Prevents new changes. The current one continues. */
 void members_heal(void);
 /* The node has just proposed a change of a shard's members. */
 void members_on_proposal(const struct node *leader);
-/* The node has just come to lead a shard. */
+/* The node has just become the leader of a shard. */
 void members_on_election(const struct node *leader);
-/* Its end is near, and must not look like damage: a node whose disk is to be cleared. */
+/* Returns false for a node that is unlisted, or that is stopping so that its disk can be wiped. */
 bool members_let_restart(const struct node *node);

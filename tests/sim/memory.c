@@ -1,5 +1,6 @@
-/* The heap of simulated processes: malloc() and its kin are linked to these (see CMakeLists.txt),
- * and SQLite and libraft are told to use them. Each block knows its process. */
+/* The heap of simulated processes. The linker redirects malloc() and related functions here (see
+ * CMakeLists.txt), and SQLite and libraft are configured to use them. Each block records its
+ * process. */
 #include <raft.h>
 #include <sqlite3.h>
 #include <stdio.h>
@@ -26,7 +27,7 @@ struct block {
     struct process *owner;
     size_t size;
     uint64_t magic;
-    uint64_t is_mapped; /* as wide for 16 byte alignment behind it */
+    uint64_t is_mapped; /* 64 bits wide, so that the data is aligned to 16 bytes */
 };
 
 void *sim_alloc(size_t size) {
@@ -87,7 +88,7 @@ void *__wrap_malloc(size_t size) {
     return block + 1;
 }
 
-/* The server has room for many shards, which costs nothing as long as nobody touches it. */
+/* The server allocates tables for many shards. Mapped pages cost nothing until they are touched. */
 void *__wrap_calloc(size_t count, size_t size) {
     size_t bytes = sizeof(struct block) + count * size;
     void *pages = bytes < MAPPED_BYTES ? MAP_FAILED

@@ -20,7 +20,7 @@ static bool is_consensus(const struct peer_message *message) {
 
 enum { TERMS = 4096 };
 
-/* In which terms a node has asked whether it still leads. */
+/* The terms in which each node has sent a leadership probe. */
 static bool asked_in[SIM_NODES + 1][SIM_SHARDS][TERMS];
 
 static struct raft_wire last_said[SIM_NODES + 1];
@@ -29,8 +29,8 @@ const struct raft_wire *messages_last_of(const struct node *node) {
     return &last_said[node->id];
 }
 
-/* Who says that a leader still leads says it of a term in which that one has asked: else the leader
- * may be one of the past. */
+/* A node may confirm a leader only for a term in which that leader sent a probe. Otherwise it might
+ * confirm a deposed leader. */
 static void note_probe(const struct node *node, uint64_t to, unsigned shard,
                        const struct raft_wire *wire) {
     if (wire->term >= TERMS) {
@@ -44,7 +44,7 @@ static void note_probe(const struct node *node, uint64_t to, unsigned shard,
     }
 }
 
-/* Entries that a follower says it holds are on its disk, as far as its log has told it. */
+/* A follower acknowledges only entries that its log has reported as durable. */
 static void check_held(const struct node *node, unsigned shard, const struct raft_wire *wire) {
     if (node->server == NULL) {
         return;
@@ -63,7 +63,7 @@ static void check_held(const struct node *node, unsigned shard, const struct raf
     }
 }
 
-/* What a node tells must be on its disk: whatever happens to it from now on. */
+/* Records the term and vote in a message, which must survive any later crash. */
 static void note_promise(struct node *node, uint64_t to, const struct peer_message *message) {
     struct raft_wire wire;
     if (!raft_wire_decode(message->type, message->header, &wire)) {
@@ -76,7 +76,7 @@ static void note_promise(struct node *node, uint64_t to, const struct peer_messa
     uint64_t voted_for = 0;
     if (wire.kind == PEER_MESSAGE_VOTE) {
         if (wire.vote.pre_vote) {
-            return; /* asks about a term that may never be */
+            return; /* A pre-vote names a term that may never begin. */
         }
         votes = true;
         voted_for = node->id;
@@ -93,9 +93,8 @@ static void note_promise(struct node *node, uint64_t to, const struct peer_messa
     }
 }
 
-/* At a start a log begins anew behind its database, which then has to survive a loss of power. What
- * a checkpoint that was cut short has written there, its WAL still has, and the next one writes
- * again. */
+/* When startup resets a log, the database must be able to survive a power loss. An interrupted
+ * checkpoint is harmless, because the WAL still has its pages for the next one. */
 static void check_database(const struct node *node, unsigned shard) {
     enum { WAL_HEADER = 32 };
     struct disk *disk = node->host->disk;

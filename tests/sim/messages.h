@@ -1,5 +1,5 @@
-/* What nodes tell each other, seen where it is handed to the links: promises that must survive a
- * crash. And logs that begin anew, which rely on a database. */
+/* Checks that whatever a node promises in a peer message would survive a crash, and that a log is
+ * reset only after its database is durable. */
 #pragma once
 
 #include "raft/core/group.h"
@@ -8,7 +8,7 @@
 
 struct node;
 
-/* The newest message of consensus that the node has sent. */
+/* Returns the last Raft message that the node has sent. */
 const struct raft_wire *messages_last_of(const struct node *node);
 
 /* The linker calls this instead of peers_send(). */

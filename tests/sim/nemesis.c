@@ -22,13 +22,13 @@ static uint64_t mean_ns;
 static bool healing;
 static bool ended;
 static uint64_t restart_at[SIM_NODES + 1];
-static uint64_t epoch; /* of network and disk faults: an older one's end means nothing */
+static uint64_t epoch; /* counts network and disk faults, so that stale repair timers are ignored */
 
-/* A node whose files are gone or damaged. */
+/* The node whose files are missing or corrupt. */
 static unsigned replaced; /* 0: none */
 static unsigned damage_after_stop;
 static bool replaced_is_blank;
-static bool must_be_noticed; /* the damage: every start from now on must refuse */
+static bool must_be_noticed; /* Every later start must detect the corruption and fail. */
 static uint64_t replace_again_at;
 
 static const char *const fault_names[] = {
@@ -50,7 +50,7 @@ static struct node *some_node(void) {
     return cluster_node(cluster_node(id)->listed ? id : cluster_some_member());
 }
 
-/* Trouble is worst where a leader is. */
+/* Prefers leaders, where faults do the most harm. */
 static struct node *some_leader(void) {
     unsigned leader = cluster_leader((unsigned)kernel_random(cluster_shards()));
     return leader == 0 || kernel_random(2) == 0 ? some_node() : cluster_node(leader);
@@ -99,7 +99,8 @@ static void plan_io_crash(struct node *node) {
 
 void nemesis_on_promise(struct node *node, bool is_vote) {
     bool strikes = (kinds & ((uint64_t)1 << FAULT_IO_CRASH | (uint64_t)1 << FAULT_POWER)) != 0;
-    /* What a failed sync forgot shows when the power fails, and is overwritten before long. */
+    /* Data that a failed sync dropped is missed only if the power fails before it is
+     * overwritten. */
     bool forgot = node->host->disk->forgot && !node->host->disk->forgot_database;
     uint64_t one_in = forgot ? 1000 : 3000;
     if (!strikes || healing || node->state != NODE_UP || damage_after_stop == node->id ||
@@ -221,8 +222,8 @@ static void slow_links(void) {
     repair_later();
 }
 
-/* What a follower forwards arrives after seconds, what it hears is in time: so it goes on
- * following, asks for the outcome of what it sent, and gets many answers at once. */
+/* Delays the path from a follower to a leader by seconds, but not the reverse path. The follower
+ * keeps its leader, queries the outcomes of forwarded writes, and gets many replies at once. */
 static void late_path(void) {
     unsigned to = some_leader()->id;
     unsigned from = 1 + (unsigned)kernel_random(n_nodes());
@@ -235,8 +236,8 @@ static void late_path(void) {
     }
 }
 
-/* Leadership moves while its old holder hears late of everything: what it still answers then must
- * not be old. Whoever is no member it hears at once, since that must not count. */
+/* Transfers the leadership and delays messages to the old leader, which must not serve stale reads.
+ * Messages from non-members are not delayed, because they must not count towards a quorum. */
 static void depose(unsigned shard, unsigned to, uint64_t late_ns) {
     unsigned leader = cluster_leader(shard);
     if (!cluster_transfer(shard, to) || late_ns == 0) {
@@ -295,13 +296,12 @@ static void repair_disk(void *data) {
     disk->capacity = (uint64_t)8 << 30;
 }
 
-/* While a sync takes long a majority of others may commit what this node's log has not even been
- * given to write, and its state machine applies it. That is the moment at which its process ends.
- */
+/* During a slow sync, the other voters may commit an entry that this node applies before its log
+ * has begun to write it. This waits for that moment and then ends the process. */
 struct hunt {
     struct node *node;
     uint64_t until;
-    uint64_t given[SIM_SHARDS]; /* last entry when the sync under way may have begun */
+    uint64_t given[SIM_SHARDS]; /* last entry when the current sync may have begun */
 };
 
 static bool is_ahead_of_log(struct hunt *hunt, unsigned k) {
@@ -365,17 +365,16 @@ static void bad_disk(struct node *node, enum fault fault) {
         disk->faults.database_sync_error = 0.3;
     } else {
         cover("full disks");
-        /* Half of them so full at once that the server's own limit, which is higher, came too
-           late. */
+        /* Half of the disks fill so suddenly that the server's free space limit acts too late. */
         uint64_t most = kernel_random(2) == 0 ? (uint64_t)6 << 20 : (uint64_t)64 << 10;
         disk->capacity = disk->used + kernel_random(most);
     }
     kernel_at(kernel_now() + kernel_delay(2 * SIM_S), NULL, repair_disk, disk);
 }
 
-/* ---- lost and damaged disks ---- */
+/* ---- lost and corrupt disks ---- */
 
-/* Without `join = yes` a blank node starts when all others have let it in. */
+/* Without `join = yes`, an empty node starts once all others have accepted it. */
 static bool is_let_in(const struct node *blank) {
     return blank->server != NULL && blank->server->local.is_started &&
            (!blank->joins || cluster_is_met_by_all(blank));
@@ -387,7 +386,8 @@ static void tell_replace(void *data) {
     if (node->server == NULL) {
         return;
     }
-    /* It was let in, but those who knew that it was to be a member again have died meanwhile. */
+    /* If the node was accepted, but all nodes that knew of its replacement have since died, it must
+     * be added instead. */
     bool is_in = is_let_in(cluster_node(replaced));
     enum error_code code = membership_change(
         node->server->membership, is_in ? CLUSTER_ADD : CLUSTER_REPLACE, replaced, &error);
@@ -413,7 +413,7 @@ static void wipe(struct node *node) {
     cover("wiped disks");
 }
 
-/* Damage that must be noticed: in the log of a node that stopped in order. */
+/* Corrupts the log or identity of a node that stopped gracefully, where this is detectable. */
 static void damage(struct node *node, enum fault fault) {
     char path[DISK_PATH];
     uint64_t offset = 0;
@@ -428,7 +428,7 @@ static void damage(struct node *node, enum fault fault) {
     if (!done) {
         return;
     }
-    /* The oldest segment may hold nothing any more that is needed. */
+    /* The oldest segment may be obsolete. */
     must_be_noticed = fault == FAULT_LOST_FILE && !is_oldest;
     sim_log("n%u %s: %s at %llu", node->id, fault_names[fault], path, (unsigned long long)offset);
     cover(fault == FAULT_BIT_FLIP ? "flipped bits" : "lost files");
@@ -476,7 +476,7 @@ static void watch_replacement(void) {
             if (must_be_noticed) {
                 sim_fail("UNNOTICED node %u starts although a file of it was lost", node->id);
             }
-            /* The damage was where nothing needed it. */
+            /* The corruption hit unused data. */
             cover("damage that did no harm");
             node->damaged = false;
             replaced = 0;
@@ -500,10 +500,10 @@ static void watch_replacement(void) {
     }
 }
 
-/* ---- the whole ---- */
+/* ---- scheduling ---- */
 
 static bool may_touch(const struct node *node) {
-    /* A disk that is going to be damaged must have been left in order. */
+    /* A node whose disk will be corrupted must stop gracefully. */
     return damage_after_stop != node->id;
 }
 
@@ -630,7 +630,7 @@ void nemesis_on_split(struct node *node) {
     }
 }
 
-/* What a start repairs must be on the disk before anything relies on it. */
+/* Repairs at startup must be durable before anything relies on them. */
 static void maybe_crash_start(struct node *node) {
     bool strikes = (kinds & ((uint64_t)1 << FAULT_IO_CRASH | (uint64_t)1 << FAULT_POWER)) != 0;
     if (strikes && !healing && kernel_random(4) == 0) {

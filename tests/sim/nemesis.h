@@ -1,4 +1,4 @@
-/* What goes wrong during a run. Each seed draws which kinds of fault occur, and how often. */
+/* Injects faults during a run. The seed determines their kinds and frequency. */
 #pragma once
 
 #include "tests/sim/kernel.h"
@@ -52,29 +52,30 @@ const char *fault_name(enum fault fault);
 
 /* `kinds` has a bit for each kind that occurs; `mean_ns` is the time between two faults. */
 void nemesis_start(uint64_t kinds, uint64_t mean_ns);
-/* The node tells another one that it votes for it, or that it holds what it was sent. Now and then
- * its power goes right then: what it told must be on its disk. */
+/* Called when the node sends a vote or acknowledges entries. Sometimes cuts the power at that
+ * moment, to check that they were durable. */
 void nemesis_on_promise(struct node *node, bool is_vote);
-/* The node's log begins anew behind its database, which must be on the disk before: now and then
- * its power goes right then. `at_start`: since the database was found ahead of the log. */
+/* Called when the node resets its log to continue after its database, which must be durable by
+ * then. Sometimes cuts the power. `at_start` means that startup found the database ahead of the
+ * log. */
 void nemesis_on_reset(struct node *node, bool at_start);
-/* SQLite moves pages into the database, and relies on a WAL that a failed sync may have forgotten:
- * now and then the power goes before it is done. */
+/* Called when SQLite checkpoints pages, relying on a WAL that a failed sync may have left
+ * unwritten. Sometimes cuts the power before the checkpoint ends. */
 void nemesis_on_database_write(struct node *node);
-/* The node begins to make a child's state, or to take it up. A split is over in milliseconds, so
- * now and then its power goes meanwhile, or another fault comes. */
+/* Called when the node begins to create or open a child shard. A split takes only milliseconds, so
+ * this sometimes injects a power loss or another fault on purpose. */
 void nemesis_on_split(struct node *node);
-/* No more faults; what is broken gets repaired, all nodes are started. */
+/* Stops injecting faults, repairs the existing ones, and starts all nodes. */
 void nemesis_heal(void);
-/* Nodes that end are not started again. */
+/* Stops restarting nodes that exit. */
 void nemesis_end(void);
-/* Cuts these nodes (bit 0: node 1) off from all others for a while. */
+/* Temporarily partitions these nodes from the others. Bit 0 is node 1. */
 void nemesis_part_from_others(uint64_t side);
-/* The node's syncs take so long on average, for a while. */
+/* Temporarily sets the mean duration of the node's syncs. */
 void nemesis_stall_disk(struct node *node, uint64_t ns);
-/* Kills the node, which is started again after so long. */
+/* Kills the node, and restarts it after `ns`. */
 void nemesis_keep_down(struct node *node, uint64_t ns);
-/* Another node comes to lead, and the old leader hears late of it. */
+/* Transfers the leadership, and delays messages to the old leader. */
 void nemesis_depose(unsigned shard);
-/* A node is being replaced, added or removed. */
+/* Whether a node is being replaced, added or removed. */
 bool nemesis_is_replacing(void);

@@ -9,7 +9,7 @@ enum { WINDOW = 256 * 1024, SEGMENT_MAX = 32 * 1024, LISTENERS = 64, PEER_PORT_M
 #define RETRY_FIRST (200 * SIM_MS)
 #define RETRY_MAX (3 * SIM_S)
 #define GIVE_UP (10 * SIM_S)
-/* What raft/transport/peers_internal.h asks of the kernel for links between nodes. */
+/* The socket options of peer connections (raft/transport/peers_internal.h). */
 #define PEER_GIVE_UP (5 * SIM_S)
 #define KEEPALIVE_IDLE (2 * SIM_S)
 #define KEEPALIVE_INTERVAL SIM_S
@@ -18,7 +18,7 @@ struct segment {
     struct segment *next;
     uint8_t *data;
     size_t size;
-    bool end; /* of the stream */
+    bool end; /* marks the end of the stream */
 };
 
 struct endpoint {
@@ -26,27 +26,27 @@ struct endpoint {
     uint16_t port;
     struct process *process;
     struct endpoint *other;
-    struct endpoint *next; /* of all endpoints */
+    struct endpoint *next; /* in the list of all endpoints */
     net_event_fn on_event;
     void *data;
-    bool owned; /* somebody holds it */
+    bool owned; /* It has not been closed. */
     bool connected;
     bool broken;
     bool end_sent;
-    bool is_ghost; /* its host lost power: stays, silent, until the other side notices */
+    bool is_ghost; /* Its host lost power. It stays silent until the other side notices. */
 
-    /* Towards the other side. */
+    /* The sending side. */
     struct segment *first; /* not yet arrived */
     struct segment **last;
-    bool sending; /* an attempt to send `first` is under way */
+    bool sending; /* `first` is being sent. */
     unsigned attempts;
     uint64_t attempts_since;
     size_t unacknowledged;
     bool wants_room;
-    struct segment *flying; /* these are on a long way, and arrive in order */
+    struct segment *flying; /* segments in propagation, which arrive in order */
     struct segment **last_flying;
 
-    /* Arrived here. */
+    /* The receiving side. */
     uint8_t *arrived;
     size_t arrived_size;
     size_t arrived_at; /* read so far */
@@ -56,9 +56,9 @@ struct endpoint {
     unsigned ack_attempts;
     uint64_t ack_since;
     bool acking;
-    uint64_t heard_at; /* anything of the other side's kernel; kept where there is keepalive */
+    uint64_t heard_at; /* time of the last packet from the other side, for keepalive */
 
-    unsigned n_events; /* planned events that refer to it */
+    unsigned n_events; /* scheduled events that refer to it */
 };
 
 struct listener {
@@ -92,7 +92,7 @@ static bool path_is_cut(unsigned from, unsigned to) {
     return from != to && (paths[from][to].cut || !host_get(to)->powered);
 }
 
-/* Until a segment is on its way, and nothing is behind it. */
+/* Returns the time to transmit a segment, during which later segments wait. */
 static uint64_t path_entry(unsigned from, unsigned to, size_t size) {
     const struct net_path *path = &paths[from][to];
     uint64_t delay = path->latency_ns / 5 + kernel_delay(path->latency_ns);
@@ -121,7 +121,7 @@ static uint64_t retry_delay(unsigned attempts) {
     return delay / 2 + kernel_random(delay);
 }
 
-/* ---- life of endpoints ---- */
+/* ---- endpoint lifetime ---- */
 
 static struct endpoint *endpoint_new(unsigned host, uint16_t port) {
     struct endpoint *endpoint = sim_alloc(sizeof *endpoint);
@@ -145,7 +145,7 @@ static void drop_segments(struct endpoint *endpoint) {
     endpoint->last = &endpoint->first;
 }
 
-/* Freed when nobody holds it, nothing planned refers to it, and it has nothing left to send. */
+/* Frees an endpoint that has no owner, no scheduled event and nothing left to send. */
 static void maybe_free(struct endpoint *endpoint) {
     if (endpoint->owned || endpoint->n_events > 0 ||
         (endpoint->first != NULL && !endpoint->broken) ||
@@ -205,7 +205,7 @@ static void plan(struct endpoint *endpoint, uint64_t at, void (*run)(struct endp
     kernel_at(at, NULL, run_planned, planned);
 }
 
-/* A word from the other side's kernel that the connection is no more. */
+/* Handles a TCP reset from the other side. */
 static void on_reset(struct endpoint *endpoint) {
     if (endpoint->connected) {
         endpoint_break(endpoint);
@@ -233,7 +233,7 @@ static void arrive(struct endpoint *sender, struct segment *segment) {
     }
     if (receiver == NULL || receiver->broken || !host_get(receiver->host)->powered ||
         (!receiver->owned && segment->size > 0)) {
-        /* Nobody there to take it: the other kernel says so. */
+        /* The receiver is gone, so its kernel sends a reset. */
         if (sender->owned) {
             send_reset(receiver != NULL ? receiver->host : 0, sender);
         }
@@ -306,7 +306,7 @@ static void try_send(struct endpoint *sender) {
     if (sender->broken || sender->first == NULL || receiver == NULL) {
         sender->sending = false;
         drop_segments(sender);
-        /* Not from within a call of the owner's. */
+        /* Deferred, so that the callback does not run inside a call by the owner. */
         plan(sender, kernel_now(), endpoint_break);
         return;
     }
@@ -422,7 +422,7 @@ size_t net_receive(struct endpoint *endpoint, void *data, size_t size, bool *end
 
 /* ---- keepalive ---- */
 
-/* Both ways, as a probe and its answer travel. */
+/* A probe and its reply need both directions of the path. */
 static bool probe_is_answered(const struct endpoint *endpoint) {
     unsigned there = endpoint->other->host;
     double drop = paths[endpoint->host][there].drop;

@@ -1,12 +1,12 @@
-/* The simulated network: connections that carry bytes in order, as TCP does.
+/* The simulated network, whose connections deliver bytes in order like TCP.
  *
- * Bytes travel in segments of random size. A segment that the network drops is sent again after a
- * growing pause, so a drop shows as delay; segments behind it wait. What is not acknowledged for
- * ten seconds breaks the connection, for five seconds between nodes: those also send keepalive
- * probes over an idle link, as the server asks for (raft/transport/peers_internal.h). Segments that
- * arrive twice or in another order are put right by TCP and cannot be seen, so they are not
- * simulated; corruption that TCP's checksum misses is. A path may be cut in one direction only:
- * then bytes arrive and their acknowledgements do not. */
+ * Segments have random sizes. A dropped segment is retransmitted with backoff, which delays it and
+ * all later ones. A connection breaks if data stays unacknowledged for ten seconds. Peer
+ * connections allow five seconds and send keepalive probes, as the server configures them
+ * (raft/transport/peers_internal.h).
+ *
+ * TCP hides duplicated and reordered segments, so they are not simulated, but corruption that its
+ * checksum misses is. If a path is cut in one direction, bytes arrive but are not acknowledged. */
 #pragma once
 
 #include <stdbool.h>
@@ -17,9 +17,9 @@
 
 enum net_event {
     NET_CONNECTED,
-    NET_REFUSED,  /* nobody listens */
+    NET_REFUSED,  /* The port has no listener. */
     NET_READABLE, /* bytes or the end of the stream */
-    NET_WRITABLE, /* there is room again */
+    NET_WRITABLE, /* The send buffer has space again. */
     NET_BROKEN    /* reset or timed out */
 };
 
@@ -27,16 +27,16 @@ enum net_event {
 struct endpoint;
 
 typedef void (*net_event_fn)(void *data, enum net_event event);
-/* A connection arrived at a listener; the callee gives it its functions with net_adopt(). */
+/* Called for each incoming connection. The callee sets its callback with net_adopt(). */
 typedef void (*net_accept_fn)(void *data, struct endpoint *endpoint);
 
 struct net_path {
-    uint64_t latency_ns; /* mean, on top of a fifth of it that is always there: of one segment after
-                            the other */
-    uint64_t distance_ns; /* and of all at the same time */
+    /* Mean random delay, plus a fixed fifth of it. Segments incur this delay one after another. */
+    uint64_t latency_ns;
+    uint64_t distance_ns; /* propagation delay, which segments incur concurrently */
     double drop;
     double corrupt;
-    uint64_t bytes_per_s; /* 0: any */
+    uint64_t bytes_per_s; /* 0 for unlimited */
     bool cut;
 };
 
@@ -45,25 +45,24 @@ struct net_path *net_path(unsigned from, unsigned to);
 
 bool net_listen(struct process *process, uint16_t port, net_accept_fn accept, void *data);
 void net_listen_end(struct process *process, uint16_t port);
-/* `process` may be NULL: the simulator's own clients. */
+/* `process` is NULL for the simulator's own clients. */
 struct endpoint *net_connect(unsigned from, struct process *process, unsigned to, uint16_t port,
                              net_event_fn on_event, void *data);
 void net_adopt(struct endpoint *endpoint, struct process *process, net_event_fn on_event,
                void *data);
-/* Bytes taken, 0 when there is no room. */
+/* Returns the number of bytes accepted, which is 0 if the send buffer is full. */
 size_t net_send(struct endpoint *endpoint, const void *data, size_t size);
-/* Bytes read; 0: none there; *end tells that the other side has ended its stream. */
+/* Returns the number of bytes read, which may be 0. Sets *end at the end of the stream. */
 size_t net_receive(struct endpoint *endpoint, void *data, size_t size, bool *end);
-/* Bytes, an end or a break is there to be read. */
+/* Whether a read would return data, the end of the stream or an error. */
 bool net_has_input(const struct endpoint *endpoint);
 bool net_is_broken(const struct endpoint *endpoint);
 unsigned net_remote_host(const struct endpoint *endpoint);
 uint16_t net_remote_port(const struct endpoint *endpoint);
-/* The endpoint is not used any more; what was sent still travels. */
+/* Releases the endpoint. Data that was already sent is still delivered. */
 void net_close(struct endpoint *endpoint);
 /* Breaks one of the connections between two hosts; false when there is none. */
 bool net_reset_some(unsigned a, unsigned b);
 
-/* What a process had open is closed by its kernel, or, when the power went, is just not there any
- * more. */
+/* Closes the sockets of a process. After a power loss, they vanish without notifying the peer. */
 void net_process_ended(struct process *process, bool by_power);

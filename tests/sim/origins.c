@@ -1,17 +1,17 @@
-/* What must hold of the committed entries with commands. Their times never fall, whoever leads.
+/* Invariants of committed command entries. Their times never decrease, even across leaders.
  *
- * A client's write stands in the log once. Its origin sends it again only when the attempt before
- * can have no effect any more, so a second entry with the same origin is a write done twice, also
- * when no client could tell. */
+ * A client's write appears in the log once. Its gateway resends it only if the previous attempt can
+ * no longer take effect. Two commands with the same gateway and sequence number are therefore a
+ * duplicate write, even if no client could notice. */
 #include <string.h>
 
 #include "node/machine/codec/command.h"
 #include "tests/sim/cluster.h"
 
 struct place {
-    struct command_origin origin; /* node 0: free */
+    struct command_origin origin; /* node 0 marks a free slot */
     unsigned shard;
-    uint64_t index; /* of the entry */
+    uint64_t index; /* the entry's log index */
 };
 
 /* The newest entry of each shard. */
@@ -20,7 +20,7 @@ static struct newest {
     uint64_t time_ms;
 } newest[SIM_SHARDS];
 
-/* Open addressing; at most half of the places are taken. */
+/* A hash table with open addressing that is at most half full. */
 static struct place *places;
 static uint64_t n_places; /* a power of two, or 0 */
 static uint64_t n_taken;
@@ -91,7 +91,7 @@ void origins_note_committed(unsigned shard, uint64_t index, struct slice entry) 
             sim_fail("ENTRY shard %u: command %u of %llu: %s", shard, i, (unsigned long long)index,
                      error.message);
         }
-        /* What a script did comes again when it had no effect. */
+        /* A script's effects are proposed again if they were not applied. */
         if (place.origin.node != 0 && command.kind != COMMAND_FENCE &&
             command.kind != COMMAND_SCRIPT) {
             note(&place);

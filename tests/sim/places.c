@@ -32,7 +32,7 @@ static bool is_serving(const struct node *node) {
     return node->server != NULL && node->server->local.is_started;
 }
 
-/* ---- what must hold ---- */
+/* ---- invariants ---- */
 
 bool places_have_map(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
@@ -54,7 +54,8 @@ static bool has_voters_of(const struct placement *map, unsigned shard) {
     unsigned n = group_servers(shards_group(server->shards, shard), servers);
     unsigned n_voters = 0;
     unsigned n_members = 0;
-    bool is_on_all = true; /* that are not drained: then it may have fewer voters than wanted */
+    /* A shard that is on all undrained nodes may have fewer voters than configured. */
+    bool is_on_all = true;
     for (unsigned i = 0; i < map->n_nodes; i++) {
         const struct placement_node *node = &map->nodes[i];
         is_on_all &= node->fate != PLACEMENT_STAYS || shard_set_has(&node->shards, shard);
@@ -96,7 +97,7 @@ static bool has_its_share(const struct node *node, const struct placement *map) 
     return true;
 }
 
-/* NULL: shard 0 has no leader that knows one. */
+/* Returns the placement map of shard 0's leader, or NULL. */
 static const struct placement *map_of_root(void) {
     unsigned leader = cluster_leader(0);
     const struct server *server = leader != 0 ? cluster_node(leader)->server : NULL;
@@ -149,7 +150,7 @@ bool places_are_done(void) {
     }
     for (unsigned i = 0; i < map->n_nodes; i++) {
         if (map->nodes[i].free_bytes < GIB) {
-            return false; /* it has not told yet that its disk has room again */
+            return false; /* The node has not reported its recovered disk space yet. */
         }
     }
     for (unsigned k = 0; k < map->n_shards; k++) {
@@ -167,7 +168,7 @@ void places_on_sent_away(const struct node *node) {
     sent_away |= (uint64_t)1 << node->id;
 }
 
-/* Only an operator who takes a node out leaves a shard with fewer than three. */
+/* A shard drops below three voters only if an operator removes a node. */
 void places_check_change(unsigned shard, uint64_t voters_before, uint64_t voters) {
     uint64_t gone = voters_before & ~voters;
     if (gone == 0 || !places_have_map()) {
@@ -180,7 +181,7 @@ void places_check_change(unsigned shard, uint64_t voters_before, uint64_t voters
     }
 }
 
-/* ---- what happens ---- */
+/* ---- faults ---- */
 
 static void drain_or_take_back(void *data) {
     struct server *server = ((struct node *)data)->server;

@@ -1,5 +1,5 @@
-/* The operating system as the server's code sees it: files, clocks, random bytes, POSIX threads.
- * The linker puts these in the place of the C library's functions (see CMakeLists.txt). */
+/* Simulated files, clocks, random bytes and POSIX threads. The linker substitutes these functions
+ * for those of the C library (see CMakeLists.txt). */
 #include <assert.h>
 #include <dirent.h>
 #include <errno.h>
@@ -25,9 +25,9 @@
 enum { FD_FIRST = 1000, FD_MAX = 4096 };
 
 struct open_file {
-    struct process *process; /* NULL: free */
+    struct process *process; /* NULL if the descriptor is free */
     struct inode *inode;
-    char path[DISK_PATH]; /* by which it was opened */
+    char path[DISK_PATH]; /* the path that was opened */
     uint64_t at;
 };
 
@@ -181,7 +181,7 @@ int __wrap_fdatasync(int fd) {
     return __wrap_fsync(fd);
 }
 
-/* Promises nothing: what is written back early may be lost as well until it is synced. */
+/* Guarantees nothing: data that is written back early can still be lost until it is synced. */
 int __wrap_sync_file_range(int fd, off_t offset, off_t size, unsigned flags) {
     ASSERT(file_of(fd)->inode != NULL && offset >= 0 && size > 0 && flags != 0);
     disk_wait(disk_here(), 0);
@@ -344,7 +344,7 @@ int __wrap_closedir(DIR *dir) {
     return 0;
 }
 
-/* ---- clocks, chance, identity ---- */
+/* ---- clocks, randomness and identity ---- */
 
 int __wrap_clock_gettime(clockid_t clock, struct timespec *now) {
     struct process *process = process_current();
@@ -356,7 +356,7 @@ int __wrap_clock_gettime(clockid_t clock, struct timespec *now) {
     return 0;
 }
 
-/* Nodes tell each other what they have used: real figures would make two runs of a seed differ. */
+/* Nodes exchange their resource usage, so real values would make runs nondeterministic. */
 int __wrap_getrusage(int who, struct rusage *usage) {
     memset(usage, 0, sizeof *usage);
     return process_current() == NULL ? __real_getrusage(who, usage) : 0;
@@ -408,7 +408,7 @@ int __wrap_pthread_join(pthread_t thread, void **result) {
     return 0;
 }
 
-/* Mutexes and conditions keep what they need in the memory of the real ones. */
+/* Simulated mutexes and conditions store their state inside the pthread types. */
 struct mutex {
     struct thread *owner;
 };

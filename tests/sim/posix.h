@@ -13,7 +13,7 @@
 
 /* Closes the files of a process that ended. */
 void posix_process_ended(struct process *process);
-/* False when the time ran out. UINT64_MAX: waits for ever. */
+/* Returns false on timeout. UINT64_MAX waits forever. */
 bool posix_cond_wait_for(pthread_cond_t *condition, pthread_mutex_t *mutex, uint64_t ns);
 
 int __wrap_open(const char *path, int flags, ...);

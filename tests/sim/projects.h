@@ -1,5 +1,5 @@
-/* Projects that come and go, and the tokens that were ever made for them: what the administrator of
- * work_projects.c knows and the clients of work_tokens.c use. */
+/* The projects and tokens that the administrator in work_projects.c creates, and that the clients
+ * in work_tokens.c use. */
 #pragma once
 
 #include <stddef.h>
@@ -8,21 +8,21 @@
 #include "tests/sim/worker.h"
 
 enum {
-    PROJECT_PLACES = 2, /* so many projects are there at a time */
+    PROJECT_PLACES = 2, /* number of projects that exist at a time */
     PROJECT_TOKEN_TEXT = 96
 };
 
 struct project_token {
     struct token facts;
     unsigned place;
-    uint64_t life; /* number of its project among all that there were, whatever their names */
+    uint64_t life; /* unique number of its project, even if the name is reused */
     char project[WORKER_NAME];
     char text[PROJECT_TOKEN_TEXT];
 };
 
-/* One that may be shown, more often a new one than one that has ended long ago; NULL: there is none
- * at the moment. It stays where it is. */
+/* Returns a random token, preferably a recent one, or NULL if none is usable now. The pointer stays
+ * valid. */
 struct project_token *projects_some_token(void);
-/* Fails when the answer is not what the token's administrator expects. */
+/* Fails the run if the reply contradicts what the administrator knows about the token. */
 void projects_judge(const struct worker *worker, const struct token *token,
                     const struct token_use *use, const struct line_value *value);

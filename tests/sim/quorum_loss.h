@@ -7,7 +7,7 @@
 
 enum { LOSS_PROJECTS = 8 };
 
-/* Starts a cluster. The nodes after the founders become read replicas. */
+/* Starts a cluster. The nodes after the initial members become read replicas. */
 void loss_start(struct cluster_options options);
 /* Increments a counter in every project, and waits until all replicas have it. */
 void loss_write_everywhere(void);

@@ -22,7 +22,7 @@
 #include "tests/sim/vfs.h"
 #include "tests/sim/workloads.h"
 
-/* Bounds of liveness: once nothing is broken any more. */
+/* Liveness deadlines, which apply after all faults have ended. */
 #define HEALTHY_WITHIN (180 * SIM_S)
 #define EVEN_WITHIN (60 * SIM_S)
 #define ANSWERED_WITHIN (40 * SIM_S)
@@ -38,7 +38,7 @@ static uint64_t pick(struct prng *prng, const uint64_t *choices, unsigned n) {
     pick((prng), (const uint64_t[]){__VA_ARGS__},                                                  \
          sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 
-/* Each with a chance of a quarter. */
+/* Sets each bit with a probability of 1/4. */
 static uint64_t few_bits(struct prng *prng) {
     uint64_t bits = prng_next(prng);
     return bits & prng_next(prng);
@@ -68,7 +68,7 @@ static struct workload_options plan_workloads(uint64_t seed, const struct client
     return options;
 }
 
-/* Who is a member changes in some seeds: some nodes come later then. */
+/* In some seeds the membership changes, and some nodes join later. */
 static void plan_members(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
     const uint64_t bit = (uint64_t)1 << FAULT_MEMBERS;
     struct prng prng;
@@ -85,7 +85,7 @@ static void plan_members(uint64_t seed, struct plan *plan, const struct run_limi
     plan->cluster.n_founders = 1 + (unsigned)prng_below(&prng, plan->cluster.n_nodes);
 }
 
-/* So does the release in some. */
+/* In some seeds the cluster is upgraded. */
 static void plan_upgrades(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
     const uint64_t bit = (uint64_t)1 << FAULT_UPGRADE;
     struct prng prng;
@@ -95,7 +95,7 @@ static void plan_upgrades(uint64_t seed, struct plan *plan, const struct run_lim
     plan->faults = plan->cluster.upgrades ? plan->faults | bit : plan->faults & ~bit;
 }
 
-/* And in some each shard is on three of the nodes. Moves take seconds, so those runs are longer. */
+/* Some seeds use `replicas = 3`. Moves take seconds, so those runs are longer. */
 static void plan_places(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
     const uint64_t bit = (uint64_t)1 << FAULT_PLACES;
     struct prng prng;
@@ -118,7 +118,7 @@ static void plan_places(uint64_t seed, struct plan *plan, const struct run_limit
     plan->fault_mean_ns = PICK(&prng, 300 * SIM_MS, SIM_S, SIM_S, 2 * SIM_S);
 }
 
-/* And in some shards split: an operator wants it, and in half of these the nodes do as well. */
+/* In some seeds an operator splits shards. Half of these also have automatic splits. */
 static void plan_splits(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
     const uint64_t bit = (uint64_t)1 << FAULT_SPLITS;
     struct prng prng;
@@ -130,7 +130,8 @@ static void plan_splits(uint64_t seed, struct plan *plan, const struct run_limit
     plan->faults |= bit;
     plan->n_splits = (unsigned)PICK(&prng, 1, 2, 3, 4);
     plan->clients.keeps_sessions = true;
-    if (prng_below(&prng, 4) != 0) { /* with the release before, most of the run goes by without */
+    /* On the previous release, most of the run would pass without a split. */
+    if (prng_below(&prng, 4) != 0) {
         plan->cluster.upgrades = false;
         plan->faults &= ~((uint64_t)1 << FAULT_UPGRADE);
     }
@@ -169,7 +170,7 @@ static void vary_file_systems(void) {
     }
 }
 
-/* With no rows in memory, with so few that they come and go all the time, and with enough. */
+/* Picks a cache that holds no rows, evicts constantly, or is large enough. */
 static uint64_t pick_cache(uint64_t seed) {
     struct prng prng;
     prng_seed(&prng, seed ^ 0x726f7773);
@@ -209,12 +210,12 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
         .expiry = (double)PICK(&prng, 0, 1, 5) / 10,
         .drift = plan.drift + 0.0001 + 1.0 / CLUSTER_TIME_SLEW,
         .kinds = ~few_bits(&prng) | (uint64_t)1 << OP_SET | (uint64_t)1 << OP_GET};
-    /* Large clusters cost more than they find. */
+    /* Large runs cost much and find few additional bugs, so they get less load. */
     if (plan.cluster.n_nodes > 3 || plan.clients.n_model > 4) {
         plan.clients.think_ns =
             plan.clients.think_ns < 10 * SIM_MS ? 10 * SIM_MS : plan.clients.think_ns;
     }
-    /* What many clients do to one project at once is too hard to check. */
+    /* A history with many concurrent operations on one project is too expensive to check. */
     while (plan.clients.n_model * plan.clients.depth > 8 * plan.clients.n_projects) {
         if (plan.clients.depth > 1) {
             plan.clients.depth /= 2;
@@ -230,7 +231,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
     plan.fault_mean_ns = PICK(&prng, 100 * SIM_MS, 300 * SIM_MS, SIM_S, 2 * SIM_S);
     plan.chaos_ns =
         PICK(&prng, 3, 6, 6, 10, 10, 20, 40) * SIM_S / (plan.cluster.n_nodes > 3 ? 2 : 1);
-    /* A leader that was paused speaks like one for a moment when it goes on. */
+    /* A paused leader briefly acts as the leader when it resumes. */
     uint64_t holds_back = (uint64_t)1 << FAULT_PAUSE;
     if (prng_below(&prng, 4) == 0) {
         plan.faults &= ~holds_back;

@@ -5,17 +5,17 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* What the command line fixes; 0 (or all faults) where the seed decides. */
+/* Overrides from the command line. A field that is 0 leaves the choice to the seed. */
 struct run_limits {
     unsigned nodes;
     unsigned clients;
     unsigned shards;
     bool is_placed;      /* every seed has `replicas` */
-    bool has_splits;     /* and splits */
-    bool has_rot;        /* and corrupt shard files */
+    bool has_splits;     /* every seed has splits */
+    bool has_rot;        /* every seed has corrupt shard files */
     bool loses_quorums;  /* a different kind of run: see quorum_loss.h */
-    uint64_t seconds;    /* of faults, simulated */
-    uint64_t faults_off; /* bit by enum fault */
+    uint64_t seconds;    /* simulated duration of the faults */
+    uint64_t faults_off; /* bit mask of enum fault */
 };
 
 struct run_result {
@@ -28,5 +28,5 @@ struct run_result {
     uint64_t digest;
 };
 
-/* Returns when all is well; a failure ends the process (sim_fail). */
+/* Returns only if the run passes, because sim_fail() ends the process. */
 struct run_result run_seed(uint64_t seed, const struct run_limits *limits);

@@ -1,12 +1,13 @@
-/* In the place of node/scripts/sandboxes_uv.c: no processes, no Lua, and three scripts, which are
- * told apart by their text:
+/* Replaces node/scripts/sandboxes_uv.c without processes or Lua. It recognizes three scripts by
+ * their text:
  *
- *   add    KEYS[1]   ARGV[1]  INCRBY; answers what that does
- *   move   KEYS[1,2] ARGV[1]  from the one to the other, and counts in KEYS[3,4]; answers the two
- * and the last count tell   KEYS[1]            GET
+ *   add   Increments KEYS[1] by ARGV[1], and returns the result.
+ *   move  Moves ARGV[1] from KEYS[1] to KEYS[2], and increments KEYS[3] and KEYS[4].
+ *         Returns both balances and the last counter.
+ *   tell  Returns the value of KEYS[1].
  *
- * Answers take their time, some keys are asked for although the batch has them, and now and then a
- * process dies with several scripts. */
+ * Replies are delayed, some keys are requested although the batch has them, and a sandbox sometimes
+ * dies with several scripts. */
 #include <stdio.h>
 #include <string.h>
 #include <uv.h>
@@ -18,7 +19,8 @@
 #include "node/scripts/sandboxes_uv.h"
 #include "tests/sim/kernel.h"
 
-enum { SLOW_MS = 1950 /* and up to twice as long: one that is told to end has 2 s more */ };
+/* A slow script takes up to twice this, because one that is told to stop gets 2 s more. */
+enum { SLOW_MS = 1950 };
 enum { SANDBOXES = 3, KEYS_MAX = 4, ROWS_MAX = 64, KEY_MAX = 16, VALUE_MAX = 64 };
 
 struct row {
@@ -29,10 +31,10 @@ struct row {
 };
 
 struct sandbox {
-    void *work; /* NULL: it is free */
+    void *work; /* NULL if the sandbox is idle */
     struct buffer frame;
     uint64_t due_ns;
-    bool asks; /* and waits for the row */
+    bool asks; /* It has requested a key and is waiting for the row. */
     struct buffer told;
 };
 
@@ -105,7 +107,7 @@ static void run(struct script *script, struct slice text, int64_t number) {
     }
 }
 
-/* ---- what it did ---- */
+/* ---- script effects ---- */
 
 static void put_write(struct buffer *args, const struct command *script, const struct row *row) {
     struct command set = {.kind = COMMAND_SET, .project = script->project, .token = script->token};
@@ -216,7 +218,7 @@ static void run_next(struct batch *batch, struct buffer *out) {
 static void run_batch(const struct sandbox *sandbox, struct buffer *out) {
     struct batch *batch = mem_zalloc(1, sizeof *batch);
     read_batch(buffer_slice(&sandbox->frame), batch);
-    /* Some are left for another time. */
+    /* Sometimes the last script is left for a later batch. */
     uint32_t n =
         batch->n_scripts > 1 && kernel_random(4) == 0 ? batch->n_scripts - 1 : batch->n_scripts;
     buffer_put_u8(out, SCRIPT_DONE);
@@ -233,11 +235,11 @@ static void run_batch(const struct sandbox *sandbox, struct buffer *out) {
 /* ---- the sandboxes ---- */
 
 static void on_timer(uv_timer_t *timer) {
-    (void)timer; /* the end of the iteration asks what has happened */
+    (void)timer; /* The end of the loop iteration collects the events. */
 }
 
-/* On some nodes many take nearly as long as they may: links break, leaders change, and nodes ask
- * for their scripts meanwhile. */
+/* On some nodes, many scripts run almost to their time limit. Meanwhile connections break, leaders
+ * change, and gateways query the outcomes. */
 static void plan(struct sandboxes *all, struct sandbox *sandbox) {
     bool is_slow = all->is_slow && kernel_random(4) == 0;
     uint64_t delay_ns =
@@ -292,7 +294,7 @@ void sandboxes_begin(struct sandboxes *all, unsigned affinity, void *work, struc
     plan(all, sandbox);
 }
 
-/* What it asks for it knows, so that only the way there and back is tried. */
+/* The sandbox already has the requested key, so this exercises only the round trip. */
 void sandboxes_tell(struct sandboxes *all, void *work, struct buffer *frame) {
     struct sandbox *sandbox = find(all, work);
     ASSERT(sandbox != NULL && frame->size > sizeof(uint32_t));
@@ -342,7 +344,7 @@ bool sandboxes_take(struct sandboxes *all, struct sandbox_event *event) {
         struct sandbox *sandbox = &all->sandboxes[i];
         if (sandbox->work != NULL && sandbox->due_ns <= kernel_now()) {
             *event = (struct sandbox_event){.kind = SANDBOX_SAYS, .work = sandbox->work};
-            sandbox->due_ns = UINT64_MAX; /* until it is told, or ended */
+            sandbox->due_ns = UINT64_MAX; /* until it gets a reply or is stopped */
             say(sandbox, event);
             return true;
         }

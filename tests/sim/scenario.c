@@ -32,7 +32,7 @@ void scenario_add(const char *name, void (*run)(void), unsigned n_seeds) {
     scenarios[n_scenarios++] = (struct scenario){name, run, n_seeds};
 }
 
-/* ---- running them ---- */
+/* ---- running scenarios ---- */
 
 unsigned scenario_seed(void) {
     return present_seed;
@@ -242,7 +242,8 @@ static void note_end(struct process *process) {
     snprintf(reason, sizeof reason, "%s", process->clean ? "" : process->reason);
     sim_log("ended: %s", process->reason);
     posix_process_ended(process);
-    if (strcmp(process->reason, "power loss") == 0) { /* else it ended before that came */
+    /* The process may have ended before its scheduled power loss. */
+    if (strcmp(process->reason, "power loss") == 0) {
         disk_lose_power(process->host->disk);
     }
 }
@@ -257,7 +258,7 @@ bool process_run(void (*work)(void *data), void *data, uint64_t dies_after, enum
     (void)lone_disk();
     struct process *process = process_start(host_get(1), NULL, work, data);
     sim_log("process %llu", (unsigned long long)process->number);
-    process->io_failed = true; /* it may end itself: the test judges that */
+    process->io_failed = true; /* A fatal error is allowed, and the scenario checks it. */
     process->die_after_ios = dies_after;
     process->die_by_power = death == DIES_OF_POWER;
     UNTIL(!process->alive);
@@ -268,14 +269,14 @@ bool process_run(void (*work)(void *data), void *data, uint64_t dies_after, enum
 
 struct talk {
     struct line *line;
-    uint64_t starts;  /* of the node, when it was connected to */
-    unsigned n_asked; /* and not answered */
+    uint64_t starts;  /* the node's start count when the connection was made */
+    unsigned n_asked; /* commands without a reply */
     char *answers[ANSWERS_MAX];
     unsigned n_answers;
     char *taken;
 };
 
-static struct talk *own[SIM_HOSTS]; /* those of ask(), by node */
+static struct talk *own[SIM_HOSTS]; /* the connections of ask(), by node */
 
 static void add_text(struct buffer *text, const struct line_value *value) {
     static const char nil[] = "nil";

@@ -1,5 +1,5 @@
-/* Scenarios: hard moments that a test sets up by hand, on the simulated cluster. Whatever happens,
- * invariants.c checks the rules of Raft after each iteration of each node.
+/* A scenario runs a specific sequence of events on the simulated cluster. invariants.c checks the
+ * rules of Raft after each loop iteration of each node.
  *
  *     SCENARIO(a_write_survives_its_leader) {
  *         found_cluster((struct cluster_options){.n_nodes = 3});
@@ -9,9 +9,9 @@
  *         EXPECT_ANSWER("1", cluster_leader(0), "GET a");
  *     }
  *
- * Each runs in a process of its own, once for each of its seeds, which draw delays and the order of
- * events. `sim --scenarios WORD --log` shows those with this word in their name. What cluster.h,
- * disk.h and network.h do to nodes, disks and links is there, too. */
+ * Each scenario runs in its own process, once per seed. The seed determines delays and the order of
+ * events. `sim --scenarios WORD --log` shows the scenarios whose name contains WORD. Scenarios can
+ * also use cluster.h, disk.h and network.h. */
 #pragma once
 
 #include "raft/core/group.h"
@@ -29,15 +29,16 @@
     static void scenario_##name(void)
 
 void scenario_add(const char *name, void (*run)(void), unsigned n_seeds);
-/* All whose name contains `word`; NULL: all. Returns 1 when one failed, 64 when there is none. */
+/* Runs the scenarios whose name contains `word`, or all if it is NULL. Returns 1 if one failed, and
+ * 64 if none matched. */
 int scenarios_run(const char *word, bool log);
 
-/* Of this run, from 1 on. */
+/* Returns the seed of this run. Seeds start at 1. */
 unsigned scenario_seed(void);
 
 /* ---- time ---- */
 
-/* Runs until it is so, and fails when it is not within a simulated minute. */
+/* Runs the simulation until the condition holds, and fails after a simulated minute. */
 #define UNTIL(condition)                                                                           \
     do {                                                                                           \
         for (uint64_t end = kernel_now() + 60 * SIM_S; !(condition); run_for_ms(1)) {              \
@@ -58,23 +59,24 @@ void run_for_ms(uint64_t ms);
 
 /* ---- the cluster ---- */
 
-/* Fields that are 0 get a usual value: one node, one shard, heartbeats of 50 ms and elections
- * after 500 ms. Returns when all founders are up and every shard has a leader. */
+/* Bootstraps a cluster, and returns when all initial members are up and every shard has a leader.
+ * The defaults are one node, one shard, heartbeats every 50 ms and an election timeout of 500
+ * ms. */
 void found_cluster(struct cluster_options options);
 /* Like found_cluster(), but returns at once. */
 void start_cluster(struct cluster_options options);
-/* Runs until all members are up, led, and have applied the same. */
+/* Runs until all members are up, know the leaders, and have applied the same entries. */
 void settle_cluster(void);
 /* Runs until a new cluster has applied the entries that enable its feature levels. */
 void settle_levels(void);
-/* Who leads, once it does and may answer. */
+/* Waits until the shard has a leader that can serve, and returns it. */
 struct node *leader_of(unsigned shard);
-/* What the node knows of the shard; only to look at, see run_in_node(). */
+/* Returns the node's Raft group for inspection. Use run_in_node() to modify it. */
 struct group *group_of(const struct node *node, unsigned shard);
-/* The first running node that is none of these; 0 stands for nobody. */
+/* Returns the first running node other than `a` and `b`, either of which may be 0. */
 struct node *other_node(unsigned a, unsigned b);
-/* The nodes of a side (bit 1: node 1) hear only each other, the rest likewise. Clients reach all.
- * 0: everybody hears everybody. */
+/* Partitions the nodes in `side` (node n is bit n) from the rest. Clients still reach all nodes. 0
+ * ends the partition. */
 void part_network(uint64_t side);
 static inline uint64_t bit(const struct node *node) {
     return (uint64_t)1 << node->id;
@@ -86,17 +88,16 @@ bool has_file(const struct disk *disk, const char *part);
 /* Runs `work(data)` in the node's process, as its loop would. */
 void run_in_node(struct node *node, void (*work)(void *data), void *data);
 
-/* Hands the shard 0 of `to` a message of consensus, as if `from` had sent it, and returns what `to`
- * has said last. */
+/* Delivers a Raft message from `from` to shard 0 of `to`, and returns the last message that `to`
+ * has sent. */
 const struct raft_wire *receive_wire(struct node *to, const struct node *from,
                                      const struct raft_wire *wire);
 
 /* ---- parts of a server ---- */
 
-/* Runs `work(data)` in a process of its own on host 1, where there is no node: what it calls of the
- * operating system is simulated. False when the process was killed or ended itself, see
- * last_words(). `dies_after`: so many of its calls of the disk later, by a power loss or without
- * one (0: never). */
+/* Runs `work(data)` in a simulated process on host 1, without a node. Returns false if the process
+ * was killed or had a fatal error; last_words() gives the reason. Unless `dies_after` is 0, the
+ * process dies after that many disk calls, with or without a power loss. */
 enum death { DIES_ALONE, DIES_OF_POWER };
 bool process_run(void (*work)(void *data), void *data, uint64_t dies_after, enum death death);
 const char *last_words(void);
@@ -104,17 +105,17 @@ struct disk *lone_disk(void);
 
 /* ---- clients ---- */
 
-/* A client's connection to one node. Its commands are words between blanks. */
+/* A client connection to one node. Commands have space-separated arguments. */
 struct talk;
 
 struct talk *talk_to(unsigned node);
 void talk_send(struct talk *talk, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* The same with a value of any bytes as the last word. */
+/* Like talk_send(), with a binary value as the last argument. */
 void talk_send_value(struct talk *talk, struct slice value, const char *text);
-/* Answers that have come and were not taken; those of a connection that broke are "gone". */
+/* Counts the unread replies. If the connection breaks, each outstanding reply becomes "gone". */
 unsigned talk_answers(const struct talk *talk);
-/* Waits for the next one. Text, numbers and errors as they are, `nil`, and `[a, b]`. Valid until
- * the next call. */
+/* Waits for the next reply and returns it as text, with `nil` for null and `[a, b]` for an array.
+ * The text is valid until the next call. */
 const char *talk_answer(struct talk *talk);
 
 #define EXPECT_NEXT(answer, talk) expect_text(answer, talk_answer(talk), __FILE__, __LINE__)
@@ -125,10 +126,10 @@ const char *talk_answer(struct talk *talk);
         EXPECT_NEXT(answer, at);                                                                   \
     } while (0)
 
-/* One command on a connection of its own. */
+/* Sends one command on the node's default connection, and returns the reply. */
 const char *ask(unsigned node, const char *format, ...) __attribute__((format(printf, 2, 3)));
 #define EXPECT_ANSWER(answer, node, ...)                                                           \
     expect_text(answer, ask(node, __VA_ARGS__), __FILE__, __LINE__)
 void expect_text(const char *expected, const char *text, const char *file, int line);
-/* What errors are known by. */
+/* Whether `text` has the given prefix, such as an error code. */
 bool begins(const char *text, const char *with);

@@ -1,5 +1,5 @@
-/* What must hold of splits, beyond what invariants.c asks of every shard: all lists are beginnings
- * of one, a project is in its owner alone, and parent and child add up to what the parent was. */
+/* Invariants of splits, in addition to those in invariants.c. All lists of splits are prefixes of
+ * one list, a project exists only in its own shard, and parent and child add up to the original. */
 #include "tests/sim/splits.h"
 
 #include "base/assert.h"
@@ -10,7 +10,7 @@
 #include "tests/sim/nemesis.h"
 #include "tests/sim/rot.h"
 
-/* Of a shard's projects; both sides of a split keep all sessions. */
+/* Totals over a shard's projects. Sessions are excluded, because both sides keep all of them. */
 struct contents {
     uint64_t digest;
     uint64_t keys;
@@ -18,18 +18,20 @@ struct contents {
     uint64_t projects;
 };
 
-/* What the first replica has made of the entry, as the parent or as the child. */
+/* The effect of the split entry on a replica of the parent or the child. */
 struct side {
     bool is_seen;
     struct contents before;
     struct contents after;
-    uint64_t sessions; /* their digest */
+    uint64_t sessions; /* digest of the sessions */
     uint64_t clock_ms;
 };
 
 static struct split list[SIM_SHARDS];
-static struct slot_map known = {.splits = list}; /* not on the heap, which is the processes' */
-static struct side sides[SIM_SHARDS][2];         /* by child: its parent, itself */
+/* Static, because the heap belongs to the processes. */
+static struct slot_map known = {.splits = list};
+/* Indexed by child, then 0 for its parent and 1 for itself. */
+static struct side sides[SIM_SHARDS][2];
 static bool is_checking = true;
 
 void splits_forget(void) {
@@ -51,14 +53,15 @@ const struct slot_map *splits_known(void) {
     return &known;
 }
 
-/* ---- one list ---- */
+/* ---- the list of splits ---- */
 
 static bool agree(const struct split *a, const struct split *b) {
     return a->parent == b->parent && a->first == b->first && a->last == b->last &&
            (a->index == b->index || a->index == 0 || b->index == 0);
 }
 
-/* `was_applied`: by a replica of the parent or the child, who alone can tell a new index. */
+/* `was_applied` means that a replica of the parent or child has just applied the split. Only such a
+ * replica may introduce a new split index. */
 static void check_list(const struct slot_map *slots, unsigned host, bool was_applied) {
     ASSERT(slots->n_founded + slots->n_splits <= SIM_SHARDS);
     for (unsigned i = 0; i < slots->n_splits; i++) {
@@ -85,7 +88,7 @@ static void check_list(const struct slot_map *slots, unsigned host, bool was_app
     }
 }
 
-/* What operations are routed by. */
+/* Checks the slot table that routing uses. */
 static void check_owners(const struct node *node) {
     const struct slot_map *slots = shards_slots(node->server->shards);
     const struct slot_map plain = {
@@ -123,7 +126,7 @@ bool splits_are_done(void) {
 
 /* ---- state machines ---- */
 
-/* From this place on, in the order in which they were made. */
+/* Checks the projects from position `from` on, in order of creation. */
 static void check_projects(const struct machine *machine, size_t from) {
     for (size_t i = from; i < machine->projects.count; i++) {
         struct slice name = project_name(machine->projects.by_id[i]);

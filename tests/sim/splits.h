@@ -1,4 +1,4 @@
-/* Shards that split: the operator who asks for it, and what must hold of it. */
+/* The invariants of splits, and the operator who requests splits. */
 #pragma once
 
 #include "protocol/slot_map.h"
@@ -13,18 +13,18 @@ void splits_start(void);
 void splits_forget(void);
 /* After splits_forget(), sets the list that splits_known() returns. */
 void splits_adopt(const struct slot_map *slots);
-/* All that any node or state machine has known of them. */
+/* Returns every split that any node or state machine has known. */
 const struct slot_map *splits_known(void);
-/* None is open, and all members know all of them. */
+/* Whether no split is in progress and all members know all splits. */
 bool splits_are_done(void);
-/* After each iteration of a node's loop. */
+/* Called after each iteration of a node's loop. */
 void splits_check(const struct node *node);
 
 /* ---- splitter.c ---- */
 
-/* From now on an operator asks for a split every `mean_ns`, and shards split by themselves as the
- * cluster's options say, until so many have or splitter_stop() is called. */
+/* Requests a split every `mean_ns` on average, in addition to any automatic splits. This ends after
+ * `n_splits` splits or at splitter_stop(). */
 void splitter_start(unsigned n_splits, uint64_t mean_ns);
 void splitter_stop(void);
-/* The operator has stopped, and has taken what lets shards split out of the nodes' files. */
+/* Whether the operator has stopped and has disabled automatic splits. */
 bool splitter_has_stopped(void);

@@ -1,4 +1,4 @@
-/* The operator who splits shards during a run: at any node, whatever else goes on. */
+/* An operator who requests splits through random nodes, regardless of other faults. */
 #include "tests/sim/client.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/line.h"
@@ -25,7 +25,7 @@ static void on_up(void *data) {
     }
 }
 
-/* It may be refused for many reasons, and what was not answered may still happen. */
+/* A split may be refused for many reasons, and an unanswered request may still take effect. */
 static void on_reply(void *data, const struct line_value *value) {
     (void)data;
     if (value->kind == LINE_INTEGER) {

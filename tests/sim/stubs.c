@@ -1,5 +1,5 @@
-/* Parts of the server that the simulator has its own way with: lines of the log become events of
- * the run, failed assertions end it, HTTP is left out. */
+/* Replacements for parts of the server. Log lines become simulator events, a failed assertion ends
+ * the run, and HTTP is omitted. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -17,8 +17,7 @@ void assert_failed(const char *expression, const char *file, int line, const cha
              expression, file, line, function);
 }
 
-/* A process may end itself because of what the simulator did to its disk, and for no other reason.
- */
+/* A fatal error is allowed only after an injected disk fault. */
 void assert_fatal(const char *format, ...) {
     char text[500];
     va_list arguments;

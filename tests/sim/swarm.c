@@ -14,7 +14,7 @@
 
 enum { JOBS_MAX = 64, COVER_MAX = 256, NAME = 96, KIND = 32, LIMIT_S = 600 };
 
-/* What every swarm of some minutes has to exercise. */
+/* The coverage events that every swarm of 100 seeds or more must reach. */
 static const char *const required[] = {"leaders elected",
                                        "corruption found by the scrub",
                                        "kills",
@@ -120,7 +120,7 @@ struct job {
 
 static struct totals totals;
 
-/* The real clock: the simulated one is linked in the place of clock_gettime(). */
+/* The real clock. The linker replaces clock_gettime() with the simulated one. */
 int __real_clock_gettime(clockid_t clock, struct timespec *now);
 
 static double now_s(void) {
@@ -259,7 +259,7 @@ static bool run_alone(uint64_t seed, const struct run_limits *limits, char kind[
 
 /* ---- shrinking ---- */
 
-/* Keeps the smaller run when it fails alike. */
+/* Keeps the smaller run if it has the same kind of failure. */
 static bool try_smaller(uint64_t seed, struct run_limits *best, const struct run_limits *smaller,
                         const char *wanted) {
     char kind[KIND];
@@ -324,7 +324,7 @@ int swarm_shrink(uint64_t seed, const struct run_limits *limits) {
 
 /* ---- swarms ---- */
 
-/* For scripts/test: how many tests this was. */
+/* Reports the numbers of passed and failed tests to scripts/test. */
 static void write_counts(uint64_t n, uint64_t n_failed) {
     const char *path = getenv("COUNTS");
     FILE *file = path == NULL ? NULL : fopen(path, "w");

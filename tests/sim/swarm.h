@@ -7,21 +7,22 @@
 
 struct swarm_options {
     double minutes;
-    bool cpu_minutes; /* the minutes are of processor time, not of the clock on the wall */
+    bool cpu_minutes; /* `minutes` counts CPU time instead of elapsed time. */
     unsigned jobs;    /* 0: one per core */
-    uint64_t n_seeds; /* 0: until the time is over */
+    uint64_t n_seeds; /* 0 runs until the time limit */
     uint64_t first_seed;
     bool no_shrink;
     struct run_limits limits;
 };
 
-/* 0: no failure; 1: one, which is shrunk and told; 2: something that should occur never did. */
+/* Returns 0 on success, 1 after shrinking and reporting a failure, and 2 if a required coverage
+ * event never occurred. */
 int swarm_run(const struct swarm_options *options);
 /* Shrinks a failing run and prints the command that replays the result. */
 int swarm_shrink(uint64_t seed, const struct run_limits *limits);
-/* Runs the lines of a file, each of which has arguments of this program. */
+/* Runs the program once for each line of arguments in the file. */
 int swarm_run_list(const char *program, const char *path);
-/* Arguments that make this run. */
+/* Formats the arguments that reproduce this run. */
 void swarm_format_command(char *text, size_t size, uint64_t seed, const struct run_limits *limits);
 
 /* main.c: one run in this process. */

@@ -4,11 +4,11 @@
 
 #include "tests/sim/kernel.h"
 
-/* How much earlier or later than by the best clock a token may expire. */
+/* How much earlier or later than its exact time a token may expire. */
 #define EARLIER (5 * SIM_MS)
 #define LATER (5 * SIM_S)
 
-/* It may have expired by the time `at`. */
+/* Whether the token may have expired by the time `at`. */
 static bool may_be_over(const struct token *token, uint64_t at, const struct token_clocks *clocks) {
     if (token->ttl_ms == 0) {
         return false;

@@ -1,5 +1,5 @@
-/* What a project's token must and must not do, by what its administrator knows of it: the judge of
- * work_tokens.c. Times are simulated ns. Pure. */
+/* Checks the replies that work_tokens.c gets for a project token, given what the administrator
+ * knows about it. Times are simulated nanoseconds. Pure. */
 #pragma once
 
 #include <stdbool.h>
@@ -9,17 +9,17 @@
 
 struct token {
     bool reads_only;
-    uint64_t asked;     /* when it was asked for, ... */
-    uint64_t shown;     /* ... and when its text came */
-    uint64_t ttl_ms;    /* from some moment between the two; 0: it does not expire */
-    uint64_t ends_from; /* a command was sent that ends it, by its number or with its project */
-    uint64_t ended;     /* ... and that was acknowledged */
+    uint64_t asked;     /* when its creation was requested */
+    uint64_t shown;     /* when the reply arrived */
+    uint64_t ttl_ms;    /* starts between those two times; 0 if it does not expire */
+    uint64_t ends_from; /* when its revocation or its project's deletion was sent */
+    uint64_t ended;     /* when that command was acknowledged */
 };
 
 enum token_answer {
-    TOKEN_SERVED,  /* the token was no obstacle */
-    TOKEN_NOPERM,  /* it does not give this right */
-    TOKEN_REFUSED, /* it is not valid */
+    TOKEN_SERVED,  /* The token was accepted. */
+    TOKEN_NOPERM,  /* The token lacks the permission. */
+    TOKEN_REFUSED, /* The token is invalid. */
 };
 
 struct token_use {
@@ -36,6 +36,6 @@ struct token_clocks {
     double drift;
 };
 
-/* NULL when the answer is right, else what is wrong with it. */
+/* Returns NULL if the reply is correct, and otherwise a description of the violation. */
 const char *token_judge(const struct token *token, const struct token_use *use,
                         const struct token_clocks *clocks);

@@ -13,13 +13,15 @@ static unsigned old_level;
 static unsigned new_level = MACHINE_LEVEL_MAX;
 static bool enabled;
 static bool healing;
-static bool is_ordered;    /* now, whatever the time: nobody goes back from here on */
-static bool is_timed;      /* AFTER_MS after the last upgrade: neither */
-static bool has_been_time; /* who is added after that does not take the level back */
-static uint64_t upgraded_at[SIM_NODES + 1]; /* when each last came with a newer release */
+static bool is_ordered; /* Immediate finalization was requested, so no node rolls back. */
+/* Finalization AFTER_MS after the last upgrade was requested, so no node rolls back. */
+static bool is_timed;
+/* The timer has run out once. Nodes that are added later do not undo that. */
+static bool has_been_time;
+static uint64_t upgraded_at[SIM_NODES + 1]; /* when each node last started with a newer release */
 static uint64_t order_again_at;
 
-/* The release that a process is of; the simulator itself knows all. */
+/* Returns the level of the calling node's release. The simulator itself uses the new level. */
 uint32_t release_level(void) {
     const struct process *process = process_current();
     return process != NULL && process->node != NULL ? process->node->release : new_level;
@@ -57,7 +59,7 @@ void upgrades_on_start(struct node *node) {
     sim_log("n%u comes with release %s", node->id, node->release == old_level ? "old" : "new");
 }
 
-/* ---- orders ---- */
+/* ---- operator commands ---- */
 
 static bool all_are_new(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
@@ -91,7 +93,7 @@ static void give_order(void *data) {
     is_ordered = is_ordered || request.kind == LEVEL_RAISE;
     is_timed = is_timed || request.kind == LEVEL_AFTER;
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
-        cluster_node(i)->release = new_level; /* what comes later has it, too */
+        cluster_node(i)->release = new_level; /* including nodes that join later */
     }
 }
 
@@ -104,9 +106,9 @@ void upgrades_strike(void) {
     }
 }
 
-/* ---- what must hold ---- */
+/* ---- invariants ---- */
 
-/* Who is still to be added, or was removed, holds nobody up. */
+/* Whether the finalization timer has run out. Only current members count. */
 static bool is_time(const struct node *node) {
     struct group_server servers[LIMIT_NODES];
     unsigned n = group_servers(shards_group(node->server->shards, 0), servers);
@@ -139,8 +141,8 @@ static bool uses_new(const struct node *node) {
     return node->server != NULL && locator_level(node->server->locator) == new_level;
 }
 
-/* `replicas` needs the level. A founder whose start was cut short before that was used may have run
- * the release before meanwhile, for all it knows: then an operator has to order it there too. */
+/* `replicas` needs the level. An initial member whose first start was interrupted cannot rule out
+ * that it ran the previous release meanwhile, so the operator must finalize in that case too. */
 bool upgrades_are_done(void) {
     bool is_needed = enabled || places_replicas() > 0;
     for (unsigned i = 1; i <= cluster_options()->n_nodes && is_needed && healing; i++) {

@@ -1,22 +1,21 @@
-/* Nodes that come back with another release, and operators who say when the new feature level is
- * used: in some seeds all begin with the release before. */
+/* Upgrades, rollbacks and finalization. In some seeds, all nodes start on the previous release. */
 #pragma once
 
 #include "tests/sim/cluster.h"
 
 /* Sets the feature level that an upgrade leads to, by default 4. Call this first. */
 void upgrades_set_level(unsigned level);
-/* Before the cluster starts. `wanted`: it is to be upgraded. */
+/* Call this before the cluster starts. `wanted` means that the run includes an upgrade. */
 void upgrades_start(bool wanted);
-/* The node starts: perhaps another release was installed. */
+/* Called when a node starts. May switch it to another release. */
 void upgrades_on_start(struct node *node);
-/* An operator may give an order. */
+/* May make the operator send a feature level command. */
 void upgrades_strike(void);
-/* No level is used before somebody wanted it. After each iteration of a node's loop. */
+/* Checks after each loop iteration that no level is enabled before it was requested. */
 void upgrades_check(const struct node *node);
-/* No more going back: all nodes get the new release, and then use what is new in it. */
+/* Ends the rollbacks. All nodes get the new release, and then enable its feature level. */
 void upgrades_heal(void);
-/* Sees to it that this comes to an end. */
+/* Drives the upgrade to completion. */
 void upgrades_watch(void);
-/* That is so, or not yet wanted. */
+/* Whether the upgrade is complete, or is not required yet. */
 bool upgrades_are_done(void);

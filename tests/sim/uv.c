@@ -195,7 +195,7 @@ static void poll_phase(uv_loop_t *uv, bool waits) {
     if (waits) {
         wait_for_events(loop);
     }
-    /* The processor takes its time. */
+    /* Simulate CPU time. */
     thread_sleep(SIM_US + kernel_random(10 * SIM_US));
     uv_update_time(uv);
     struct list_node now;

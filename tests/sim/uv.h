@@ -1,4 +1,4 @@
-/* What the simulator's own code needs of its libuv. */
+/* Hooks into the simulated libuv. */
 #pragma once
 
 #include "tests/sim/kernel.h"

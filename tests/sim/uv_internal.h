@@ -12,7 +12,7 @@ enum { POOL_THREADS = 4, ACCEPTS_MAX = 128 };
 enum ready_kind { READY_HANDLE, READY_WORK, READY_RESOLVED, READY_SIGNAL };
 
 struct ready {
-    struct list_node node; /* in loop->ready, or alone */
+    struct list_node node; /* in loop->ready, or unlinked */
     enum ready_kind kind;
 };
 
@@ -82,7 +82,7 @@ struct handle {
 
     /* TCP. */
     struct endpoint *endpoint;
-    uint16_t port; /* bound */
+    uint16_t port; /* the bound port */
     bool listening;
     uv_connection_cb on_connection;
     struct endpoint *accepted[ACCEPTS_MAX];
@@ -100,13 +100,13 @@ struct handle {
 struct handle *uv_own(const void *uv);
 struct loop *uv_own_loop(const uv_loop_t *loop);
 void uv_make_ready(struct loop *loop, struct ready *ready);
-/* Something may have happened to the handle: it is looked at in the next poll phase. */
+/* Queues the handle for the next poll phase. */
 void uv_handle_ready(struct handle *handle);
 void uv_handle_init(uv_loop_t *loop, void *uv, uv_handle_type type);
 
-/* Looks at a TCP handle. */
+/* Runs the pending callbacks of a TCP handle. */
 void uv_tcp_poll(struct handle *handle);
-/* Calls back for all writes, those that were not done too. */
+/* Runs the callbacks of all writes, including unfinished ones. */
 void uv_tcp_cancel_writes(struct handle *handle);
 
 /* Ends the pool's threads. */

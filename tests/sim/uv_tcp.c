@@ -132,7 +132,7 @@ int uv_tcp_init(uv_loop_t *loop, uv_tcp_t *tcp) {
     return 0;
 }
 
-/* Only threads of HTTP, which is not simulated, bring sockets of their own. */
+/* Only the HTTP thread adopts existing sockets, and it is not simulated. */
 int uv_tcp_open(uv_tcp_t *tcp, uv_os_sock_t socket) {
     (void)tcp;
     (void)socket;
@@ -359,7 +359,7 @@ static void poll_reads(struct handle *handle) {
         stream->read_cb(stream, 0, &buf);
         return;
     }
-    /* More may be there: look again in the next iteration, and once more for the end. */
+    /* If more data or the end of the stream is pending, poll again in the next iteration. */
     if (handle->reading && !handle->closing && handle->endpoint != NULL &&
         net_has_input(handle->endpoint)) {
         uv_handle_ready(handle);

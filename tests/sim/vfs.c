@@ -20,7 +20,7 @@ struct shared {
     struct inode *inode;
     unsigned refs;
     unsigned n_shared;       /* connections with at least SQLITE_LOCK_SHARED */
-    struct vfs_file *writer; /* with more than that */
+    struct vfs_file *writer; /* the connection with a stronger lock */
     void *regions[SHM_REGIONS];
     unsigned shm_shared[SQLITE_SHM_NLOCK];
     bool shm_exclusive[SQLITE_SHM_NLOCK];
@@ -33,7 +33,8 @@ struct vfs_file {
     struct inode *inode;
     struct shared *shared; /* main databases only */
     char path[DISK_PATH];
-    bool sync_dir; /* with the first sync, as the Unix VFS does it for journals and WALs */
+    /* The first sync also syncs the directory, as the Unix VFS does for journals and WALs. */
+    bool sync_dir;
     bool delete_on_close;
     int lock;
     bool has_shm;
@@ -51,7 +52,7 @@ static struct disk *disk_here(void) {
     return process->host->disk;
 }
 
-/* ---- what connections share ---- */
+/* ---- state shared between connections ---- */
 
 static struct shared *shared_take(struct inode *inode) {
     struct process *process = process_current();

@@ -3,8 +3,7 @@
 
 #include <stdbool.h>
 
-/* Makes it SQLite's default. Once, before anything else of SQLite but its configuration. */
+/* Registers the default VFS. Call this once, after configuring SQLite and before using it. */
 void vfs_install(void);
-/* The faults that aim at databases and their journals; also for those that SQLite does not write.
- */
+/* Injects the faults for writes to databases and journals, including writes that bypass SQLite. */
 void vfs_before_write(bool is_database);

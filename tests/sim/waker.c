@@ -1,4 +1,4 @@
-/* os/waker.h without file descriptors: on the simulated uv_async_t, which costs nothing. */
+/* Implements os/waker.h on the simulated uv_async_t, which needs no descriptor or system call. */
 #include "os/waker.h"
 
 #include <stdbool.h>

@@ -1,7 +1,6 @@
-/* Money moves between accounts by WATCH (or GETVER and WATCHVER), MULTI and EXEC, by ATOMIC or by
- * scripts, and is counted within transactions that only read. What a transaction answers follows to
- * the unit from what was read under its WATCH, and the sum is the same for everybody at all times.
- */
+/* Transfers money between accounts with transactions (WATCH, or GETVER and WATCHVER), ATOMIC or
+ * scripts, and sums it in read-only transactions. A transaction's reply must follow exactly from
+ * the watched values, and every reader must see the same total. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -21,16 +20,16 @@ struct bank {
     bool by_version;
     bool by_script;
     bool by_atomic;
-    int64_t versions[2]; /* of what it had */
-    unsigned last;       /* of the commands under way, EXEC */
-    bool refused;        /* one of the commands under way */
-    uint64_t least;      /* transfers that the count under way must know of */
+    int64_t versions[2]; /* versions of the balances that were read */
+    unsigned last;       /* position of EXEC among the commands in flight */
+    bool refused;        /* One of the commands in flight was refused. */
+    uint64_t least;      /* number of transfers that the current audit must see */
     unsigned number;
-    int64_t n_moved;  /* its transfers by scripts that were answered ... */
-    int64_t n_unsure; /* ... and those that may take effect, now or later */
+    int64_t n_moved;  /* this worker's acknowledged script transfers */
+    int64_t n_unsure; /* its script transfers with an unknown outcome */
 };
 
-/* Transfers, all workers together. */
+/* Transfer counts over all workers. */
 static uint64_t n_carried_out;
 static uint64_t n_unknown;
 
@@ -141,8 +140,8 @@ static void transferred(struct bank *bank, const struct line_value *value) {
     cover(bank->by_version ? "transactions by versions carried out" : "transactions carried out");
 }
 
-/* The answer: the versions of three keys, then value and version of the accounts. Whoever changes
- * one of them later gives it another version, so the next transfer may go on from here. */
+/* The reply has the versions of three keys, and then the value and version of both accounts. Any
+ * later write changes a version, so the next transfer can reuse these values. */
 static void moved_by_atomic(struct bank *bank, const struct line_value *value) {
     const struct line_value *from = value + 4;
     const struct line_value *to = value + 7;
@@ -166,8 +165,8 @@ static void moved_by_atomic(struct bank *bank, const struct line_value *value) {
     cover("atomic writes carried out");
 }
 
-/* What a script answers follows from what it saw, which nobody else knows but for the last: how
- * many of this worker took effect. */
+/* Only the last element of a script's reply is predictable. It counts the transfers of this worker
+ * that took effect. */
 static void moved(struct bank *bank, const struct line_value *value) {
     if (value->kind != LINE_ARRAY || value->integer != 3) {
         worker_fail(&bank->worker, "a script answers something else", value);
@@ -218,7 +217,7 @@ static void bank_reply(struct worker *worker, unsigned at, const struct line_val
         return;
     case BANK_WATCH:
         if (at > 0 && !bank->refused) {
-            /* GETVER answers the value and its version. */
+            /* GETVER returns the value and its version. */
             bool is_pair = bank->by_version && value->kind == LINE_ARRAY;
             bank->had[at - 1] = number_of(worker, is_pair ? value + 1 : value);
             bank->versions[at - 1] = is_pair ? value[2].integer : 0;

@@ -1,6 +1,6 @@
-/* One client writes numbered, one write after the other, so the events of its project are known in
- * advance. Readers follow them by WATCHKEYS and resume at other nodes: they must see each once and
- * in this order, unless a node says -GONE, after which they may have missed some. */
+/* One client makes idempotent writes one at a time, so its project's events are known in advance.
+ * Readers follow them with WATCHKEYS and resume on other nodes. They must see each event once and
+ * in order, but may miss some after -GONE. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,11 +8,11 @@
 #include "base/assert.h"
 #include "tests/sim/worker.h"
 
-enum { EVENTS_MAX = 60000, MOVES_ON = 80 /* one event in so many */ };
+enum { EVENTS_MAX = 60000, MOVES_ON = 80 /* A reader changes nodes once in this many events. */ };
 
 struct expected {
     bool is_delete;
-    bool is_maybe; /* its session was lost: nobody knows whether it was carried out */
+    bool is_maybe; /* The session was lost, so the outcome is unknown. */
     uint32_t key;
 };
 
@@ -70,7 +70,7 @@ static void writer_answered(struct worker *worker, const struct line_value *valu
     if (value == NULL) {
         expected[n_expected - 1].is_maybe = true;
     } else if (line_is_error(value, "QUOTA")) {
-        n_expected--; /* an answer: it was not carried out, and never will be */
+        n_expected--; /* This reply is final, so the write will never be applied. */
         worker->n_since++;
     } else if (value->kind == LINE_ERROR) {
         worker_fail(worker, "unexpected error", value);
@@ -82,13 +82,13 @@ static void writer_answered(struct worker *worker, const struct line_value *valu
 struct feed_reader {
     struct worker worker;
     bool watching;
-    bool has_place; /* what comes next is expected[next] */
+    bool has_place; /* The next event must be expected[next]. */
     uint64_t next;
     bool has_complete;
     uint64_t complete; /* index up to which everything was seen */
-    uint64_t partial;  /* index behind it of which something was seen, 0: none */
+    uint64_t partial;  /* a later index whose events were partly seen, or 0 */
     unsigned n_seen;   /* events of that index, over all connections */
-    unsigned n_told;   /* and over this one */
+    unsigned n_told;   /* events of that index on this connection */
 };
 
 static void reader_init(struct worker *worker, unsigned number) {
@@ -110,7 +110,7 @@ static void reader_act(struct worker *worker) {
     }
 }
 
-/* There may be a gap now. */
+/* Accepts a gap in the events. */
 static void lose_place(struct feed_reader *reader) {
     reader->has_place = false;
     reader->next = 0; /* the next replica may be further behind than this one was */
@@ -124,7 +124,7 @@ static void begin_watch(struct feed_reader *reader, const struct line_value *val
         reader->watching = false;
         if (line_is_error(value, "GONE")) {
             if (kernel_random(2) == 0) {
-                lose_place(reader); /* else another node may know more */
+                lose_place(reader); /* Otherwise, try the history of another node. */
             }
         } else if (!worker_is_refusal(value)) {
             worker_fail(&reader->worker, "WATCHKEYS", value);
@@ -153,7 +153,8 @@ static void saw(struct feed_reader *reader, const struct line_value *kind,
                 const struct line_value *name) {
     uint32_t key = (uint32_t)strtoul((const char *)name->text.data + 2, NULL, 10);
     uint64_t at = reader->next;
-    /* With a place the next one comes, or what nobody knows was left out; else any later one. */
+    /* At a known position, only events with an unknown outcome may be skipped. Otherwise any later
+     * event may arrive. */
     while (at < n_expected && !is_event(&expected[at], kind, key) &&
            (!reader->has_place || expected[at].is_maybe)) {
         at++;
@@ -176,7 +177,7 @@ static void reader_pushed(struct worker *worker, const struct line_value *value)
     struct feed_reader *reader = (struct feed_reader *)worker;
     if (line_is_error(value, "GONE")) {
         reader->watching = false;
-        worker_move_on(worker); /* from the last complete index, elsewhere */
+        worker_move_on(worker); /* Resume from the last complete index. */
         return;
     }
     if (value->kind != LINE_ARRAY || value->integer != 4 || !line_is(value + 1, "event")) {
@@ -189,7 +190,7 @@ static void reader_pushed(struct worker *worker, const struct line_value *value)
         worker_fail(worker, "an event of an earlier index", value + 2);
     }
     if (index < reader->partial) {
-        reader->complete = index; /* this replica is not there yet */
+        reader->complete = index; /* This replica is lagging. */
         return;
     }
     bool goes_on = is_progress || index > reader->partial;
@@ -209,7 +210,7 @@ static void reader_pushed(struct worker *worker, const struct line_value *value)
         reader->n_told = 0;
     }
     if (++reader->n_told <= reader->n_seen) {
-        return; /* again, after a break within its index */
+        return; /* The event is repeated after a reconnect within its index. */
     }
     reader->n_seen = reader->n_told;
     saw(reader, value + 3, value + 4);
@@ -227,14 +228,14 @@ static void reader_down(struct worker *worker) {
     ((struct feed_reader *)worker)->watching = false;
 }
 
-/* The end of what is known to have happened. */
+/* Whether the reader has seen the last event that is known to have happened. */
 static bool reader_is_done(struct worker *worker) {
     const struct feed_reader *reader = (const struct feed_reader *)worker;
     uint64_t end = n_expected;
     while (end > 0 && expected[end - 1].is_maybe) {
         end--;
     }
-    /* Who has no place may have begun behind the last event. */
+    /* A reader without a position may have started after the last event. */
     return reader->next >= end || !reader->has_place;
 }
 

@@ -1,7 +1,6 @@
-/* An administrator, at changing nodes, makes and deletes projects, their tokens and quotas, and
- * knows what must come out. What may still happen to a name, because the outcome of a command is
- * unknown, is not waited for: the next project gets another name. Else it gets the same, and must
- * begin empty. */
+/* An administrator creates and deletes projects and tokens and sets quotas through random nodes,
+ * and checks the replies. If a command with an unknown outcome may still affect a name, the next
+ * project gets a new one. Otherwise it reuses the name and must start empty. */
 #include "tests/sim/projects.h"
 #include "tests/sim/splits.h"
 
@@ -26,16 +25,16 @@ enum errand {
 
 enum place_state {
     PLACE_EMPTY,
-    PLACE_NEW, /* nobody knows its tokens until it was found to be empty */
+    PLACE_NEW, /* Its tokens are withheld until it is verified to be empty. */
     PLACE_USED,
-    PLACE_GOING /* the order to delete it was given */
+    PLACE_GOING /* Its deletion was requested. */
 };
 
 struct place {
     enum place_state state;
     char name[WORKER_NAME];
     unsigned n_names;
-    unsigned n_lives; /* under this name */
+    unsigned n_lives; /* projects that have had this name */
     uint64_t life;
     int64_t quota;
     bool unsure; /* a command whose outcome is unknown may still change the project of this name */
@@ -43,17 +42,17 @@ struct place {
 
 struct admin {
     struct worker worker;
-    enum errand errand; /* under way */
+    enum errand errand; /* the operation in flight */
     struct place *place;
     uint64_t called;
     int64_t quota;               /* to be set */
-    bool makes_token;            /* with the project */
-    struct token facts;          /* of the token to be made, or as it was before it is revoked */
+    bool makes_token;            /* The project is created with a token. */
+    struct token facts;          /* the token to create, or its state before the revocation */
     struct project_token *token; /* to be revoked */
     bool listing;
     char cursor[24];
-    unsigned seen[PROJECT_PLACES]; /* in this walk */
-    unsigned splits_done;          /* before it */
+    unsigned seen[PROJECT_PLACES]; /* occurrences in the current listing */
+    unsigned splits_done;          /* splits completed before the listing */
 };
 
 static struct place places[PROJECT_PLACES];
@@ -61,7 +60,7 @@ static struct project_token *tokens;
 static size_t n_tokens;
 static uint64_t n_lives;
 
-/* ---- what is known of tokens ---- */
+/* ---- known tokens ---- */
 
 struct project_token *projects_some_token(void) {
     if (n_tokens == 0) {
@@ -117,7 +116,7 @@ static unsigned count_valid(const struct place *place) {
     return n;
 }
 
-/* One whose end was not acknowledged yet; NULL: there is none. */
+/* Returns a random token whose revocation has not been acknowledged, or NULL. */
 static struct project_token *some_unended(const struct place *place) {
     struct project_token *chosen = NULL;
     uint64_t n = 0;
@@ -148,7 +147,7 @@ static void admin_init(struct worker *worker, unsigned number) {
     }
 }
 
-/* What a token is to be, in words of the command. */
+/* Picks the properties of a token, and formats them as command arguments. */
 static void draw_token(struct admin *admin, char words[48]) {
     admin->facts = (struct token){.reads_only = kernel_random(3) == 0,
                                   .asked = kernel_now(),
@@ -253,7 +252,7 @@ static void admin_act(struct worker *worker) {
     }
     admin->called = kernel_now();
     if (admin->listing || kernel_random(30) == 0) {
-        list(admin); /* nothing else until it is through: so the projects stay as they are */
+        list(admin); /* No project changes until the listing is complete. */
         return;
     }
     admin->place = &places[kernel_random(PROJECT_PLACES)];
@@ -274,7 +273,7 @@ static void admin_act(struct worker *worker) {
     }
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static void created(struct admin *admin, const struct line_value *value) {
     struct place *place = admin->place;
@@ -357,7 +356,8 @@ static void check_list(const struct admin *admin) {
     for (unsigned i = 0; i < PROJECT_PLACES; i++) {
         enum place_state state = places[i].state;
         unsigned expected = state == PLACE_EMPTY ? 0 : 1;
-        unsigned n_moves = splits_known()->n_splits - admin->splits_done; /* each may add one */
+        /* Each split may repeat a project in the listing. */
+        unsigned n_moves = splits_known()->n_splits - admin->splits_done;
         if (state != PLACE_GOING &&
             (admin->seen[i] < expected || admin->seen[i] > expected * (1 + n_moves))) {
             sim_fail("WORKLOAD admin: a whole walk by PROJECT LIST showed %s %u times, not %u",
@@ -382,7 +382,7 @@ static void listed(struct admin *admin, const struct line_value *value) {
     }
 }
 
-/* Nobody knows whether it was carried out, or will be. */
+/* Handles a command with an unknown outcome. */
 static void lost(struct admin *admin) {
     switch (admin->errand) {
     case ERRAND_CREATE:
@@ -394,7 +394,7 @@ static void lost(struct admin *admin) {
         admin->place->unsure = true;
         break;
     default:
-        break; /* it changes nothing, or only a token that nobody will have again */
+        break; /* The command changes nothing, or only a token that is never reissued. */
     }
     admin->errand = ERRAND_NONE;
 }

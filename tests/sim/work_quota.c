@@ -1,6 +1,6 @@
-/* One client has a project for itself and numbers its writes, so it knows its keys to the byte:
- * what PROJECT INFO says must agree, and a write is refused exactly when it would exceed the quota.
- * Full of history, the project is deleted and another one made. */
+/* One client makes idempotent writes to its own project, so it knows the exact usage. PROJECT INFO
+ * must agree, and a write must be refused exactly if it would exceed the quota. After a number of
+ * writes, the client deletes the project and creates another. */
 #include <stdio.h>
 #include <string.h>
 
@@ -15,9 +15,9 @@ struct quota {
     enum stage stage;
     unsigned generation;
     unsigned n_writes;
-    int64_t sizes[QUOTA_KEYS]; /* of the values, -1: no such key */
+    int64_t sizes[QUOTA_KEYS]; /* value sizes; -1 for a missing key */
     unsigned key;
-    int64_t size; /* that the key's value is to have, -1: it is to go */
+    int64_t size; /* value size after the write in flight; -1 for a deletion */
     bool appends;
 };
 
@@ -181,7 +181,7 @@ static void quota_answered(struct worker *worker, const struct line_value *value
 static void quota_down(struct worker *worker) {
     struct quota *quota = (struct quota *)worker;
     if (quota->stage == QUOTA_CREATE || quota->stage == QUOTA_DELETE) {
-        next_project(quota); /* what became of that one nobody knows */
+        next_project(quota); /* The state of the current project is unknown. */
     }
 }
 

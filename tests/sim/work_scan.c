@@ -1,5 +1,5 @@
-/* Some keys are there all the time, others come and go. A walk by SCAN, over connections to
- * changing nodes and across elections, must answer all of the former. */
+/* Some keys are permanent, while others are created and deleted. A SCAN must return all permanent
+ * keys, even across reconnects and elections. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,7 +10,7 @@ enum { KEPT = 20, OTHERS = 40, CALLS_MAX = 400 };
 
 struct scan {
     struct worker worker;
-    unsigned n_kept; /* so many are there for certain */
+    unsigned n_kept; /* permanent keys that are known to exist */
     bool walking;
     char cursor[24];
     uint32_t seen;

@@ -1,7 +1,6 @@
-/* Clients that work with projects' tokens, at changing nodes: valid ones, ones that have ended, and
- * wrong ones. Each answer must agree with what the administrator of work_projects.c knows at that
- * time, and a value must have been written since the project was made, by a token that may write.
- */
+/* Clients that use valid, revoked, expired and wrong tokens on random nodes. Each reply must agree
+ * with what the administrator in work_projects.c knows at that time. A value must have been written
+ * since the project was created, with a token that may write. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -23,9 +22,10 @@ enum asked {
 
 struct holder {
     struct worker worker;
-    struct project_token *now; /* what the connection works with; NULL: it has shown nothing */
-    struct project_token *shown[PROJECT_PLACES]; /* by which it may come back to these projects */
-    struct project_token *wanted;                /* what AUTH or PROJECT USE is to change to */
+    struct project_token *now; /* the connection's current token, or NULL */
+    /* Tokens that the connection has authenticated with. */
+    struct project_token *shown[PROJECT_PLACES];
+    struct project_token *wanted; /* the token that the pending AUTH or PROJECT USE selects */
     enum asked asked[1 + 3 * PIPELINE];
     unsigned n_asked;
     uint64_t called;
@@ -41,7 +41,7 @@ static void holder_init(struct worker *worker, unsigned number) {
     snprintf(worker->project, sizeof worker->project, "holder-%u", number);
 }
 
-/* ---- asking ---- */
+/* ---- commands ---- */
 
 static void ask(struct holder *holder, enum asked asked, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
@@ -56,7 +56,7 @@ static void ask(struct holder *holder, enum asked asked, const char *format, ...
     worker_ask(&holder->worker, "%s", command);
 }
 
-/* False when there is nothing to change to. */
+/* Returns false if no token is available. */
 static bool change_token(struct holder *holder) {
     struct project_token *back = holder->shown[kernel_random(PROJECT_PLACES)];
     if (back != NULL && kernel_random(3) == 0) {
@@ -79,7 +79,7 @@ static bool change_token(struct holder *holder) {
     return true;
 }
 
-/* The value tells for which project it is, and whether its token may write. */
+/* The value records its project, and whether its token may write. */
 static void set_key(struct holder *holder, enum asked asked, unsigned key) {
     ask(holder, asked, "SET k%u %llu%c", key, (unsigned long long)holder->now->life,
         holder->now->facts.reads_only ? 'r' : 'w');
@@ -111,12 +111,12 @@ static void holder_act(struct worker *worker) {
     holder->n_asked = 0;
     bool changes = (holder->now == NULL || kernel_random(6) == 0) && change_token(holder);
     for (uint64_t n = 1 + kernel_random(PIPELINE); n > 0; n--) {
-        /* By which token these will go is known when AUTH is answered. */
+        /* The token of these commands is not known until AUTH has returned. */
         work(holder, changes || holder->now == NULL);
     }
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static void judge(const struct holder *holder, const struct token *token, bool writes,
                   enum token_answer answer, const struct line_value *value) {

@@ -1,5 +1,5 @@
-/* What the clients of workloads.h have in common: a line to some node, time to think, patience, and
- * numbered writes that are sent again until they are answered. */
+/* The base of the clients in workloads.h. It provides a connection to some node, think time,
+ * timeouts, and idempotent writes that are retried until they get a reply. */
 #pragma once
 
 #include "tests/sim/kernel.h"
@@ -9,28 +9,30 @@ enum { WORKER_NAME = 32, WORKER_COMMAND = 4096, WORKER_SESSION = 40 };
 
 struct worker;
 
-/* How connections log in where tokens are asked for (cluster.h). */
+/* How a connection signs in if authentication is required. */
 enum worker_login {
-    WORKER_IN_PROJECT, /* for its project, which is made when it is missing */
-    WORKER_AS_ADMIN,   /* as an administrator, who makes projects */
-    WORKER_BY_TOKENS   /* its own business */
+    WORKER_IN_PROJECT, /* for its project, which is created if it is missing */
+    WORKER_AS_ADMIN,   /* as an administrator */
+    WORKER_BY_TOKENS   /* The workload signs in by itself. */
 };
 
 struct worker_kind {
-    size_t size; /* of the struct that begins with a worker */
+    size_t size; /* size of the struct that embeds the worker as its first member */
     enum worker_login login;
     void (*init)(struct worker *worker, unsigned number);
-    /* Nothing is under way: sends one command or several. Not called while `must_send_again`. */
+    /* Sends one or more commands. Called when none is in flight and `must_send_again` is false. */
     void (*act)(struct worker *worker);
-    /* The reply to the command that `act` sent as number `at` (from 0) of this turn. */
+    /* Handles the reply to command `at` (from 0) of the last call of `act`. */
     void (*reply)(struct worker *worker, unsigned at, const struct line_value *value);
-    /* The final answer of a numbered write; NULL: its session is gone, nobody knows. */
+    /* Handles the final reply to an idempotent write. `value` is NULL if the session was lost and
+     * the outcome is unknown. */
     void (*answered)(struct worker *worker, const struct line_value *value);
-    /* The connection broke; numbered writes are taken care of. May be NULL. */
+    /* Called when the connection breaks. Idempotent writes are retried automatically. May be
+     * NULL. */
     void (*down)(struct worker *worker);
-    /* What comes without having been asked for; may be NULL. */
+    /* Handles a push message. May be NULL. */
     void (*pushed)(struct worker *worker, const struct line_value *value);
-    /* May be NULL: done as soon as nothing is under way. */
+    /* If this is NULL, the worker is done as soon as nothing is in flight. */
     bool (*is_done)(struct worker *worker);
 };
 
@@ -38,31 +40,32 @@ struct worker {
     const struct worker_kind *kind;
     struct line *line;
     char project[WORKER_NAME];
-    bool listens; /* goes on after the others have stopped: its is_done() says for how long */
-    bool bound;   /* the connection has shown the project */
+    bool listens; /* keeps running after the others have stopped, until is_done() */
+    bool bound;   /* The connection has selected the project. */
     unsigned node;
     uint64_t epoch;
     unsigned n_asked;
     unsigned n_answered;
-    unsigned n_hidden; /* of those asked, before the first of `act` */
+    unsigned n_hidden; /* setup commands sent before the first command of `act` */
     bool planned;
     uint64_t n_since;
     uint64_t heard_at;
 
-    char session[WORKER_SESSION]; /* empty: none */
+    char session[WORKER_SESSION]; /* empty if no session is open */
     uint64_t number;
-    char numbered[WORKER_COMMAND]; /* the write under way, empty: none */
+    char numbered[WORKER_COMMAND]; /* the idempotent write in flight, or empty */
     bool must_send_again;
 };
 
 void worker_ask(struct worker *worker, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* A write that takes effect once: its answer goes to `answered`. The last command of a turn. */
+/* Sends an idempotent write, whose reply goes to `answered`. It must be the last command of
+ * `act`. */
 void worker_ask_once(struct worker *worker, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Leaves for another node, as if the connection had broken. */
+/* Reconnects to another node, as if the connection had broken. */
 void worker_move_on(struct worker *worker);
-/* The server says that it was not carried out, or that nobody knows. */
+/* Whether the error means that the command had no effect or has an unknown outcome. */
 bool worker_is_refusal(const struct line_value *value);
 _Noreturn void worker_fail(const struct worker *worker, const char *what,
                            const struct line_value *value);

@@ -69,7 +69,7 @@ void worker_ask_once(struct worker *worker, const char *format, ...) {
     send_numbered(worker);
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static void numbered_answered(struct worker *worker, const struct line_value *value) {
     if (worker_is_refusal(value)) {
@@ -220,7 +220,7 @@ static void go_on(void *data) {
     if (!worker->bound) {
         log_in(worker);
     }
-    /* Where projects have to be made, the rest follows when this one is there for certain. */
+    /* With authentication, wait until the project is known to exist. */
     bool waits = cluster_options()->auth && worker->n_hidden > 0;
     if (worker->must_send_again && !waits) {
         cover("workload writes sent again");
@@ -238,7 +238,7 @@ static void plan(struct worker *worker, uint64_t after_ns) {
     }
 }
 
-/* ---- all of them ---- */
+/* ---- all workers ---- */
 
 static void add(const struct worker_kind *kind, unsigned n) {
     static const struct line_events events = {.up = on_up, .reply = on_reply, .down = on_down};

@@ -1,14 +1,10 @@
-/* Clients with a task of their own, beside those of client.h: each knows exactly what must come
- * out.
+/* Clients that each check one property, in addition to those of client.h.
  *
- *   bank    transactions with WATCH: money is moved, never made or lost; readers see the whole
- *   quota   a project's used bytes and keys, to the byte, and its quota
- *   scan    keys that are there all the time are in every walk
- *   feed    what WATCHKEYS tells, over connections to changing nodes: no gap, no repetition, in
- *           order
- *   tokens  projects that come and go, and who may work in them: only in a cluster that asks for
- *           tokens
- */
+ *   bank    Transactions move money without changing the total, and readers see that total.
+ *   quota   A project's usage and quota are exact to the byte.
+ *   scan    Every scan returns the keys that exist throughout.
+ *   feed    WATCHKEYS delivers events in order, without gaps or duplicates, across nodes.
+ *   tokens  Only valid tokens can access a project. This needs authentication. */
 #pragma once
 
 #include <stdbool.h>
@@ -21,17 +17,18 @@ struct workload_options {
     bool feed;
     bool tokens;
     uint64_t think_ns;    /* mean pause between operations */
-    uint64_t patience_ns; /* without an answer they go elsewhere */
+    uint64_t patience_ns; /* reply timeout, after which a worker tries another node */
 };
 
 void workloads_start(const struct workload_options *options);
-/* Nothing new begins; what has begun is brought to its end. */
+/* Starts no further operations. Those in flight complete. */
 void workloads_stop(void);
 bool workloads_are_idle(void);
-/* The last checks; all of it must be idle. */
+/* Runs the final checks. All workers must be idle. */
 void workloads_finish(void);
-/* Answers of the worker that has the fewest since the last call; UINT64_MAX: there is none. */
+/* Returns the fewest replies that any worker has received since the last call, or UINT64_MAX if
+ * there are no workers. */
 uint64_t workloads_progress(void);
 uint64_t workloads_operations(void);
-/* One that they work in; NULL: none. */
+/* Returns a project that the workers are using, or NULL. */
 const char *workloads_some_project(void);

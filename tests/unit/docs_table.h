@@ -1,5 +1,5 @@
-/* Tables in docs/ whose rows come from a table of the product. A test that finds others there
- * tells; with UPDATE_DOCS=1 it writes them anew. */
+/* Checks the tables in docs/ that are generated from the product's tables. A mismatch fails the
+ * test, or rewrites the page with UPDATE_DOCS=1. */
 #pragma once
 
 #include <stdio.h>
@@ -30,7 +30,7 @@ static struct buffer docs_read(const char *page) {
     return text;
 }
 
-/* `heading` ends with the line below the names of the columns. */
+/* `heading` includes the separator line below the column names. */
 static void docs_check_table(const char *page, const char *heading, struct slice rows) {
     struct buffer text = docs_read(page);
     const char *start = (const char *)text.data;

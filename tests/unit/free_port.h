@@ -1,5 +1,5 @@
-/* Ports for tests that listen at a known place. Not such as the kernel gives to whoever asks for
- * any: by the time of the test another process may have got it, since tests run side by side. */
+/* Reserves ports for tests that need to know them in advance. Tests run in parallel, so another
+ * process could take an ephemeral port before it is used. */
 #pragma once
 
 #include <arpa/inet.h>
@@ -16,8 +16,8 @@
 
 #include "tests/unit/test.h"
 
-/* A port belongs to the process that has bound this name, until it ends; tests/integration/harness
- * (cluster.py) goes by the same names. */
+/* A process owns a port for as long as it has bound this abstract socket name.
+ * tests/integration/harness/cluster.py uses the same names. */
 static inline bool free_port_reserve(uint16_t port) {
     struct sockaddr_un name = {.sun_family = AF_UNIX};
     int length = snprintf(name.sun_path + 1, sizeof name.sun_path - 1, "invoke-kv-test-port-%u",
@@ -25,7 +25,7 @@ static inline bool free_port_reserve(uint16_t port) {
     socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)length);
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd >= 0 && bind(fd, (const struct sockaddr *)&name, size) == 0) {
-        return true; /* stays open */
+        return true; /* The socket stays open to hold the reservation. */
     }
     (void)close(fd);
     return false;
@@ -42,7 +42,7 @@ static inline bool free_port_is_free(uint16_t port) {
     return is_free;
 }
 
-/* Of 127.0.0.1, below those that outgoing connections are given. */
+/* Returns a free port on 127.0.0.1 below the ephemeral range. */
 static inline uint16_t free_port(void) {
     for (;;) {
         uint16_t drawn = 0;

@@ -6,7 +6,7 @@
 
 enum { TESTS_MAX = 128 };
 
-static struct CMUnitTest tests[TESTS_MAX]; /* cmocka passes over those without a name */
+static struct CMUnitTest tests[TESTS_MAX]; /* cmocka skips entries without a name */
 static unsigned n_tests;
 
 void tests_add(const struct CMUnitTest *test) {

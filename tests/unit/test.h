@@ -1,5 +1,5 @@
-/* TEST(name) { ... } defines a unit test and has it run: those of a program in the order of their
- * lines. main() is that of test.c, unless the program has its own and calls tests_run(). */
+/* TEST(name) { ... } defines and registers a unit test. Tests run in source order. test.c provides
+ * main(), unless the program has its own that calls tests_run(). */
 #pragma once
 
 #include <setjmp.h>
@@ -11,7 +11,7 @@
 
 #define TEST(name) TEST_WITH(name, NULL, NULL)
 
-/* `setup` runs before the test and leaves what it made in `*state`, `teardown` runs after it. */
+/* `setup` runs before the test and can store a fixture in `*state`. `teardown` runs after it. */
 #define TEST_WITH(name, setup, teardown)                                                           \
     static void test_##name(void **state);                                                         \
     __attribute__((constructor)) static void add_##name(void) {                                    \

@@ -19,9 +19,9 @@ static const char usage[] =
     "one of the projects at random, until standard input ends, and prints what came of them as\n"
     "JSON.\n";
 
-enum { KEYS = 100 /* of a project */, VALUE_SIZE = 100, NS_S = 1000000000 };
+enum { KEYS = 100 /* per project */, VALUE_SIZE = 100, NS_S = 1000000000 };
 
-/* The client has no thread, so all of this belongs to the only one. */
+/* The client runs without its own thread, so this state needs no lock. */
 struct spread {
     ikv_client *client;
     ikv_project **projects;
@@ -30,12 +30,12 @@ struct spread {
     struct prng prng;
     uint64_t n_sent;
     uint64_t n_failed;
-    struct histogram took_ns; /* of those that did not fail */
+    struct histogram took_ns; /* latency of successful writes */
 };
 
 struct write {
     struct spread *spread;
-    uint64_t due_ns; /* who is late has waited as well */
+    uint64_t due_ns; /* scheduled send time, so that latency includes queueing */
 };
 
 static _Noreturn void complain(const char *what, const char *why) {
@@ -78,7 +78,7 @@ static void send_write(struct spread *spread, uint64_t due_ns) {
     }
 }
 
-/* Lets the client work, for `wait_ns` at most. False: `input` has ended. */
+/* Runs the client for at most `wait_ns`. Returns false once `input` has ended. */
 static bool dispatch(struct spread *spread, int input, uint64_t wait_ns) {
     struct pollfd watched[] = {{.fd = ikv_descriptor(spread->client), .events = POLLIN},
                                {.fd = input, .events = POLLIN}};
@@ -119,7 +119,7 @@ static void open_client(struct spread *spread, const char *seeds) {
     ikv_options_free(options);
 }
 
-/* The first write makes the connection and the session that the others use. */
+/* The first write opens the connection and the idempotency session. */
 static void open_project(struct spread *spread, const char *name) {
     ikv_project **project = &spread->projects[spread->n_projects++];
     int stored;

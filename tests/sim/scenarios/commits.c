@@ -1,4 +1,4 @@
-/* What the loop does with a shard's jobs while its thread waits for the disk. */
+/* How the event loop handles a shard's jobs while the worker thread waits for the disk. */
 #include <uv.h>
 
 #include "node/worker/workers_uv.h"
@@ -9,10 +9,10 @@ enum { ROWS_BYTES = 980 << 10, VALUE_SIZE = 600, LONG_SIZE = 1200, GETS_MAX = 30
 static struct workers *workers;
 static uv_loop_t loop;
 static uint64_t applied;
-static char ended[64]; /* the names of jobs, in the order of their ends */
+static char ended[64]; /* job names in order of completion */
 static size_t n_ended;
-static unsigned n_quiet;  /* jobs without a name have ended */
-static uint8_t read_last; /* byte of the newest read's last value */
+static unsigned n_quiet;  /* number of completed jobs without a name */
+static uint8_t read_last; /* a byte of the last value that was read */
 
 static void open_workers(void) {
     begin_machine();
@@ -32,7 +32,7 @@ static void close_workers(void) {
     fixture_end(&f);
 }
 
-/* ---- jobs, each of which has a letter ---- */
+/* ---- jobs, each named by a letter ---- */
 
 static void note_quiet_end(struct job *job) {
     EXPECT(job->code == ERROR_NONE);
@@ -52,7 +52,7 @@ static void note_end(struct job *job) {
     job_free(job);
 }
 
-/* Sets keys `from` to `to`, without the last one, to values of that letter. */
+/* Sets the keys in [from, to) to values that consist of the job's letter. */
 static void submit_sets(char *name, unsigned from, unsigned to) {
     char value[LONG_SIZE];
     size_t size = *name == 'c' ? LONG_SIZE : VALUE_SIZE;
@@ -104,7 +104,7 @@ static void run_quietly(enum job_kind kind) {
     }
 }
 
-/* All parts of a commit but the last. */
+/* Runs all steps of a flush except the last. */
 static void write_commit(void) {
     run_quietly(JOB_BEGIN_FLUSH);
     run_quietly(JOB_WRITE_FLUSH);
@@ -116,7 +116,7 @@ static void submit_end(void) {
     workers_submit(workers, end);
 }
 
-/* From here on the thread waits for the disk, with the end of the commit. */
+/* Starts the last step of the flush, in which the worker thread blocks on the disk. */
 static void end_commit(void) {
     submit_end();
     lone_disk()->faults.holds = true;
@@ -124,10 +124,10 @@ static void end_commit(void) {
     thread_sleep(100 * SIM_MS);
 }
 
-/* ---- what they do ---- */
+/* ---- cases ---- */
 
-/* A job that has ended is handed out before those behind it begin, although they need not wait for
- * the commit. */
+/* A completed job is delivered before later jobs begin, although they need not wait for the
+ * flush. */
 static void jobs_end_in_their_order(void) {
     struct buffer get = {0};
     write_commit();
@@ -150,7 +150,7 @@ static void the_last_write_stays(void) {
     end_commit();
     wait_ended(1);
     submit_sets("b", 0, 1);
-    workers_flush(workers, false); /* it waits behind the commit */
+    workers_flush(workers, false); /* This job is queued after the flush. */
     submit_sets("c", 0, 1);
     workers_flush(workers, true);
     wait_ended(3);
@@ -162,7 +162,7 @@ static void the_last_write_stays(void) {
     buffer_free(&get);
 }
 
-/* More than may stay there, but the thread has the database. */
+/* The rows exceed their memory budget, but must stay cached while the worker owns the database. */
 static void what_was_in_memory_is_read_there(void) {
     enum { READS = 4, OLD = READS * GETS_MAX };
     struct buffer gets[READS] = {0};

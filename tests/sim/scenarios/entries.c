@@ -1,5 +1,4 @@
-/* Entries on their way from a leader to its followers, snapshots, and starts from what is on disk.
- */
+/* Log replication, snapshots and restarts. */
 #include <string.h>
 
 #include "node/server/server_internal.h"
@@ -11,7 +10,7 @@ enum { HEARTBEAT_MS = 50, ELECTION_MS = 500 };
 
 static const struct cluster_options three = {.n_nodes = 3};
 
-/* Appends so many entries to the shard's log, of about so many bytes, and waits for them. */
+/* Writes `n` entries of about `bytes` bytes, and waits for each. */
 static void write_entries(const struct node *leader, unsigned n, unsigned bytes) {
     struct talk *talk = talk_to(leader->id);
     for (unsigned i = 0; i < n; i++) {
@@ -24,9 +23,9 @@ static void hold_disk(const struct node *node, bool holds) {
     node->host->disk->faults.holds = holds;
 }
 
-/* ---- messages that come late ---- */
+/* ---- delayed messages ---- */
 
-/* A late heartbeat that covers less than what is known, of a leader that knows more. */
+/* A delayed heartbeat has an old previous index but a newer commit index. */
 SCENARIO(commit_does_not_go_back) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -55,8 +54,9 @@ static bool watch_appends(unsigned from, unsigned to, const struct peer_message 
     return false;
 }
 
-/* A rejection that was overtaken by a later success must not send the leader back behind it. Of
- * three the other two would hold the entries, and the follower be taken to have lost them. */
+/* A rejection that a later success has overtaken must not make the leader resend entries. With
+ * three nodes, the other two would be a quorum, and the leader would conclude that the follower had
+ * lost the entries. */
 SCENARIO(late_rejections_do_no_harm) {
     found_cluster((struct cluster_options){.n_nodes = 2});
     struct node *leader = leader_of(0);
@@ -83,7 +83,7 @@ SCENARIO(late_rejections_do_no_harm) {
     EXPECT(leader_of(0) == leader);
 }
 
-/* The last entry that was cut off: its term is not known any more, but it is committed. */
+/* The last truncated entry is committed, although its term is no longer known. */
 SCENARIO(an_append_at_the_edge_of_a_cut_log) {
     struct cluster_options options = three;
     options.snapshot_log_bytes = 64 * KIB;
@@ -123,8 +123,8 @@ static void receive_heartbeat(struct node *to, const struct node *from, uint64_t
     (void)receive_wire(to, from, &wire);
 }
 
-/* What was long on its way says nothing about the present: what counts is when that was sent which
- * its sender refers to. */
+/* A delayed message does not prove recent contact. Only the send time of the message that it
+ * answers counts. */
 SCENARIO(late_words_are_no_fresh_contact) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -137,7 +137,7 @@ SCENARIO(late_words_are_no_fresh_contact) {
     uint64_t heard_at_ms = contact_of(follower).at_ms;
     receive_heartbeat(follower, leader, heard_at_ms + 1);
     EXPECT(contact_of(follower).at_ms == heard_at_ms + 1);
-    /* Nothing heard, overtaken, another boot. */
+    /* These times are missing, outdated, or from another boot. */
     uint64_t others[] = {0, heard_at_ms, heard_at_ms + 100 * SIM_S};
     for (unsigned i = 0; i < 3; i++) {
         receive_heartbeat(follower, leader, others[i]);
@@ -158,7 +158,8 @@ SCENARIO(late_words_are_no_fresh_contact) {
 
 /* ---- sending ---- */
 
-/* Whenever a shard wrote last: those of all shards share writes and wake-ups. */
+/* Heartbeats are aligned regardless of a shard's last write, so that all shards share socket writes
+ * and wake-ups. */
 static void look_at_next_heartbeat(void *data) {
     struct node *node = data;
     uint64_t now_ms = clock_monotonic_ms();
@@ -177,8 +178,8 @@ SCENARIO(heartbeats_keep_to_common_moments) {
     }
 }
 
-/* On an idle leader libraft takes followers off the pipeline; and followers hear of a commit long
- * before the next heartbeat, with no further entries to carry the news. */
+/* On an idle leader, libraft stops pipelining to followers. Writes must still be fast, and
+ * followers must learn of a commit long before the next heartbeat, without further entries. */
 SCENARIO_SEEDS(single_writes_wait_for_no_heartbeat, 3) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -198,7 +199,7 @@ SCENARIO_SEEDS(single_writes_wait_for_no_heartbeat, 3) {
         uint64_t last = group_last(group_of(leader, 0));
         late += group_commit(group_of(follower, 0)) != last ? 1 : 0;
     }
-    EXPECT(late <= 2); /* now and then a disk is slow */
+    EXPECT(late <= 2); /* A disk is occasionally slow. */
 }
 
 SCENARIO(entries_count_once_they_are_durable) {
@@ -220,8 +221,8 @@ SCENARIO(entries_count_once_they_are_durable) {
     EXPECT(talk_answers(talk) == 1);
 }
 
-/* An old leader, all of whose writes are still on their way to its disk, is overwritten. That they
- * arrive there says nothing of what comes later to their places. */
+/* A deposed leader's entries are replaced while they are still being written. The completion of
+ * those writes must not count for the new entries at the same indexes. */
 SCENARIO_SEEDS(a_conflicting_suffix_is_replaced_while_it_is_written, 3) {
     found_cluster(three);
     struct node *old = leader_of(0);
@@ -230,7 +231,7 @@ SCENARIO_SEEDS(a_conflicting_suffix_is_replaced_while_it_is_written, 3) {
     struct talk *talk = talk_to(old->id);
     for (unsigned i = 0; i < 8; i++) {
         talk_send(talk, "SET a lost-%u", i);
-        run_for_ms(20); /* an entry each */
+        run_for_ms(20); /* Each write gets its own entry. */
     }
     UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != old->id);
     struct node *next = leader_of(0);
@@ -269,7 +270,7 @@ SCENARIO(a_follower_with_a_full_disk_stays_behind) {
     UNTIL(group_quorum_has_space(group_of(leader, 0)));
 }
 
-/* The log still has what it lacks, and nothing more is written that would have it cut. */
+/* The log still has the entries that the follower lacks, and no further write will truncate it. */
 SCENARIO_SEEDS(a_full_follower_gets_a_small_state_in_place_of_entries, 3) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -277,7 +278,7 @@ SCENARIO_SEEDS(a_full_follower_gets_a_small_state_in_place_of_entries, 3) {
     for (unsigned i = 0; i < 100; i++) {
         EXPECT_ANSWER("OK", leader->id, "SET old-%u %04000u", i, i);
     }
-    run_for_ms(15000); /* these are in its files */
+    run_for_ms(15000); /* The follower flushes these keys. */
     follower->host->disk->capacity = follower->host->disk->used + MIB;
     run_for_ms(3000);
     write_entries(leader, 5, 100);
@@ -299,7 +300,7 @@ SCENARIO(a_follower_without_room_for_a_small_state_is_seldom_offered_it) {
     EXPECT(shard->stats.snapshots_failed >= 4 && shard->stats.snapshots_failed <= 10);
 }
 
-/* What it lacks is neither in memory nor cut off. */
+/* The entries that the follower lacks are neither cached nor truncated. */
 SCENARIO(a_slow_follower_is_fed_from_files) {
     struct cluster_options options = three;
     options.log_cache = 64 * KIB;
@@ -314,7 +315,7 @@ SCENARIO(a_slow_follower_is_fed_from_files) {
     settle_cluster();
 }
 
-/* Heartbeats still pass. */
+/* Heartbeats still get through. */
 SCENARIO(a_slow_link_deposes_nobody) {
     struct cluster_options options = three;
     options.snapshot_log_bytes = 64 * MIB;
@@ -329,8 +330,8 @@ SCENARIO(a_slow_link_deposes_nobody) {
     EXPECT(leader_of(0) == leader && group_term(group_of(leader, 0)) == term);
 }
 
-/* A disk that lied: a follower comes back without what it had acknowledged. It gets it again, and
- * nobody is elected who does not have it. */
+/* A follower's disk ignores syncs and loses acknowledged entries. The follower receives them again,
+ * and no node without them is elected. */
 SCENARIO_SEEDS(a_follower_that_lost_what_it_acknowledged, 3) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -347,7 +348,7 @@ SCENARIO_SEEDS(a_follower_that_lost_what_it_acknowledged, 3) {
     node_kill(follower, true);
     follower->host->disk->faults.lies = false;
     node_start(follower);
-    /* While only the leader has the entries it stays. */
+    /* The leader stays while it has the only copy of the entries. */
     run_for_ms(4 * ELECTION_MS);
     EXPECT(cluster_leader(0) == leader->id);
     EXPECT(group_last(group_of(follower, 0)) == kept);
@@ -356,7 +357,7 @@ SCENARIO_SEEDS(a_follower_that_lost_what_it_acknowledged, 3) {
     EXPECT(group_last(group_of(follower, 0)) >= last);
 }
 
-/* ---- snapshots and cuts ---- */
+/* ---- snapshots and log truncation ---- */
 
 static struct cluster_options that_cuts(unsigned trailing) {
     struct cluster_options options = three;
@@ -365,7 +366,7 @@ static struct cluster_options that_cuts(unsigned trailing) {
     return options;
 }
 
-/* The install takes a while, under heartbeats and new entries. */
+/* Heartbeats and new entries arrive during the installation. */
 SCENARIO_SEEDS(a_snapshot_where_the_log_was_cut, 3) {
     found_cluster(that_cuts(5));
     struct node *leader = leader_of(0);
@@ -382,12 +383,12 @@ SCENARIO_SEEDS(a_snapshot_where_the_log_was_cut, 3) {
     settle_cluster();
 }
 
-/* At any moment of the install, also between the state machine and the log. */
+/* The crash can come at any step, including between replacing the state and resetting the log. */
 SCENARIO_SEEDS(a_crash_while_a_snapshot_is_installed, 8) {
     found_cluster(that_cuts(1));
     struct node *leader = leader_of(0);
     struct node *follower = other_node(leader->id, 0);
-    node_kill(follower, false); /* over a link that was cut, the entries may come after all */
+    node_kill(follower, false); /* After a mere partition, the entries could still arrive. */
     write_entries(leader, 200, 1000);
     UNTIL(log_state(shards_log(leader->server->shards), 0).first > 100);
     node_start(follower);
@@ -423,7 +424,7 @@ SCENARIO_SEEDS(everybody_restarts_in_the_middle, 3) {
     settle_cluster();
 }
 
-/* What was proposed and lost must not share its term with what comes after the restart. */
+/* Entries that a crash lost must not share their term with entries after the restart. */
 SCENARIO(a_lone_voter_begins_a_term) {
     found_cluster((struct cluster_options){.n_nodes = 1});
     struct node *node = leader_of(0);

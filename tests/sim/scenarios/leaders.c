@@ -1,5 +1,4 @@
-/* Leaders of a shard: how one is elected, how it knows that it still leads, and how it hands over.
- */
+/* Elections, leadership confirmation and leadership transfers. */
 #include <string.h>
 
 #include "node/machine/codec/command.h"
@@ -41,8 +40,8 @@ SCENARIO(five_nodes_do_without_two) {
     EXPECT_ANSWER("OK", next_leader(first)->id, "SET a 2");
 }
 
-/* While a node was busy, what others said waits in its sockets. When it has looked, and there was
- * nothing, they are silent. */
+/* Messages wait in the sockets of a busy node. It may consider its peers silent only after it has
+ * polled the sockets. */
 static void look_late(void *data) {
     struct node *node = data;
     struct group *group = shards_group(node->server->shards, 0);
@@ -67,7 +66,7 @@ SCENARIO(busy_nodes_do_not_take_others_for_silent) {
     run_in_node(leader, look_late, leader);
 }
 
-/* Whoever knows a new term that is not on its disk has promised nothing. */
+/* A node grants no vote in a term that is not durable. */
 SCENARIO(nobody_is_elected_without_disks) {
     found_cluster(three);
     struct node *first = leader_of(0);
@@ -85,7 +84,7 @@ SCENARIO(nobody_is_elected_without_disks) {
     settle_cluster();
 }
 
-/* A second vote is on its way to the disk when the first one has arrived there. */
+/* The reply to a vote request is held back while the vote is being synced. */
 SCENARIO(answers_wait_until_votes_are_durable) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -120,7 +119,8 @@ SCENARIO_SEEDS(who_was_cut_off_does_not_disrupt, 3) {
     EXPECT(leader_of(0) == leader && term_of(leader) == term);
 }
 
-/* A candidate that has won its pre-vote is cut off: its term must not grow with every timeout. */
+/* A candidate is partitioned after winning its pre-vote. Its term must not grow with each
+ * timeout. */
 SCENARIO(a_lost_election_asks_beforehand_again) {
     found_cluster(three);
     struct node *first = leader_of(0);
@@ -162,7 +162,7 @@ SCENARIO(an_old_term_with_the_better_log_gets_elected) {
     EXPECT_ANSWER("1", leader_of(0)->id, "GET a");
 }
 
-/* Its connections end with it. */
+/* Killing the process resets its connections, which the followers notice. */
 SCENARIO_SEEDS(a_dead_leader_is_replaced_at_once, 5) {
     found_cluster(three);
     struct node *first = leader_of(0);
@@ -173,8 +173,8 @@ SCENARIO_SEEDS(a_dead_leader_is_replaced_at_once, 5) {
     EXPECT(kernel_now() - gone_at < ELECTION_MS * SIM_MS);
 }
 
-/* On busy machines votes take as long as the short timeouts, and candidates get in each other's
- * way: they must not go on so for ever. */
+/* On busy machines, votes take as long as the shortened timeouts, so candidates keep splitting the
+ * vote. This must end eventually. */
 SCENARIO_SEEDS(fast_elections_end_on_slow_links, 10) {
     found_cluster(three);
     struct node *first = leader_of(0);
@@ -190,7 +190,7 @@ SCENARIO_SEEDS(fast_elections_end_on_slow_links, 10) {
     EXPECT(kernel_now() - gone_at < 30 * ELECTION_MS * SIM_MS);
 }
 
-/* The hint that it is gone is wrong: the leader goes on. */
+/* A reset connection wrongly suggests that the leader is dead. */
 SCENARIO(broken_connections_depose_nobody) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -246,19 +246,18 @@ static void propose_nothing(void *data) {
     buffer_free(&batch);
 }
 
-/* A new leader has to commit something small before it can answer, if only that there is no space.
- */
+/* A new leader must commit a small entry before it can reply, even with -NOSPACE. */
 SCENARIO(full_disks_take_what_a_leader_begins_with) {
     found_cluster(three);
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET a 1");
     run_for_ms(3000);
-    for (unsigned i = 0; i < 12; i++) { /* logs give back what they can */
+    for (unsigned i = 0; i < 12; i++) { /* The logs release as much space as they can. */
         struct disk *disk = cluster_node(1 + i % 3)->host->disk;
         disk->capacity = disk->used;
         run_for_ms(500);
     }
-    leader = leader_of(0); /* the first one to be full has handed over */
+    leader = leader_of(0); /* The first node to fill up has transferred its leadership. */
     run_in_node(leader, propose_nothing, leader);
     UNTIL(group_commit(group_of(leader, 0)) >= proposed);
     EXPECT(strncmp(ask(leader->id, "SET a 2"), "NOSPACE", 7) == 0);
@@ -266,7 +265,7 @@ SCENARIO(full_disks_take_what_a_leader_begins_with) {
     EXPECT_ANSWER("1", next_leader(leader)->id, "GET a");
 }
 
-/* ---- leaderships that are handed over ---- */
+/* ---- leadership transfers ---- */
 
 SCENARIO_SEEDS(a_transfer_between_writes, 3) {
     found_cluster(three);

@@ -1,5 +1,5 @@
-/* Crashes of a log at any moment: after a restart it is exactly what a first part of the operations
- * makes of it, and that part holds at least everything that was acknowledged. */
+/* Crashes a log at random times. After a restart, it must reflect exactly a prefix of the
+ * operations, and that prefix must include every acknowledged one. */
 #include "base/assert.h"
 #include "tests/sim/scenarios/log_process.h"
 
@@ -13,7 +13,7 @@ struct step {
     unsigned group;
     uint64_t index;
     uint64_t term;
-    uint64_t serial; /* what the entry holds */
+    uint64_t serial; /* determines the entry's payload */
     size_t size;
 };
 
@@ -22,13 +22,13 @@ struct model_group {
     struct step entries[WINDOW]; /* by index */
 };
 
-/* What the processes were asked for, one after the other. */
+/* The operations that were submitted, in order. */
 static struct step steps[STEPS_MAX];
 static unsigned n_steps;
 static unsigned n_acknowledged;
 static struct model_group base[GROUPS]; /* before the first of the steps */
 static uint64_t last_serial;
-static bool uniform; /* entries fill a sector: leftovers line up with what comes later */
+static bool uniform; /* Each entry fills a sector, so stale records align with new ones. */
 static bool had_log;
 
 static void model_apply(const struct step *step) {
@@ -86,7 +86,7 @@ static bool has_entries(void) {
     return true;
 }
 
-/* Goes on from the number of steps after which the model is what was recovered. */
+/* Advances the model until it matches the recovered log, and fails if it never does. */
 static void expect_explained(void) {
     unsigned k = 0;
     for (; k < n_acknowledged; k++) {
@@ -106,7 +106,7 @@ static void expect_explained(void) {
 
 struct ack {
     struct log_request request;
-    unsigned n_steps; /* that are durable then */
+    unsigned n_steps; /* steps that are durable when the request completes */
 };
 
 static void acknowledge(struct log_request *request) {
@@ -248,7 +248,7 @@ SCENARIO_SEEDS(a_log_keeps_every_promise, 30) {
         base[g].state.first = 1;
     }
     for (unsigned life = 0; life < LIVES; life++) {
-        /* Now and then it dies of a failed sync, and the power stays. */
+        /* Sometimes the process dies of a failed sync, without a power loss. */
         disk->faults.sync_error = kernel_random(4) == 0 ? 0.03 : 0;
         uint64_t soon = kernel_random(2) == 0 ? 30 : 600;
         enum death death = kernel_random(3) == 0 ? DIES_ALONE : DIES_OF_POWER;

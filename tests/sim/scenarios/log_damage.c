@@ -1,4 +1,4 @@
-/* What a start makes of a log that is damaged, incomplete or on a disk that fails. */
+/* Startup with a log that is corrupt, incomplete or on a failing disk. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -33,7 +33,7 @@ static uint8_t *segment_byte(uint32_t number, uint64_t offset) {
     return byte_of(name, offset);
 }
 
-/* Where the batches of a segment begin, and the last one ends. */
+/* Finds the start of each batch in a segment and the end of the last. Returns the batch count. */
 static unsigned find_batches(uint32_t number, uint64_t offsets[BATCHES_MAX + 1]) {
     struct slice bytes = slice_make(segment_byte(number, 0), LIMIT_SEGMENT_SIZE_MIN);
     struct log_segment_header header;
@@ -68,7 +68,7 @@ static void look(void *data) {
     die();
 }
 
-/* What a start says; the disk stays as it is. */
+/* Opens the log and returns the result. The contents of the files are restored afterwards. */
 static struct outcome start_as(bool must_exist) {
     struct outcome outcome = {.must_exist = must_exist};
     struct disk *disk = lone_disk();
@@ -110,7 +110,7 @@ static void expect_corrupt(const char *words) {
     }
 }
 
-/* Six batches, of which nothing but the next one proves that they were synced. */
+/* Writes six batches. Only a later batch or a seal proves that a batch was synced. */
 static void write_batches(void *data) {
     const bool *seals = data;
     open_sound_log();
@@ -133,7 +133,7 @@ static void write_segments(void *data) {
     die();
 }
 
-/* ---- damage ---- */
+/* ---- corruption ---- */
 
 SCENARIO(damage_before_the_last_batch) {
     uint64_t offsets[BATCHES_MAX + 1] = {0};
@@ -144,7 +144,7 @@ SCENARIO(damage_before_the_last_batch) {
     for (uint64_t offset = LOG_BLOCK; offset < offsets[n - 1]; offset += 23) {
         *segment_byte(1, offset) ^= 4;
         struct outcome outcome = start();
-        /* The padding of a record is the only thing that nobody checks, as nobody reads it. */
+        /* Only a record's padding is unchecked, because it is never read. */
         if (outcome.code == ERROR_NONE) {
             EXPECT(outcome.states[0].last == 16);
         } else {
@@ -156,7 +156,7 @@ SCENARIO(damage_before_the_last_batch) {
     }
 }
 
-/* Without a seal it cannot be told from a torn write. The whole block is gone. */
+/* The rest of the block is zeroed. Without a seal, that looks like a torn write. */
 SCENARIO(damage_of_the_last_batch) {
     uint64_t offsets[BATCHES_MAX + 1] = {0};
     for (unsigned run = 0; run < 2; run++) {
@@ -171,7 +171,7 @@ SCENARIO(damage_of_the_last_batch) {
     }
 }
 
-/* Every header of the last batch has reached the disk, but not all that lies between them. */
+/* All headers of the last batch have reached the disk, but a payload has not. */
 SCENARIO(a_torn_payload_is_not_believed) {
     uint64_t offsets[BATCHES_MAX + 1] = {0};
     bool seals = false;
@@ -182,8 +182,8 @@ SCENARIO(a_torn_payload_is_not_believed) {
     EXPECT(outcome.code == ERROR_NONE && outcome.states[0].last == 15);
 }
 
-/* The last batch of a segment is proven by the header of the next one; and a header, even that of
- * the newest segment, was synced before the file got its name. */
+/* A segment's header proves that the previous segment was synced. Every header, including the
+ * newest, was itself synced before its file was renamed. */
 SCENARIO(damage_in_older_segments) {
     uint64_t offsets[BATCHES_MAX + 1] = {0};
     run_to_death(write_segments, NULL);
@@ -294,8 +294,8 @@ SCENARIO(missing_segments) {
     EXPECT(start_as(false).code == ERROR_CORRUPT); /* the boot counter was lost as well */
 }
 
-/* Without it nobody can tell whether a segment is missing. A first start that did not come to its
- * end has promised nothing. */
+/* Without `newest`, a missing segment would go unnoticed. The file may be absent only after an
+ * interrupted first start, which has acknowledged nothing. */
 SCENARIO(missing_record_of_the_newest_segment) {
     run_to_death(write_segments, NULL);
     (void)take_away("newest");
@@ -304,7 +304,7 @@ SCENARIO(missing_record_of_the_newest_segment) {
     EXPECT(start().code == ERROR_NONE);
 }
 
-/* One torn slot is what a crash leaves behind; two are damage. */
+/* A crash can tear one slot, but two invalid slots are corruption. */
 SCENARIO(damaged_record_of_the_newest_segment) {
     run_to_death(write_segments, NULL);
     for (size_t at = 0; at < LOG_NEWEST_SLOT; at += 5) {
@@ -357,7 +357,7 @@ SCENARIO(a_torn_batch_completes_no_later_one) {
     uint64_t torn = offsets[1];
     memset(segment_byte(1, torn), 0, 512); /* its first record is missing */
     run_to_death(write_after_torn, NULL);
-    /* A batch of one record, then the new one; behind it the old one's leftovers. */
+    /* The log now has a batch of one record, the new batch, and the remains of the torn one. */
     struct slice bytes = slice_make(segment_byte(1, 0), LIMIT_SEGMENT_SIZE_MIN);
     uint32_t seed = log_record_seed(IDENTITY, 1);
     struct log_record record;
@@ -375,7 +375,7 @@ SCENARIO(a_torn_batch_completes_no_later_one) {
     EXPECT(start().states[1].last == 2);
 }
 
-/* As if segment 2 had been segment 1 before. */
+/* Simulates recycling by copying the records of segment 1 after the end of the log. */
 SCENARIO(a_recycled_segment_brings_nothing_back) {
     uint64_t offsets[BATCHES_MAX + 1] = {0};
     run_to_death(write_segments, NULL);
@@ -404,7 +404,7 @@ static void open_with_failure(void *data) {
     EXPECT(open("/", O_RDONLY) == before); /* nothing stays open */
 }
 
-/* Recovery reports it and leaves nothing; once the disk works everything is there. */
+/* Recovery reports the error and leaks nothing. Once the disk works, all entries are there. */
 SCENARIO(each_failing_call_of_a_start) {
     unsigned refused = 0;
     run_to_death(write_segments, NULL);
@@ -529,7 +529,7 @@ SCENARIO(a_recycled_segment_replaces_an_unfinished_spare) {
     EXPECT(has_name("spare-") && start().states[0].last == last);
 }
 
-/* Given up or failed, a spare leaves nothing, and the next attempt begins anew. */
+/* A spare that is abandoned or fails leaves no file, and the next attempt starts over. */
 static void fill_spares(void *data) {
     const uint64_t size = 5 * (uint64_t)LOG_FILL_STEP / 2;
     struct log_spare spare = {.file = -1};
@@ -538,7 +538,7 @@ static void fill_spares(void *data) {
     log_spare_name(1, spare.name);
     EXPECT(mkdir(LOG_DIR, 0700) == 0);
     for (unsigned fails = 0; fails < 2; fails++) {
-        for (unsigned i = 0; i < 2; i++) { /* the first step reserves */
+        for (unsigned i = 0; i < 2; i++) { /* The first step only reserves the space. */
             EXPECT(log_file_prepare_step(LOG_DIR, &spare, size, &filled) == 0);
         }
         EXPECT(filled == LOG_FILL_STEP && has_name(".tmp"));
@@ -570,7 +570,7 @@ static void write_one(void *data) {
     append_batch(0, 1, 10);
 }
 
-/* It waits for space, but not when it is to end. */
+/* The log waits for disk space, except when it is closing. */
 static void run_out_of_space(void *data) {
     (void)data;
     open_sound_log();
@@ -603,8 +603,8 @@ SCENARIO(failed_writes_are_fatal) {
     EXPECT(strstr(last_words(), "cannot start log segment") != NULL);
 }
 
-/* More was accepted than fits, before anybody could know. What is left of the last segment takes
- * terms and votes. */
+/* The log has accepted more entries than fit before it could know that the disk is full. Terms and
+ * votes still fit in the rest of the last segment. */
 static void wait_for_space(void *data) {
     struct disk *disk = lone_disk();
     bool done = false;
@@ -654,8 +654,8 @@ static void cut_first_entry(struct log_request *request) {
     set_true(request->data);
 }
 
-/* A segment may hold entries that the log thread has written and the loop has not heard of: it must
- * not be taken for empty then. */
+/* A segment may hold entries that the log thread has written but not yet reported to the loop. It
+ * must not be considered empty. */
 static void cut_while_written(void *data) {
     static const size_t sizes[] = {64 * KIB, 100, LIMIT_SEGMENT_SIZE_MIN - 16 * KIB};
     bool cut = false;
@@ -671,7 +671,7 @@ static void cut_while_written(void *data) {
         payload_unref(entry.payload);
     }
     log_kick(opened);
-    thread_sleep(SIM_S); /* everything is written before the loop hears of any of it */
+    thread_sleep(SIM_S); /* All entries are written before the loop runs. */
     RUN_LOOP_UNTIL(cut && done);
     close_log();
     open_sound_log();

@@ -1,4 +1,4 @@
-/* A log in a process of its own: what it is asked is answered before the call returns. */
+/* Synchronous wrappers for a Raft log that runs in its own simulated process. */
 #pragma once
 
 #include <stdio.h>
@@ -14,7 +14,7 @@
 enum { GROUPS = 3, IDENTITY = 4711 };
 #define LOG_DIR "/log"
 
-/* Of the process that runs; what it leaves behind means nothing to the next one. */
+/* State of the running process, which is invalid in the next one. */
 static uv_loop_t loop;
 static struct log *opened;
 
@@ -61,7 +61,7 @@ static inline void on_request_done(struct log_request *request) {
         }                                                                                          \
     } while (0)
 
-/* What entry `serial` holds. */
+/* Returns the payload of entry `serial`. */
 static inline struct payload *payload_for(uint64_t serial, size_t size) {
     struct payload *payload = payload_new(size);
     memset(payload->data, (int)(serial % 251), size);
@@ -70,7 +70,7 @@ static inline struct payload *payload_for(uint64_t serial, size_t size) {
     return payload;
 }
 
-/* Entries behind the last one of the group, as one batch. They are durable afterwards. */
+/* Appends entries to the group as one batch, and waits until they are durable. */
 static inline void append_batch(unsigned group, unsigned n, size_t size) {
     uint64_t first = log_state(opened, group).last + 1;
     struct log_entry entries[32];
@@ -105,7 +105,7 @@ static inline void on_read(void *data, enum error_code code, uint64_t first,
     }
 }
 
-/* The entry's payload is the caller's. */
+/* The caller owns the entry's payload. */
 static inline enum error_code read_entry(unsigned group, uint64_t index, struct log_entry *entry) {
     struct reading reading = {.done = false};
     log_read(opened, group, index, 1, MIB, on_read, &reading);
@@ -114,7 +114,7 @@ static inline enum error_code read_entry(unsigned group, uint64_t index, struct 
     return reading.code;
 }
 
-/* The process is gone; what it wrote is there. The end of what run_to_death() runs. */
+/* Kills the process without losing its writes. A function for run_to_death() must end with this. */
 _Noreturn static inline void die(void) {
     process_kill(process_current(), "killed");
     sim_fail("EXPECTED an end");

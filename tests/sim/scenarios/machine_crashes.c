@@ -1,9 +1,8 @@
-/* State machines on a disk that loses power at any of its calls, fails to sync or runs full, in
- * processes that are killed: during flushes, compactions and exports, while a file of the old form
- * is converted or written, and while a snapshot takes the place of a shard.
+/* State machines under power losses, failed syncs, full disks and kills. The faults hit flushes,
+ * compactions, exports, legacy file conversions and snapshot installations.
  *
- * Entry number i is the same in every process, so that the digest of a machine that was never
- * disturbed tells what every other one must hold at the same index. */
+ * Entry i is the same in every process, so the digests of a run without faults define the expected
+ * state at each index. */
 #include "base/assert.h"
 #include "node/lsm/file/bundle.h"
 #include "os/files.h"
@@ -14,10 +13,10 @@ enum { ENTRIES = 3000, LIVES = 300, GROUP_MAX = 6 };
 
 static uint64_t digests[ENTRIES + 1];
 
-/* What the processes so far have done, as indexes of entries. */
+/* The log indexes that the processes so far have reached. */
 static struct {
     uint64_t applied;
-    uint64_t flushed; /* stays, whatever happens */
+    uint64_t flushed; /* must survive any crash */
 } had;
 
 /* ---- the entries ---- */
@@ -111,7 +110,7 @@ static void record_digests(void *data) {
     fixture_end(&f);
 }
 
-/* The machine holds what it should at its index. */
+/* Checks that the machine has the expected state for its index. */
 static void check(void) {
     EXPECT(machine_state(f.machine).digest == digests[applied_index()]);
     fixture_recount(&f);
@@ -127,12 +126,12 @@ static void begin_with_digests(void) {
     begin_anew();
 }
 
-/* ---- any end ---- */
+/* ---- crashes at any point ---- */
 
-static uint64_t kept; /* entries that were there although nobody had promised them */
+static uint64_t kept; /* entries that survived although no flush had confirmed them */
 static uint64_t lost;
 
-/* What was promised is there, and it is a whole number of entries. */
+/* All flushed entries must be present, and no entry may be partly applied. */
 static void open_again(void) {
     open_machine();
     EXPECT(applied_index() >= had.flushed && applied_index() <= had.applied);
@@ -143,7 +142,7 @@ static void open_again(void) {
     check();
 }
 
-/* Entries go on beside it. */
+/* Sometimes applies further entries during the flush. */
 static enum error_code try_flush(void) {
     uint64_t index = applied_index();
     machine_begin_flush(f.machine);
@@ -168,7 +167,7 @@ static enum error_code try_merge(void) {
     return code;
 }
 
-/* A file holds what one machine held at some moment. */
+/* Checks that the file holds the expected state for `index`. */
 static void check_file(const char *path, uint64_t index) {
     struct machine_options options = f.options;
     struct machine_state state;
@@ -189,7 +188,7 @@ static enum error_code try_export(void) {
     return code;
 }
 
-/* As a release before would want it, and as it comes from one. */
+/* Converts to the legacy format and back, as a downgrade and an upgrade do. */
 static void change_form(void) {
     uint64_t index = applied_index();
     must_work(machine_close_to_file(f.machine, &f.error));
@@ -199,7 +198,7 @@ static void change_form(void) {
     EXPECT(applied_index() == index);
 }
 
-/* As its files, unless it has one of the old form. */
+/* Stages a snapshot, usually as hard links. A shard with a legacy file is always copied. */
 static void stage(void) {
     struct machine_export *export = NULL;
     struct bundle_parts parts = {0};
@@ -216,7 +215,7 @@ static void stage(void) {
     check_file("/staged", applied_index());
 }
 
-/* Another replica's snapshot, which is newer. */
+/* Installs a newer snapshot from another replica. */
 static void install(void) {
     struct machine *own = f.machine;
     struct machine_options peer = f.options;
@@ -232,7 +231,7 @@ static void install(void) {
     f.machine = own;
     if (last <= ENTRIES && last > applied_index()) {
         machine_close(own);
-        had.applied = last; /* the peer may have come so far in an earlier life */
+        had.applied = last; /* The peer may have reached this index in an earlier process. */
         must_work(machine_replace(&f.options, "/staged", &f.error));
         had.flushed = last;
         fixture_open(&f);
@@ -255,7 +254,7 @@ static void work_on_files(void) {
     }
 }
 
-/* The process ends soon after it has begun to work, if not before. */
+/* Works until the process crashes, which happens during or soon after startup. */
 static void live(void *data) {
     struct disk *disk = lone_disk();
     (void)data;
@@ -276,8 +275,8 @@ static bool died_of(const char *words) {
     return strstr(last_words(), words) != NULL;
 }
 
-/* After a failed sync the next process finds all in the page cache, and the disk does not have it:
- * until the power fails that makes no difference. */
+/* After a failed sync, the next process finds data in the page cache that the disk lacks. This
+ * shows only when the power fails. */
 SCENARIO_SEEDS(a_machine_keeps_every_promise, 2) {
     struct disk *disk = lone_disk();
     unsigned failed_syncs = 0;
@@ -285,7 +284,7 @@ SCENARIO_SEEDS(a_machine_keeps_every_promise, 2) {
     for (unsigned life = 0; life < LIVES; life++) {
         uint64_t calls = kernel_random(3) == 0 ? 1 + kernel_random(200) : 0;
         bool is_lucky = !disk->forgot_database && kernel_random(3) == 0;
-        if (kernel_random(2) == 0) { /* else a start with many syncs might never get through */
+        if (kernel_random(2) == 0) { /* Otherwise, a start with many syncs might never succeed. */
             disk->faults.database_sync_error = 0;
         }
         if (process_run(live, NULL, calls, is_lucky ? DIES_ALONE : DIES_OF_POWER)) {
@@ -320,7 +319,7 @@ static void work_a_little(void *data) {
     fixture_end(&f);
 }
 
-/* Before machine_open() returns, the new file is whole on the disk. */
+/* The new database is durable before machine_open() returns. */
 SCENARIO_SEEDS(power_fails_while_a_database_is_created, 5) {
     bool created = false;
     unsigned calls = 0;
@@ -340,9 +339,9 @@ SCENARIO_SEEDS(power_fails_while_a_database_is_created, 5) {
     }
 }
 
-/* ---- a snapshot takes the place of a shard ---- */
+/* ---- installing a snapshot ---- */
 
-/* Both have several files, under the same numbers. */
+/* The shard and the snapshot have several files with the same numbers. */
 static void make_shard_and_snapshot(void *data) {
     (void)data;
     for (uint64_t last = 60; last <= 120; last += 60) {
@@ -375,7 +374,7 @@ static void find_old_or_new(void *data) {
     fixture_end(&f);
 }
 
-/* ... and again, at any call, while the next start goes on with it. */
+/* The power fails a second time while the next start resumes the installation. */
 SCENARIO_SEEDS(power_fails_while_files_are_put_in_place, 6) {
     bool is_replaced = false;
     begin_with_digests();
@@ -392,7 +391,7 @@ SCENARIO_SEEDS(power_fails_while_files_are_put_in_place, 6) {
 
 /* ---- a full disk ---- */
 
-/* So many writes go well before one does not, or none that follows either. */
+/* Lets `writes` writes succeed and fails the next one, or all later ones with `stays_full`. */
 static void fill_after(uint64_t writes, bool stays_full) {
     lone_disk()->full_after = writes + 1;
     lone_disk()->stays_full = stays_full;
@@ -402,7 +401,7 @@ static void make_room(void) {
     lone_disk()->full_after = 0;
 }
 
-/* Each of its writes finds no room in turn, and the machine stays as it was. */
+/* Fails each disk write of `work` in turn with ENOSPC. The state must not change. */
 static unsigned try_until_it_works(enum error_code (*work)(void)) {
     for (unsigned refused = 0;; refused++) {
         fill_after(refused, refused % 2 == 0);
@@ -414,7 +413,7 @@ static unsigned try_until_it_works(enum error_code (*work)(void)) {
         }
         EXPECT(code == ERROR_NOSPACE || code == ERROR_BUSY);
         if (refused % 4 == 0) {
-            check(); /* which flushes */
+            check(); /* This also flushes. */
             apply_up_to(applied_index() + 1);
         }
     }
@@ -436,7 +435,7 @@ static void work_on_full_disk(void *data) {
     fixture_end(&f);
 }
 
-/* What a flush, a compaction or an export had no room for comes again, and is whole then. */
+/* A flush, compaction or export that runs out of space is complete after a retry. */
 SCENARIO(a_full_disk_loses_nothing) {
     begin_with_digests();
     run_whole(work_on_full_disk, NULL);
@@ -597,15 +596,15 @@ static void read_old_files(void *data) {
     fixture_end(&f);
 }
 
-/* However often the files that it reads are merged and replaced meanwhile. */
+/* This holds however often compaction replaces the snapshot's files. */
 SCENARIO(a_snapshot_stays_as_it_was) {
     begin_with_digests();
     run_whole(read_old_files, NULL);
 }
 
-/* ---- writers ---- */
+/* ---- idempotency sessions ---- */
 
-/* Retries of earlier writes, a result that takes a page, and writers that come and go. */
+/* Includes retries, a result that fills a page, and sessions that open and close. */
 static void make_numbered_writes(uint64_t round) {
     begin();
     for (uint64_t i = 0; i < 50; i++) {
@@ -646,7 +645,7 @@ static void write_numbered_on_full_disk(void *data) {
     fixture_end(&f);
 }
 
-/* Every write to the disk fails in turn; what sessions remember is whole in the end. */
+/* Each disk write fails in turn, and the stored results must be complete in the end. */
 SCENARIO(sessions_survive_failed_flushes) {
     run_whole(write_numbered_on_full_disk, NULL);
 }

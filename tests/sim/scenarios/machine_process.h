@@ -1,4 +1,4 @@
-/* A state machine in a process of its own, handled by what unit tests share. */
+/* Runs a state machine in its own simulated process, with the fixture of the unit tests. */
 #pragma once
 
 #include <string.h>
@@ -12,9 +12,9 @@
 
 #include "tests/unit/node/machine/once_fixture.h"
 
-/* What the process before has left in memory means nothing to this one. */
+/* Resets the fixture, whose state from the previous process is invalid. */
 static inline void begin_machine(void) {
-    fixture_begin(&f, ""); /* the root, which survives whatever happens */
+    fixture_begin(&f, ""); /* The root directory survives any crash. */
     now_ms = START_MS;
 }
 
@@ -23,7 +23,7 @@ static inline void open_machine(void) {
     fixture_open(&f);
 }
 
-/* Runs `work` in a process that ends by itself, in order. */
+/* Runs `work` in a process that must exit normally. */
 static inline void run_whole(void (*work)(void *data), void *data) {
     if (!process_run(work, data, 0, DIES_ALONE)) {
         sim_fail("EXPECTED no such end: %s", last_words());

@@ -1,5 +1,4 @@
-/* Shards and their state machines: falling behind, commits, the cut of the log, and snapshots to
- * followers. */
+/* Replicas and their state machines: apply lag, flushes, log truncation and snapshots. */
 #include <stdio.h>
 #include <string.h>
 
@@ -8,7 +7,7 @@
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 
-/* Commits come soon, and the log is cut behind them. */
+/* These options cause frequent flushes and log truncation. */
 static const struct cluster_options small = {
     .n_nodes = 3, .snapshot_log_bytes = 64 * KIB, .trailing_entries = 64};
 
@@ -52,7 +51,7 @@ SCENARIO(a_leader_catches_up_before_it_is_ready) {
     EXPECT_ANSWER("value", next->id, "GET key");
 }
 
-/* Also with what is no longer in the log's cache. */
+/* It also applies entries that are no longer in the log's cache. */
 SCENARIO(a_follower_that_pauses_catches_up) {
     found_cluster((struct cluster_options){.n_nodes = 3, .log_cache = 64 * KIB});
     struct node *follower = other_node(leader_of(0)->id, 0);
@@ -64,14 +63,13 @@ SCENARIO(a_follower_that_pauses_catches_up) {
     EXPECT(shard_of(follower)->state.keys == 200);
 }
 
-/* --- commits ---------------------------------------------------------------------------------- */
+/* --- flushes ---------------------------------------------------------------------------------- */
 
 static uint64_t durable_of(const struct node *node) {
     return shard_of(node)->durable.applied_index;
 }
 
-/* After enough bytes one makes the state durable, and the log is cut behind it, but for what helps
- * slow followers. */
+/* Enough writes trigger a flush, which truncates the log except for the trailing entries. */
 SCENARIO(a_commit_cuts_the_log) {
     found_cluster(small);
     fill(200);
@@ -96,12 +94,12 @@ SCENARIO(an_idle_shard_is_committed) {
     EXPECT(durable_of(leader) == shard_of(leader)->state.applied_index);
 }
 
-/* What a commit has no room for stays in memory and in the log, and the next one has it. Until then
- * the leader takes nothing more that grows. */
+/* If a flush runs out of space, its changes stay in memory and in the log for the next one.
+ * Meanwhile the leader refuses writes that need space. */
 SCENARIO(a_commit_without_room_comes_again) {
     found_cluster(small);
     struct node *node = leader_of(0);
-    run_for_ms(12000); /* what came before is committed */
+    run_for_ms(12000); /* Earlier entries are flushed. */
     uint64_t durable = durable_of(node);
     fail_jobs(node, 1u << JOB_WRITE_FLUSH);
     fill(40);
@@ -114,12 +112,12 @@ SCENARIO(a_commit_without_room_comes_again) {
     EXPECT_ANSWER("OK", node->id, "SET key value");
 }
 
-/* Until its rows are written and listed, nothing counts as committed, and what was applied
- * meanwhile is not part of it. */
+/* A flush counts only when its rows are written and in the manifest. It excludes the entries that
+ * are applied meanwhile. */
 SCENARIO(the_log_waits_for_a_commit) {
     found_cluster(small);
     struct node *node = leader_of(0);
-    run_for_ms(12000); /* what came before is committed */
+    run_for_ms(12000); /* Earlier entries are flushed. */
     uint64_t durable = durable_of(node);
     (void)hold_flush(node, true);
     fill(300);
@@ -135,14 +133,14 @@ SCENARIO(the_log_waits_for_a_commit) {
 
 /* --- snapshots -------------------------------------------------------------------------------- */
 
-/* A follower that was away for longer than the log reaches back gets the database. Until it has
- * that, the log keeps what follows it. */
+/* A follower that needs truncated entries gets a snapshot. Until it has installed the snapshot, the
+ * leader retains the entries after it. */
 SCENARIO(a_snapshot_to_a_follower) {
     found_cluster(small);
     struct node *leader = leader_of(0);
     struct node *away = other_node(leader->id, 0);
     part_network((uint64_t)1 << away->id);
-    run_for_ms(6000); /* for so long the log waits for it */
+    run_for_ms(6000); /* The leader stops retaining entries for the follower. */
     fill(300);
     EXPECT(first_of(leader) > 10);
     part_network(0);
@@ -152,15 +150,15 @@ SCENARIO(a_snapshot_to_a_follower) {
     uint64_t got = shard_snapshot_hold(shard_of(leader)).index;
     fill(300);
     run_for_ms(200);
-    EXPECT(first_of(leader) > got + 100); /* it has that */
+    EXPECT(first_of(leader) > got + 100); /* The follower has caught up. */
     node_kill(away, true);                /* the installed state survives */
     node_start(away);
     fill(10);
     settle_cluster();
 }
 
-/* To put a large one in place takes long. Meanwhile libraft asks for the next, which is declined;
- * the log still has what follows the first. */
+/* Installing a large snapshot takes long. Meanwhile libraft requests another, which the follower
+ * declines. The log must retain the entries after the first. */
 SCENARIO(one_snapshot_does_for_a_follower_that_takes_its_time) {
     found_cluster(small);
     struct node *leader = leader_of(0);
@@ -186,8 +184,8 @@ SCENARIO(one_snapshot_does_for_a_follower_that_takes_its_time) {
 
 struct backup {
     struct node *node;
-    enum error_code code; /* ERROR_UNCERTAIN: not known yet */
-    uint64_t index;       /* of its last entry */
+    enum error_code code; /* ERROR_UNCERTAIN until the job completes */
+    uint64_t index;       /* last entry in the backup */
 };
 
 static void note_backup(void *data, struct job *job) {
@@ -202,7 +200,7 @@ static void begin_backup(void *data) {
     EXPECT(shard_pin_backup(shard_of(backup->node), false, note_backup, backup));
 }
 
-/* libraft asks for a snapshot for the node's neighbour. */
+/* Simulates libraft's request to send a snapshot to the next node. */
 static void need_snapshot(void *data) {
     struct node *node = data;
     struct group_event needed = {.kind = GROUP_SNAPSHOT_NEEDED, .node = node->id % 3 + 1};
@@ -213,7 +211,8 @@ static void end_backup(void *data) {
     shard_unpin_backup(shard_of(data));
 }
 
-/* The commit under way began before some of what a snapshot has to have: it waits for one more. */
+/* The flush in progress lacks entries that the snapshot needs, so the snapshot waits for
+ * another. */
 SCENARIO(a_snapshot_has_what_was_applied_before) {
     found_cluster((struct cluster_options){.n_nodes = 3});
     struct backup backup = {.node = leader_of(0)};
@@ -232,7 +231,7 @@ SCENARIO(a_snapshot_has_what_was_applied_before) {
     run_in_node(backup.node, end_backup, backup.node);
     UNTIL(shard_snapshot_pins(shard) == 0);
     run_in_node(backup.node, need_snapshot, backup.node);
-    UNTIL(shard_snapshot_hold(shard).follower != 0); /* it was sent */
+    UNTIL(shard_snapshot_hold(shard).follower != 0); /* The snapshot was sent. */
     UNTIL(shard_snapshot_pins(shard) == 0);
 }
 
@@ -242,7 +241,7 @@ static void expect_log_to_be_cut(const struct node *node) {
     UNTIL(first_of(node) > before);
 }
 
-/* Else no other one could be made. */
+/* A snapshot that is not released would block all later ones. */
 SCENARIO(a_snapshot_that_comes_to_nothing_is_let_go) {
     found_cluster(small);
     struct backup backup = {.node = leader_of(0)};
@@ -254,7 +253,8 @@ SCENARIO(a_snapshot_that_comes_to_nothing_is_let_go) {
     expect_log_to_be_cut(backup.node);
     hold_jobs(backup.node, true);
     run_in_node(backup.node, need_snapshot, backup.node);
-    part_network((uint64_t)1 << backup.node->id); /* it is deposed before it has the file */
+    /* The node is deposed before the snapshot exists. */
+    part_network((uint64_t)1 << backup.node->id);
     UNTIL(!shards_is_leader(backup.node->server->shards, 0));
     hold_jobs(backup.node, false);
     run_for_ms(100);
@@ -269,7 +269,8 @@ static bool accepts(const struct node *node, struct snapshot_info info, int64_t 
     return shard_accepts_snapshot(shard_of(node), &info);
 }
 
-/* One that is old, of a leader of the past or for a leader, or while the own one is sent. */
+/* A replica declines a snapshot that is outdated or from a deposed leader. It also declines any
+ * snapshot while it leads or sends its own. */
 SCENARIO(snapshots_that_are_not_wanted) {
     found_cluster(small);
     struct node *leader = leader_of(0);
@@ -405,8 +406,7 @@ SCENARIO(a_received_snapshot_that_is_corrupt_on_disk_is_discarded) {
     expect_caught_up_durably(node);
 }
 
-/* --- when commits come -------------------------------------------------------------------------
- */
+/* --- flush triggers --------------------------------------------------------------------------- */
 
 /* One command with many keys, or one that makes a value a little longer. */
 static void change_much(struct talk *talk, unsigned kind) {
@@ -425,9 +425,9 @@ static void change_much(struct talk *talk, unsigned kind) {
     (void)talk_answer(talk);
 }
 
-/* Changes of many keys, deletes of keys that are not there and changes of a long value are short
- * entries. What a crash would have to repeat of them stays below the bound all the same, but for
- * what is applied while a commit ends. */
+/* Multi-key writes, deletions of missing keys and changes to a long value are small entries that
+ * are expensive to replay. The replay time must still stay within its limit, apart from entries
+ * that are applied during a flush. */
 SCENARIO(what_a_crash_repeats_is_bounded) {
     enum { MOST_US = 20000, ROUNDS = 300 };
     found_cluster((struct cluster_options){.snapshot_log_bytes = 64 * MIB});
@@ -449,13 +449,13 @@ SCENARIO(what_a_crash_repeats_is_bounded) {
     }
 }
 
-/* Entries that change more than the state machine's cache holds do not stay uncommitted. */
+/* Changes that exceed the state machine's cache are flushed early. */
 SCENARIO(a_full_cache_is_committed_early) {
     enum { TOGETHER = 50 };
     found_cluster((struct cluster_options){.shard_cache = MIB, .snapshot_log_bytes = 64 * MIB});
     const struct shard *shard = shard_of(leader_of(0));
     struct talk *talk = talk_to(leader_of(0)->id);
-    run_for_ms(12000); /* what came before is committed */
+    run_for_ms(12000); /* Earlier entries are flushed. */
     uint64_t committed = shard->state.flushed_index;
     uint64_t began = kernel_now();
     for (unsigned i = 0; i < 3000; i++) {
@@ -469,8 +469,8 @@ SCENARIO(a_full_cache_is_committed_early) {
     EXPECT(shard->state.flushed_index > committed + 500);
 }
 
-/* Sets the same keys again and again, resting so long after each; returns the longest step of a
- * merge meanwhile. */
+/* Overwrites the same keys repeatedly, pausing for `rest_ms` after each batch. Returns the longest
+ * compaction step. */
 static uint64_t longest_merge_ms(struct talk *talk, unsigned together, uint64_t rest_ms) {
     enum { KEYS = 2000 };
     const struct shard *shard = shard_of(leader_of(0));
@@ -494,7 +494,7 @@ SCENARIO(merges_take_their_time_while_little_is_written) {
     found_cluster((struct cluster_options){.snapshot_log_bytes = 2 * MIB, .shard_cache = 32 * MIB});
     struct talk *talk = talk_to(leader_of(0)->id);
     uint64_t calm_ms = longest_merge_ms(talk, 10, 10);
-    (void)longest_merge_ms(talk, 50, 5); /* until it has noticed */
+    (void)longest_merge_ms(talk, 50, 5); /* The throttle adapts to the new rate. */
     uint64_t busy_ms = longest_merge_ms(talk, 50, 5);
     EXPECT(busy_ms > 0 && 2 * calm_ms > 3 * busy_ms);
 }

@@ -1,4 +1,4 @@
-/* Members of a shard's group: voters, standbys and replicas that join. */
+/* The members of a shard: voters, learners and joining replicas. */
 #include <stdio.h>
 #include <string.h>
 
@@ -33,7 +33,7 @@ static bool is_there(const struct node *seen_by, const struct node *node, enum p
     return member_presence(group_of(seen_by, 0), node->id) == presence;
 }
 
-/* Starts another node, and has it let in. */
+/* Starts another node and adds it to the cluster. */
 static struct node *add_node(unsigned id) {
     struct node *node = cluster_node(id);
     struct node *leader = leader_of(0);
@@ -46,9 +46,8 @@ static struct node *add_node(unsigned id) {
     return node;
 }
 
-/* The only voter makes a standby the second one, and dies before the standby hears of it. It cannot
- * lead again without the vote of a node that takes itself for a standby, and the old leader for
- * alive. */
+/* The only voter promotes a learner, and dies before the learner hears of it. To lead again, it
+ * needs the vote of a node that considers itself a learner and the old leader alive. */
 SCENARIO(a_promoted_standby_votes) {
     found_cluster((struct cluster_options){.n_nodes = 2, .n_founders = 1});
     struct node *leader = leader_of(0);
@@ -69,7 +68,7 @@ SCENARIO(a_promoted_standby_votes) {
     EXPECT_ANSWER("1", leader->id, "GET a");
 }
 
-/* A leader that takes the last node for one that is being added refuses at once. */
+/* A leader that knows of the pending addition refuses the removal. */
 static void remove_unless_adding(void *data) {
     const struct request *request = data;
     struct error error;
@@ -78,9 +77,8 @@ static void remove_unless_adding(void *data) {
     EXPECT(code == ERROR_NONE || strstr(error.message, "is being added") != NULL);
 }
 
-/* Four voters and one to come. A leader proposes the fifth, of which nobody else hears; the next
- * one wants to take that leader out. Majorities of both configurations can be had without a voter
- * in common. */
+/* A leader of four voters proposes a fifth, which the other three never learn. The next leader
+ * tries to remove the old one. The two configurations would have disjoint quorums. */
 SCENARIO_SEEDS(a_change_waits_for_an_entry_of_its_term, 4) {
     found_cluster((struct cluster_options){.n_nodes = 5, .n_founders = 4});
     struct node *first = leader_of(0);
@@ -104,7 +102,7 @@ static void hand_over(void *data) {
     EXPECT(group_transfer(shards_group(node->server->shards, 0), clock_monotonic_ms(), 0));
 }
 
-/* The standby has the longest log of those that answer, but cannot lead. */
+/* The learner has the longest log among the followers, but cannot lead. */
 SCENARIO(a_transfer_goes_to_a_voter) {
     found_cluster((struct cluster_options){.n_nodes = 3, .n_founders = 2});
     struct node *leader = leader_of(0);
@@ -125,8 +123,7 @@ SCENARIO(a_transfer_goes_to_a_voter) {
     UNTIL(cluster_leader(0) == other->id);
 }
 
-/* Were the log's first entry gone and nothing else, libraft would take a new node for one that has
- * all it needs. */
+/* If only the first entry were truncated, libraft would assume that a new node needs nothing. */
 static void cut_first_entry(void *data) {
     struct node *node = data;
     struct server *server = node->server;
@@ -149,7 +146,7 @@ SCENARIO(a_joining_node_needs_the_first_entry) {
     settle_cluster();
 }
 
-/* ---- what a leader proposes ---- */
+/* ---- configuration proposals ---- */
 
 struct proposal {
     struct node *leader;
@@ -194,7 +191,7 @@ SCENARIO(one_change_at_a_time) {
     cluster_node(4)->listed = true;
     cluster_node(5)->listed = true;
     EXPECT(!is_taken(other, 4, STANDBY));
-    EXPECT(!is_taken(first, first->id, STANDBY)); /* it has to hand over first */
+    EXPECT(!is_taken(first, first->id, STANDBY)); /* It must transfer its leadership first. */
     EXPECT(!is_taken(first, first->id, ABSENT));
     for (unsigned i = 1; i <= 3; i++) {
         net_path(i, first->id)->latency_ns = 20 * SIM_MS;
@@ -220,8 +217,8 @@ SCENARIO(a_new_leader_commits_before_it_changes_members) {
     EXPECT(is_taken(next, 4, STANDBY));
 }
 
-/* A standby hears its leader: it helps nobody to depose it, although it is asked by who knows it as
- * a voter. */
+/* A learner that hears its leader rejects a pre-vote, even from a node that considers it a
+ * voter. */
 SCENARIO(a_standby_keeps_its_leader) {
     found_cluster((struct cluster_options){.n_nodes = 3, .n_founders = 2});
     struct node *leader = leader_of(0);
@@ -239,9 +236,9 @@ SCENARIO(a_standby_keeps_its_leader) {
     EXPECT(answer->kind == PEER_MESSAGE_VOTE_RESULT && !answer->vote_result.granted);
 }
 
-/* ---- replicas that join with nothing ---- */
+/* ---- empty replicas that join ---- */
 
-/* What it copies names it as a voter, even as the only one: an earlier node had its number. */
+/* The copied log names the node as the only voter, because an earlier node had its ID. */
 SCENARIO(a_replaced_node_does_not_take_itself_for_another) {
     found_cluster((struct cluster_options){.n_nodes = 2, .n_founders = 1});
     struct node *first = leader_of(0);

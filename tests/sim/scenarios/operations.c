@@ -1,6 +1,5 @@
-/* The way of an operation to its leader and back: what becomes of it when leaders die, links break,
- * leadership moves and answers are lost. SET ... NX on keys of their own: what was carried out
- * twice would answer nil. */
+/* The outcome of a forwarded operation when leaders die, connections break, leadership moves and
+ * replies are lost. Writes use SET NX on distinct keys, so a duplicate would return nil. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -42,7 +41,7 @@ static struct router_stats stats_of(const struct node *node) {
     return router_stats(node->server->router);
 }
 
-/* For less than a second: then the server looks itself. */
+/* The effect lasts less than a second, until the server measures its disk again. */
 static void refuse_growth(struct node *leader, bool refuses) {
     ((struct disk_usage *)disk_usage(leader->server->disk))->is_low = refuses;
 }
@@ -52,7 +51,7 @@ SCENARIO(every_node_serves) {
     for (unsigned id = 1; id <= 3; id++) {
         struct talk *talk = talk_to(id);
         talk_send(talk, "SET key by-%u", id);
-        talk_send(talk, "GET key"); /* behind it, without waiting for its answer */
+        talk_send(talk, "GET key"); /* pipelined after the write */
         talk_send(talk, "GET missing");
         char value[16];
         snprintf(value, sizeof value, "by-%u", id);
@@ -65,7 +64,8 @@ SCENARIO(every_node_serves) {
     }
 }
 
-/* Behind writes that are under way others gather until they are as many, or for a moment. */
+/* While writes are in flight, later ones are batched until they are as many or a short delay
+ * ends. */
 SCENARIO(writes_gather_behind_others) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -85,8 +85,8 @@ SCENARIO(writes_gather_behind_others) {
 
 /* --- leaders die ------------------------------------------------------------------------------ */
 
-/* A forwarded write gathers at the leader, which answers a later read of somebody else and dies:
- * the write is sent to the next one. */
+/* A forwarded write waits in the leader's batch. The leader serves another client's later read and
+ * then dies. The write is resent to the next leader. */
 SCENARIO(a_leader_dies_with_a_gathering_write) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -109,7 +109,7 @@ SCENARIO(a_leader_dies_with_a_gathering_write) {
     EXPECT_ANSWER("after", origin->id, "GET key");
 }
 
-/* Whatever reached another log by then, each is answered, once, and carried out, once. */
+/* Each write is applied and answered exactly once, however far it had been replicated. */
 SCENARIO_SEEDS(a_leader_dies_with_writes_in_flight, 6) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -123,7 +123,7 @@ SCENARIO_SEEDS(a_leader_dies_with_writes_in_flight, 6) {
     EXPECT_ANSWER("40", origin->id, "DBSIZE");
 }
 
-/* It comes back as a follower, learns that its writes were overwritten, and forwards them. */
+/* The old leader returns as a follower, learns that its writes were lost, and forwards them. */
 SCENARIO(a_deposed_leader_settles_its_own) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -139,8 +139,8 @@ SCENARIO(a_deposed_leader_settles_its_own) {
     settle_cluster();
 }
 
-/* Its writes of the older term were kept in its log: the newer term commits them, and nobody sends
- * them again. */
+/* The leader's log keeps its writes of the older term. The newer term commits them, so they are not
+ * resent. */
 SCENARIO(leadership_lost_and_regained) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -161,7 +161,7 @@ SCENARIO(leadership_lost_and_regained) {
     settle_cluster();
 }
 
-/* Nobody can tell, and only then: the origin stays cut off until the deadline. */
+/* The outcome is uncertain only if the gateway stays partitioned until the deadline. */
 SCENARIO(uncertain_only_at_the_deadline) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -183,13 +183,14 @@ SCENARIO(uncertain_only_at_the_deadline) {
     EXPECT(begins(talk_answer(late), "NOLEADER"));
     part_network(0);
     settle_cluster();
-    EXPECT_ANSWER("nil", origin->id, "GET late"); /* -NOLEADER: not carried out */
+    /* -NOLEADER means that the write had no effect. */
+    EXPECT_ANSWER("nil", origin->id, "GET late");
 }
 
-/* --- links ------------------------------------------------------------------------------------ */
+/* --- connections ------------------------------------------------------------------------------ */
 
-/* Both nodes live on, the link between them breaks: a fence tells which writes arrived.
- * Few seeds apply a fence while a later write is in flight, so this needs many. */
+/* The connection between two live nodes breaks, and a fence reveals which writes arrived. Few seeds
+ * apply a fence while a later write is in flight, so this needs many. */
 SCENARIO_SEEDS(a_link_breaks_under_writes, 100) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -214,8 +215,8 @@ static bool is_reply(unsigned from, unsigned to, const struct peer_message *mess
     return message->type == PEER_MESSAGE_REPLY;
 }
 
-/* The link stays up: writes are answered from the log, refusals and reads are found out by a fence,
- * long before the deadline. */
+/* The connection stays up. The log provides the results of writes, and a fence reveals lost
+ * rejections and reads long before the deadline. */
 SCENARIO(replies_are_lost) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -238,8 +239,8 @@ SCENARIO(replies_are_lost) {
     EXPECT_NEXT("value", read);
 }
 
-/* -NOSPACE for the first write is lost, the second one is carried out: the first is not sent again
- * behind it. */
+/* The first write's -NOSPACE is lost and the second write is applied. The first must not be resent
+ * after the second. */
 SCENARIO(a_lost_refusal_keeps_the_order) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -263,8 +264,7 @@ static bool is_forward(unsigned from, unsigned to, const struct peer_message *me
     return message->type == PEER_MESSAGE_FORWARD;
 }
 
-/* A leader's refusal is late: the operation has been sent to the next leader, for which it must not
- * count. */
+/* A rejection arrives after the operation was resent to the next leader, and must be ignored. */
 SCENARIO(a_late_refusal_of_an_earlier_attempt) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -286,8 +286,8 @@ SCENARIO(a_late_refusal_of_an_earlier_attempt) {
 
 /* --- order ------------------------------------------------------------------------------------ */
 
-/* Pipelined writes of one key, each of which answers with the one before. Large ones travel on a
- * slower priority than small ones. */
+/* Pipelines GETSET on one key, so that each reply reveals the previous write. Large writes use a
+ * slower priority class than small ones. */
 static void expect_order(void (*trouble)(unsigned i)) {
     found_cluster(three);
     struct talk *talk = talk_to(other_node(leader_of(0)->id, 0)->id);
@@ -335,8 +335,8 @@ SCENARIO_SEEDS(the_order_survives_a_leader, 6) {
     expect_order(kill_leader);
 }
 
-/* The leader refuses some of a stream, and would take others behind them, which are on their way.
- */
+/* The leader rejects part of a series, and could then accept later operations that are in
+ * flight. */
 static void abort_transfer(unsigned i) {
     struct node *leader = leader_of(0);
     struct node *origin = other_node(leader->id, 0);
@@ -388,7 +388,7 @@ SCENARIO_SEEDS(transfers_under_load, 2) {
     }
 }
 
-/* Nobody takes it up: it is given up, and writes go on. */
+/* The target does not respond, so the transfer times out and writes resume. */
 SCENARIO(a_transfer_that_aborts) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -405,8 +405,8 @@ SCENARIO(a_transfer_that_aborts) {
     EXPECT(group_term(shards_group(leader->server->shards, 0)) == term);
 }
 
-/* It waits for the next proposal when its time is over: it must not be called not carried out, and
- * then be proposed. */
+/* A write times out while it waits in a batch. It may still be proposed, so it must not be reported
+ * as having no effect. */
 SCENARIO(a_gathering_write_is_late) {
     found_cluster((struct cluster_options){.n_nodes = 1});
     struct node *leader = leader_of(0);
@@ -423,8 +423,7 @@ SCENARIO(a_gathering_write_is_late) {
 
 /* --- snapshots -------------------------------------------------------------------------------- */
 
-/* The origin missed so much that it gets a snapshot, which may contain its write: nobody can tell.
- */
+/* The gateway catches up from a snapshot, which may or may not contain its write. */
 SCENARIO(a_snapshot_hides_the_outcome) {
     found_cluster((struct cluster_options){.n_nodes = 3,
                                            .snapshot_log_bytes = 64 * KIB,
@@ -439,7 +438,7 @@ SCENARIO(a_snapshot_hides_the_outcome) {
     talk_send(talk, "SET hidden value NX");
     run_for_ms(5);
     part_network(bit(origin));
-    run_for_ms(6000); /* for so long the log waits for it */
+    run_for_ms(6000); /* The leader stops retaining entries for the gateway. */
     for (unsigned i = 0; i < 100; i++) {
         talk_send_value(filler, slice_make(value, sizeof value), "SET fill");
         EXPECT_NEXT("OK", filler);
@@ -452,8 +451,8 @@ SCENARIO(a_snapshot_hides_the_outcome) {
     settle_cluster();
 }
 
-/* The leader has taken it and not run it yet when the link breaks. Its origin learns by a fence
- * that it is not in the log, and sends it again: the first must come to nothing. */
+/* The connection breaks while a script is queued at the leader. A fence shows the gateway that the
+ * script is not in the log, so it is resent. The first attempt must have no effect. */
 SCENARIO(a_script_before_a_fence_has_no_effect) {
     static const char counts[] = "EVAL add 1 n 1";
     found_cluster((struct cluster_options){.n_nodes = 3});

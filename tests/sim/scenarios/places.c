@@ -1,4 +1,4 @@
-/* Shards that live on some of the nodes: how they move, and how the others answer for them. */
+/* Replica placement: how shards move, and how nodes without a replica serve them. */
 #include <stdio.h>
 #include <string.h>
 
@@ -13,7 +13,7 @@
 #include "tests/sim/scenario.h"
 #include "tests/sim/thresholds.h"
 
-/* The shard that these are about: 0 is on every node. */
+/* The shard under test. Shard 0 is unsuitable, because every node has it. */
 enum { SHARD = 1 };
 
 static unsigned starved; /* the node whose messages are lost */
@@ -29,7 +29,7 @@ static bool votes(const struct node *node) {
     return member_presence(group_of(leader_of(SHARD), SHARD), node->id) == VOTER;
 }
 
-/* A running one that is neither of these; 0 stands for nobody. */
+/* Returns a running node other than `a` and `b`, either of which may be 0. */
 static struct node *find_node(bool is_voter, unsigned a, unsigned b) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         struct node *node = cluster_node(i);
@@ -48,7 +48,7 @@ static struct node *follower(void) {
     return find_node(true, leader_of(SHARD)->id, 0);
 }
 
-/* In a project of the shard. */
+/* Connects to a project in the shard. */
 static struct talk *talk_in(const struct node *node, unsigned shard) {
     char project[16];
     unsigned number = 0;
@@ -65,7 +65,7 @@ static void order(const char *change, const struct node *node) {
     UNTIL(strcmp(ask(other_node(node->id, 0)->id, "CLUSTER %s %u", change, node->id), "OK") == 0);
 }
 
-/* --- where they are --------------------------------------------------------------------------- */
+/* --- placement -------------------------------------------------------------------------------- */
 
 SCENARIO(shards_are_spread_and_every_node_answers_for_all) {
     found_placed((struct cluster_options){.n_nodes = 6, .n_shards = 5, .n_zones = 3});
@@ -125,7 +125,7 @@ SCENARIO(a_gateway_that_loses_its_replica_does_not_throttle_copies) {
     EXPECT_NEXT("1", talk);
 }
 
-/* places_check_change() sees to the number of voters. */
+/* places_check_change() checks the number of voters. */
 SCENARIO_SEEDS(a_drained_leader_hands_its_shard_over_and_no_write_fails, 3) {
     found_placed((struct cluster_options){.n_nodes = 5});
     struct node *drained = leader_of(SHARD);
@@ -148,7 +148,7 @@ SCENARIO_SEEDS(a_drained_leader_hands_its_shard_over_and_no_write_fails, 3) {
     UNTIL(places_are_done());
 }
 
-/* Which move_rate paces, unlike entries. */
+/* move_rate throttles snapshots, but not entries. */
 SCENARIO(a_shard_with_a_short_log_moves_as_a_snapshot) {
     found_placed((struct cluster_options){.n_nodes = 4});
     struct node *taker = far_node();
@@ -192,7 +192,7 @@ SCENARIO_SEEDS(a_lost_zone_is_made_up_for_and_welcome_back, 2) {
     EXPECT_OF("1", talk, "GET a");
 }
 
-/* --- removals beside drains ------------------------------------------------------------------- */
+/* --- removals during drains ------------------------------------------------------------------- */
 
 static unsigned count_voters(void) {
     uint64_t ids[LIMIT_NODES];
@@ -506,9 +506,9 @@ SCENARIO_SEEDS(a_departing_node_redirects_only_cluster_mode_clients, 2) {
     EXPECT(strstr(ask(other->id, "CLUSTER SLOTS"), host) == NULL);
 }
 
-/* --- replicas that were given up -------------------------------------------------------------- */
+/* --- deleted replicas ------------------------------------------------------------------------- */
 
-/* All but the beginning of the shard's log. */
+/* Matches all appends except the one that starts the shard's log. */
 static bool is_later_entries(unsigned from, unsigned to, const struct peer_message *message) {
     struct raft_wire wire;
     (void)from;
@@ -517,7 +517,7 @@ static bool is_later_entries(unsigned from, unsigned to, const struct peer_messa
            wire.append.prev_index > 0;
 }
 
-/* The old one knows of three voters, and the emptied one is among them. */
+/* The stale node's configuration has three voters, including the deleted replica. */
 SCENARIO_SEEDS(an_emptied_replica_elects_nobody_who_lacks_what_it_had, 2) {
     found_placed((struct cluster_options){.n_nodes = 5, .repair_after_ms = 2000});
     struct node *old = follower();
@@ -560,7 +560,7 @@ SCENARIO_SEEDS(power_fails_while_a_replica_is_given_up, 8) {
     drained->process->die_after_ios = 1 + kernel_random(16);
     UNTIL(drained->state == NODE_DOWN);
     node_start(drained);
-    /* What it has found may have been in memory only. */
+    /* The state that the node found at startup may have been only in the page cache. */
     UNTIL(drained->server != NULL && drained->server->local.is_started);
     run_for_ms(20);
     node_kill(drained, true);
@@ -599,7 +599,7 @@ SCENARIO(a_replica_removal_that_fails_is_finished_after_a_restart) {
           !shard_has_anything(shards_get(drained->server->shards, SHARD)));
 }
 
-/* --- the outcome of a far node's write -------------------------------------------------------- */
+/* --- write outcomes on a node without a replica ----------------------------------------------- */
 
 static bool is_reply(unsigned from, unsigned to, const struct peer_message *message) {
     struct forward_reply reply;
@@ -619,7 +619,7 @@ static bool is_forward(unsigned from, unsigned to, const struct peer_message *me
     return message->type == PEER_MESSAGE_FORWARD;
 }
 
-/* An INCR at a far node, of which these messages are lost. */
+/* Sends an INCR through a node without a replica, and drops the selected messages. */
 static struct talk *write_losing(lose_fn is_lost, uint64_t request_timeout_ms) {
     found_placed((struct cluster_options){.n_nodes = 5, .request_timeout_ms = request_timeout_ms});
     struct talk *talk = talk_in(far_node(), SHARD);
@@ -657,7 +657,7 @@ SCENARIO(a_far_write_that_never_arrived_is_sent_again) {
     EXPECT_OF("3", talk, "GET a");
 }
 
-/* An orderly stop commits, so the next start does not apply the entry again. */
+/* A graceful stop flushes, so the next start does not replay the entry. */
 SCENARIO(a_far_write_that_no_replica_remembers_is_uncertain) {
     struct node *voters[3];
     struct talk *talk = write_losing(is_reply, 30000);
@@ -676,7 +676,7 @@ SCENARIO(a_far_write_that_no_replica_remembers_is_uncertain) {
     EXPECT_OF("2", talk, "GET a");
 }
 
-/* --- reads and the feed at a far node --------------------------------------------------------- */
+/* --- reads and the change feed on a node without a replica ------------------------------------ */
 
 SCENARIO(a_far_session_read_is_not_overtaken_when_its_answer_is_lost) {
     found_placed((struct cluster_options){.n_nodes = 4});
@@ -685,7 +685,7 @@ SCENARIO(a_far_session_read_is_not_overtaken_when_its_answer_is_lost) {
     EXPECT_OF("OK", writer, "SET a 1");
     EXPECT_OF("OK", reader, "CONSISTENCY SESSION");
     for (unsigned i = 0; i < 8; i++) {
-        EXPECT_OF("1", reader, "GET a"); /* until it may have several reads under way */
+        EXPECT_OF("1", reader, "GET a"); /* This allows the connection several reads in flight. */
     }
     lose_messages(is_reply);
     talk_send(reader, "GET a");

@@ -1,4 +1,4 @@
-/* Readers: they copy the log, answer reads nearby, and nobody waits for them. */
+/* Read replicas copy the log and serve local reads, and the cluster never waits for them. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -95,14 +95,14 @@ SCENARIO_SEEDS(a_reader_reads_and_never_votes, 3) {
     EXPECT_NEXT("1", near);
     EXPECT(kernel_now() < began_ns + FAR_MS * SIM_MS);
 
-    /* One's own write is waited for. */
+    /* A session read waits for the connection's own write. */
     struct talk *own = read_at(reader, "SESSION");
     talk_send(own, "SET a 2");
     EXPECT_NEXT("OK", own);
     talk_send(own, "GET a");
     EXPECT_NEXT("2", own);
 
-    /* With two of three voters gone the reader makes no majority, and still answers. */
+    /* With two of three voters down, the read replica provides no quorum but still serves reads. */
     struct node *leader = leader_of(0);
     node_kill(leader, false);
     node_kill(other_node(leader->id, reader->id), false);
@@ -112,7 +112,7 @@ SCENARIO_SEEDS(a_reader_reads_and_never_votes, 3) {
     EXPECT_NEXT("2", near);
 }
 
-/* It is asked by who knows an earlier node of its id, which had a vote. */
+/* The candidate may remember an earlier voter with the same ID. */
 SCENARIO(a_reader_never_votes) {
     found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
     struct node *reader = add_reader(4);
@@ -129,14 +129,15 @@ SCENARIO(a_reader_never_votes) {
     EXPECT(group_term(group_of(reader, 0)) < wire.term);
 }
 
-/* A wrong hint, which the others follow: they elect while the leader still waits for answers. */
+/* Makes a follower believe that its leader is dead, so that an election ends before the leader has
+ * stepped down. */
 static void take_for_gone(void *data) {
     const struct node *node = data;
     struct group *group = shards_group(node->server->shards, 0);
     group_peer_gone(group, clock_monotonic_ms(), group_leader(group));
 }
 
-/* What a reader hears of a leader that was deposed without knowing it is not news. */
+/* Messages from a leader that was unknowingly deposed do not make a read replica fresh. */
 SCENARIO_SEEDS(a_reader_knows_how_old_it_is, 5) {
     found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 1");
@@ -163,7 +164,7 @@ SCENARIO_SEEDS(a_reader_knows_how_old_it_is, 5) {
     talk_send(near, "GET a");
     EXPECT_NEXT("2", near);
 
-    /* Nothing is known after a restart, before a leader has answered. */
+    /* After a restart, the age is unknown until a leader has replied. */
     part_network(bit(reader));
     node_kill(reader, false);
     node_start(reader);
@@ -191,7 +192,7 @@ static bool level_waits_for(struct node *leader, unsigned node) {
     return patience.waits;
 }
 
-/* Writes, changes of members and, in the end, the feature level go on without it. */
+/* Writes, membership changes and eventually finalization proceed without the read replica. */
 SCENARIO_SEEDS(nobody_waits_for_a_reader, 3) {
     found_cluster((struct cluster_options){.n_nodes = 5, .n_founders = 3});
     struct node *reader = add_reader(5);
@@ -235,8 +236,8 @@ static void write_much(const struct node *to, unsigned n) {
     }
 }
 
-/* A disk that lied, or an old copy of it: what the reader had acknowledged is gone. It gets that
- * back, and nobody steps down for it. */
+/* A read replica loses acknowledged entries, because its disk ignored syncs or was reverted. It
+ * catches up again, and the leader does not step down. */
 SCENARIO_SEEDS(a_reader_comes_back_with_old_data, 3) {
     found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
     struct node *leader = leader_of(0);
@@ -260,8 +261,8 @@ SCENARIO_SEEDS(a_reader_comes_back_with_old_data, 3) {
     EXPECT_NEXT("4", near);
 }
 
-/* Its link takes minutes for what a shard holds. Writes go on, the log is cut, and a node that is
- * to vote gets its copy first. */
+/* The read replica's snapshot would take minutes. Writes and log truncation continue, and a future
+ * voter gets its snapshot first. */
 SCENARIO_SEEDS(a_slow_reader_gives_way, 2) {
     found_cluster((struct cluster_options){
         .n_nodes = 5, .n_founders = 3, .trailing_entries = 16, .snapshot_log_bytes = 256 * KIB});

@@ -1,5 +1,5 @@
-/* Reads that a replica answers by itself, and operations that wait for a state machine: what they
- * promise while the replica is cut off, behind, or does not get on. */
+/* The guarantees of follower reads, and of operations that wait for a state machine, while the
+ * replica is partitioned, lagging or stalled. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -30,7 +30,7 @@ static void expect_eventual(const struct node *node, unsigned most_ms, const cha
     EXPECT(begins(talk_answer(talk), answer));
 }
 
-/* What the connection has seen, for another one. */
+/* Formats the CONSISTENCY arguments that continue this session on another connection. */
 static void take_position(struct talk *talk, char consistency[200]) {
     talk_send(talk, "TOKEN");
     snprintf(consistency, 200, "SESSION %s", talk_answer(talk));
@@ -61,7 +61,7 @@ SCENARIO(a_follower_that_is_cut_off_says_how_old_it_is) {
     expect_eventual(follower, 200, "new"); /* The age spans two heartbeats, which may be late. */
 }
 
-/* It goes by when a majority last followed it. */
+/* A leader's age is the time since a quorum last responded. */
 SCENARIO(a_leader_that_is_cut_off_says_how_old_it_is) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -92,7 +92,7 @@ SCENARIO(contact_without_progress_is_stale) {
     expect_eventual(follower, 105, "new"); /* two heartbeats and their delay */
 }
 
-/* The time of the start is no contact. */
+/* A restart does not count as contact with a leader. */
 SCENARIO(a_start_is_no_contact) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -108,7 +108,7 @@ SCENARIO(a_start_is_no_contact) {
     expect_eventual(follower, 0, "old");
 }
 
-/* A node that has nothing yet does not answer that there is nothing. */
+/* A replica without state must not report keys as missing. */
 SCENARIO(a_node_without_state_does_not_answer) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -123,7 +123,7 @@ SCENARIO(a_node_without_state_does_not_answer) {
 
 /* --- sessions --------------------------------------------------------------------------------- */
 
-/* Whichever node it wrote through. */
+/* This holds regardless of the node that took the write. */
 SCENARIO(a_session_waits_for_what_it_has_seen) {
     char consistency[200];
     found_cluster(three);
@@ -164,11 +164,11 @@ SCENARIO(a_session_never_goes_back) {
     run_for_ms(TIMEOUT_MS - 100);
     EXPECT(talk_answers(late) == 0);
     EXPECT(begins(talk_answer(late), "STALE"));
-    talk_send(before, "GET key"); /* for what it has not seen it need not wait */
+    talk_send(before, "GET key"); /* A session does not wait for writes that it has not seen. */
     EXPECT_NEXT("old", before);
 }
 
-/* Pipelined reads with writes going on around them: what they see only grows, in their order. */
+/* Pipelined reads are monotonic during concurrent writes. */
 SCENARIO_SEEDS(pipelined_reads_only_go_forward, 3) {
     enum { READS = 60 };
     found_cluster(three);
@@ -189,10 +189,10 @@ SCENARIO_SEEDS(pipelined_reads_only_go_forward, 3) {
     EXPECT(seen > READS / 2);
 }
 
-/* --- state machines that do not get on -------------------------------------------------------- */
+/* --- stalled state machines ------------------------------------------------------------------- */
 
-/* Reads end at their deadline all the same; their bound is that of the answer, not of the question.
- */
+/* Reads still end at their deadline. MAXSTALE applies when the reply is made, not when the request
+ * arrives. */
 SCENARIO(reads_of_a_hanging_machine) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -225,15 +225,15 @@ SCENARIO(reads_of_a_hanging_machine) {
     EXPECT(begins(talk_answer(bounded), "STALE"));
 }
 
-/* It must not answer from before what was acknowledged elsewhere: the reads wait, and are answered
- * when it goes on. */
+/* The leader must not miss a write that another node has acknowledged, so its reads wait until the
+ * state machine resumes. */
 SCENARIO(reads_behind_a_stalled_machine) {
     found_cluster(three);
     struct node *leader = leader_of(0);
     struct node *origin = other_node(leader->id, 0);
     EXPECT_ANSWER("OK", leader->id, "SET key old");
     hold_jobs(leader, true);
-    EXPECT_ANSWER("OK", origin->id, "SET key new"); /* the origin applies it */
+    EXPECT_ANSWER("OK", origin->id, "SET key new"); /* The gateway applies it. */
     struct talk *read = talk_to(leader->id);
     talk_send(read, "GET key");
     run_for_ms(5);

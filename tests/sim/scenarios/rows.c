@@ -1,5 +1,5 @@
-/* Rows in sorted files on a disk that loses power at any write, sync and change of a name, and that
- * runs full: what a flush promised is there afterwards, and nothing of what it did not. */
+/* The LSM tree on a disk that fills up, or loses power at any write, sync or rename. Afterwards it
+ * must contain exactly the flushed data. */
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -16,10 +16,10 @@ enum { CRASHES = 100 };
 
 static const char path[] = "/data/shard.db";
 
-/* What survives the process; its memory does not. */
+/* State that outlives the simulated process and its heap. */
 static struct model_test test;
 static struct model flushed;
-static struct model uncertain; /* of a flush that may or may not have happened */
+static struct model uncertain; /* the state after a flush whose outcome is unknown */
 static bool must_stop;
 
 static void process_has_ended(struct process *process) {
@@ -152,7 +152,7 @@ static void copy_often(void *data) {
     }
 }
 
-/* The disk takes only a part of some writes, and has room. */
+/* The disk has space, but accepts only part of some writes. */
 SCENARIO(a_short_write_is_no_full_disk) {
     (void)lone_disk();
     EXPECT(process_run(copy_often, NULL, 0, DIES_ALONE));

@@ -1,4 +1,4 @@
-/* Leadership goes where there is space on the disk. */
+/* Leadership moves to nodes that have disk space. */
 #include "node/server/server_internal.h"
 #include "os/clock.h"
 #include "tests/sim/scenario.h"
@@ -16,8 +16,8 @@ static bool may_lead(const struct node *seen_by, const struct node *node) {
                           host_monotonic_ns(seen_by->host) / SIM_MS);
 }
 
-/* Nothing is written: an idle leader goes as well. Only when its disk has been well for a while
- * does a node lead again. */
+/* Even an idle leader transfers its leadership. A node leads again only after it has had enough
+ * space for a while. */
 SCENARIO_SEEDS(a_full_leader_hands_over, 3) {
     found_cluster(three);
     struct node *first = leader_of(0);
@@ -62,7 +62,7 @@ SCENARIO(a_leader_stays_when_most_disks_are_full) {
     EXPECT(leader_of(0) == leader && group_term(group_of(leader, 0)) == term);
 }
 
-/* Disks about their limits: leadership moves now and then, not all the time. */
+/* Disks that hover around their limits cause only occasional leadership transfers. */
 SCENARIO(leadership_does_not_go_to_and_fro) {
     found_cluster(three);
     struct node *never = other_node(leader_of(0)->id, 0);
@@ -81,7 +81,7 @@ static uint64_t try_at(struct node *node, uint64_t now_ms) {
     return space_update(&server->space, shards_group(server->shards, 0), 0, true, now_ms);
 }
 
-/* Nobody takes over: another one is tried, later and later. */
+/* If a transfer fails, the leader tries another node, with backoff. */
 static void try_in_vain(void *data) {
     struct node *node = data;
     uint64_t now_ms = clock_monotonic_ms();

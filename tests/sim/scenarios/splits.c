@@ -1,5 +1,5 @@
-/* Shards that split at the worst of moments. splits.c and invariants.c see to what must hold
- * inside; these ask for the keys, and wait for the split to end. */
+/* Splits at the worst moments. splits.c and invariants.c check the internal invariants, while these
+ * scenarios read the keys and wait for the split to complete. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +14,7 @@
 #include "tests/sim/scenario.h"
 #include "tests/sim/splits.h"
 
-/* The last shard of the founding is the parent. Of its two projects, `goes` is isolated. */
+/* The last initial shard is the parent. Of its two projects, `goes` is isolated. */
 static unsigned parent;
 static unsigned child;
 static char stays[16];
@@ -38,7 +38,7 @@ static void send_large(struct talk *talk, const char *command) {
     talk_send_value(talk, slice_make(value, sizeof value), command);
 }
 
-/* So much that it is committed into files, and the log is cut. */
+/* Writes enough to cause a flush and a log truncation. */
 static void write_much(const struct node *node, const char *project) {
     struct talk *talk = talk_in(node, project);
     for (unsigned i = 0; i < 6; i++) {
@@ -60,7 +60,7 @@ static bool voters_are_identified(const struct group *group) {
     return !group_is_changing(group);
 }
 
-/* Without `trailing_entries` its log is cut all the time. */
+/* Unless `trailing_entries` is set, the log is truncated constantly. */
 static void found_parent(struct cluster_options options) {
     if (options.trailing_entries == 0) {
         options.snapshot_log_bytes = 64 * KIB;
@@ -166,7 +166,7 @@ SCENARIO_SEEDS(a_split_needs_no_snapshot_and_the_child_is_led_where_its_parent_i
     }
 }
 
-/* Each node has its own connection and key, and always some writes on their way. */
+/* Each node has its own connection and key, and always has writes in flight. */
 static void count_across_split(void) {
     enum { AHEAD = 60 };
     unsigned n_nodes = cluster_options()->n_nodes;
@@ -207,7 +207,7 @@ SCENARIO(a_split_does_not_wait_for_ever_for_a_parent_that_commits_with_each_tick
     count_across_split();
 }
 
-/* A node hears of the split by shard 0 while its earlier writes are still with the parent. */
+/* A node learns of the split from shard 0 while the parent still has its earlier writes. */
 SCENARIO_SEEDS(pipelined_writes_of_far_nodes_keep_their_order_across_a_split, 3) {
     found_parent((struct cluster_options){
         .n_nodes = 5, .n_shards = 2, .replicas = 3, .trailing_entries = LONG_LOG});
@@ -238,7 +238,8 @@ SCENARIO(numbered_writes_and_versions_go_on_across_a_split) {
     EXPECT_OF("1", talk_in(cluster_node(3), stays), "ONCE %s 3 INCR n", session);
 }
 
-/* Libraries that know no splits read once at the leader, and take that for all of the founder. */
+/* Libraries without split support read once from the leader, and assume that this covers the whole
+ * initial shard. */
 SCENARIO(a_session_that_has_seen_the_parent_does_not_go_back_in_the_child) {
     found_parent((struct cluster_options){.n_nodes = 3});
     plan_split(cluster_node(1));
@@ -271,9 +272,9 @@ SCENARIO_SEEDS(the_next_split_is_accepted_once_a_split_is_reported_done, 8) {
 
 /* --- crashes ---------------------------------------------------------------------------------- */
 
-enum { SPLIT_CALLS = 300 }; /* more than a node makes of its disk between plan and end */
+enum { SPLIT_CALLS = 300 }; /* more disk calls than a node makes during a split */
 
-/* False: the split was done before. */
+/* Returns false if the split completed before the power loss. */
 static bool lose_power_at(struct node *node, unsigned call) {
     node->process->die_by_power = true;
     node->process->die_after_ios = call;
@@ -300,7 +301,7 @@ static bool lose_power_in_copy(unsigned call) {
     return WEXITSTATUS(status) == 0;
 }
 
-/* Nobody else has what it loses. */
+/* No peer can replace what the node loses. */
 SCENARIO(a_lone_node_loses_power_at_each_call_of_a_split) {
     found_parent((struct cluster_options){0});
     plan_split(cluster_node(1));
@@ -331,7 +332,7 @@ SCENARIO_SEEDS(all_nodes_lose_power_at_some_call_of_a_split, SPLIT_CALLS / 20) {
     expect_done();
 }
 
-/* The others end it without the leader. */
+/* The other nodes complete the split. */
 SCENARIO_SEEDS(the_leader_loses_power_at_some_call_of_a_split, SPLIT_CALLS / 20) {
     found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
     struct node *leader = leader_of(parent);
@@ -352,7 +353,7 @@ static bool is_behind_entry(unsigned from, unsigned to, const struct peer_messag
            shard_has_proposed_split(shards_get(cut_off->server->shards, parent));
 }
 
-/* In turn, nobody gets the entry, and the leader does not hear that all have it. */
+/* Depending on the seed, either the entry or its acknowledgments are lost. */
 SCENARIO_SEEDS(the_leader_changes_at_the_entry_of_a_split, 4) {
     found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
     cut_off = leader_of(parent);
@@ -368,7 +369,7 @@ SCENARIO_SEEDS(the_leader_changes_at_the_entry_of_a_split, 4) {
     expect_done();
 }
 
-/* --- replicas that are behind ----------------------------------------------------------------- */
+/* --- lagging replicas ------------------------------------------------------------------------- */
 
 SCENARIO_SEEDS(a_replica_that_was_away_for_a_split_gets_both_shards, 4) {
     found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
@@ -459,8 +460,8 @@ SCENARIO(a_node_that_misses_a_split_closes_the_files_it_had_prepared) {
     expect_done();
 }
 
-/* One voter has applied the entry and has the child, one has acknowledged it and is down, and the
- * third one has been away for longer than the log reaches. The child gets nothing through. */
+/* One voter has applied the entry and has the child. The second has acknowledged the entry and is
+ * down. The third needs entries that are truncated. All messages of the child are dropped. */
 static void split_with_one_child(struct node *leader, struct node *acked, struct node *away) {
     node_kill(away, true);
     write_much(leader, stays);
@@ -473,7 +474,7 @@ static void split_with_one_child(struct node *leader, struct node *acked, struct
     node_kill(acked, true);
 }
 
-/* Were the two to get snapshots of the parent, the child would be gone with the one disk. */
+/* If the other two voters got snapshots of the parent, the child would be lost with this disk. */
 SCENARIO_SEEDS(the_only_node_with_the_child_of_a_split_loses_its_disk, 4) {
     found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
     struct node *leader = leader_of(parent);
@@ -495,7 +496,7 @@ SCENARIO_SEEDS(the_only_node_with_the_child_of_a_split_loses_its_disk, 4) {
     expect_done();
 }
 
-/* The voter that was away can neither catch up with the parent, nor hear of the child there. */
+/* The voter that was down can neither catch up with the parent nor learn of the child from it. */
 SCENARIO_SEEDS(a_split_ends_with_a_majority_of_which_one_needs_a_snapshot, 4) {
     found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
     struct node *leader = leader_of(parent);
@@ -509,7 +510,7 @@ SCENARIO_SEEDS(a_split_ends_with_a_majority_of_which_one_needs_a_snapshot, 4) {
     expect_done();
 }
 
-/* Its own replica would tell it of the child, and so would any operation for the project. */
+/* The node would learn of the child from its own replica, or from any operation on the project. */
 SCENARIO(a_node_that_has_not_heard_of_a_split_lists_no_part_of_the_projects) {
     found_parent((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(parent);
@@ -526,7 +527,7 @@ SCENARIO(a_node_that_has_not_heard_of_a_split_lists_no_part_of_the_projects) {
            NULL);
 }
 
-/* The node has the child, and forgets of it until its parent has applied the entry again. */
+/* After a restart, the node is unaware of its child until the parent has replayed the entry. */
 SCENARIO(a_watch_follows_its_project_to_the_child_of_a_split_that_is_replayed) {
     found_parent((struct cluster_options){.n_nodes = 3, .trailing_entries = LONG_LOG});
     struct node *node = follower();
@@ -551,7 +552,7 @@ static bool is_of_child_and_to(unsigned from, unsigned to, const struct peer_mes
     return is_of_child(from, to, message) && to == cut_off->id;
 }
 
-/* The child's first members name the directory that was lost, and its votes are forgotten. */
+/* The child's initial configuration names the lost data directory, whose votes are forgotten. */
 SCENARIO_SEEDS(a_replaced_node_replays_the_entry_of_a_split, 4) {
     found_parent((struct cluster_options){
         .n_nodes = 3, .n_shards = 1 + scenario_seed() % 2, .trailing_entries = LONG_LOG});
@@ -587,7 +588,7 @@ SCENARIO_SEEDS(the_disk_is_full_from_some_write_of_a_split_on, SPLIT_CALLS / 10)
     struct node *node = cluster_node(1);
     struct disk *disk = node->host->disk;
     plan_split(node);
-    node->process->io_failed = true; /* where it is its log that finds no room, it ends */
+    node->process->io_failed = true; /* The process exits if its log runs out of space. */
     disk->full_after = 4 * scenario_seed();
     disk->stays_full = true;
     run_for_ms(2000);
@@ -604,7 +605,7 @@ static bool is_of_shard_0(unsigned from, unsigned to, const struct peer_message 
     return message->group == 0 && message->type <= PEER_MESSAGE_RAFT_LAST;
 }
 
-/* Nodes that start find the child by their replica of the parent. */
+/* Restarted nodes find the child through their replica of the parent. */
 SCENARIO_SEEDS(a_split_that_is_planned_needs_no_majority_of_shard_0, 3) {
     found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
     plan_split(cluster_node(1));
@@ -623,7 +624,7 @@ SCENARIO_SEEDS(a_split_that_is_planned_needs_no_majority_of_shard_0, 3) {
     expect_done();
 }
 
-/* A step of a merge can outlast the time that a split waits, and the next can follow at once. */
+/* A compaction step can outlast a split's wait, and the next step can follow at once. */
 SCENARIO(files_are_opened_for_the_child_beside_a_merge) {
     static const uint8_t value[1024];
     found_parent((struct cluster_options){

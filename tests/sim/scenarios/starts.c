@@ -1,4 +1,4 @@
-/* What a replica makes of its log when it starts: that must fit together, and to its database. */
+/* At startup, a replica's log must be consistent with itself and with the database. */
 #include "base/assert.h"
 #include "tests/sim/scenarios/log_process.h"
 
@@ -46,7 +46,7 @@ static void append(enum log_entry_kind kind, uint64_t term, struct payload *payl
     payload_unref(payload);
 }
 
-/* With a state machine that has applied so much, in a process that ends here. */
+/* Expects the group to refuse to start at this applied index, and ends the process. */
 static void expect_refusal(uint64_t applied_index) {
     struct error error;
     struct payload *config = config_of(1);
@@ -54,7 +54,7 @@ static void expect_refusal(uint64_t applied_index) {
     uint64_t last = log_state(opened, 0).last;
     EXPECT(group_start(group, 1000, applied_index, 1, applied_index > 0 ? 1 : 0,
                        payload_slice(config), &error) == ERROR_CORRUPT);
-    EXPECT(log_state(opened, 0).last == last); /* nothing was thrown away */
+    EXPECT(log_state(opened, 0).last == last); /* No entry was discarded. */
     die();
 }
 
@@ -63,7 +63,7 @@ static void begin_log(uint64_t term) {
     log_set_vote(opened, 0, term, 0, NULL);
 }
 
-/* An older copy of the database: the entries in between are nowhere on this node. */
+/* The database is an old copy, so the entries between it and the log are missing. */
 static void start_behind(void *data) {
     (void)data;
     begin_log(1);
@@ -114,7 +114,7 @@ SCENARIO(logs_that_do_not_fit_are_refused) {
     }
 }
 
-/* Of the two records only the first one survived. */
+/* Only the first of the two bootstrap records survived. */
 static void start_half_founded(void *data) {
     (void)data;
     begin_log(1);
@@ -124,7 +124,8 @@ static void start_half_founded(void *data) {
     die();
 }
 
-/* Copied is the beginning of the log, where an earlier node of this number was the only voter. */
+/* The node has copied the start of the log, where an earlier node with its ID was the only
+ * voter. */
 static void start_joining(void *data) {
     struct error error;
     (void)data;
@@ -155,7 +156,7 @@ static void hear(struct group *group, const struct raft_wire *wire) {
     buffer_free(&header);
 }
 
-/* It does not stand for election either when a leader that hands over asks it to. */
+/* A joining replica does not campaign even as the target of a leadership transfer. */
 static void start_joining_others(void *data) {
     struct error error;
     const struct group_server servers[] = {{.id = 1, .address = "10.0.0.1:7201", .voter = true},

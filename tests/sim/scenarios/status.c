@@ -207,7 +207,7 @@ static void compare_plan(void) {
     }
 }
 
-/* --- bringing a combination about ------------------------------------------------------------- */
+/* --- setting up a combination ----------------------------------------------------------------- */
 
 static bool try_write(unsigned shard) {
     char project[] = "a";

@@ -1,5 +1,5 @@
-/* Cluster time: who tells it after elections, restarts and with clocks that are wrong, and when
- * keys expire. That times in the log never fall is looked at in every run (origins.c). */
+/* Cluster time and expiry across elections, restarts and wrong clocks. origins.c checks in every
+ * run that times in the log never decrease. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -60,7 +60,7 @@ static void start_all(void) {
     }
 }
 
-/* The first leader of a new cluster takes the median of the walls. */
+/* The first leader of a new cluster uses the median of the wall clocks. */
 SCENARIO(the_first_clock_is_the_median_wall) {
     host_get(2)->wall_offset_ms += 5000;
     host_get(3)->wall_offset_ms += 250 * HOUR_MS;
@@ -71,8 +71,8 @@ SCENARIO(the_first_clock_is_the_median_wall) {
     EXPECT(clock_ms + 1000 > least_ms && clock_ms <= least_ms + 5000);
 }
 
-/* It carries the time on, although its wall is a year ahead or behind: a key neither dies nor comes
- * back. */
+/* The new leader continues the cluster time although its wall clock is a year off, so TTLs are
+ * unaffected. */
 SCENARIO(a_new_leader_with_a_skewed_wall) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -90,7 +90,7 @@ SCENARIO(a_new_leader_with_a_skewed_wall) {
     EXPECT(lost_ms <= passed_ms + 20 && lost_ms >= passed_ms - 100);
 }
 
-/* By more than messages can have been late: it is so no longer. */
+/* A follower corrects its clock if it is ahead by more than any message delay can explain. */
 SCENARIO(a_follower_that_is_ahead_falls_back) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -102,8 +102,8 @@ SCENARIO(a_follower_that_is_ahead_falls_back) {
     EXPECT(time_ms_of(ahead) + 200 > time_ms && time_ms_of(ahead) < time_ms + 400);
 }
 
-/* For a while nobody gets a batch, while probes pass: a leader could confirm reads long before its
- * first tick is committed. */
+/* Batches are dropped for a while but probes pass, so a leader could confirm reads long before its
+ * first tick commits. */
 static uint64_t batches_pass_at;
 
 static bool is_early_batch(unsigned from, unsigned to, const struct peer_message *message) {
@@ -123,7 +123,7 @@ static bool is_early_batch(unsigned from, unsigned to, const struct peer_message
     return false;
 }
 
-/* Asks for a key through all nodes before there is a leader: none may see it. */
+/* Reads a key through all nodes before there is a leader. None may return it. */
 static void expect_gone(const char *key) {
     struct talk *talks[4] = {NULL};
     lose_messages(is_early_batch);
@@ -143,7 +143,7 @@ static void expect_gone(const char *key) {
     lose_messages(NULL);
 }
 
-/* For an hour: time has passed, by the walls. */
+/* The wall clocks measure the hour of downtime. */
 SCENARIO(the_whole_cluster_was_down) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -158,8 +158,8 @@ SCENARIO(the_whole_cluster_was_down) {
     EXPECT(ttl_ms > 3500000 && ttl_ms <= 3600000);
 }
 
-/* What the walls did while the cluster was up does not count when all have been down, but only what
- * has passed since. It is in the files already: a power failure does not forget it. */
+/* A full restart counts only the downtime, and not earlier steps of the wall clocks. Their offset
+ * is stored durably, so it survives a power loss. */
 SCENARIO(walls_that_were_stepped_before_all_were_down) {
     found_cluster(three);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET key value PX 600000");
@@ -175,8 +175,7 @@ SCENARIO(walls_that_were_stepped_before_all_were_down) {
     EXPECT(ttl_ms > 510000 && ttl_ms <= 540000);
 }
 
-/* The only node that was there all the time knows how long the others were away: its clock needs no
- * wall, but nobody has ticked meanwhile. */
+/* The surviving node measures the outage without a wall clock, but no tick was logged meanwhile. */
 SCENARIO(no_majority_for_longer_than_a_key_lives) {
     found_cluster(three);
     struct node *leader = leader_of(0);
@@ -191,7 +190,7 @@ SCENARIO(no_majority_for_longer_than_a_key_lives) {
 
 enum { HERD = 3 * MACHINE_PURGE_STEP + 100 };
 
-/* Keys that all fall due at the same time. */
+/* Sets many keys that expire at the same time. */
 static void set_herd(const struct node *node, uint64_t due_ms) {
     struct talk *talk = talk_to(node->id);
     for (unsigned i = 0; i < HERD; i++) {
@@ -235,8 +234,8 @@ SCENARIO(a_herd_expires_at_once) {
     settle_cluster();
 }
 
-/* Nothing is written and nothing expires, so no entry comes; what is left of a key's time shrinks
- * all the same. When it is over a tick removes the key, on every replica. */
+/* An idle shard logs no entries, but TTLs still count down. At the expiry, an entry removes the key
+ * from every replica. */
 SCENARIO(time_passes_while_nothing_happens) {
     found_cluster(three);
     settle_levels();
@@ -261,8 +260,8 @@ SCENARIO(time_passes_while_nothing_happens) {
     settle_cluster();
 }
 
-/* It hears the new time long before it has the entries: what it tells an archiver must not leap
- * along. covered.c looks at that. */
+/* The node learns the new time long before it has the entries. The time that it reports to an
+ * archiver must not jump too, which covered.c checks. */
 SCENARIO(time_leaps_while_a_node_is_away) {
     found_cluster(three);
     EXPECT_ANSWER("OK", 1, "SET a 1");

@@ -1,4 +1,4 @@
-/* Who waits for whom when space, memory and turns run out. */
+/* Admission and fairness when disk space, memory or the write window runs out. */
 #include <stdio.h>
 #include <string.h>
 
@@ -33,7 +33,7 @@ static unsigned count_inflight(const struct node *node, unsigned shard) {
     return n;
 }
 
-/* Clients use both shards. */
+/* Marks both shards as active. */
 static void note_use(void *data) {
     struct router *router = ((struct node *)data)->server->router;
     for (unsigned shard = 0; shard < 2; shard++) {
@@ -41,7 +41,7 @@ static void note_use(void *data) {
     }
 }
 
-/* Deletes pass: that is how space is won back. */
+/* Deletions are accepted, because they free space. */
 SCENARIO(a_full_disk_refuses_what_grows) {
     found_cluster((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
@@ -56,7 +56,7 @@ SCENARIO(a_full_disk_refuses_what_grows) {
     EXPECT_ANSWER("OK", leader->id, "SET other value");
 }
 
-/* Beyond what may be under way operations are refused, not queued. */
+/* Operations beyond the in-flight limit are refused instead of queued. */
 SCENARIO(too_much_under_way_is_refused) {
     found_cluster((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
@@ -73,8 +73,8 @@ SCENARIO(too_much_under_way_is_refused) {
     EXPECT_NEXT("OK", first);
 }
 
-/* While another shard is in use, most of a flood waits at the node it came to, wherever the leader
- * is. Without one nothing waits. */
+/* While another shard is active, most of a flood waits at its gateway, wherever the leader is.
+ * Otherwise nothing waits. */
 SCENARIO(a_flood_beside_another_shard) {
     found_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 2, .shard_window = 128});
     settle_levels();
@@ -103,8 +103,8 @@ SCENARIO(a_flood_beside_another_shard) {
     }
 }
 
-/* A project that sends little waits for a few writes of the one that floods their shard, whichever
- * node the flood came to. */
+/* A quiet project waits for only a few writes of a project that floods its shard, through any
+ * node. */
 SCENARIO(a_flood_beside_another_project) {
     found_cluster((struct cluster_options){.n_nodes = 3, .shard_window = 128});
     for (unsigned id = 1; id <= 3; id++) {
@@ -129,8 +129,8 @@ SCENARIO(a_flood_beside_another_project) {
     }
 }
 
-/* It takes another priority than the reads under way, and waits until these are done: there is an
- * end to them although more come all the time. */
+/* A large write uses another priority class, so it waits for the reads in flight. A steady stream
+ * of new reads must not starve it. */
 SCENARIO(a_large_write_between_reads) {
     static uint8_t value[FORWARD_NORMAL_MAX + 1];
     found_cluster((struct cluster_options){.n_nodes = 3});
@@ -150,7 +150,7 @@ SCENARIO(a_large_write_between_reads) {
     EXPECT_NEXT("OK", write);
 }
 
-/* Writes that never got their turn were not carried out, and the client hears that. */
+/* Writes that time out before they enter the window are reported as having no effect. */
 SCENARIO(the_deadline_behind_the_window) {
     found_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 2, .shard_window = 64});
     struct node *leader = leader_of(0);

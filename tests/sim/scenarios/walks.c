@@ -1,4 +1,4 @@
-/* Reads that pause among tombstones, or behind other walks. */
+/* Reads that pause among tombstones, or wait for other scans. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* Authorities and certificates made in memory, for tests and fuzz targets that speak TLS. */
+/* In-memory CAs and certificates for tests and fuzz targets. */
 #pragma once
 
 #include <openssl/pem.h>
@@ -19,15 +19,15 @@ struct tls_pair {
     struct buffer key;
 };
 
-/* What differs between certificates; a zeroed one is a server's that is valid now. */
+/* The properties of a certificate. A zeroed struct gives a currently valid server certificate. */
 struct tls_wish {
     const char *names; /* subjectAltName, or NULL */
     const char *usage; /* extendedKeyUsage; NULL: serverAuth,clientAuth */
-    long from_s;       /* validity, seconds from now; both 0: a day ago until in 30 days */
+    long from_s;       /* validity in seconds from now; -1 to +30 days if both are 0 */
     long until_s;
 };
 
-/* Out of memory in a fixture: nothing to test any more. */
+/* Aborts if an allocation in the fixture has failed. */
 static void *tls_made(void *made) {
     if (made == NULL) {
         abort();

@@ -1,4 +1,4 @@
-/* A client and the servers that it speaks to, which do what the test says. */
+/* A client and the fake servers that it connects to. */
 #pragma once
 
 #include "tests/unit/client/fake_server.h"
@@ -50,7 +50,7 @@ static inline void stop(struct fixture *fixture) {
     }
 }
 
-/* GET key within `timeout_ms`; the error comes no later than that, with room for a busy machine. */
+/* Runs GET, and checks that it returns within `timeout_ms` plus a margin for busy machines. */
 static inline int get(struct fixture *fixture, uint32_t timeout_ms) {
     uint64_t before = now_ms();
     int error = ikv_get(fixture->project, ikv_text("key"), timeout_ms, NULL);
@@ -62,7 +62,7 @@ static inline int set(struct fixture *fixture, uint32_t timeout_ms) {
     return ikv_set(fixture->project, ikv_text("key"), ikv_text("x"), NULL, timeout_ms, NULL);
 }
 
-/* To requests whose callback is count_answer(). */
+/* The number of calls of count_answer(). */
 static atomic_int answers;
 
 static inline void count_answer(void *data, ikv_reply *reply) {

@@ -1,6 +1,6 @@
-/* A RESP server of the test's own, in a thread: it answers what every node answers (PING, topology,
- * projects, sessions of numbered writes) and asks the test for the rest, which may answer nonsense,
- * close, or never answer at all. Each test has one or more of them. */
+/* A fake RESP server in its own thread. It has default replies for PING, the topology, projects and
+ * idempotency sessions. The test's handler can send any other reply, close the connection or
+ * stall. */
 #pragma once
 
 #include <arpa/inet.h>
@@ -21,18 +21,18 @@ enum { FAKE_CONNECTIONS = 64, FAKE_ARGS = 64, FAKE_LOG_SIZE = 1 << 20, FAKE_REPL
 
 enum fake_action {
     FAKE_REPLY,   /* send `reply` */
-    FAKE_DEFAULT, /* what every node answers */
+    FAKE_DEFAULT, /* send the default reply */
     FAKE_CLOSE,   /* send `reply`, then close */
     FAKE_STALL    /* send `reply`, then nothing more over this connection */
 };
 
-/* A command as the test sees it: without ONCE, whose parts stand beside it. */
+/* A received command, with any ONCE prefix parsed into separate fields. */
 struct fake_command {
     unsigned connection; /* number, from 1 in the order of accepting */
-    const char *project; /* in use on the connection, "" at first */
+    const char *project; /* the connection's current project; initially "" */
     unsigned argc;
     const char *argv[FAKE_ARGS];
-    const char *session; /* of ONCE, or "" */
+    const char *session; /* the ONCE session, or "" */
     uint64_t sequence;
     uint64_t done;
     char reply[FAKE_REPLY_SIZE]; /* the test fills it */
@@ -57,13 +57,13 @@ struct fake_server {
     atomic_bool stopping;
     atomic_bool closes_all; /* set by tests: closes every connection once */
     fake_handler handler;
-    void *data; /* the test's */
+    void *data; /* owned by the test */
     struct fake_connection connections[FAKE_CONNECTIONS];
     unsigned accepted;
     unsigned sessions;
-    char topology[FAKE_REPLY_SIZE]; /* "": unknown command */
+    char topology[FAKE_REPLY_SIZE]; /* If this is empty, the command is reported as unknown. */
     pthread_mutex_t mutex;
-    char *log; /* "NUMBER PROJECT COMMAND ..." lines of everything that came */
+    char *log; /* a line "NUMBER PROJECT COMMAND ..." for each command */
     size_t log_size;
 };
 
@@ -96,7 +96,7 @@ static inline char *fake_take_log(struct fake_server *server) {
     return copy;
 }
 
-/* How many commands of the log hold the text. */
+/* Counts the occurrences of the text in the log. */
 static inline unsigned fake_count(struct fake_server *server, const char *text) {
     char *log = fake_take_log(server);
     unsigned count = 0;
@@ -121,7 +121,7 @@ static inline enum fake_action fake_say(struct fake_command *command, const char
     return FAKE_REPLY;
 }
 
-/* What every node answers. */
+/* Writes the default reply. */
 static inline void fake_answer(struct fake_server *server, struct fake_connection *connection,
                                struct fake_command *command) {
     if (fake_is(command, "PING")) {
@@ -279,7 +279,7 @@ static inline void *fake_run(void *data) {
     return NULL;
 }
 
-/* Its address is taken, it does not answer yet: for tests that name it in a topology. */
+/* Binds a port without serving it yet, so that a topology can include the server. */
 static inline void fake_bind(struct fake_server *server) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t size = sizeof address;
@@ -335,7 +335,7 @@ static inline void fake_stop(struct fake_server *server) {
     free(server->log);
 }
 
-/* The usual: one server that is the whole cluster. */
+/* Starts a single-node cluster. */
 static inline void fake_start(struct fake_server *server, fake_handler handler, void *data) {
     fake_bind(server);
     fake_name_each_other(server, 1);

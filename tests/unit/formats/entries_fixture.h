@@ -13,7 +13,7 @@ enum { OUT = 2048 };
 
 /* How a file is read. */
 struct way {
-    enum table_form table; /* TABLE_NONE: by its beginning */
+    enum table_form table; /* TABLE_NONE detects the format */
     const char *encoding;
     size_t piece;
 };
@@ -48,7 +48,7 @@ static void read_file(struct slice file, const struct way *way, char *out) {
     text_input_free(&text);
 }
 
-/* The beginning of an error's text is enough. */
+/* `expected` may be a prefix of the output. */
 static void check_bytes(struct slice file, struct way way, const char *expected) {
     char out[OUT];
     for (way.piece = 1; way.piece < 100; way.piece = way.piece * 3 + 1) {

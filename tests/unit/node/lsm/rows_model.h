@@ -1,5 +1,5 @@
-/* A plain map of what rows should say, and random operations on both. Who includes it says what
- * CHECK() does with something that is not so: it serves unit tests and the simulator. */
+/* A reference model of the LSM tree, and random operations on both. The including file defines
+ * CHECK(), so that unit tests and the simulator can share it. */
 #pragma once
 
 #include <stdio.h>
@@ -19,7 +19,7 @@ struct model_row {
     uint32_t size;
     uint64_t version;
     uint64_t expires_at_ms;
-    uint64_t seed; /* of the value */
+    uint64_t seed; /* determines the value */
     uint64_t hash;
 };
 
@@ -51,7 +51,7 @@ static inline void model_sql(struct model_test *test, const char *sql) {
     CHECK(sqlite3_exec(test->shard, sql, NULL, NULL, NULL) == SQLITE_OK);
 }
 
-/* Opens the rows in files that begin with `path`, with the shard's database there. */
+/* Opens the shard's database at `path`, and the LSM files with that prefix. */
 static inline void model_open(struct model_test *test, const char *path) {
     struct error error = {0};
     CHECK(sqlite3_open(path, &test->shard) == SQLITE_OK);
@@ -70,7 +70,8 @@ static inline void model_close(struct model_test *test) {
     CHECK(sqlite3_close(test->shard) == SQLITE_OK);
 }
 
-/* The last steps of a flush; of a compaction, when none was begun. False when the disk is full. */
+/* Commits the manifest for a flush, or for a compaction if no flush has begun. Returns false if the
+ * disk is full. */
 static inline bool model_end_flush(struct model_test *test, uint64_t entry) {
     char sql[100];
     struct error error = {0};
@@ -112,7 +113,7 @@ static inline void model_compact(struct model_test *test, bool is_idle) {
 static inline struct slice model_key(unsigned i, char text[MODEL_KEY_SIZE]) {
     static const char *const stems[] = {"a", "b:", "b:c", "\xff"};
     int size = snprintf(text, MODEL_KEY_SIZE, "%s%04u", stems[i * 4 / MODEL_KEYS], i);
-    return slice_make(text, i == 0 ? 0 : (size_t)size); /* the empty key is one too */
+    return slice_make(text, i == 0 ? 0 : (size_t)size); /* The empty key is valid too. */
 }
 
 static inline struct row_place model_place(const struct model *model, unsigned project, unsigned i,
@@ -158,7 +159,8 @@ static inline uint64_t model_random_expiry(struct model_test *test) {
                                            : 0;
 }
 
-/* Mostly a row is looked at before it changes; always where much room depends on it. */
+/* Usually reads a row before it changes, and always if it is large enough to affect space
+ * accounting. */
 static inline void model_look(struct model_test *test, struct row_place place,
                               const struct model_row *row) {
     struct kept_row *kept;
@@ -212,7 +214,7 @@ static inline void model_change(struct model_test *test) {
     }
 }
 
-/* This row and some behind it, one of them twice. */
+/* Prefetches this row and the next few, one of them twice. */
 static inline void model_fetch(struct model_test *test, unsigned project, unsigned i) {
     enum { FETCHED = 6 };
     char texts[FETCHED][MODEL_KEY_SIZE];
@@ -234,7 +236,7 @@ static inline void model_check_one(struct model_test *test, unsigned project, un
     const struct model_row *wanted = &test->now.rows[project][i];
     struct row_place place = model_place(&test->now, project, i, text);
     bool keeps_absence = prng_below(&test->prng, 2) == 0;
-    if (prng_below(&test->prng, 16) == 0) { /* then files are read again */
+    if (prng_below(&test->prng, 16) == 0) { /* This forces reads from files. */
         (void)lsm_settle(test->rows);
         lsm_shrink(test->rows, prng_below(&test->prng, 2) * 64 * KIB);
     }
@@ -258,7 +260,7 @@ static inline void model_check_all(struct model_test *test) {
     }
 }
 
-/* Walks some rows from a random key of a project, to either side. */
+/* Iterates forward or backward from a random key of a project. */
 static inline void model_check_walk(struct model_test *test) {
     char text[MODEL_KEY_SIZE];
     unsigned project = (unsigned)prng_below(&test->prng, MODEL_PROJECTS);
@@ -293,7 +295,7 @@ static inline void model_check_walk(struct model_test *test) {
     lsm_iterator_end(walk);
 }
 
-/* The clock moves on, and rows go in the order in which they expire. */
+/* Advances the clock and removes rows in order of expiry. */
 static inline void model_expire(struct model_test *test) {
     uint64_t until_ms = test->now.clock_ms + prng_below(&test->prng, 60);
     for (;;) {

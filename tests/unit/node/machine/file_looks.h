@@ -1,5 +1,5 @@
-/* Counts how often the program looks at files of a shard, by SQLite or without it: what needs
- * memory alone never does. One source of a program includes this. */
+/* Counts accesses to a shard's files, with or without SQLite, so that tests can check that an
+ * operation stays in memory. Include this in only one source file of a program. */
 #pragma once
 
 #include <dlfcn.h>
@@ -12,7 +12,7 @@ static _Atomic unsigned file_looks;
 
 typedef int (*step_function)(sqlite3_stmt *statement);
 
-/* These take the place of the libraries' own, which they call. */
+/* These functions wrap those of the libraries. */
 
 int sqlite3_step(sqlite3_stmt *statement) {
     static _Atomic(step_function) next;

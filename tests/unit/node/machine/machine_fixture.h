@@ -1,5 +1,4 @@
-/* What the tests of the state machine share: a directory for the database, building batches, and
- * collecting results. */
+/* The fixture of the state machine tests: a database directory, batch builders and results. */
 #pragma once
 
 #include <dirent.h>
@@ -14,7 +13,7 @@
 #include "base/error.h"
 #include "base/mem.h"
 #include "node/machine/machine.h"
-#ifndef assert_true /* a scenario of the simulator has its own */
+#ifndef assert_true /* Simulator scenarios define their own assertions. */
 #include "tests/unit/test.h"
 #endif
 
@@ -41,7 +40,7 @@ static inline void fixture_open(struct fixture *fixture) {
     }
 }
 
-/* For a machine in this directory, which is not opened yet. */
+/* Prepares the options for a machine in this directory, without opening it. */
 static inline void fixture_begin(struct fixture *fixture, const char *directory) {
     *fixture = (struct fixture){0};
     snprintf(fixture->directory, sizeof(fixture->directory), "%s", directory);
@@ -93,7 +92,7 @@ static inline bool fixture_may_leave(const char *name) {
     return may;
 }
 
-/* Removes the files; one that nobody should have left fails the test. */
+/* Removes the files. An unexpected file fails the test. */
 static inline void fixture_remove_files(const struct fixture *fixture) {
     DIR *directory = opendir(fixture->directory);
     const struct dirent *entry;
@@ -119,13 +118,13 @@ static inline void fixture_reopen(struct fixture *fixture) {
     fixture_open(fixture);
 }
 
-/* Loses what was not flushed. */
+/* Reopens the machine without its unflushed changes. */
 static inline void fixture_crash(struct fixture *fixture) {
     machine_abandon(fixture->machine);
     fixture_open(fixture);
 }
 
-/* Until files need nothing more, which has to come. */
+/* Compacts until nothing is left to do, and fails if that does not happen. */
 static inline void fixture_merge_all(struct fixture *fixture) {
     bool did = true;
     for (unsigned steps = 0; did; steps++) {
@@ -226,7 +225,7 @@ static inline void fixture_apply(struct fixture *fixture) {
     }
 }
 
-/* From the first feature level on. */
+/* Adds the commands that raise the feature level from 1 to the newest. */
 static inline void fixture_add_levels(struct buffer *batch) {
     for (uint64_t level = 2; level <= MACHINE_LEVEL_MAX; level++) {
         uint8_t bytes[sizeof level];
@@ -242,7 +241,7 @@ static inline void fixture_recount(struct fixture *fixture) {
     }
 }
 
-/* Processor time of this thread: what a step costs, on a busy machine too. */
+/* Returns this thread's CPU time, which measures a step reliably on a busy machine. */
 static inline double fixture_cpu_ms(void) {
     struct timespec now;
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
@@ -282,7 +281,7 @@ static inline void result_assert_bulk(const struct result *result, struct slice 
     assert_true(slice_equal(buffer_slice(&result->data), expected));
 }
 
-/* NULL: the key is missing. */
+/* A NULL `value` expects the key to be missing. */
 static inline void fixture_expect(struct fixture *fixture, const char *project, const char *key,
                                   const char *value) {
     struct slice arg = slice_of(key);

@@ -1,4 +1,4 @@
-/* What the tests of exactly-once sessions share: commands for a batch, and a session's writes. */
+/* The fixture of the idempotency session tests. */
 #pragma once
 
 #include "tests/unit/node/machine/machine_fixture.h"
@@ -100,7 +100,7 @@ static inline void add_incr(struct buffer *batch, unsigned session, uint64_t seq
     add_incr_by("p", batch, session, sequence, low, key);
 }
 
-/* SET with GET, so that the result has the size of the value before. */
+/* Adds a SET with GET, whose result is as large as the previous value. */
 static inline void add_swap(unsigned session, uint64_t sequence, const char *key, size_t size,
                             char fill) {
     char *value = mem_alloc(size);

@@ -1,5 +1,5 @@
-/* What tests share that are about one state machine: `f`, made anew for each test, and short words
- * for what they apply to it and expect. */
+/* The fixture `f` for tests of one state machine, with shorthands for commands and expectations.
+ * Each test gets a new machine. */
 #pragma once
 
 #include "tests/unit/node/machine/machine_fixture.h"
@@ -18,7 +18,7 @@ static inline int teardown(void **state) {
     return 0;
 }
 
-/* Begins the next batch at the time given, which tests choose freely. */
+/* Begins the next batch at the given time. */
 static inline void at(uint64_t time_ms) {
     batch_begin(&f.batch, time_ms, FIXTURE_QUOTA);
 }

@@ -1,11 +1,11 @@
-/* The files of a closed shard, as damage and others leave them. */
+/* Corrupts or converts the files of a closed shard. */
 #pragma once
 
 #include <sqlite3.h>
 
 #include "tests/unit/node/machine/machine_fixture.h"
 
-/* Runs SQL on a database that nobody has open. */
+/* Runs SQL on a closed database. */
 static inline void run_sql(const char *path, const char *sql) {
     sqlite3 *handle = NULL;
     assert_int_equal(sqlite3_open(path, &handle), SQLITE_OK);
@@ -15,7 +15,7 @@ static inline void run_sql(const char *path, const char *sql) {
     assert_int_equal(sqlite3_close(handle), SQLITE_OK);
 }
 
-/* The same on each of the shard's files whose name begins so; answers how many there are. */
+/* Runs SQL on each of the shard's files with this prefix, and returns their number. */
 static inline unsigned run_sql_on_files(const struct fixture *fixture, const char *prefix,
                                         const char *sql) {
     DIR *directory = opendir(fixture->directory);
@@ -34,11 +34,11 @@ static inline unsigned run_sql_on_files(const struct fixture *fixture, const cha
     return n;
 }
 
-/* Their rows, and their values that stand apart. */
+/* Statements that corrupt SSTables and blob files. */
 #define DAMAGE_ROWS "UPDATE blocks SET data = substr(data, 1, length(data) - 1) || x'a7'"
 #define DAMAGE_VALUES "UPDATE large SET value = zeroblob(length(value))"
 
-/* Has the shard be one file of the old form, as an earlier release left it. */
+/* Closes the shard and converts it to the legacy single-file format. */
 static inline void make_old_form(struct fixture *fixture) {
     enum error_code code = machine_close_to_file(fixture->machine, &fixture->error);
     fixture->machine = NULL;

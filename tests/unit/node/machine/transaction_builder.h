@@ -1,4 +1,4 @@
-/* Puts a transaction together, command by command. A zeroed struct is empty; freed when encoded. */
+/* Builds a transaction. A zeroed struct is empty, and encoding frees it. */
 #pragma once
 
 #include "base/bytes.h"
@@ -6,7 +6,7 @@
 #include "node/machine/codec/command.h"
 
 struct transaction_builder {
-    struct buffer watches; /* u32+ each argument */
+    struct buffer watches; /* arguments, each with a u32 length prefix */
     struct buffer nested;
     uint32_t n_watched;
     uint32_t n_nested;

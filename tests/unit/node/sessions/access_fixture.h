@@ -1,4 +1,4 @@
-/* A session (session_fixture.h) where connections show tokens and secrets. */
+/* A session (session_fixture.h) that requires authentication. */
 #pragma once
 
 #include <openssl/sha.h>
@@ -19,10 +19,10 @@
 
 static struct {
     struct credentials credentials;
-    uint8_t random; /* what the next random bytes are */
+    uint8_t random; /* the value of the next random bytes */
     struct logins *logins;
-    unsigned refusals; /* told of */
-    char refused[64];  /* who was tried in the newest */
+    unsigned refusals; /* reported login refusals */
+    char refused[64];  /* the user of the latest refusal */
     uint64_t wait_ms;
 } extra;
 
@@ -92,7 +92,7 @@ static inline int teardown(void **state) {
 #define WRONGPASS "-WRONGPASS invalid project-token pair or credential\r\n"
 #define NOAUTH "-NOAUTH authentication required: AUTH project token\r\n"
 
-/* Text of a good token with this number. */
+/* Returns the text of a valid token with this ID. */
 static inline const char *token_text(uint64_t id) {
     static char text[TOKEN_TEXT_SIZE + 1];
     uint8_t secret[TOKEN_SECRET_BYTES];

@@ -1,7 +1,7 @@
-/* A session against a router whose operations the test completes, in any order.
+/* A session with a fake router, whose operations the test completes in any order.
  *
- * `t` is what all such tests have; what a test needs besides stands in a struct of its own. A test
- * includes this once, and its setup calls session_fixture_begin(). */
+ * `t` holds the common state, and a test keeps any other state in its own struct. Include this file
+ * once, and call session_fixture_begin() in the test's setup. */
 #pragma once
 
 #include <stdio.h>
@@ -15,7 +15,7 @@
 
 enum {
     SESSION_FIXTURE_OPS = 4096,
-    SESSION_FIXTURE_TEXT = 256 * 1024, /* of what is sent at a time, with the final NUL */
+    SESSION_FIXTURE_TEXT = 256 * 1024, /* maximum output per call, including the final NUL */
     SHARDS = 8
 };
 
@@ -25,16 +25,16 @@ static struct {
     struct op *ops[SESSION_FIXTURE_OPS]; /* submitted, in order; NULL once completed */
     unsigned n_ops;
     bool at_once; /* complete with OK inside submit */
-    bool resumes; /* what waited for a completed operation goes on at once, not with sent() */
+    bool resumes; /* Waiting commands resume on completion instead of in sent(). */
     unsigned wakes;
     uint64_t now_ms;
-    struct status status; /* what the node tells, but for what the host knows */
+    struct status status; /* the node's status, without the fields that the host provides */
     struct status_shard shards[LIMIT_FEW_SHARDS]; /* for status.shards */
 } t;
 
 /* ---- operations ---- */
 
-/* Lets the commands go on that waited for something. */
+/* Resumes the commands that were waiting. */
 static inline void resume(void) {
     while (session_needs_resume(t.session)) {
         session_resume(t.session);
@@ -75,7 +75,7 @@ static inline void complete_error(unsigned i, enum error_code code, const char *
     complete(i, result);
 }
 
-/* The command of submitted op i, which goes to the shard of its project. */
+/* Decodes submitted operation `i`, and checks that it goes to its project's shard. */
 static inline struct command command_of(unsigned i) {
     struct command command;
     struct error error = {0};
@@ -83,7 +83,7 @@ static inline struct command command_of(unsigned i) {
     if (command_decode(buffer_slice(&t.ops[i]->command), &command, &error) != ERROR_NONE) {
         fail_msg("%s", error.message);
     }
-    if (command.kind != COMMAND_PROJECT_LIST) { /* of any shard */
+    if (command.kind != COMMAND_PROJECT_LIST) { /* A listing may go to any shard. */
         assert_int_equal(t.ops[i]->shard, slot_shard(slot_of(command.project), SHARDS));
     }
     return command;
@@ -139,7 +139,8 @@ static inline struct session_limits session_fixture_limits(unsigned max_pipeline
                                    .max_input = 4 * MIB};
 }
 
-/* A host without sessions. `port` may lack submit and now_ms, which are the fixture's then. */
+/* Creates a host without sessions. The fixture supplies `submit` and `now_ms` if `port` lacks
+ * them. */
 static inline void session_fixture_prepare(struct session_limits limits, struct session_port port) {
     memset(&t, 0, sizeof t);
     t.status.shards = t.shards;
@@ -150,13 +151,13 @@ static inline void session_fixture_prepare(struct session_limits limits, struct 
     session_host_init(&t.host, &limits, &port);
 }
 
-/* The same, with one session. */
+/* Like session_fixture_prepare(), and opens one session. */
 static inline void session_fixture_begin(struct session_limits limits, struct session_port port) {
     session_fixture_prepare(limits, port);
     t.session = open_session();
 }
 
-/* A teardown: operations outlive their session, and in the end nothing is left. */
+/* Frees the session before its operations complete, and checks that nothing is left. */
 static inline int session_fixture_end(void **state) {
     (void)state;
     if (t.session != NULL) {
@@ -186,13 +187,13 @@ static inline void feed_bytes(struct session *session, const void *bytes, size_t
     }
 }
 
-/* In a turn of its own. */
+/* Feeds input to the session in a new loop iteration. */
 static inline void feed(const char *text) {
     session_host_begin_turn(&t.host);
     feed_bytes(t.session, text, strlen(text));
 }
 
-/* What the session wants to send now; valid until the next call. */
+/* Consumes and returns the session's output, which is valid until the next call. */
 static inline const char *sent_by(struct session *session) {
     static char text[SESSION_FIXTURE_TEXT];
     size_t size = 0;

@@ -1,4 +1,4 @@
-/* Nodes whose links the tests look at: several on one loop, over real sockets on loopback. */
+/* Several peers on one event loop, connected by real sockets on loopback. */
 #pragma once
 
 #include <arpa/inet.h>
@@ -24,7 +24,7 @@ struct node {
     struct peers *peers;
     bool open;
     uint64_t id;
-    /* What its callbacks saw. */
+    /* Recorded by the node's callbacks. */
     uint64_t n_messages;
     uint64_t n_bytes;
     uint64_t n_gone;
@@ -32,7 +32,8 @@ struct node {
     char refused[512];
     char logged[1024];
     unsigned n_logged;
-    char events[EVENTS_MAX]; /* U D out link, u d in link, letters of messages */
+    /* U and D for the outgoing link, u and d for the incoming one, or a message's letter. */
+    char events[EVENTS_MAX];
     unsigned n_events;
     uint64_t in_epoch;
     uint64_t out_epoch;
@@ -48,7 +49,7 @@ static uv_prepare_t flusher;
 static uv_timer_t ticker;
 static struct node nodes[NODES_MAX];
 static uint16_t ports[NODES_MAX];
-static struct tls_keys *keys[NODES_MAX]; /* of each node; NULL: plaintext */
+static struct tls_keys *keys[NODES_MAX]; /* by node; NULL for plaintext */
 static bool tls_is_optional;
 
 static inline void note(struct node *node, char event) {
@@ -169,7 +170,7 @@ struct setup {
 
 static const struct setup usual = {"test", "127.0.0.1", 0, 1, QUEUE_BYTES};
 
-/* Opens nodes[self] knowing the nodes of `others`, a mask of indexes; ids are index + 1. */
+/* Opens nodes[self] with the peers in the bit mask `others`. A node's ID is its index + 1. */
 static inline enum error_code try_open(unsigned self, unsigned others, struct setup setup,
                                        struct error *error) {
     struct node *node = &nodes[self];

@@ -1,4 +1,4 @@
-/* ATOMIC: parts go through copies of a few rows, which take the rows' place when all went well. */
+/* The model of ATOMIC. Parts modify copies of a few rows, which replace the rows on success. */
 #include "base/number.h"
 #include "tests/unit/node/machine/machine_model/operations.h"
 
@@ -6,13 +6,13 @@ enum { KEYS = 3, PARTS = 6, SUM_LIMIT = 100 };
 
 struct copy {
     unsigned key;
-    struct model_row row; /* its value is its own */
-    bool has_value;       /* a part gave it one */
+    struct model_row row; /* owns its value */
+    bool has_value;       /* A part has set the value. */
 };
 
 struct run {
     struct model_project *project;
-    unsigned number; /* of the project */
+    unsigned number; /* index of the project */
     uint64_t now_ms;
     uint64_t quota;
     struct copy copies[KEYS];
@@ -55,8 +55,7 @@ static void refuse(struct run *run, const char *why) {
     }
 }
 
-/* --- parts: each is encoded, and carried out with the copy -------------------------------------
- */
+/* --- parts, each encoded and applied to the copy ---------------------------------------------- */
 
 static void encode(struct run *run, struct command *command, const struct copy *copy,
                    struct slice second, struct slice third) {
@@ -75,7 +74,7 @@ static void check(struct run *run, const struct copy *copy) {
     uint8_t version[8];
     bytes_put_u64(version, (old->exists ? old->version : 0) + !holds);
     struct buffer value = {0};
-    buffer_reserve(&value, 1); /* also an empty one is somewhere */
+    buffer_reserve(&value, 1); /* An empty value also needs a non-NULL pointer. */
     if (by_value) {
         buffer_append(&value, old->value, old->size);
     }
@@ -165,9 +164,9 @@ static void delete (struct run *run, struct copy *copy) {
     drop_copy(copy);
 }
 
-/* --- all of them ------------------------------------------------------------------------------ */
+/* --- the whole command ------------------------------------------------------------------------ */
 
-/* The part that is named is the first of those behind which it never fits again. */
+/* The error names the first part after which the usage stays above the quota. */
 static void check_quota(struct run *run) {
     uint64_t before = 0;
     uint64_t now = 0;
@@ -226,7 +225,7 @@ static void take_copies(struct run *run) {
     }
 }
 
-/* What it answers, which is taken out of the run. */
+/* Returns the command's result, and moves its ownership to the caller. */
 static struct result settle(struct run *run) {
     struct result *chosen = run->refusal.kind == RESULT_ERROR      ? &run->refusal
                             : run->over_quota.kind == RESULT_ERROR ? &run->over_quota

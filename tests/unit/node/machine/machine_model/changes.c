@@ -1,7 +1,7 @@
 #include "tests/unit/node/machine/machine_model/operations.h"
 
-/* Commands that change a value: the model stores the new one through model_set(), which knows of
- * quotas, and then puts the command's own answer in the place of SET's. */
+/* Commands that modify a value. The model stores the new value with model_set(), which checks the
+ * quota, and then substitutes the command's own result. */
 
 struct change {
     struct command command;
@@ -27,7 +27,8 @@ static void send_change(struct buffer *batch, const struct change *change) {
     batch_add(batch, &change->command, change->args, change->n_args);
 }
 
-/* Stores a new value under the old expiry and answers `good`, unless the limit or quota refuses. */
+/* Stores a value with the old expiry and expects `good`, unless it exceeds the size limit or
+ * quota. */
 static void model_change(const struct change *change, struct slice value, struct result good) {
     uint64_t limit = bytes_get_u64(change->limit);
     struct result result = {0};
@@ -223,7 +224,7 @@ static void random_getex(struct buffer *batch, struct change *change) {
     expect(result);
 }
 
-/* RENAME and COPY, whose second key is another one or the same. */
+/* RENAME and COPY. The destination may equal the source. */
 static void random_copy(struct buffer *batch, struct change *change) {
     bool renames = below(2) == 0;
     bool flagged = below(2) == 0;
@@ -322,7 +323,7 @@ static void random_set_many(struct buffer *batch, struct change *change) {
             mem_free(values[i]);
             continue;
         }
-        /* The quota was checked for all together; one by one it may be passed on the way. */
+        /* The quota applies to the combined result, so intermediate states may exceed it. */
         uint64_t kept = project->quota;
         bool existed = project->exists;
         project->quota = UINT64_MAX;
@@ -333,7 +334,7 @@ static void random_set_many(struct buffer *batch, struct change *change) {
     expect(result);
 }
 
-/* SET and DELEX on the condition of a value or a version, which half of the time holds. */
+/* SET and DELEX with a condition on the value or version, which holds half of the time. */
 static void random_conditional(struct buffer *batch, struct change *change) {
     struct model_project *project = &model.projects[change->project];
     struct model_row *row = row_of(change);

@@ -136,7 +136,7 @@ struct slice session_id(unsigned session) {
     return slice_make(id, sizeof(id));
 }
 
-/* Puts what the model remembers into a table of its own, which knows the hashes. */
+/* Copies the model's sessions into a real session table, which computes the digest. */
 static uint64_t sessions_digest(void) {
     struct once once;
     struct buffer encoded = {0};
@@ -199,7 +199,7 @@ void expect(struct result result) {
     expected[n_expected++] = result;
 }
 
-/* What SET answers when nothing goes wrong. */
+/* Returns the result of a SET that has no error. */
 static struct result set_answer(const struct set *set, const struct model_row *row, bool blocked) {
     struct result result = {.kind = blocked ? RESULT_NIL : RESULT_OK};
     if (set->flags & COMMAND_FLAG_GET) {

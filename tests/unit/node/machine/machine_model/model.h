@@ -1,4 +1,4 @@
-/* A plain model of what the state machine should do, and what it expects of the results. */
+/* A reference model of the state machine, and the results that it expects. */
 #pragma once
 
 #include <inttypes.h>
@@ -9,13 +9,13 @@
 
 enum {
     PROJECTS = 4,
-    BULK = PROJECTS - 1, /* this one has keys enough for more than one purge step */
+    BULK = PROJECTS - 1, /* This project has enough keys for several purge steps. */
     SMALL_KEYS = 60,
     BULK_KEYS = 9000,
     COUNTERS = 3, /* first keys of a project, which are incremented */
     SESSIONS = 6,
-    SEQUENCES = 500, /* that a session remembers, at most */
-    TOKENS = 6       /* numbers of tokens, from 1 on, that come into question for each project */
+    SEQUENCES = 500, /* maximum stored results per session */
+    TOKENS = 6       /* Each project uses token IDs from 1 to this. */
 };
 
 struct model_row {
@@ -34,17 +34,17 @@ struct model_project {
     uint64_t used_bytes;
     unsigned n_keys;
     struct model_row *rows;
-    struct token tokens[TOKENS + 1]; /* by number; access 0: not there */
+    struct token tokens[TOKENS + 1]; /* by ID; access is 0 for a missing token */
 };
 
-/* A session of exactly-once writes. */
+/* An idempotency session. */
 struct model_session {
     bool exists;
     uint64_t ttl_ms;
     uint64_t expires_at_ms;
     uint64_t low;
-    uint64_t next;     /* above all that were used */
-    const char *payer; /* the project that it counts for; NULL: from before feature level 2 */
+    uint64_t next;     /* the next unused sequence number */
+    const char *payer; /* the project that is charged; NULL below feature level 2 */
     struct {
         bool exists;
         uint64_t sequence;
@@ -53,7 +53,7 @@ struct model_session {
 };
 
 struct model {
-    uint64_t index; /* of the entry that is being made */
+    uint64_t index; /* index of the entry being built */
     uint64_t clock_ms;
     unsigned level;
     uint64_t n_projects;
@@ -64,14 +64,14 @@ struct model {
 struct set {
     unsigned project;
     unsigned key;
-    uint8_t *value; /* the model takes it */
+    uint8_t *value; /* The model takes ownership. */
     size_t size;
     unsigned flags;
     enum command_expiry mode;
     uint64_t expiry_ms;
 };
 
-/* How often the run came to what it is for. */
+/* Coverage counters. */
 struct reached {
     uint64_t purged_rows;
     uint64_t partial_purges;
@@ -95,7 +95,7 @@ extern const char *const project_names[PROJECTS];
 extern struct prng prng;
 extern struct model model;
 extern struct reached reached;
-/* Of the operations that wait to be applied, in order. */
+/* The expected results of the operations that are not applied yet, in order. */
 extern struct result *expected;
 extern size_t n_expected;
 
@@ -106,18 +106,18 @@ static inline uint64_t below(uint64_t bound) {
 struct slice key_name(unsigned number);
 struct slice session_id(unsigned session);
 
-/* Takes the result. */
+/* Appends an expected result, and takes ownership of it. */
 void expect(struct result result);
 
-/* Removes what is due by then. */
+/* Removes everything that has expired by `now_ms`. */
 void model_advance(uint64_t now_ms);
 
-/* Stores the value, which it takes, and returns the answer. */
+/* Stores the value, taking ownership of it, and returns the result. */
 struct result model_set(const struct set *set, uint64_t now_ms, uint64_t default_quota);
 void model_drop(struct model_project *project, unsigned key);
 void model_empty(struct model_project *project);
 
-/* Forgets the results of a session's writes before `low`; all, and the session. */
+/* These discard a session's results below `low`, or the whole session. */
 void model_forget_below(struct model_session *session, uint64_t low);
 void model_forget_session(struct model_session *session);
 

@@ -1,4 +1,4 @@
-/* Transactions and exactly-once writes, which hold other operations. */
+/* Transactions and idempotent writes, which contain other operations. */
 #include "tests/unit/node/machine/machine_model/operations.h"
 #include "tests/unit/node/machine/transaction_builder.h"
 
@@ -23,7 +23,7 @@ static void read_in_transaction(struct buffer *batch) {
     expect(result);
 }
 
-/* Some operation as it is, taken out of a batch of its own. */
+/* Generates a random operation in a temporary batch, and adds it to the transaction. */
 static void random_step(struct transaction_builder *builder, uint64_t now_ms, uint64_t quota) {
     struct buffer alone = {0};
     batch_begin(&alone, now_ms, quota);
@@ -46,7 +46,7 @@ static void random_step(struct transaction_builder *builder, uint64_t now_ms, ui
     buffer_free(&alone);
 }
 
-/* Puts one result in the place of those from `first` on. */
+/* Combines the expected results from `first` on into one. */
 static void gather_expected(size_t first) {
     struct result all = {0};
     result_begin_results(&all, (uint32_t)(n_expected - first));
@@ -58,7 +58,7 @@ static void gather_expected(size_t first) {
     expect(all);
 }
 
-/* Watches a few keys of the project, with their versions or others. */
+/* Watches a few keys, sometimes with wrong versions. Returns true if all versions match. */
 static bool random_watches(struct transaction_builder *builder, unsigned p) {
     bool hold = true;
     for (uint64_t n = below(4); n > 0; n--) {
@@ -86,7 +86,7 @@ void random_transaction(struct buffer *batch, uint64_t now_ms, uint64_t quota) {
         gather_expected(first);
         reached.transactions++;
     } else {
-        /* It must not run, and would show. */
+        /* The transaction must not run. A CLEAR makes it obvious if it does. */
         struct command clear = {.kind = COMMAND_CLEAR, .project = command.project};
         builder_add(&builder, &clear, NULL, 0);
         expect((struct result){.kind = RESULT_NIL});
@@ -98,7 +98,8 @@ void random_transaction(struct buffer *batch, uint64_t now_ms, uint64_t quota) {
     buffer_free(&bytes);
 }
 
-/* Exactly-once writes. Where the nested command must not run it is a CLEAR, which would show. */
+/* Idempotent writes. A nested command that must not run is a CLEAR, whose effect would be
+ * obvious. */
 
 /* An error of this code, with any text. */
 static void expect_error(enum error_code code) {
@@ -126,7 +127,7 @@ static void send_without_effect(struct buffer *batch, unsigned session, uint64_t
     buffer_free(&nested);
 }
 
-/* Some other operation as it is, taken out of a batch of its own. */
+/* Generates a random operation in a temporary batch, and wraps it in ONCE. */
 static void send_first_attempt(struct buffer *batch, unsigned s, uint64_t sequence, uint64_t low,
                                uint64_t now_ms, uint64_t quota) {
     struct buffer alone = {0};
@@ -182,7 +183,7 @@ static void random_once_write(struct buffer *batch, unsigned s, uint64_t now_ms,
         expect_error(session->exists ? ERROR_INVALID : ERROR_NOSESSION);
         return;
     }
-    /* After a purge that left rows over, batches may be earlier than one before them. */
+    /* After a partial purge, a batch may have an earlier time than its predecessor. */
     uint64_t expires_at_ms = now_ms + session->ttl_ms;
     if (expires_at_ms > session->expires_at_ms + session->ttl_ms / 2) {
         session->expires_at_ms = expires_at_ms;

@@ -121,7 +121,7 @@ void random_administration(struct buffer *batch, uint64_t now_ms, uint64_t quota
     }
 }
 
-/* Whether the machine lets a command with this token write; what it answers when it does not. */
+/* Whether the token allows the command. If not, fills in the expected refusal. */
 static bool model_allows(unsigned p, uint64_t id, bool writes, struct result *refusal) {
     const struct model_project *project = &model.projects[p];
     if (id == COMMAND_TOKEN_SERVICE) {

@@ -68,7 +68,7 @@ static void write_flush(struct storage *storage) {
     storage->is_written = true;
 }
 
-/* What was not written, the next flush has. */
+/* If the flush was not written, the next one includes its changes. */
 static void end_flush(struct storage *storage) {
     struct fixture *fixture = storage->fixture;
     struct machine_state before = machine_flushed(fixture->machine);
@@ -110,7 +110,7 @@ static void merge(struct storage *storage) {
     }
 }
 
-/* The file holds the state of the last flush when it was begun, whatever came since. */
+/* An export holds the state of the last flush before it began, regardless of later changes. */
 static void go_on_with_export(struct storage *storage) {
     struct fixture *fixture = storage->fixture;
     char path[2 * FIXTURE_PATH_SIZE];
@@ -169,7 +169,7 @@ static void restart(struct storage *storage) {
     forget_flushed(storage);
 }
 
-/* To an earlier release and back. */
+/* Converts to the legacy format and back. */
 static void convert(struct storage *storage) {
     struct fixture *fixture = storage->fixture;
     struct machine_state state = machine_state(fixture->machine);
@@ -183,7 +183,7 @@ static void convert(struct storage *storage) {
     storage_reached.conversions++;
 }
 
-/* ---- all of it ---- */
+/* ---- the public interface ---- */
 
 void storage_finish(struct storage *storage) {
     drop_export(storage);

@@ -1,25 +1,25 @@
-/* What a node does with the files of a machine between entries: flushes in parts, compactions,
- * snapshots, restarts, crashes, and files of the old form. */
+/* Random storage operations between entries: flush steps, compactions, snapshots, restarts, crashes
+ * and legacy conversions. */
 #pragma once
 
 #include "tests/unit/node/machine/machine_fixture.h"
 
 struct storage {
     struct fixture *fixture;
-    struct buffer *replay; /* batches since the last flush, which a crash has applied again */
+    struct buffer *replay; /* batches since the last flush, to replay after a crash */
     size_t n_replay;
     size_t replay_capacity;
     uint64_t replay_from; /* index of the first */
     bool is_written;
-    struct machine_state begun; /* as of the beginning of the flush under way */
+    struct machine_state begun; /* the state when the current flush began */
     struct machine_export *export;
     struct machine_state exported;
 };
 
-/* How often the run came to what it is for. */
+/* Coverage counters. */
 struct storage_reached {
     uint64_t flushes;
-    uint64_t older; /* held an older state when they ended */
+    uint64_t older; /* flushes during which further entries were applied */
     uint64_t failures;
     uint64_t merges;
     uint64_t exports;
@@ -29,10 +29,10 @@ struct storage_reached {
 };
 extern struct storage_reached storage_reached;
 
-/* Must know of each batch that was applied, before it does anything else. */
+/* Records an applied batch. Call this for each batch before the next storage operation. */
 void storage_note(struct storage *storage, const struct machine_entry *entry);
-/* One of all these things, or nothing. */
+/* Runs at most one random storage operation. */
 void storage_step(struct storage *storage);
-/* Ends what is under way, for those who want to flush themselves. */
+/* Ends any flush or export in progress, so that the caller can flush. */
 void storage_finish(struct storage *storage);
 void storage_free(struct storage *storage);
