@@ -33,7 +33,8 @@
     X(ERROR_WRONGPASS, 24, "WRONGPASS", "invalid project-token pair or credential")                \
     X(ERROR_NOPROJECT, 25, "NOPROJECT", "there is no such project")                                \
     X(ERROR_MISSING, 26, "ERR", "file not found")                                                  \
-    X(ERROR_ELSEWHERE, 27, "ERR", "the project has moved to another shard")
+    X(ERROR_ELSEWHERE, 27, "ERR", "the project has moved to another shard")                        \
+    X(ERROR_WRONGTYPE, 28, "WRONGTYPE", "the key holds another type of value")
 
 enum error_code {
 #define ERROR_ENUM(symbol, number, prefix, description) symbol = number,

@@ -4,9 +4,15 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "protocol/resp.h"
 
 /* Bytes of an encoded result besides its data. */
 enum { RESULT_HEADER_SIZE = 1 + 1 + 8 + 4 };
+
+union double_bits {
+    double number;
+    uint64_t bits;
+};
 
 static bool result_is_valid(const struct result_view *view);
 
@@ -28,6 +34,12 @@ void result_set_error(struct result *result, enum error_code code, const char *f
     result->code = code;
     size_t kept = (size_t)size < sizeof(message) ? (size_t)size : sizeof(message) - 1;
     buffer_append(&result->data, message, kept);
+}
+
+void result_set_refusal(struct result *result, const struct refusal *refusal, bool is_legacy) {
+    result_free(result);
+    *result = (struct result){.kind = RESULT_ERROR, .code = refusal_code(refusal->id)};
+    result->integer = refusal_encode(&result->data, refusal, is_legacy);
 }
 
 void result_set_elsewhere(struct result *result, unsigned child, uint64_t index) {
@@ -72,6 +84,25 @@ void result_add_array(struct result *result, uint32_t count) {
     buffer_put_u32(&result->data, count);
 }
 
+void result_add_map(struct result *result, uint32_t pairs) {
+    buffer_put_u8(&result->data, RESULT_TAG_MAP);
+    buffer_put_u32(&result->data, pairs);
+}
+
+void result_add_set(struct result *result, uint32_t count) {
+    buffer_put_u8(&result->data, RESULT_TAG_SET);
+    buffer_put_u32(&result->data, count);
+}
+
+void result_add_double(struct result *result, double number) {
+    buffer_put_u8(&result->data, RESULT_TAG_DOUBLE);
+    buffer_put_u64(&result->data, (union double_bits){.number = number}.bits);
+}
+
+void result_add_null_array(struct result *result) {
+    buffer_put_u8(&result->data, RESULT_TAG_NULL_ARRAY);
+}
+
 void result_begin_results(struct result *result, uint32_t count) {
     result_free(result);
     result->kind = RESULT_RESULTS;
@@ -103,21 +134,27 @@ void result_encode(struct buffer *out, const struct result *result) {
 
 /* Walks the elements; each array adds to the number that must still come, so that their depth does
  * not matter. */
-static bool array_is_valid(struct slice data) {
-    struct reader reader = reader_make(data);
-    uint64_t left = reader_u32(&reader);
+static bool elements_are_valid(const struct result_view *view) {
+    struct reader reader = reader_make(view->data);
+    uint64_t left = view->kind == RESULT_ARRAY ? reader_u32(&reader) : 1;
     /* An element takes a byte at least, which bounds the walk. */
     while (left > 0 && left <= reader.rest.size && !reader.failed) {
         left--;
         switch (reader_u8(&reader)) {
         case RESULT_TAG_NIL:
+        case RESULT_TAG_NULL_ARRAY:
             break;
         case RESULT_TAG_BULK:
             (void)reader_bytes(&reader);
             break;
         case RESULT_TAG_INTEGER:
+        case RESULT_TAG_DOUBLE:
             (void)reader_u64(&reader);
             break;
+        case RESULT_TAG_MAP:
+            left += 2 * (uint64_t)reader_u32(&reader);
+            break;
+        case RESULT_TAG_SET:
         case RESULT_TAG_ARRAY:
             left += reader_u32(&reader);
             break;
@@ -165,14 +202,14 @@ static bool result_is_valid(const struct result_view *view) {
     const unsigned code = (unsigned)view->code;
     const int64_t integer = view->integer;
     const struct slice data = view->data;
-    if (kind > RESULT_LOST || !error_is_known((int)code)) {
+    if (kind > RESULT_ELEMENT || !error_is_known((int)code)) {
         return false;
     }
     if ((kind == RESULT_ERROR) != (code != ERROR_NONE)) {
         return false;
     }
     if (integer != 0 && kind != RESULT_INTEGER) {
-        return false;
+        return kind == RESULT_ERROR && refusal_code(integer) == view->code;
     }
     switch (view->kind) {
     case RESULT_OK:
@@ -183,7 +220,8 @@ static bool result_is_valid(const struct result_view *view) {
     case RESULT_INTEGERS:
         return data.size % sizeof(uint64_t) == 0;
     case RESULT_ARRAY:
-        return array_is_valid(data);
+    case RESULT_ELEMENT:
+        return elements_are_valid(view);
     case RESULT_RESULTS:
         return results_are_valid(data);
     case RESULT_BULK:
@@ -213,4 +251,125 @@ enum error_code result_decode(struct slice bytes, struct result *result, struct 
     result->integer = view.integer;
     buffer_append_slice(&result->data, view.data);
     return ERROR_NONE;
+}
+
+/* ---- RESP ---- */
+
+static void write_integers(struct buffer *out, struct slice numbers) {
+    struct reader reader = reader_make(numbers);
+    size_t count = numbers.size / sizeof(uint64_t);
+    resp_write_array(out, count);
+    for (size_t i = 0; i < count; i++) {
+        resp_write_integer(out, (int64_t)reader_u64(&reader));
+    }
+}
+
+/* The elements are already in the order of RESP. */
+static void write_elements(struct buffer *out, const struct result_view *result, int version) {
+    struct reader reader = reader_make(result->data);
+    buffer_reserve(out, result->data.size);
+    if (result->kind == RESULT_ARRAY) {
+        resp_write_array(out, reader_u32(&reader));
+    }
+    while (reader.rest.size > 0) {
+        switch (reader_u8(&reader)) {
+        case RESULT_TAG_NIL:
+            resp_write_null(out, version);
+            break;
+        case RESULT_TAG_BULK:
+            resp_write_bulk(out, reader_bytes(&reader));
+            break;
+        case RESULT_TAG_INTEGER:
+            resp_write_integer(out, (int64_t)reader_u64(&reader));
+            break;
+        case RESULT_TAG_MAP:
+            resp_write_map(out, reader_u32(&reader), version);
+            break;
+        case RESULT_TAG_SET:
+            resp_write_set(out, reader_u32(&reader), version);
+            break;
+        case RESULT_TAG_DOUBLE:
+            resp_write_double(out, (union double_bits){.bits = reader_u64(&reader)}.number,
+                              version);
+            break;
+        case RESULT_TAG_NULL_ARRAY:
+            resp_write_null_array(out, version);
+            break;
+        default:
+            resp_write_array(out, reader_u32(&reader));
+            break;
+        }
+    }
+}
+
+static void write_status(struct buffer *out, struct slice word) {
+    char text[64];
+    slice_to_text(word, text, sizeof text);
+    resp_write_simple(out, text);
+}
+
+static void write_error(struct buffer *out, const struct result_view *result) {
+    struct buffer text = {0};
+    refusal_describe(&text, result->code, result->integer, result->data);
+    buffer_put_u8(&text, 0);
+    resp_write_error(out, error_prefix(result->code), (const char *)text.data);
+    buffer_free(&text);
+}
+
+static void write_results(struct buffer *out, struct slice results, int version) {
+    struct reader reader = reader_make(results);
+    uint32_t count = reader_u32(&reader);
+    buffer_reserve(out, results.size);
+    resp_write_array(out, count);
+    for (uint32_t i = 0; i < count; i++) {
+        render_next_result(out, &reader, version);
+    }
+}
+
+void render_result(struct buffer *out, const struct result_view *result, int version) {
+    switch (result->kind) {
+    case RESULT_OK:
+        resp_write_simple(out, "OK");
+        return;
+    case RESULT_NIL:
+        resp_write_null(out, version);
+        return;
+    case RESULT_INTEGER:
+        resp_write_integer(out, result->integer);
+        return;
+    case RESULT_BULK:
+        resp_write_bulk_header(out, result->data.size);
+        return;
+    case RESULT_ERROR:
+        write_error(out, result);
+        return;
+    case RESULT_INTEGERS:
+        write_integers(out, result->data);
+        return;
+    case RESULT_ARRAY:
+    case RESULT_ELEMENT:
+        write_elements(out, result, version);
+        return;
+    case RESULT_STATUS:
+        write_status(out, result->data);
+        return;
+    case RESULT_RESULTS:
+        write_results(out, result->data, version);
+        return;
+    case RESULT_REPLY:
+        buffer_append_slice(out, result->data);
+        return;
+    case RESULT_LOST: /* the leader has run the script again */
+        break;
+    }
+    ASSERT(false);
+}
+
+void render_next_result(struct buffer *out, struct reader *results, int version) {
+    struct result_view element = result_next(results);
+    render_result(out, &element, version);
+    if (element.kind == RESULT_BULK) {
+        buffer_append_slice(out, element.data);
+        buffer_append(out, "\r\n", 2);
+    }
 }

@@ -2,35 +2,35 @@
  * are stored for ONCE, so their encoding is a replicated format. */
 #pragma once
 
-#include "base/bytes.h"
-#include "base/error.h"
+#include "protocol/refusal.h"
 
 enum result_kind {
     RESULT_OK = 0,
     RESULT_NIL = 1,
     RESULT_INTEGER = 2,
     RESULT_BULK = 3,
-    RESULT_ERROR = 4,    /* code, and the text in data without the RESP prefix */
+    RESULT_ERROR = 4,    /* `data` is a message, or the parameters of the refusal `integer` */
     RESULT_INTEGERS = 5, /* data holds u64 numbers, little-endian */
     RESULT_ARRAY = 6,    /* data: u32 number of elements, then each, see below */
     RESULT_STATUS = 7,   /* a word in data, such as "string" */
     /* Results of nested commands. data: u32 count, then each: u32 size, encoded result. Errors may
      * be among them, but no RESULT_RESULTS. */
     RESULT_RESULTS = 8,
-    RESULT_REPLY = 9, /* data is a whole reply in RESP, for the version that was asked for */
-    RESULT_LOST = 10  /* of a SCRIPT: it had no effect and has to run again */
+    RESULT_REPLY = 9,   /* data is a whole reply in RESP, for the version that was asked for */
+    RESULT_LOST = 10,   /* of a SCRIPT: it had no effect and has to run again */
+    RESULT_ELEMENT = 11 /* `data` is a single element, such as a map; needs feature level 5 */
 };
 
-/* An element of a RESULT_ARRAY:
- *
- *     u8   tag
- *     ...  NIL: nothing; BULK: u32+ bytes; INTEGER: u64; ARRAY: u32 number of elements, which
- *          follow */
+/* An element is a u8 tag and the following data. Tags from MAP on need feature level 5. */
 enum result_tag {
     RESULT_TAG_NIL = 0,
-    RESULT_TAG_BULK = 1,
-    RESULT_TAG_INTEGER = 2,
-    RESULT_TAG_ARRAY = 3
+    RESULT_TAG_BULK = 1,    /* u32+ bytes */
+    RESULT_TAG_INTEGER = 2, /* u64 */
+    RESULT_TAG_ARRAY = 3,   /* u32 count, then the elements */
+    RESULT_TAG_MAP = 4,     /* u32 count, then that many pairs of elements */
+    RESULT_TAG_SET = 5,     /* like ARRAY */
+    RESULT_TAG_DOUBLE = 6,  /* the u64 bits of an IEEE 754 number */
+    RESULT_TAG_NULL_ARRAY = 7
 };
 
 struct result {
@@ -52,6 +52,12 @@ void result_free(struct result *result);
 struct result_view result_view_of(const struct result *result);
 void result_set_error(struct result *result, enum error_code code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+void result_set_refusal(struct result *result, const struct refusal *refusal, bool is_legacy);
+/* The result must have no data. */
+static inline void result_set_integer(struct result *result, int64_t integer) {
+    result->kind = RESULT_INTEGER;
+    result->integer = integer;
+}
 /* Sets ERROR_ELSEWHERE with the shard's latest completed split. Clients never see this error. */
 void result_set_elsewhere(struct result *result, unsigned child, uint64_t index);
 /* Returns false for any other result. */
@@ -62,6 +68,10 @@ void result_add_nil(struct result *result);
 void result_add_bulk(struct result *result, struct slice bytes);
 void result_add_integer(struct result *result, int64_t integer);
 void result_add_array(struct result *result, uint32_t count);
+void result_add_map(struct result *result, uint32_t pairs);
+void result_add_set(struct result *result, uint32_t count);
+void result_add_double(struct result *result, double number);
+void result_add_null_array(struct result *result);
 /* Makes `result` a RESULT_RESULTS, to be followed by `count` elements. */
 void result_begin_results(struct result *result, uint32_t count);
 /* Copies the element. */
@@ -72,3 +82,9 @@ struct result_view result_next(struct reader *elements);
 void result_encode(struct buffer *out, const struct result *result);
 /* The result owns a copy of its data. */
 enum error_code result_decode(struct slice bytes, struct result *result, struct error *error);
+
+/* Appends the result in RESP `version`, from which the Lua and REST replies are derived. For a
+ * RESULT_BULK it writes only the header, so that the caller can move the bytes. */
+void render_result(struct buffer *out, const struct result_view *result, int version);
+/* Appends the whole next element of a RESULT_RESULTS. */
+void render_next_result(struct buffer *out, struct reader *results, int version);

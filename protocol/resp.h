@@ -85,6 +85,8 @@ void resp_write_null_array(struct buffer *out, int version);
 void resp_write_array(struct buffer *out, size_t count);
 void resp_write_push(struct buffer *out, size_t count, int version); /* RESP2: an array */
 void resp_write_map(struct buffer *out, size_t pairs, int version);  /* RESP2: array of 2 * pairs */
+void resp_write_set(struct buffer *out, size_t count, int version);  /* RESP2: an array */
+void resp_write_double(struct buffer *out, double value, int version); /* RESP2: a bulk string */
 /* Each of these writes one key and value of a map. */
 void resp_write_text_field(struct buffer *out, const char *name, const char *text);
 void resp_write_array_field(struct buffer *out, const char *name, size_t count);

@@ -1,3 +1,5 @@
+#include <stdio.h>
+
 #include "base/assert.h"
 #include "protocol/resp.h"
 
@@ -96,6 +98,20 @@ void resp_write_map(struct buffer *out, size_t pairs, int version) {
         write_count_line(out, '%', pairs);
     } else {
         write_count_line(out, '*', pairs * 2);
+    }
+}
+
+void resp_write_set(struct buffer *out, size_t count, int version) {
+    write_count_line(out, version >= 3 ? '~' : '*', count);
+}
+
+void resp_write_double(struct buffer *out, double value, int version) {
+    char text[NUMBER_LINE_SIZE];
+    snprintf(text, sizeof text, "%.17g", value);
+    if (version >= 3) {
+        buffer_printf(out, ",%s\r\n", text);
+    } else {
+        resp_write_bulk(out, slice_of(text));
     }
 }
 

@@ -23,33 +23,14 @@
  * machines are independent. */
 #pragma once
 
-#include <stdbool.h>
-#include <stdint.h>
-
-#include "base/bytes.h"
-#include "base/error.h"
-#include "base/limits.h"
-#include "node/lsm/row/work_meter.h"
-#include "node/machine/codec/command.h"
+#include "node/machine/codec/state.h"
 #include "node/machine/keyspace/events.h"
 #include "node/machine/keyspace/row_budget.h"
 #include "protocol/slot_map.h"
 
 struct file_cache;
 struct lsm_metadata;
-
-enum {
-    MACHINE_LEVEL_2 = 2,
-    MACHINE_LEVEL_3 = 3,
-    MACHINE_LEVEL_4 = 4,
-    MACHINE_LEVEL_5 = 5,
-    MACHINE_LEVEL_MAX = MACHINE_LEVEL_5
-};
-enum { MACHINE_PURGE_STEP = 4096 };
-/* machine_read() stops once its results reach this size. The last result may exceed it. */
-#define MACHINE_READ_BYTES (8 * MIB)
-/* A step also ends once it has removed this many bytes, so that no batch takes seconds. */
-#define MACHINE_PURGE_BYTES (64 * MIB)
+struct machine_top;
 
 struct machine;
 
@@ -72,49 +53,6 @@ struct machine_options {
     struct ownership *ownership;       /* optional; lets the event loop borrow the machine */
     struct throttle *throttle;         /* of machine_write_flush(); may be NULL */
 };
-
-struct machine_state {
-    uint64_t applied_index;
-    uint64_t applied_term;
-    uint64_t config_index; /* index of the entry that `config` came from, 0 when none */
-    uint64_t clock_ms;
-    unsigned level;           /* feature level */
-    unsigned split_steps;     /* slot_map_steps() of machine_slots() */
-    uint64_t digest;          /* order-independent digest of all live rows and projects */
-    uint64_t credentials;     /* the part of the digest that covers named credentials */
-    uint64_t next_expiry_ms;  /* this replica's lower bound; 0 when nothing expires */
-    uint64_t keys;            /* in all projects, including expired keys that are not purged yet */
-    uint64_t used_bytes;      /* the size of those keys and their values */
-    uint64_t projects;        /* includes the projects that hold scripts */
-    uint64_t sessions;        /* idempotency sessions */
-    uint64_t session_bytes;   /* their size, as counted toward the limit */
-    uint64_t unwritten;       /* rows that the next flush writes */
-    bool has_many_rows;       /* unflushed rows use much of the row memory */
-    bool is_full;             /* entries should wait for the running flush to free memory */
-    uint64_t flushed_index;   /* of the last flush */
-    uint64_t replay_us;       /* see machine_apply() */
-    uint64_t change_us;       /* growth of replay_us if every unflushed row changes again */
-    uint64_t unflushed_bytes; /* size of the unflushed entries, which predicts file growth */
-    int64_t wall_offset_ms;   /* see machine_set_wall_offset(); not replicated */
-};
-
-enum machine_entry_kind {
-    MACHINE_COMMANDS = 1, /* payload is a command batch */
-    MACHINE_BARRIER = 2,  /* no payload */
-    MACHINE_CONFIG = 3    /* payload is an encoded Raft configuration, kept as it is */
-};
-
-struct machine_entry {
-    uint64_t index;
-    uint64_t term;
-    enum machine_entry_kind kind;
-    struct slice payload;
-};
-
-/* Called during machine_apply() for each command of a batch, in order. The callee may move the
- * result's data out (and zero the buffer); what is left is freed. */
-typedef void (*machine_result_cb)(void *data, uint64_t index, struct command_origin origin,
-                                  struct result *result);
 
 /* Opens or creates the shard, and converts a legacy database. Returns ERROR_MISMATCH if the file
  * belongs to another cluster or shard, ERROR_CORRUPT if it is corrupt, and ERROR_VERSION if a newer
@@ -142,10 +80,6 @@ struct slice machine_config(const struct machine *machine);
 enum error_code machine_apply(struct machine *machine, const struct machine_entry *entries,
                               unsigned n, machine_result_cb on_result, void *data,
                               struct error *error);
-
-static inline bool expiry_is_exact(const struct machine_state *state) {
-    return state->level >= MACHINE_LEVEL_4;
-}
 
 /* Searches for keys that expire up to `now_ms`, with bounded work, and puts a purge entry into the
  * empty buffer. The buffer stays empty if there is nothing to log. Changes no replicated state.
@@ -182,13 +116,6 @@ enum error_code machine_save_manifest(struct machine *machine, struct error *err
  * long as it is set. */
 void machine_record_events(struct machine *machine, struct machine_events *events);
 
-struct machine_work {
-    struct work_meter meter;
-    /* During a machine_result_cb, these describe the command. */
-    struct slice project;
-    uint64_t began_us; /* meter.total_us before it */
-    bool copies;       /* see TRAIT_COPIES */
-};
 /* Makes entries and reads count their work in `work`, until NULL is set. */
 void machine_count_work(struct machine *machine, struct machine_work *work);
 
@@ -196,10 +123,11 @@ void machine_count_work(struct machine *machine, struct machine_work *work);
  * clock does not advance while nothing is written and nothing expires, but it still decides whether
  * a key exists. With 0, TTLs also use the shard's clock. */
 void machine_set_read_time(struct machine *machine, uint64_t now_ms);
-/* Sets the version of a key, if it exists. Only for an in-memory machine that mirrors another one.
- */
-void machine_set_version(struct machine *machine, struct slice project, struct slice key,
-                         uint64_t version);
+/* Runs a write without a log entry or a quota, and gives the keys that it changes this version.
+ * Only for an in-memory machine that mirrors another one. */
+enum error_code machine_execute(struct machine *machine, const struct command *command,
+                                uint64_t now_ms, uint64_t version, struct result *result,
+                                struct error *error);
 
 /* Sets the cluster time minus the node's wall clock, which is stored with the entries applied from
  * now on. The offset is not replicated, and no command sees it. */
@@ -335,6 +263,9 @@ struct machine_room machine_room(const struct machine *machine);
 /* Releases some memory that other machines need, or loads a deferred Bloom filter. Returns true
  * while work remains. */
 bool machine_tidy(struct machine *machine);
+
+/* See top_step(). */
+void machine_top_step(const struct machine *machine, struct machine_top *top);
 
 /* Recomputes the key count, size and digest from the rows, for tests and offline checks. Returns
  * ERROR_CORRUPT, and names the difference, if they do not match the running totals. */

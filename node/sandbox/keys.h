@@ -2,10 +2,11 @@
  * script. */
 #pragma once
 
+#include "base/hash_table.h"
 #include "node/scripts/messages.h"
 
 struct sandbox_key {
-    struct sandbox_key *next_in_bucket;
+    struct hash_node node;
     struct sandbox_key *next_touched; /* next key that the current script accessed */
     bool may_be_in_machine; /* the state machine may hold this key from any batch or project */
 
@@ -22,15 +23,12 @@ struct sandbox_key {
     bool is_expiry_changed; /* its expiry changed */
     bool exists;            /* the key existed when the script began */
 
-    uint32_t hash;
     uint32_t size;
     uint8_t name[];
 };
 
 struct sandbox_keys {
-    struct sandbox_key **buckets;
-    unsigned n_buckets; /* a power of 2, or 0 */
-    unsigned count;
+    struct hash_table table;
     uint64_t batch;
     struct sandbox_key *touched; /* the current script's keys, in order of first access */
     struct sandbox_key **last_touched;

@@ -25,7 +25,6 @@ struct stage {
     void *ask_data;
     stage_admit admit;
     struct machine *machine;
-    uint64_t index; /* index of the last applied entry */
     uint64_t time_ms;
     struct machine_events events;
     struct sandbox_keys keys;
@@ -55,43 +54,19 @@ static void open_machine(struct stage *stage) {
         assert_fatal("cannot create the state machine for scripts: %s", error.message);
     }
     machine_record_events(stage->machine, &stage->events);
-    stage->index = 0;
     sandbox_keys_clear(&stage->keys);
 }
 
-static void take_result(void *data, uint64_t index, struct command_origin origin,
-                        struct result *result) {
-    struct result *taken = data;
-    (void)index;
-    (void)origin;
-    *taken = *result;
-    *result = (struct result){0};
-}
-
-static struct result apply(struct stage *stage, struct slice command) {
-    struct buffer batch = {0};
-    struct result result = {0};
-    struct error error;
-    command_batch_begin(&batch, stage->time_ms, INT64_MAX);
-    command_batch_add(&batch, (struct command_origin){0}, command);
-    const struct machine_entry entry = {.index = ++stage->index,
-                                        .term = 1,
-                                        .kind = MACHINE_COMMANDS,
-                                        .payload = buffer_slice(&batch)};
-    if (machine_apply(stage->machine, &entry, 1, take_result, &result, &error) != ERROR_NONE) {
-        assert_fatal("a script's command failed: %s", error.message);
-    }
-    buffer_free(&batch);
-    return result;
-}
-
-static struct result read_machine(struct stage *stage, struct slice bytes) {
+/* Runs a read or a write. Keys that the command changes get `version`. */
+static struct result execute(struct stage *stage, struct slice bytes, uint64_t version) {
     struct command command;
     struct result result = {0};
-    struct error error = {0};
+    struct error error;
     unsigned n_done;
     enum error_code code = command_decode(bytes, &command, &error);
-    if (code == ERROR_NONE) {
+    if (code == ERROR_NONE && command_is_write(command.kind)) {
+        code = machine_execute(stage->machine, &command, stage->time_ms, version, &result, &error);
+    } else if (code == ERROR_NONE) {
         code = machine_read(stage->machine, &command, 1, &result, &n_done, &error);
     }
     if (code != ERROR_NONE) {
@@ -120,7 +95,7 @@ static void run_ops(struct stage *stage) {
     LIST_DRAIN(struct op, op, &stage->ops, link) {
         struct slice command = buffer_slice(&op->command);
         list_remove(&op->link);
-        struct result result = op->is_write ? apply(stage, command) : read_machine(stage, command);
+        struct result result = execute(stage, command, VERSION_PENDING);
         op->done(op, &result);
         result_free(&result);
     }
@@ -165,11 +140,10 @@ static void place(struct stage *stage, struct sandbox_key *key) {
     if (row->exists || key->may_be_in_machine) {
         struct buffer bytes = {0};
         command_encode(&bytes, &command, args, row->exists ? 2 : 1);
-        struct result result = apply(stage, buffer_slice(&bytes));
+        struct result result = execute(stage, buffer_slice(&bytes), row->version);
         result_free(&result);
         buffer_free(&bytes);
     }
-    machine_set_version(stage->machine, command.project, args[0], row->version);
     key->may_be_in_machine = true; /* even if absent, since the script may write it */
     key->row.value = (struct slice){0};
     key->exists = row->exists;
@@ -220,8 +194,6 @@ static void note_changes(struct stage *stage) {
         bool moved = event.kind == MACHINE_EVENT_EXPIRE || event.kind == MACHINE_EVENT_PERSIST;
         key->is_expiry_changed = key->is_expiry_changed || (key->is_touched && moved);
         key->is_set = key->is_set || (key->is_touched && !moved);
-        machine_set_version(stage->machine, session_project(stage->session), event.key,
-                            VERSION_PENDING);
     }
 }
 
@@ -396,7 +368,7 @@ static struct script_row final_row(struct stage *stage, struct slice key, struct
     struct buffer bytes = {0};
     struct command command = {.kind = COMMAND_ROWS, .project = session_project(stage->session)};
     command_encode(&bytes, &command, &key, 1);
-    *result = read_machine(stage, buffer_slice(&bytes));
+    *result = execute(stage, buffer_slice(&bytes), 0);
     buffer_free(&bytes);
     struct reader reader = reader_make(buffer_slice(&result->data));
     (void)reader_u32(&reader);
@@ -471,7 +443,7 @@ void stage_forbid_writes(struct stage *stage) {
 void stage_begin_batch(struct stage *stage, uint64_t time_ms, uint64_t max_value) {
     /* Time can go backwards between batches, because each shard has its own clock. */
     struct machine_state state = machine_state(stage->machine);
-    if (time_ms < state.clock_ms || stage->keys.count > RESET_AFTER_KEYS ||
+    if (time_ms < state.clock_ms || stage->keys.table.count > RESET_AFTER_KEYS ||
         state.used_bytes > RESET_AFTER_BYTES) {
         open_machine(stage);
     }

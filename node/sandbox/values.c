@@ -1,5 +1,4 @@
 /* Converts between Lua and RESP values; see redis.io/docs/interact/programmability/lua-api. */
-#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -27,11 +26,9 @@ static struct slice take_line(struct reader *reply) {
     return line;
 }
 
+/* The CRLF after the line ends the number. */
 static long long number_in(struct slice line) {
-    char text[NUMBER_TEXT] = {0};
-    ASSERT(line.size > 0 && line.size < sizeof text);
-    memcpy(text, line.data, line.size);
-    return strtoll(text, NULL, 10);
+    return strtoll((const char *)line.data, NULL, 10);
 }
 
 static void push_null(lua_State *lua, int version) {
@@ -51,6 +48,23 @@ static void push_array(lua_State *lua, struct reader *reply, long long count, in
     }
 }
 
+/* A map becomes {map = {key = value}}, and a set becomes {set = {member = true}}. */
+static void push_pairs(lua_State *lua, struct reader *reply, long long count, bool is_map) {
+    luaL_checkstack(lua, STACK_STEP, "reply is nested too deep");
+    lua_createtable(lua, 0, 1);
+    lua_createtable(lua, 0, (int)count);
+    for (long long i = 0; i < count; i++) {
+        values_push(lua, reply, 3);
+        if (is_map) {
+            values_push(lua, reply, 3);
+        } else {
+            lua_pushboolean(lua, 1);
+        }
+        lua_rawset(lua, -3);
+    }
+    lua_setfield(lua, -2, is_map ? "map" : "set");
+}
+
 /* Handles only the RESP types that key commands return. */
 void values_push(lua_State *lua, struct reader *reply, int version) {
     uint8_t type = reader_u8(reply);
@@ -62,6 +76,12 @@ void values_push(lua_State *lua, struct reader *reply, int version) {
         values_push_field(lua, "err", line);
     } else if (type == ':') {
         lua_pushnumber(lua, (lua_Number)number_in(line));
+    } else if (type == ',') {
+        lua_createtable(lua, 0, 1);
+        lua_pushnumber(lua, strtod((const char *)line.data, NULL));
+        lua_setfield(lua, -2, "double");
+    } else if (type == '%' || type == '~') {
+        push_pairs(lua, reply, number_in(line), type == '%');
     } else if (type == '_' || size < 0) {
         push_null(lua, version);
     } else if (type == '$') {
@@ -93,20 +113,6 @@ static void write_line(struct buffer *out, char type, struct slice text) {
         }
     }
     buffer_append(out, "\r\n", 2);
-}
-
-static void write_double(struct buffer *out, double value, int version) {
-    char text[NUMBER_TEXT];
-    if (isinf(value)) {
-        snprintf(text, sizeof text, "%s", value > 0 ? "inf" : "-inf");
-    } else {
-        snprintf(text, sizeof text, "%.17g", value);
-    }
-    if (version == 2) {
-        resp_write_bulk(out, slice_of(text));
-    } else {
-        write_line(out, ',', slice_of(text));
-    }
 }
 
 static void write_boolean(lua_State *lua, struct buffer *out, bool value, int version) {
@@ -144,9 +150,7 @@ static void write_pairs(lua_State *lua, struct buffer *out, bool is_map, int ver
     if (is_map) {
         resp_write_map(out, count, version);
     } else {
-        char text[NUMBER_TEXT];
-        snprintf(text, sizeof text, "%zu", count);
-        write_line(out, version == 2 ? '*' : '~', slice_of(text));
+        resp_write_set(out, count, version);
     }
     for (lua_pushnil(lua); lua_next(lua, -2) != 0; lua_pop(lua, 1)) {
         lua_pushvalue(lua, -2);
@@ -199,7 +203,7 @@ static void write_table(lua_State *lua, struct buffer *out, int version) {
     } else if (has_field(lua, "ok", LUA_TSTRING)) {
         write_line(out, '+', string_at(lua, -1));
     } else if (has_field(lua, "double", LUA_TNUMBER)) {
-        write_double(out, lua_tonumber(lua, -1), version);
+        resp_write_double(out, lua_tonumber(lua, -1), version);
     } else if (has_field(lua, "map", LUA_TTABLE)) {
         write_pairs(lua, out, true, version);
     } else if (has_field(lua, "set", LUA_TTABLE)) {

@@ -332,7 +332,7 @@ static void put_scripts(const struct lane *lane, struct buffer *frame) {
 
 void batch_refuse(struct lane *lane, const struct result *why) {
     while (!list_empty(&lane->batch)) {
-        struct result result = {.kind = RESULT_ERROR, .code = why->code};
+        struct result result = {.kind = RESULT_ERROR, .code = why->code, .integer = why->integer};
         buffer_append_slice(&result.data, buffer_slice(&why->data));
         run_answer(lane, first_of(lane), &result);
     }

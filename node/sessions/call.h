@@ -122,12 +122,3 @@ bool session_has_to_send_again(const struct session *session);
 void session_host_free_spares(struct session_host *host);
 /* Detaches the operations in flight from a closing session. Their results are discarded. */
 void session_abandon_operations(struct session *session);
-
-/* Results of the state machine as RESP. Pure. */
-
-/* Renders a result except for the payload of a bulk string, which the caller can move instead of
- * copying it. */
-void render_result(struct buffer *out, const struct result_view *result, int version);
-
-/* Renders the next result of a transaction, including its payload. */
-void render_next_result(struct buffer *out, struct reader *results, int version);

@@ -56,9 +56,9 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    port->clock("),
     "script-on-stale-keys": (
         "what a script did takes effect although a key that it saw has changed",
-        "node/machine/exec/script_effects.c",
-        "    if (code != ERROR_NONE || !hold || *batch->script_lost) {\n",
-        "    if (code != ERROR_NONE || *batch->script_lost) {\n"),
+        "node/machine/exec/transaction.c",
+        "if (version != next_number(op)) {",
+        "if (version != next_number(op) && op->command->kind != COMMAND_SCRIPT) {"),
     "script-after-fence": (
         "a leader proposes what a script did although its origin sends it again",
         "scenario/before_a_fence", "node/router/router_scripts.c",
@@ -75,10 +75,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "? 1 : 0),\n"),
     "local-clock-expiry": (
         "a replica expires keys by its own clock", "node/machine/exec/apply.c",
-        "    if (context.now_ms < machine->state.clock_ms) {\n",
+        "    advance_clock(&context, batch.time_ms);\n",
         "    struct timespec now;\n    clock_gettime(CLOCK_REALTIME, &now);\n"
-        "    context.now_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;\n"
-        "    if (context.now_ms < machine->state.clock_ms) {\n"),
+        "    batch.time_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;\n"
+        "    advance_clock(&context, batch.time_ms);\n"),
     "late-expiry": (
         "a linearizable read returns a key until an entry has advanced the clock",
         "node/router/router_deferred.c",
@@ -232,20 +232,20 @@ BUGS: dict[str, tuple[str, ...]] = {
     "failed-tables-forgotten": (
         "sessions and projects of a flush that failed are not in the next one",
         "scenario/sessions_survive", "node/machine/persist/tables.c",
-        "    tables->noted = tables->frozen;\n    tables->frozen = (struct buffer){0};\n",
+        "    *queue = tables->frozen;\n    tables->frozen = (struct buffer){0};\n",
         "    buffer_free(&tables->frozen);\n"),
     "index-of-later-rows": (
         "a flush has the applied index of a later state than its rows",
         "scenario/a_machine_keeps", "node/machine/persist/flush.c",
-        "    code = code == ERROR_NONE ? lsm_manifest_write(machine->lsm, error) : code;\n",
+        "    code = code == ERROR_NONE ? lsm_manifest_write(machine->keyspace.lsm, error) : code;\n",
         "    char later[64];\n"
         "    (void)sqlite3_snprintf(sizeof later, later, \"UPDATE meta SET"
         " applied_index = %lld\",\n"
-        "                           (long long)machine->state.applied_index);\n"
+        "                           (long long)machine->catalog.state.applied_index);\n"
         "    code = code == ERROR_NONE ?"
         " database_execute(&machine->tables.database, later, error)\n"
         "                              : code;\n"
-        "    code = code == ERROR_NONE ? lsm_manifest_write(machine->lsm, error) : code;\n"),
+        "    code = code == ERROR_NONE ? lsm_manifest_write(machine->keyspace.lsm, error) : code;\n"),
     "merged-file-goes": (
         "a file that was merged goes although a snapshot reads it",
         "scenario/a_snapshot_stays", "node/lsm/flush/flush.c",
@@ -260,7 +260,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        }\n    }\n"),
     "received-rows-go": (
         "a start that goes on with a snapshot takes its files for the old ones",
-        "scenario/files_are_put_in_place", "node/machine/persist/snapshot.c",
+        "scenario/files_are_put_in_place", "node/machine/persist/open.c",
         '    if (files_exists(path, "")) {\n        code = lsm_remove_files',
         "    if (path != NULL) {\n        code = lsm_remove_files"),
     "snapshot-cuts-rows": (
@@ -305,9 +305,9 @@ BUGS: dict[str, tuple[str, ...]] = {
         "what exactly-once sessions remember is lost with a restart and in snapshots",
         "scenario/sessions_survive", "node/machine/persist/once_rows.c",
         "    if (code == ERROR_NONE) {\n"
-        "        code = load_rows(&loading, STATEMENT_RESULTS_ALL, load_chunk, error);\n",
+        "        code = tables_each(&machine->tables, STATEMENT_RESULTS_ALL",
         "    if (code == ERROR_NONE && machine == NULL) {\n"
-        "        code = load_rows(&loading, STATEMENT_RESULTS_ALL, load_chunk, error);\n"),
+        "        code = tables_each(&machine->tables, STATEMENT_RESULTS_ALL"),
     "session-goes-back": (
         "session reads do not wait for what the session has seen",
         "scenario/a_session", "node/router/router_local.c",
@@ -434,13 +434,13 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    list_take(&taken, &jobs->waiting);\n", ""),
     "rows-go-meanwhile": (
         "rows leave the memory while only that can be read",
-        "scenario/a_loop_goes_on", "node/machine/machine.c",
+        "scenario/a_loop_goes_on", "node/machine/persist/instance.c",
         "    if (!machine->is_busy) {\n        (void)lsm_settle",
         "    if (machine != NULL) {\n        (void)lsm_settle"),
     "snapshot-of-now": (
         "a snapshot is named after the newest term, not after its own",
         "scenario/a_snapshot_stays", "node/machine/persist/snapshot.c",
-        ".term = flushed->applied_term", ".term = machine->state.applied_term"),
+        ".term = flushed->applied_term", ".term = machine->catalog.state.applied_term"),
     "covers-what-it-lacks": (
         "a node that lags behind says that it has all for the archive",
         "scenario/time_leaps", "node/backup/archive.c",
@@ -577,10 +577,9 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        machine_set_compaction_rate(machine, job->bytes_per_s);\n", ""),
     "parent-keeps-writing": (
         "a parent carries out writes for projects that it has given away",
-        "scenario/pipelined_writes_keep", "node/machine/exec/splits.c",
-        "    if (slots->n_splits == 0 || command_has(command->kind, TRAIT_PROJECTLESS) ||\n",
-        "    if (slots->n_splits == 0 || command_has(command->kind, TRAIT_PROJECTLESS) ||\n"
-        "        command_is_write(command->kind) ||\n"),
+        "scenario/pipelined_writes_keep", "node/machine/catalog/access.c",
+        "catalog->slots.n_splits > 0",
+        "catalog->slots.n_splits > 0 && !command_is_write(command->kind)"),
     "birth-moves-rows": (
         "the rows of a child lose their old names before its database has its new one",
         "scenario/a_lone_node_loses_power", "node/machine/persist/child.c",

@@ -4,7 +4,8 @@
 
 #include "base/assert.h"
 #include "node/machine/codec/project_name.h"
-#include "node/machine/exec/apply.h"
+#include "node/machine/keyspace/context.h"
+#include "node/machine/persist/instance.h"
 #include "node/server/server_internal.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/nemesis.h"
@@ -128,24 +129,25 @@ bool splits_are_done(void) {
 
 /* Checks the projects from position `from` on, in order of creation. */
 static void check_projects(const struct machine *machine, size_t from) {
-    for (size_t i = from; i < machine->projects.count; i++) {
-        struct slice name = project_name(machine->projects.by_id[i]);
+    for (size_t i = from; i < machine->catalog.projects.count; i++) {
+        struct slice name = project_name(machine->catalog.projects.by_id[i]);
         unsigned owner = project_is_of_credentials(name)
                              ? 0
-                             : slot_map_owner(&machine->slots, project_slot(name));
-        if (owner != machine->shard) {
-            sim_fail("PROJECT shard %u has %.*s at entry %llu, which is shard %u's", machine->shard,
-                     (int)name.size, (const char *)name.data,
-                     (unsigned long long)machine->state.applied_index, owner);
+                             : slot_map_owner(&machine->catalog.slots, project_slot(name));
+        if (owner != machine->catalog.shard) {
+            sim_fail("PROJECT shard %u has %.*s at entry %llu, which is shard %u's",
+                     machine->catalog.shard, (int)name.size, (const char *)name.data,
+                     (unsigned long long)machine->catalog.state.applied_index, owner);
         }
     }
 }
 
 static struct contents contents_of(const struct machine *machine) {
-    return (struct contents){.digest = machine->state.digest - machine->once.settled_digest,
-                             .keys = machine->state.keys,
-                             .bytes = machine->state.used_bytes,
-                             .projects = machine->projects.count};
+    return (struct contents){.digest = machine->catalog.state.digest -
+                                       machine->executor.once.settled_digest,
+                             .keys = machine->catalog.state.keys,
+                             .bytes = machine->catalog.state.used_bytes,
+                             .projects = machine->catalog.projects.count};
 }
 
 static bool add_up(struct contents whole, struct contents a, struct contents b) {
@@ -170,57 +172,55 @@ static void check_sides(unsigned number, const struct side *parent, const struct
 
 /* Other replicas are compared with the first by their digests. */
 static void note_split(const struct machine *machine, struct contents before) {
-    unsigned child = slot_map_newest(&machine->slots);
+    unsigned child = slot_map_newest(&machine->catalog.slots);
     bool is_new = child >= cluster_shards();
-    check_list(&machine->slots, process_current()->host->number, true);
+    check_list(&machine->catalog.slots, process_current()->host->number, true);
     check_projects(machine, 0);
     if (is_new) {
-        invariants_note_split(child, machine->state.config_index, machine_config(machine),
-                              machine->state.clock_ms);
+        invariants_note_split(child, machine->catalog.state.config_index, machine_config(machine),
+                              machine->catalog.state.clock_ms);
     }
     struct side *both = sides[child];
-    both[machine->shard == child] = (struct side){.is_seen = true,
-                                                  .before = before,
-                                                  .after = contents_of(machine),
-                                                  .sessions = machine->once.digest,
-                                                  .clock_ms = machine->state.clock_ms};
+    both[machine->catalog.shard == child] =
+        (struct side){.is_seen = true,
+                      .before = before,
+                      .after = contents_of(machine),
+                      .sessions = machine->executor.once.digest,
+                      .clock_ms = machine->catalog.state.clock_ms};
     if (both[0].is_seen && both[1].is_seen) {
         check_sides(child, &both[0], &both[1]);
     }
 }
 
 /* The linker calls these two instead of the server's. */
-enum error_code __real_apply_split(const struct batch_context *batch, const struct command *command,
-                                   struct result *result, struct error *error);
-enum error_code __wrap_apply_split(const struct batch_context *batch, const struct command *command,
-                                   struct result *result, struct error *error);
+void __real_apply_split(struct operation *op);
+void __wrap_apply_split(struct operation *op);
 void __real_job_run(struct job *job, struct machine **machine,
                     const struct machine_options *options);
 void __wrap_job_run(struct job *job, struct machine **machine,
                     const struct machine_options *options);
 
-enum error_code __wrap_apply_split(const struct batch_context *batch, const struct command *command,
-                                   struct result *result, struct error *error) {
-    const struct machine *machine = batch->machine;
+void __wrap_apply_split(struct operation *op) {
+    const struct machine *machine = LIST_ENTRY(op->context->catalog, struct machine, catalog);
     const struct contents before = contents_of(machine);
-    enum error_code code = __real_apply_split(batch, command, result, error);
+    __real_apply_split(op);
     if (!is_checking) {
-        return code;
+        return;
     }
-    const struct split *split = slot_map_open_split(&machine->slots);
-    if (code == ERROR_NONE && split != NULL && split->index == batch->index &&
-        (machine->shard == split->parent || machine->shard == slot_map_newest(&machine->slots))) {
+    const struct split *split = slot_map_open_split(&machine->catalog.slots);
+    if (op->context->code == ERROR_NONE && split != NULL && split->index == op->context->index &&
+        (machine->catalog.shard == split->parent ||
+         machine->catalog.shard == slot_map_newest(&machine->catalog.slots))) {
         note_split(machine, before);
     } else {
         cover("second entries for one split");
     }
-    return code;
 }
 
 void __wrap_job_run(struct job *job, struct machine **machine,
                     const struct machine_options *options) {
     bool is_whole = job->kind == JOB_INSTALL || job->kind == JOB_BIRTH;
-    uint64_t last_id = job->kind == JOB_APPLY ? (*machine)->projects.last_id : 0;
+    uint64_t last_id = job->kind == JOB_APPLY ? (*machine)->catalog.projects.last_id : 0;
     struct node *node = process_current()->node;
     if (node != NULL && (job->kind == JOB_MAKE_CHILD || job->kind == JOB_BIRTH)) {
         nemesis_on_split(node);
@@ -237,8 +237,8 @@ void __wrap_job_run(struct job *job, struct machine **machine,
         cover("snapshots of shards that came from a split");
     }
     if (is_checking && node != NULL && job->code == ERROR_NONE &&
-        (is_whole || job->kind == JOB_APPLY) && (*machine)->slots.n_splits > 0) {
-        check_list(&(*machine)->slots, node->id, false);
-        check_projects(*machine, projects_place_after(&(*machine)->projects, last_id));
+        (is_whole || job->kind == JOB_APPLY) && (*machine)->catalog.slots.n_splits > 0) {
+        check_list(&(*machine)->catalog.slots, node->id, false);
+        check_projects(*machine, projects_place_after(&(*machine)->catalog.projects, last_id));
     }
 }

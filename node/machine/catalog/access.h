@@ -3,12 +3,12 @@
  * command that follows in the log, on all nodes and connections. */
 #pragma once
 
-#include <stdbool.h>
+#include "node/machine/catalog/catalog.h"
 
-#include "node/machine/codec/command.h"
-
-struct machine;
-
-/* False, with an error in the result, when the command's token does not allow it. */
-bool access_is_allowed(struct machine *machine, const struct command *command,
-                       struct result *result);
+/* Returns false and sets an error result if the command's project, which may be NULL, has moved to
+ * another shard, or if its token does not allow it. */
+bool access_is_allowed(struct catalog *catalog, const struct project *project,
+                       const struct command *command, struct result *result);
+/* Returns false and sets an error result if the project is NULL. */
+bool access_require_project(const struct project *project, const struct command *command,
+                            struct result *result);

@@ -35,5 +35,7 @@ struct credential_table {
 
 enum error_code credential_name_check(struct slice name, struct error *error);
 
+struct catalog;
+void credential_table_encode(struct buffer *out, const struct catalog *catalog);
 /* Returns false if the bytes are malformed. Otherwise the caller frees `entries`. */
 bool credential_table_decode(struct slice bytes, struct credential_table *table);

@@ -7,8 +7,6 @@
 #include "node/lsm/row/digest.h"
 #include "node/machine/codec/project_name.h"
 
-enum { BUCKETS_MIN = 16 };
-
 static void free_project(struct project *project) {
     mem_free(project->tokens);
     mem_free(project);
@@ -32,7 +30,7 @@ void projects_free(struct projects *projects) {
         free_project(projects->by_id[i]);
     }
     mem_free(projects->by_id);
-    mem_free(projects->buckets);
+    hash_table_free(&projects->by_name);
     *projects = (struct projects){0};
 }
 
@@ -40,30 +38,24 @@ struct slice project_name(const struct project *project) {
     return slice_make(project->name, project->name_size);
 }
 
-static struct project **bucket_of(const struct projects *projects, uint64_t seed) {
-    return &projects->buckets[seed & (projects->n_buckets - 1)];
-}
-
-static struct project *find_from(struct project *project, uint64_t seed, struct slice name) {
-    while (project != NULL &&
-           !(project->seed == seed && slice_equal(project_name(project), name))) {
-        project = project->next_in_bucket;
+static inline struct project *find(const struct projects *projects, uint64_t seed,
+                                   struct slice name) {
+    HASH_EACH_MATCH(struct project, project, &projects->by_name, node, seed) {
+        if (slice_equal(project_name(project), name)) {
+            return project;
+        }
     }
-    return project;
+    return NULL;
 }
 
 struct project *projects_find(const struct projects *projects, struct slice name) {
-    if (projects->count == 0) {
-        return NULL;
-    }
-    uint64_t seed = digest_seed(name);
-    return find_from(*bucket_of(projects, seed), seed, name);
+    return find(projects, digest_seed(name), name);
 }
 
 bool projects_have_twins(const struct projects *projects) {
     for (size_t i = 0; i < projects->count; i++) {
         const struct project *project = projects->by_id[i];
-        if (find_from(project->next_in_bucket, project->seed, project_name(project)) != NULL) {
+        if (find(projects, project->seed, project_name(project)) != project) {
             return true;
         }
     }
@@ -81,31 +73,6 @@ size_t projects_place_after(const struct projects *projects, uint64_t id) {
     return low;
 }
 
-static void link_into_bucket(struct projects *projects, struct project *project) {
-    struct project **bucket = bucket_of(projects, project->seed);
-    project->next_in_bucket = *bucket;
-    *bucket = project;
-}
-
-static void link_all(struct projects *projects) {
-    mem_free(projects->buckets);
-    projects->buckets = mem_zalloc(projects->capacity, sizeof(projects->buckets[0]));
-    projects->n_buckets = projects->capacity;
-    for (size_t i = 0; i < projects->count; i++) {
-        link_into_bucket(projects, projects->by_id[i]);
-    }
-}
-
-static void grow(struct projects *projects) {
-    if (projects->count < projects->capacity) {
-        return;
-    }
-    size_t capacity = projects->capacity == 0 ? BUCKETS_MIN : 2 * projects->capacity;
-    projects->by_id = mem_realloc(projects->by_id, capacity * sizeof(projects->by_id[0]));
-    projects->capacity = capacity;
-    link_all(projects);
-}
-
 /* Hidden projects are counted separately, so that using scripts does not halve the limit. */
 bool projects_have_room(const struct projects *projects, struct slice name) {
     return (project_is_hidden(name) ? projects->n_hidden : projects->count - projects->n_hidden) <
@@ -117,7 +84,7 @@ struct project *projects_add(struct projects *projects, struct slice name, uint6
     ASSERT(projects->count == 0 || id > projects->by_id[projects->count - 1]->id);
     ASSERT(name.size <= PROJECT_NAME_MAX);
     ASSERT(projects_have_room(projects, name));
-    grow(projects);
+    ARRAY_GROW(projects->by_id, projects->count, projects->capacity, 16);
     struct project *project = mem_zalloc(1, sizeof(*project) + name.size);
     project->id = id;
     projects->last_id = id > projects->last_id ? id : projects->last_id;
@@ -128,7 +95,7 @@ struct project *projects_add(struct projects *projects, struct slice name, uint6
     }
     projects->by_id[projects->count++] = project;
     projects->n_hidden += project_is_hidden(name);
-    link_into_bucket(projects, project);
+    hash_table_insert(&projects->by_name, &project->node, project->seed);
     return project;
 }
 
@@ -155,9 +122,10 @@ struct project *projects_take_dirty(struct projects *projects) {
     return NULL;
 }
 
-/* The caller removes the project from by_id and from its hash bucket. */
+/* The caller removes the project from by_id. */
 static void forget(struct projects *projects, struct project *project) {
     ASSERT(project->n_tokens == 0);
+    hash_table_remove(&projects->by_name, &project->node);
     projects->n_hidden -= project_is_hidden(project_name(project));
     if (project->is_dirty) {
         project->is_gone = true;
@@ -169,11 +137,6 @@ static void forget(struct projects *projects, struct project *project) {
 void projects_remove(struct projects *projects, struct project *project) {
     size_t at = projects_place_after(projects, project->id - 1);
     ASSERT(projects->by_id[at] == project);
-    struct project **link = bucket_of(projects, project->seed);
-    while (*link != project) {
-        link = &(*link)->next_in_bucket;
-    }
-    *link = project->next_in_bucket;
     projects->count--;
     memmove(&projects->by_id[at], &projects->by_id[at + 1],
             (projects->count - at) * sizeof projects->by_id[0]);
@@ -190,5 +153,4 @@ void projects_remove_some(struct projects *projects, const bool *goes) {
         }
     }
     projects->count = kept;
-    link_all(projects);
 }

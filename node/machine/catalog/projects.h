@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
+#include "base/hash_table.h"
 
 /* A project's request rate on this replica, over the last seconds of the shard's clock. It is not
  * replicated, and a restart resets it. */
@@ -46,7 +47,7 @@ static inline uint64_t request_rate_of(struct request_rate rate, uint64_t now_ms
 }
 
 struct project {
-    struct project *next_in_bucket;
+    struct hash_node node;
     struct project *next_dirty;
     bool is_dirty;
     bool is_gone; /* removed, while it was on the dirty list */
@@ -75,8 +76,7 @@ struct projects {
     size_t n_hidden; /* included in `count`; see project_name.h */
     size_t capacity;
     uint64_t last_id; /* the highest ID ever assigned */
-    struct project **buckets;
-    size_t n_buckets; /* a power of two */
+    struct hash_table by_name;
     struct project *dirty;
 };
 

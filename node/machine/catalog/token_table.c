@@ -14,11 +14,6 @@
 
 static_assert(COMMAND_HASH_SIZE == SHA256_DIGEST_LENGTH, "hashes are SHA-256");
 
-void tokens_free(struct tokens *tokens) {
-    mem_free(tokens->heap);
-    *tokens = (struct tokens){0};
-}
-
 void token_hash(const uint8_t salt[COMMAND_SALT_SIZE], struct slice secret_digest,
                 uint8_t hash[COMMAND_HASH_SIZE]) {
     uint8_t bytes[COMMAND_SALT_SIZE + COMMAND_HASH_SIZE];

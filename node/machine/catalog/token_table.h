@@ -45,8 +45,6 @@ struct tokens {
     size_t n_expiring; /* existing tokens that have an expiry time */
 };
 
-void tokens_free(struct tokens *tokens);
-
 /* SHA-256 of salt and the secret's digest. */
 void token_hash(const uint8_t salt[COMMAND_SALT_SIZE], struct slice secret_digest,
                 uint8_t hash[COMMAND_HASH_SIZE]);

@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "node/machine/catalog/projects.h"
 #include "node/machine/codec/project_name.h"
-#include "node/machine/machine_internal.h"
 
 static void find_least(struct machine_top *top) {
     top->least = 0;
@@ -52,8 +52,7 @@ static void look_at(struct machine_top *top, const struct project *project) {
     find_least(top);
 }
 
-void machine_top_step(const struct machine *machine, struct machine_top *top) {
-    const struct projects *projects = &machine->projects;
+void top_step(const struct projects *projects, struct machine_top *top) {
     size_t at = projects_place_after(projects, top->after);
     size_t left = projects->count - at;
     size_t n = left < MACHINE_TOP_STEP ? left : MACHINE_TOP_STEP;

@@ -6,7 +6,7 @@
 
 #include "base/limits.h"
 
-struct machine;
+struct projects;
 
 enum {
     MACHINE_TOP_MAX = 100,  /* projects that a list can hold */
@@ -37,6 +37,6 @@ struct machine_top {
 
 /* Scans the next MACHINE_TOP_STEP projects. A project that changes during the scan may be counted
  * in its old or its new state. */
-void machine_top_step(const struct machine *machine, struct machine_top *top);
+void top_step(const struct projects *projects, struct machine_top *top);
 /* Adds the entry if it is among the largest. */
 void machine_top_add(struct machine_top *top, const struct machine_top_entry *entry);

@@ -6,8 +6,6 @@
 #include "base/mem.h"
 #include "node/lsm/row/digest.h"
 
-enum { BUCKETS = 16384 };
-
 static_assert(sizeof(struct once_result) == 32, "most results fit into their place");
 static_assert(sizeof(struct once_chunk) <= ONCE_CHUNK_BYTES + 64, "a chunk counts for its memory");
 /* A session must be able to continue with a full window of unacknowledged results. */
@@ -45,7 +43,7 @@ void once_free(struct once *once) {
         free_session(once->heap[i]);
     }
     once_payers_free(&once->payers);
-    mem_free(once->buckets);
+    hash_table_free(&once->by_id);
     mem_free(once->heap);
     *once = (struct once){0};
 }
@@ -120,23 +118,19 @@ static uint64_t header_hash(const struct once_session *session) {
 
 struct once_session *once_find(const struct once *once, struct slice id) {
     ASSERT(id.size == COMMAND_SESSION_SIZE);
-    if (once->count == 0) {
-        return NULL;
+    uint64_t seed = seed_of(id);
+    HASH_EACH_MATCH(struct once_session, session, &once->by_id, node, seed) {
+        if (memcmp(session->id, id.data, id.size) == 0) {
+            return session;
+        }
     }
-    struct once_session *session = once->buckets[seed_of(id) % BUCKETS];
-    while (session != NULL && memcmp(session->id, id.data, id.size) != 0) {
-        session = session->next_in_bucket;
-    }
-    return session;
+    return NULL;
 }
 
 struct once_session *once_add(struct once *once, struct slice id, uint64_t ttl_ms,
                               uint64_t expires_at_ms, uint64_t low) {
     ASSERT(once->count < ONCE_SESSIONS_MAX && id.size == COMMAND_SESSION_SIZE);
     ASSERT(low > 0 && expires_at_ms > 0);
-    if (once->buckets == NULL) {
-        once->buckets = mem_zalloc(BUCKETS, sizeof(once->buckets[0]));
-    }
     struct once_session *session = mem_zalloc(1, sizeof(*session));
     memcpy(session->id, id.data, COMMAND_SESSION_SIZE);
     session->seed = seed_of(id);
@@ -144,9 +138,7 @@ struct once_session *once_add(struct once *once, struct slice id, uint64_t ttl_m
     session->expires_at_ms = expires_at_ms;
     session->low = low;
     list_init(&session->changed_link);
-    struct once_session **bucket = &once->buckets[session->seed % BUCKETS];
-    session->next_in_bucket = *bucket;
-    *bucket = session;
+    hash_table_insert(&once->by_id, &session->node, session->seed);
     heap_append(once, session);
     once->digest += header_hash(session);
     return session;
@@ -166,11 +158,7 @@ void once_drop(struct once *once, struct once_session *session) {
     if (session->payer != NULL) {
         once_payers_leave(&once->payers, session->payer);
     }
-    struct once_session **link = &once->buckets[session->seed % BUCKETS];
-    while (*link != session) {
-        link = &(*link)->next_in_bucket;
-    }
-    *link = session->next_in_bucket;
+    hash_table_remove(&once->by_id, &session->node);
     heap_remove(once, session);
     list_remove(&session->changed_link);
     free_session(session);
@@ -320,39 +308,29 @@ void once_clear(struct once *once, struct once_session *session, struct once_chu
 
 /* --- payers ----------------------------------------------------------------------------------- */
 
-enum { PAYER_BUCKETS = 1024 };
-
 void once_payers_free(struct once_payers *payers) {
-    for (size_t i = 0; payers->buckets != NULL && i < PAYER_BUCKETS; i++) {
-        while (payers->buckets[i] != NULL) {
-            struct once_payer *payer = payers->buckets[i];
-            payers->buckets[i] = payer->next_in_bucket;
-            mem_free(payer);
-        }
+    HASH_EACH(struct once_payer, payer, &payers->by_name, node) {
+        mem_free(payer);
     }
-    mem_free(payers->buckets);
+    hash_table_free(&payers->by_name);
     *payers = (struct once_payers){0};
 }
 
 static struct once_payer *find(const struct once_payers *payers, struct slice name, uint64_t seed) {
-    struct once_payer *payer =
-        payers->buckets != NULL ? payers->buckets[seed % PAYER_BUCKETS] : NULL;
-    while (payer != NULL && !slice_equal(slice_make(payer->name, payer->name_size), name)) {
-        payer = payer->next_in_bucket;
+    HASH_EACH_MATCH(struct once_payer, payer, &payers->by_name, node, seed) {
+        if (slice_equal(slice_make(payer->name, payer->name_size), name)) {
+            return payer;
+        }
     }
-    return payer;
+    return NULL;
 }
 
 static struct once_payer *add(struct once_payers *payers, struct slice name, uint64_t seed) {
-    if (payers->buckets == NULL) {
-        payers->buckets = mem_zalloc(PAYER_BUCKETS, sizeof(payers->buckets[0]));
-    }
     struct once_payer *payer = mem_zalloc(1, sizeof(*payer) + name.size);
     payer->seed = seed;
     payer->name_size = name.size;
     memcpy(payer->name, name.data, name.size);
-    payer->next_in_bucket = payers->buckets[seed % PAYER_BUCKETS];
-    payers->buckets[seed % PAYER_BUCKETS] = payer;
+    hash_table_insert(&payers->by_name, &payer->node, seed);
     return payer;
 }
 
@@ -386,11 +364,7 @@ void once_payers_leave(struct once_payers *payers, struct once_payer *payer) {
         return;
     }
     ASSERT(payer->use.memory == 0 && payer->use.disk == 0);
-    struct once_payer **link = &payers->buckets[payer->seed % PAYER_BUCKETS];
-    while (*link != payer) {
-        link = &(*link)->next_in_bucket;
-    }
-    *link = payer->next_in_bucket;
+    hash_table_remove(&payers->by_name, &payer->node);
     mem_free(payer);
 }
 

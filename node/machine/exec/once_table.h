@@ -5,14 +5,15 @@
  * results are new. Results above ONCE_APART_MAX bytes are stored separately, and the chunk holds
  * only a reference.
  *
- * once_table.c manages the memory, the totals and the digest. once_rows.c handles storage, and
- * once.c implements the commands. */
+ * once_table.c manages the memory, the totals and the digest. once_store.c and
+ * persist/once_rows.c handle storage, and once.c implements the commands. */
 #pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bytes.h"
+#include "base/hash_table.h"
 #include "base/limits.h"
 #include "base/list.h"
 #include "node/machine/codec/command.h"
@@ -30,7 +31,7 @@ struct once_use {
 };
 
 struct once_payer {
-    struct once_payer *next_in_bucket;
+    struct hash_node node;
     struct once_use use;
     uint64_t seed; /* hash of the name */
     size_t name_size;
@@ -39,7 +40,7 @@ struct once_payer {
 
 /* A zeroed struct is valid and empty. */
 struct once_payers {
-    struct once_payer **buckets;
+    struct hash_table by_name;
     struct once_use use; /* the total of all payers */
 };
 
@@ -83,7 +84,7 @@ struct once_chunk {
 };
 
 struct once_session {
-    struct once_session *next_in_bucket;
+    struct hash_node node;
     struct list_node changed_link; /* in once->changed */
     bool is_changed;               /* the session's own row, not only its chunks */
     uint64_t row;                  /* database row ID, or 0 if not stored yet */
@@ -104,7 +105,7 @@ struct once_session {
 
 /* A zeroed struct is empty and can be freed. Call once_init() before adding sessions. */
 struct once {
-    struct once_session **buckets;
+    struct hash_table by_id;
     struct once_session **heap; /* least (expires_at_ms, id) first */
     size_t count;
     size_t heap_capacity;

@@ -1,198 +1,209 @@
-/* Commands that administer projects and their tokens. */
-#include "base/assert.h"
-#include "base/limits.h"
-#include "node/lsm/row/digest.h"
+/* Commands that administer projects, their tokens and named credentials. */
+#include "node/machine/catalog/access.h"
+#include "node/machine/catalog/credentials.h"
 #include "node/machine/catalog/notifications.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
-#include "node/machine/exec/apply.h"
+#include "node/machine/keyspace/context.h"
 
-static void refuse_missing(const struct command *command, struct result *result) {
-    result_set_error(result, ERROR_NOPROJECT, "there is no project '%s'",
-                     project_label(command->project).text);
-}
-
-bool apply_read_token(const struct batch_context *batch, const struct command *command,
-                      struct reader *args, struct token *token, struct result *result) {
-    *token = (struct token){.id = apply_next_number(args), .created_ms = batch->now_ms};
-    uint64_t access = apply_next_number(args);
-    struct slice salt = command_next_arg(args);
-    struct slice hash = command_next_arg(args);
+/* Reads a token for this project from the arguments, or refuses the command. */
+static bool next_token(struct operation *op, struct slice project, struct token *token) {
+    *token = (struct token){.id = next_number(op), .created_ms = op->context->now_ms};
+    uint64_t access = next_number(op);
+    struct slice salt = next_arg(op);
+    struct slice hash = next_arg(op);
     ASSERT(salt.size == sizeof token->salt && hash.size == sizeof token->hash);
     memcpy(token->salt, salt.data, salt.size);
     memcpy(token->hash, hash.data, hash.size);
     token->access = (uint8_t)access;
     bool is_reserved = token->id == COMMAND_TOKEN_OPEN || token->id == COMMAND_TOKEN_SERVICE;
-    if (is_reserved || !token_access_is_valid(command->project, access)) {
-        result_set_error(result, ERROR_INVALID, "impossible token");
-        return false;
+    if (is_reserved || !token_access_is_valid(project, access)) {
+        return OP_REFUSE(op, REFUSAL_TOKEN_INVALID);
     }
-    if (!apply_expiry(batch, command, 0, &token->expires_at_ms) ||
-        apply_is_past(batch, command, token->expires_at_ms)) {
-        result_set_error(result, ERROR_INVALID, "invalid expire time of a token");
-        return false;
+    if (!keyspace_requested_expiry(op, "token", &token->expires_at_ms) ||
+        expiry_is_due(token->expires_at_ms, op->context->now_ms)) {
+        return OP_REFUSE(op, REFUSAL_TOKEN_EXPIRY);
     }
     return true;
 }
 
-enum error_code apply_project_create(const struct batch_context *batch,
-                                     const struct command *command, struct result *result,
-                                     struct error *error) {
-    (void)error;
-    struct reader args = reader_make(command->args);
-    uint64_t quota = apply_next_number(&args);
-    bool with_token = (command->flags & COMMAND_FLAG_TOKEN) != 0;
+/* ---- projects ---- */
+
+void apply_project_create(struct operation *op) {
+    uint64_t quota = next_number(op);
+    bool with_token = has_flag(op, COMMAND_FLAG_TOKEN);
     struct token token;
-    if (apply_existing_project(batch, command) != NULL) {
-        result_set_error(result, ERROR_GENERIC, "project '%s' exists already",
-                         project_label(command->project).text);
-        return ERROR_NONE;
+    if (op->project != NULL) {
+        result_set_error(op->result, ERROR_GENERIC, "project '%s' exists already",
+                         project_label(op->command->project).text);
+        return;
     }
-    if (with_token && !apply_read_token(batch, command, &args, &token, result)) {
-        return ERROR_NONE;
-    }
-    struct project *project = apply_project(batch, command, result);
-    if (project == NULL) {
-        return ERROR_NONE;
+    if ((with_token && !next_token(op, op->command->project, &token)) ||
+        !keyspace_ensure_project(op)) {
+        return;
     }
     if (quota != COMMAND_QUOTA_DEFAULT) {
-        apply_set_quota(batch, project, quota);
+        catalog_set_quota(op->context->catalog, op->project, quota);
     }
     if (with_token) {
-        token_add(batch->machine, project, &token);
+        token_add(op->context->catalog, op->project, &token);
     }
-    return ERROR_NONE;
 }
 
-/* The rows remain until compaction, under a project ID that is never reused. */
-void apply_empty_project(const struct batch_context *batch, struct project *project) {
-    struct machine *machine = batch->machine;
-    apply_drop_rows(batch, project);
-    token_remove_all(machine, project);
-    tables_u64_is(&machine->tables, project->id);
-    tables_note(&machine->tables, STATEMENT_PROJECT_REMOVE);
-    machine->state.digest -= digest_project(project->seed, project->quota);
-}
-
-void apply_remove_project(const struct batch_context *batch, struct project *project) {
-    apply_empty_project(batch, project);
-    projects_remove(&batch->machine->projects, project);
-}
-
-/* Returns the hidden project that holds this project's scripts, or NULL. */
-static struct project *find_scripts(const struct batch_context *batch,
-                                    const struct command *command) {
-    struct buffer name = project_of_scripts(command->project);
-    struct project *project = projects_find(&batch->machine->projects, buffer_slice(&name));
-    buffer_free(&name);
-    return project;
-}
-
-enum error_code apply_project_delete(const struct batch_context *batch,
-                                     const struct command *command, struct result *result,
-                                     struct error *error) {
-    struct project *project = apply_existing_project(batch, command);
-    struct project *scripts = find_scripts(batch, command);
-    struct project *settings = notifications_holder(&batch->machine->projects, command->project);
-    (void)error;
-    result->kind = RESULT_INTEGER;
-    result->integer = project != NULL;
+static void remove_project(const struct operation *op, struct project *project) {
     if (project != NULL) {
-        apply_remove_project(batch, project);
+        keyspace_retire_project(op->context->keyspace, project);
+        projects_remove(&op->context->catalog->projects, project);
     }
-    if (settings != NULL) {
-        apply_remove_project(batch, settings);
-    }
-    if (scripts != NULL) {
-        apply_remove_project(batch, scripts);
-    }
-    return ERROR_NONE;
 }
 
-void apply_set_quota(const struct batch_context *batch, struct project *project, uint64_t quota) {
-    struct machine *machine = batch->machine;
-    machine->state.digest += digest_project(project->seed, quota);
-    machine->state.digest -= digest_project(project->seed, project->quota);
-    project->quota = quota;
-    projects_mark_dirty(&machine->projects, project);
+void apply_project_delete(struct operation *op) {
+    const struct projects *projects = &op->context->catalog->projects;
+    struct buffer scripts = project_of_scripts(op->command->project);
+    result_set_integer(op->result, op->project != NULL);
+    remove_project(op, op->project);
+    remove_project(op, notifications_holder(projects, op->command->project));
+    remove_project(op, projects_find(projects, buffer_slice(&scripts)));
+    buffer_free(&scripts);
 }
 
-enum error_code apply_project_set_quota(const struct batch_context *batch,
-                                        const struct command *command, struct result *result,
-                                        struct error *error) {
-    (void)error;
-    struct reader args = reader_make(command->args);
-    struct project *project = apply_existing_project(batch, command);
-    if (project == NULL) {
-        refuse_missing(command, result);
-    } else {
-        apply_set_quota(batch, project, apply_next_number(&args));
+void apply_clear(struct operation *op) {
+    if (op->project != NULL) {
+        keyspace_clear(op->context->keyspace, op->project);
     }
-    return ERROR_NONE;
 }
 
-enum error_code apply_set_notifications(const struct batch_context *batch,
-                                        const struct command *command, struct result *result,
-                                        struct error *error) {
-    (void)error;
-    if (project_is_hidden(command->project)) {
-        refuse_missing(command, result);
-        return ERROR_NONE;
+void apply_project_set_quota(struct operation *op) {
+    if (access_require_project(op->project, op->command, op->result)) {
+        catalog_set_quota(op->context->catalog, op->project, next_number(op));
     }
-    struct reader args = reader_make(command->args);
-    struct buffer name = notifications_holder_name(command->project);
-    const struct command on_holder = {.project = buffer_slice(&name)};
-    struct batch_context uncached = *batch;
-    uncached.project = NULL;
-    struct project *holder = apply_project(batch, command, result) != NULL
-                                 ? apply_project(&uncached, &on_holder, result)
-                                 : NULL;
+}
+
+void apply_set_notifications(struct operation *op) {
+    if (project_is_hidden(op->command->project)) {
+        (void)access_require_project(NULL, op->command, op->result);
+        return;
+    }
+    struct buffer name = notifications_holder_name(op->command->project);
+    struct project *holder =
+        keyspace_ensure_project(op) ? keyspace_open_project(op, buffer_slice(&name)) : NULL;
     if (holder != NULL) {
-        apply_set_quota(batch, holder, apply_next_number(&args) & NOTIFY_ALL);
-        notifications_load(&batch->machine->projects, holder);
+        catalog_set_quota(op->context->catalog, holder, next_number(op) & NOTIFY_ALL);
+        notifications_load(&op->context->catalog->projects, holder);
     }
     buffer_free(&name);
-    return ERROR_NONE;
 }
 
-enum error_code apply_token_add(const struct batch_context *batch, const struct command *command,
-                                struct result *result, struct error *error) {
-    (void)error;
-    struct reader args = reader_make(command->args);
-    struct project *project = apply_existing_project(batch, command);
+/* ---- tokens ---- */
+
+void apply_token_add(struct operation *op) {
     struct token token;
-    if (project == NULL) {
-        refuse_missing(command, result);
-        return ERROR_NONE;
+    if (!access_require_project(op->project, op->command, op->result) ||
+        !next_token(op, op->command->project, &token)) {
+        return;
     }
-    if (!apply_read_token(batch, command, &args, &token, result)) {
-        return ERROR_NONE;
-    }
-    if (project->n_tokens == LIMIT_PROJECT_TOKENS) {
-        result_set_error(result, ERROR_TOOBIG,
+    if (op->project->n_tokens == LIMIT_PROJECT_TOKENS) {
+        result_set_error(op->result, ERROR_TOOBIG,
                          "project '%s' has %d tokens, which is the limit; revoke one first",
-                         project_label(command->project).text, LIMIT_PROJECT_TOKENS);
-        return ERROR_NONE;
+                         project_label(op->command->project).text, LIMIT_PROJECT_TOKENS);
+    } else if (token_find(op->project, token.id) != NULL) {
+        OP_REFUSE(op, REFUSAL_TOKEN_EXISTS);
+    } else {
+        token_add(op->context->catalog, op->project, &token);
     }
-    if (token_find(project, token.id) != NULL) {
-        result_set_error(result, ERROR_GENERIC, "a token of this number exists; try again");
-        return ERROR_NONE;
-    }
-    token_add(batch->machine, project, &token);
-    return ERROR_NONE;
 }
 
-enum error_code apply_token_revoke(const struct batch_context *batch, const struct command *command,
-                                   struct result *result, struct error *error) {
-    (void)error;
-    struct reader args = reader_make(command->args);
-    uint64_t id = apply_next_number(&args);
-    struct project *project = apply_existing_project(batch, command);
-    result->kind = RESULT_INTEGER;
-    if (token_find(project, id) == NULL) {
-        return ERROR_NONE;
+static void revoke_token(struct operation *op, struct project *project, uint64_t id) {
+    bool exists = token_find(project, id) != NULL;
+    result_set_integer(op->result, exists);
+    if (exists) {
+        keyspace_revoke_token(op->context->keyspace, project, id);
     }
-    result->integer = 1;
-    token_remove(batch->machine, project, id);
-    return ERROR_NONE;
+}
+
+void apply_token_revoke(struct operation *op) {
+    revoke_token(op, op->project, next_number(op));
+}
+
+/* ---- named credentials ---- */
+
+/* Reads the name argument, and returns the name of its hidden project. If the name is invalid, it
+ * returns an empty slice and fills the result. */
+static struct slice read_name(struct reader *args, uint8_t bytes[1 + CREDENTIAL_NAME_MAX],
+                              struct result *result) {
+    struct slice name = command_next_arg(args);
+    struct error error;
+    if (credential_name_check(name, &error) != ERROR_NONE) {
+        result_set_error(result, error.code, "%s", error.message);
+        return (struct slice){0};
+    }
+    bytes[0] = PROJECT_OF_CREDENTIALS;
+    memcpy(bytes + 1, name.data, name.size);
+    return slice_make(bytes, 1 + name.size);
+}
+
+/* Expiry and revocation leave projects without tokens behind. */
+static void remove_unused_names(const struct operation *op) {
+    const struct projects *projects = &op->context->catalog->projects;
+    for (size_t i = projects->count; i-- > 0;) {
+        struct project *project = projects->by_id[i];
+        if (project->n_tokens == 0 && project_is_of_credentials(project_name(project))) {
+            remove_project(op, project);
+        }
+    }
+}
+
+static bool may_add(const struct projects *projects, struct slice name, uint64_t id,
+                    struct result *result) {
+    const struct project *own = projects_find(projects, name);
+    size_t count = 0;
+    bool is_taken = false;
+    for (size_t i = 0; i < projects->count; i++) {
+        const struct project *project = projects->by_id[i];
+        if (project_is_of_credentials(project_name(project))) {
+            count += project->n_tokens;
+            is_taken = is_taken || token_find(project, id) != NULL;
+        }
+    }
+    if (count >= CREDENTIALS_MAX || (own != NULL && own->n_tokens == LIMIT_PROJECT_TOKENS)) {
+        result_set_error(
+            result, ERROR_TOOBIG,
+            "a cluster can have %d credentials, and %d with the same name; revoke one first",
+            CREDENTIALS_MAX, LIMIT_PROJECT_TOKENS);
+    } else if (is_taken) {
+        result_set_error(result, ERROR_GENERIC, "another credential has this ID; try again");
+    }
+    return result->kind != RESULT_ERROR;
+}
+
+void apply_credential_add(struct operation *op) {
+    uint8_t bytes[1 + CREDENTIAL_NAME_MAX];
+    struct slice name = read_name(&op->args, bytes, op->result);
+    struct token token;
+    if (name.size == 0 || !next_token(op, name, &token) ||
+        !may_add(&op->context->catalog->projects, name, token.id, op->result)) {
+        return;
+    }
+    struct project *project = keyspace_open_project(op, name);
+    if (project != NULL) {
+        token_add(op->context->catalog, project, &token);
+        remove_unused_names(op);
+    }
+}
+
+void apply_credential_revoke(struct operation *op) {
+    uint8_t bytes[1 + CREDENTIAL_NAME_MAX];
+    struct slice name = read_name(&op->args, bytes, op->result);
+    uint64_t id = next_number(op);
+    if (name.size == 0) {
+        return;
+    }
+    struct project *project = projects_find(&op->context->catalog->projects, name);
+    if (project != NULL && id == 0) {
+        result_set_integer(op->result, project->n_tokens);
+        keyspace_revoke_tokens(op->context->keyspace, project);
+    } else {
+        revoke_token(op, project, id);
+    }
+    remove_unused_names(op);
 }

@@ -1,20 +1,15 @@
 /* Reads about projects and their tokens. */
 #include "base/limits.h"
+#include "node/machine/catalog/credentials.h"
 #include "node/machine/catalog/notifications.h"
 #include "node/machine/codec/project_name.h"
-#include "node/machine/exec/apply.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/keyspace/context.h"
 
 /* Lists projects by ID. IDs never change, so paging misses no project that exists throughout. */
-enum error_code read_project_list(struct machine *machine, const struct project *project,
-                                  const struct command *command, struct result *result,
-                                  struct error *error) {
-    (void)project;
-    (void)error;
-    struct reader args = reader_make(command->args);
-    uint64_t after = apply_next_number(&args);
-    uint64_t most = apply_next_number(&args);
-    const struct projects *projects = &machine->projects;
+void read_project_list(struct operation *op) {
+    uint64_t after = next_number(op);
+    uint64_t most = next_number(op);
+    const struct projects *projects = &op->context->catalog->projects;
     size_t from = projects_place_after(projects, after);
     size_t left = projects->count - from;
     most = most < LIMIT_PROJECTS_LISTED ? most : LIMIT_PROJECTS_LISTED;
@@ -23,87 +18,86 @@ enum error_code read_project_list(struct machine *machine, const struct project 
     for (uint32_t i = 0; i < count; i++) {
         shown += !project_is_hidden(project_name(projects->by_id[from + i]));
     }
-    bool has_splits = machine->slots.n_splits > 0;
-    result_begin_array(result, has_splits ? 3 : 2);
+    bool has_splits = op->context->catalog->slots.n_splits > 0;
+    result_begin_array(op->result, has_splits ? 3 : 2);
     bool ends = count == left || count == 0;
-    result_add_integer(result, ends ? 0 : (int64_t)projects->by_id[from + count - 1]->id);
-    result_add_array(result, shown);
+    result_add_integer(op->result, ends ? 0 : (int64_t)projects->by_id[from + count - 1]->id);
+    result_add_array(op->result, shown);
     for (uint32_t i = 0; i < count; i++) {
         struct slice name = project_name(projects->by_id[from + i]);
         if (!project_is_hidden(name)) {
-            result_add_bulk(result, name);
+            result_add_bulk(op->result, name);
         }
     }
     if (has_splits) { /* the caller may not know of these splits yet */
-        result_add_integer(result, slot_map_shards(&machine->slots));
+        result_add_integer(op->result, slot_map_shards(&op->context->catalog->slots));
     }
-    return ERROR_NONE;
 }
 
-enum error_code read_project_info(struct machine *machine, const struct project *project,
-                                  const struct command *command, struct result *result,
-                                  struct error *error) {
-    (void)command;
-    (void)error;
-    result->kind = RESULT_NIL;
-    if (project != NULL) {
-        result->kind = RESULT_INTEGERS;
-        buffer_put_u64(&result->data, project->keys);
-        buffer_put_u64(&result->data, project->used_bytes);
-        buffer_put_u64(&result->data, project->quota);
-        buffer_put_u64(&result->data, request_rate_of(project->rate, read_now_ms(machine)));
+void read_project_info(struct operation *op) {
+    op->result->kind = RESULT_NIL;
+    if (op->project != NULL) {
+        op->result->kind = RESULT_INTEGERS;
+        buffer_put_u64(&op->result->data, op->project->keys);
+        buffer_put_u64(&op->result->data, op->project->used_bytes);
+        buffer_put_u64(&op->result->data, op->project->quota);
+        buffer_put_u64(&op->result->data,
+                       request_rate_of(op->project->rate, catalog_now_ms(op->context->catalog)));
     }
-    return ERROR_NONE;
 }
 
-enum error_code read_token_list(struct machine *machine, const struct project *project,
-                                const struct command *command, struct result *result,
-                                struct error *error) {
-    (void)command;
-    (void)error;
-    result->kind = RESULT_NIL;
-    if (project == NULL) {
-        return ERROR_NONE;
+void read_token_list(struct operation *op) {
+    op->result->kind = RESULT_NIL;
+    if (op->project == NULL) {
+        return;
     }
-    result->kind = RESULT_INTEGERS;
-    for (unsigned i = 0; i < project->n_tokens; i++) {
-        const struct token *token = &project->tokens[i];
-        if (expiry_has_passed(machine, token->expires_at_ms)) {
+    op->result->kind = RESULT_INTEGERS;
+    for (unsigned i = 0; i < op->project->n_tokens; i++) {
+        const struct token *token = &op->project->tokens[i];
+        if (expiry_has_passed(op->context->catalog, token->expires_at_ms)) {
             continue;
         }
-        buffer_put_u64(&result->data, token->id);
-        buffer_put_u64(&result->data, token->access);
-        buffer_put_u64(&result->data, token->created_ms);
-        buffer_put_u64(&result->data, token->expires_at_ms);
+        buffer_put_u64(&op->result->data, token->id);
+        buffer_put_u64(&op->result->data, token->access);
+        buffer_put_u64(&op->result->data, token->created_ms);
+        buffer_put_u64(&op->result->data, token->expires_at_ms);
     }
-    return ERROR_NONE;
 }
 
 /* Does the same work whether the project, token or secret is wrong, so that timing reveals
  * nothing. */
-enum error_code read_authenticate(struct machine *machine, const struct project *project,
-                                  const struct command *command, struct result *result,
-                                  struct error *error) {
-    (void)error;
-    struct reader args = reader_make(command->args);
-    const struct token *token = token_find(project, apply_next_number(&args));
-    if (!token_matches(token, command_next_arg(&args)) ||
-        expiry_has_passed(machine, token->expires_at_ms)) {
-        result_set_error(result, ERROR_WRONGPASS, "%s", error_describe(ERROR_WRONGPASS));
-        return ERROR_NONE;
+void read_authenticate(struct operation *op) {
+    const struct token *token = token_find(op->project, next_number(op));
+    if (!token_matches(token, next_arg(op)) ||
+        expiry_has_passed(op->context->catalog, token->expires_at_ms)) {
+        result_set_error(op->result, ERROR_WRONGPASS, "%s", error_describe(ERROR_WRONGPASS));
+        return;
     }
-    result->kind = RESULT_INTEGER;
-    result->integer = token->access;
-    return ERROR_NONE;
+    result_set_integer(op->result, token->access);
 }
 
-enum error_code read_notifications(struct machine *machine, const struct project *project,
-                                   const struct command *command, struct result *result,
-                                   struct error *error) {
-    (void)project;
-    (void)error;
-    const struct project *holder = notifications_holder(&machine->projects, command->project);
-    result->kind = holder != NULL ? RESULT_INTEGER : RESULT_NIL;
-    result->integer = holder != NULL ? (int64_t)holder->quota : 0;
-    return ERROR_NONE;
+void read_notifications(struct operation *op) {
+    const struct project *holder =
+        notifications_holder(&op->context->catalog->projects, op->command->project);
+    op->result->kind = holder != NULL ? RESULT_INTEGER : RESULT_NIL;
+    op->result->integer = holder != NULL ? (int64_t)holder->quota : 0;
+}
+
+void read_usage(struct operation *op) {
+    op->result->kind = RESULT_INTEGERS;
+    buffer_put_u64(&op->result->data, op->project != NULL ? op->project->keys : 0);
+    buffer_put_u64(&op->result->data, op->project != NULL ? op->project->used_bytes : 0);
+    buffer_put_u64(&op->result->data, op->project != NULL ? op->project->quota : 0);
+}
+
+void read_dbsize(struct operation *op) {
+    result_set_integer(op->result, (int64_t)(op->project != NULL ? op->project->keys : 0));
+}
+
+void read_credentials(struct operation *op) {
+    op->result->kind = RESULT_NIL;
+    if (next_number(op) != op->context->catalog->state.credentials) {
+        op->result->kind = RESULT_BULK;
+        credential_table_encode(&op->result->data, op->context->catalog);
+    }
 }

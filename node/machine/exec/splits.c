@@ -1,218 +1,147 @@
-/* The state machine's part in splits (docs/splits.md).
- *
- * Shard 0 keeps the list of splits, which defines their order. The parent's SPLIT entry carries
- * that list and is applied twice: to the parent, and to a copy with the child's shard number
- * (child.c). Each drops the projects that belong to the other. */
+#include "node/machine/exec/splits.h"
+
 #include "base/mem.h"
 #include "node/machine/codec/project_name.h"
-#include "node/machine/exec/apply.h"
+#include "node/machine/keyspace/context.h"
 
-/* ---- the table ---- */
-
-/* The table exists only in shards that know of a split. */
-enum error_code splits_load(struct machine *machine, struct error *error) {
-    struct tables *tables = &machine->tables;
-    bool found = false;
-    slot_map_free(&machine->slots);
-    enum error_code code = database_has_table(&tables->database, "splits", &found, error);
-    code = code == ERROR_NONE && found ? tables_step(tables, STATEMENT_SPLITS_GET, &found, error)
-                                       : code;
-    if (code != ERROR_NONE || !found) {
-        return code;
-    }
-    if (!slot_map_decode(tables_bytes(tables, STATEMENT_SPLITS_GET, 0), &machine->slots)) {
-        code = error_set(error, ERROR_CORRUPT,
-                         "%s is corrupt: its list of splits is invalid; see docs/corruption.md",
-                         tables->database.path);
-    }
-    tables_reset(tables, STATEMENT_SPLITS_GET);
-    machine->state.split_steps = slot_map_steps(&machine->slots);
-    return code;
-}
-
-static void save(struct machine *machine) {
+static void save(struct catalog *catalog) {
     struct buffer bytes = {0};
-    slot_map_encode(&machine->slots, &bytes);
-    tables_note(&machine->tables, STATEMENT_SPLITS_MAKE);
-    tables_bytes_are(&machine->tables, buffer_slice(&bytes));
-    tables_note(&machine->tables, STATEMENT_SPLITS_PUT);
+    slot_map_encode(&catalog->slots, &bytes);
+    statement_queue(&catalog->statements, STATEMENT_SPLITS_MAKE, NULL, 0);
+    STATEMENT_QUEUE(&catalog->statements, STATEMENT_SPLITS_PUT, SQL_BYTES(buffer_slice(&bytes)));
     buffer_free(&bytes);
-    machine->state.split_steps = slot_map_steps(&machine->slots);
-}
-
-const struct slot_map *machine_slots(const struct machine *machine) {
-    return &machine->slots;
-}
-
-/* ---- project ownership ---- */
-
-static bool is_own(const struct machine *machine, struct slice project) {
-    if (project_is_of_credentials(project)) {
-        return machine->shard == 0;
-    }
-    return slot_map_owner(&machine->slots, project_slot(project)) == machine->shard;
-}
-
-bool splits_refuse(const struct machine *machine, const struct command *command,
-                   struct result *result) {
-    const struct slot_map *slots = &machine->slots;
-    if (slots->n_splits == 0 || command_has(command->kind, TRAIT_PROJECTLESS) ||
-        projects_find(&machine->projects, command->project) != NULL ||
-        is_own(machine, command->project)) {
-        return false;
-    }
-    unsigned newest = slot_map_shards(slots) - 1;
-    const struct split *split = slot_map_split(slots, newest);
-    result_set_elsewhere(result, newest, split != NULL ? split->index : 0);
-    return true;
+    catalog->state.split_steps = slot_map_steps(&catalog->slots);
 }
 
 /* ---- shard 0: the list ---- */
 
 /* Returns false and sets an error result if the split is not possible. */
-static bool check_plan(const struct slot_map *slots, uint64_t child, const struct split *split,
-                       struct result *result) {
+static bool check_plan(struct operation *op, uint64_t child, const struct split *split) {
+    const struct slot_map *slots = &op->context->catalog->slots;
     unsigned all = slot_map_count(slots, split->parent, 0, SLOT_COUNT - 1);
     unsigned taken = slot_map_count(slots, split->parent, split->first, split->last);
     if (slot_map_open_split(slots) != NULL || child != slot_map_shards(slots)) {
-        result_set_error(result, ERROR_BUSY, "another split is under way; try again");
+        OP_REFUSE(op, REFUSAL_SPLIT_RUNNING);
     } else if (child >= LIMIT_SHARDS) {
-        result_set_error(result, ERROR_TOOBIG, "a cluster has at most %d shards", LIMIT_SHARDS);
+        result_set_error(op->result, ERROR_TOOBIG, "a cluster has at most %d shards", LIMIT_SHARDS);
+    } else if (all == 1) {
+        result_set_error(op->result, ERROR_INVALID,
+                         "shard %u has a single slot, and cannot be split", split->parent);
     } else if (taken == 0 || taken == all) {
-        result_set_error(result, ERROR_INVALID, "shard %u has %s", split->parent,
-                         all == 1 ? "a single slot, and cannot be split" : "no such slots");
-    } else {
-        return true;
+        OP_REFUSE(op, REFUSAL_SPLIT_RANGE, .numbers = {split->parent});
     }
-    return false;
+    return operation_may_continue(op);
 }
 
-enum error_code apply_plan_split(const struct batch_context *batch, const struct command *command,
-                                 struct result *result, struct error *error) {
-    (void)error;
-    struct slot_map *slots = &batch->machine->slots;
-    struct reader args = reader_make(command->args);
-    uint64_t founded = apply_next_number(&args);
-    uint64_t child = apply_next_number(&args);
+void apply_plan_split(struct operation *op) {
+    struct slot_map *slots = &op->context->catalog->slots;
+    uint64_t founded = next_number(op);
+    uint64_t child = next_number(op);
     struct split split = {0};
-    split.parent = (uint16_t)apply_next_number(&args);
-    split.first = (uint16_t)(apply_next_number(&args) % SLOT_COUNT);
-    split.last = (uint16_t)(apply_next_number(&args) % SLOT_COUNT);
+    split.parent = (uint16_t)next_number(op);
+    split.first = (uint16_t)(next_number(op) % SLOT_COUNT);
+    split.last = (uint16_t)(next_number(op) % SLOT_COUNT);
     if (slots->n_splits == 0) {
         slots->n_founded = founded > 0 && founded <= LIMIT_SHARDS ? (unsigned)founded : 1;
     }
-    if (check_plan(slots, child, &split, result) && slot_map_note(slots, (unsigned)child, split)) {
-        save(batch->machine);
-        result->kind = RESULT_INTEGER;
-        result->integer = (int64_t)child;
+    if (check_plan(op, child, &split) && slot_map_note(slots, (unsigned)child, split)) {
+        save(op->context->catalog);
+        result_set_integer(op->result, (int64_t)child);
     }
-    return ERROR_NONE;
 }
 
-static enum error_code read_list(const struct command *command, struct slot_map *told,
-                                 struct error *error) {
-    struct reader args = reader_make(command->args);
-    return slot_map_decode(command_next_arg(&args), told)
-               ? ERROR_NONE
-               : error_set(error, ERROR_CORRUPT, "the list of splits is invalid");
+static bool read_list(struct operation *op, struct slot_map *told) {
+    if (!slot_map_decode(next_arg(op), told)) {
+        op->context->code =
+            error_set(op->context->error, ERROR_CORRUPT, "the list of splits is invalid");
+    }
+    return operation_may_continue(op);
 }
 
 /* The command carries the whole list, because after `recover` this shard may lack a planned split
  * that the parent knows. */
-enum error_code apply_note_split(const struct batch_context *batch, const struct command *command,
-                                 struct result *result, struct error *error) {
-    (void)result;
-    struct slot_map *slots = &batch->machine->slots;
+void apply_note_split(struct operation *op) {
+    struct slot_map *slots = &op->context->catalog->slots;
     struct slot_map told;
-    enum error_code code = read_list(command, &told, error);
-    if (code != ERROR_NONE) {
-        return code;
+    if (!read_list(op, &told)) {
+        return;
     }
     slots->n_founded = slots->n_splits == 0 ? told.n_founded : slots->n_founded;
     if (slot_map_join(slots, &told)) {
-        save(batch->machine);
+        save(op->context->catalog);
     }
     slot_map_free(&told);
-    return ERROR_NONE;
 }
 
 /* ---- parent and child ---- */
 
-bool splits_is_due(const struct machine *machine, const struct slot_map *told) {
+bool splits_is_due(const struct catalog *catalog, const struct slot_map *told) {
     const struct split *planned = slot_map_open_split(told);
     return planned != NULL && planned->index == 0 &&
-           slot_map_steps(&machine->slots) <= slot_map_steps(told) &&
-           (planned->parent == machine->shard || slot_map_newest(told) == machine->shard);
+           slot_map_steps(&catalog->slots) <= slot_map_steps(told) &&
+           (planned->parent == catalog->shard || slot_map_newest(told) == catalog->shard);
 }
 
 /* The dropped projects continue to exist in the other shard, so no change events are emitted. */
-static void drop_others(const struct batch_context *batch) {
-    struct machine *machine = batch->machine;
-    struct projects *projects = &machine->projects;
-    struct machine_events *events = machine->events;
+static void drop_others(struct keyspace *keyspace) {
+    struct catalog *catalog = keyspace->catalog;
+    struct projects *projects = &catalog->projects;
+    struct machine_events *events = keyspace->events;
     bool *goes = mem_zalloc(projects->count, sizeof *goes);
-    machine->events = NULL;
-    slot_map_index(&machine->slots);
+    keyspace->events = NULL;
+    slot_map_index(&catalog->slots);
     for (size_t i = 0; i < projects->count; i++) {
-        goes[i] = !is_own(machine, project_name(projects->by_id[i]));
+        goes[i] = !catalog_owns(catalog, project_name(projects->by_id[i]));
         if (goes[i]) {
-            apply_empty_project(batch, projects->by_id[i]);
+            keyspace_retire_project(keyspace, projects->by_id[i]);
         }
     }
     projects_remove_some(projects, goes);
-    machine->events = events;
+    keyspace->events = events;
     mem_free(goes);
 }
 
 /* A duplicate entry for the same split, proposed by another leader, has no effect. */
-enum error_code apply_split(const struct batch_context *batch, const struct command *command,
-                            struct result *result, struct error *error) {
-    (void)result;
-    struct machine *machine = batch->machine;
+void apply_split(struct operation *op) {
     struct slot_map told;
-    enum error_code code = read_list(command, &told, error);
-    if (code != ERROR_NONE || !splits_is_due(machine, &told)) {
+    if (!read_list(op, &told) || !splits_is_due(op->context->catalog, &told)) {
         slot_map_free(&told);
-        return code;
+        return;
     }
-    told.splits[told.n_splits - 1].index = batch->index;
-    slot_map_free(&machine->slots);
-    machine->slots = told;
-    save(machine);
-    drop_others(batch);
-    return ERROR_NONE;
+    told.splits[told.n_splits - 1].index = op->context->index;
+    slot_map_free(&op->context->catalog->slots);
+    op->context->catalog->slots = told;
+    save(op->context->catalog);
+    drop_others(op->context->keyspace);
 }
 
-void splits_catch_up(struct machine *machine, const struct slot_map *known) {
+void splits_catch_up(struct keyspace *keyspace, const struct slot_map *known) {
+    struct catalog *catalog = keyspace->catalog;
     if (known->n_splits == 0) {
         return;
     }
-    if (slot_map_steps(known) >= slot_map_steps(&machine->slots)) {
-        slot_map_free(&machine->slots);
-        machine->slots.n_founded = known->n_founded;
-        (void)slot_map_join(&machine->slots, known);
-        save(machine);
+    if (slot_map_steps(known) >= slot_map_steps(&catalog->slots)) {
+        slot_map_free(&catalog->slots);
+        catalog->slots.n_founded = known->n_founded;
+        (void)slot_map_join(&catalog->slots, known);
+        save(catalog);
     }
-    drop_others(&(struct batch_context){.machine = machine, .now_ms = machine->state.clock_ms});
+    drop_others(keyspace);
 }
 
 /* ---- where to split ---- */
 
-enum error_code read_split_point(struct machine *machine, const struct project *project,
-                                 const struct command *command, struct result *result,
-                                 struct error *error) {
-    (void)project;
-    (void)error;
-    struct reader args = reader_make(command->args);
-    uint64_t by = apply_next_number(&args);
+void read_split_point(struct operation *op) {
+    uint64_t by = next_number(op);
     uint64_t *weights = mem_zalloc(SLOT_COUNT, sizeof *weights);
     uint64_t all = 0;
-    for (size_t i = 0; i < machine->projects.count; i++) {
-        const struct project *each = machine->projects.by_id[i];
+    for (size_t i = 0; i < op->context->catalog->projects.count; i++) {
+        const struct project *each = op->context->catalog->projects.by_id[i];
         if (project_is_of_credentials(project_name(each))) {
             continue;
         }
-        uint64_t weight = by == SPLIT_BY_LOAD    ? request_rate_of(each->rate, read_now_ms(machine))
+        uint64_t weight = by == SPLIT_BY_LOAD
+                              ? request_rate_of(each->rate, catalog_now_ms(op->context->catalog))
                           : by == SPLIT_BY_BYTES ? each->used_bytes
                                                  : 1;
         weights[project_slot(project_name(each))] += weight;
@@ -229,9 +158,8 @@ enum error_code read_split_point(struct machine *machine, const struct project *
         }
     }
     mem_free(weights);
-    result->kind = RESULT_INTEGERS;
-    buffer_put_u64(&result->data, best);
-    buffer_put_u64(&result->data, lighter);
-    buffer_put_u64(&result->data, all);
-    return ERROR_NONE;
+    op->result->kind = RESULT_INTEGERS;
+    buffer_put_u64(&op->result->data, best);
+    buffer_put_u64(&op->result->data, lighter);
+    buffer_put_u64(&op->result->data, all);
 }

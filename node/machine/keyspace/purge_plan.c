@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/lsm/expiry_index.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/keyspace/expiry.h"
 
 enum {
     STEP_ROWS_MIN = 512,
@@ -42,24 +42,24 @@ static void add_command(struct buffer *batch, const struct command *command,
 
 /* The entries that precede this one in the log may still write keys that expire just after the
  * present clock. The watermark therefore must not pass it. */
-static void add_watermark(const struct machine *machine, uint64_t complete_ms,
+static void add_watermark(const struct keyspace *keyspace, uint64_t complete_ms,
                           struct buffer *batch) {
-    uint64_t clock_ms = machine->state.clock_ms;
+    uint64_t clock_ms = keyspace->catalog->state.clock_ms;
     const struct slice arg = SLICE_U64(complete_ms < clock_ms ? complete_ms : clock_ms);
     add_command(batch, &(struct command){.kind = COMMAND_PURGED_UNTIL}, &arg, 1);
 }
 
 /* Adds one PURGE for each project. */
-static enum error_code add_keys(const struct machine *machine, struct due_sweep *sweep,
+static enum error_code add_keys(const struct keyspace *keyspace, struct due_sweep *sweep,
                                 struct buffer *batch, struct error *error) {
     struct slice *keys = mem_zalloc(sweep->n_rows, sizeof *keys);
     enum error_code code = ERROR_NONE;
     qsort(sweep->rows, sweep->n_rows, sizeof sweep->rows[0], compare_rows);
     for (unsigned i = 0; i < sweep->n_rows;) {
         const struct project *project =
-            projects_by_id(&machine->projects, sweep->rows[i].place.project);
+            projects_by_id(&keyspace->catalog->projects, sweep->rows[i].place.project);
         if (project == NULL) {
-            code = expiry_index_is_corrupt(machine, error);
+            code = expiry_index_is_corrupt(keyspace, error);
             break;
         }
         uint32_t n = 0;
@@ -73,37 +73,32 @@ static enum error_code add_keys(const struct machine *machine, struct due_sweep 
     return code;
 }
 
-static bool is_worth_an_entry(const struct machine *machine, const struct due_sweep *sweep) {
-    const struct expiry *expiry = &machine->expiry;
+static bool is_worth_an_entry(const struct keyspace *keyspace, const struct due_sweep *sweep) {
+    const struct expiry *expiry = &keyspace->expiry;
     return sweep->n_rows > 0 || expiry_is_due(expiry->batch_purges_at_ms, sweep->until_ms) ||
            (expiry->unlogged_work >= THRESHOLD(WATERMARK_WORK) &&
             sweep->complete_ms > expiry->purged_ms);
 }
 
-enum error_code machine_plan_purge(struct machine *machine, uint64_t now_ms, bool restarts,
-                                   struct buffer *batch, struct error *error) {
-    struct expiry *expiry = &machine->expiry;
+enum error_code expiry_plan_purge(struct keyspace *keyspace, uint64_t now_ms, bool restarts,
+                                  struct buffer *batch, struct error *error) {
+    struct expiry *expiry = &keyspace->expiry;
     struct due_sweep sweep = {
         .purged_ms = expiry->purged_ms, .until_ms = now_ms, .max_rows = step_rows(expiry)};
-    uint64_t work = lsm_expiry_work(machine->lsm);
+    uint64_t work = lsm_expiry_work(keyspace->lsm);
     if (restarts) {
-        lsm_rewind_sweep(machine->lsm);
+        lsm_rewind_sweep(keyspace->lsm);
     }
-    enum error_code code = lsm_sweep(machine->lsm, &sweep, error);
-    expiry->unlogged_work += lsm_expiry_work(machine->lsm) - work;
+    enum error_code code = lsm_sweep(keyspace->lsm, &sweep, error);
+    expiry->unlogged_work += lsm_expiry_work(keyspace->lsm) - work;
     expiry->has_backlog = sweep.complete_ms < now_ms;
     expiry->n_written = 0;
-    if (code == ERROR_NONE && is_worth_an_entry(machine, &sweep)) {
+    if (code == ERROR_NONE && is_worth_an_entry(keyspace, &sweep)) {
         expiry->unlogged_work = 0;
         command_batch_begin(batch, now_ms, LIMIT_QUOTA_DEFAULT);
-        add_watermark(machine, sweep.complete_ms, batch);
-        code = add_keys(machine, &sweep, batch, error);
+        add_watermark(keyspace, sweep.complete_ms, batch);
+        code = add_keys(keyspace, &sweep, batch, error);
     }
     due_sweep_free(&sweep);
-    return code == ERROR_NONE ? expiry_settle(machine, error) : code;
-}
-
-bool machine_entry_purges(struct slice payload) {
-    const size_t at = COMMAND_BATCH_HEADER_SIZE + COMMAND_FRAME_SIZE;
-    return payload.size > at && payload.data[at] == COMMAND_PURGED_UNTIL;
+    return code;
 }

@@ -1,12 +1,9 @@
-/* Reads and writes single keys, and maintains the totals of the project and the shard. */
+#include "node/machine/keyspace/rows.h"
+
 #include "base/assert.h"
 #include "node/lsm/row/digest.h"
+#include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
-#include "node/machine/machine_internal.h"
-
-static struct row_place place_of(const struct project *project, struct slice key) {
-    return (struct row_place){.project = project->id, .epoch = project->epoch, .key = key};
-}
 
 static enum error_code damaged_value(const struct project *project, struct slice key,
                                      struct error *error) {
@@ -23,174 +20,170 @@ static bool is_sound(const struct project *project, struct slice key, const stru
 }
 
 /* A miss is not cached while entries are applied, because the key is usually written next. */
-static inline enum error_code find_stored(struct machine *machine, const struct project *project,
+static inline enum error_code find_stored(struct keyspace *keyspace, const struct project *project,
                                           struct slice key, struct kept_row **kept,
                                           struct error *error) {
     *kept = NULL;
-    if (project == NULL) {
-        return ERROR_NONE;
-    }
-    machine_note_work(machine, REPLAY_LOOK_US, 0);
+    keyspace_count_work(keyspace, REPLAY_LOOK_US, 0);
     enum error_code code =
-        lsm_get(machine->lsm, place_of(project, key), !machine->is_applying, kept, error);
+        lsm_get(keyspace->lsm, row_place_of(project, key), !keyspace->is_applying, kept, error);
     if (*kept == NULL || !(*kept)->is_unchecked) {
         return code;
     }
     if (!is_sound(project, key, &(*kept)->row, kept_row_value(*kept))) {
-        lsm_evict(machine->lsm, *kept);
+        lsm_evict(keyspace->lsm, *kept);
         return damaged_value(project, key, error);
     }
     (*kept)->is_unchecked = false;
     return code;
 }
 
-static enum error_code find(struct machine *machine, const struct project *project,
-                            struct slice key, struct kept_row **kept, struct error *error) {
-    enum error_code code = find_stored(machine, project, key, kept, error);
-    if (code != ERROR_NONE || *kept == NULL ||
-        !expiry_has_passed(machine, (*kept)->row.expires_at_ms)) {
-        return code;
-    }
-    *kept = NULL;
-    return machine->is_applying
-               ? row_purge(machine, projects_by_id(&machine->projects, project->id), key,
-                           machine->state.clock_ms, error)
-               : ERROR_NONE;
+static inline void describe(struct key *key, const struct row *row) {
+    key->exists = row->exists;
+    key->size = row->size;
+    key->expires_at_ms = row->expires_at_ms;
+    key->version = row->version;
+    key->hash = row->hash;
 }
 
-enum error_code row_find(struct machine *machine, const struct project *project, struct slice key,
-                         struct row *row, struct error *error) {
-    struct kept_row *kept;
-    enum error_code code = find(machine, project, key, &kept, error);
-    *row = kept != NULL && code == ERROR_NONE ? kept->row : (struct row){0};
-    return code;
-}
-
-enum error_code row_get(struct machine *machine, const struct project *project, struct slice key,
-                        struct row *row, struct buffer *value, struct error *error) {
-    ASSERT(value->size == 0);
-    struct kept_row *kept;
-    enum error_code code = find(machine, project, key, &kept, error);
-    *row = (struct row){0};
-    if (code != ERROR_NONE || kept == NULL) {
-        return code;
-    }
-    *row = kept->row;
-    machine_note_work(machine, 0, row->size);
+static enum error_code read_value(struct keyspace *keyspace, const struct project *project,
+                                  struct slice name, struct kept_row *kept, struct buffer *value,
+                                  struct error *error) {
+    keyspace_count_work(keyspace, 0, kept->row.size);
     if (kept->has_value) {
         buffer_append_slice(value, kept_row_value(kept));
         return ERROR_NONE;
     }
-    code = lsm_get_value(machine->lsm, &kept, value, error);
-    return code != ERROR_NONE || is_sound(project, key, row, buffer_slice(value))
-               ? code
-               : damaged_value(project, key, error);
+    const struct row row = kept->row;
+    enum error_code code = lsm_get_value(keyspace->lsm, &kept, value, error);
+    if (code == ERROR_NONE && !is_sound(project, name, &row, buffer_slice(value))) {
+        code = damaged_value(project, name, error);
+    }
+    value->size = code == ERROR_NONE ? value->size : 0;
+    return code;
 }
 
-/* Adds a row to the totals or, if `sign` is -1, subtracts it by unsigned wraparound. */
-static void count_row(struct machine *machine, struct project *project, struct slice key,
-                      const struct row *row, int sign) {
-    uint64_t factor = (uint64_t)(int64_t)sign;
-    uint64_t bytes = (key.size + row->size) * factor;
-    uint64_t digest = row->hash * factor;
-    project->keys += factor;
+enum error_code row_find(struct keyspace *keyspace, struct project *project, struct key *key,
+                         struct buffer *value, struct error *error) {
+    struct kept_row *kept;
+    enum error_code code = find_stored(keyspace, project, key->name, &kept, error);
+    if (code != ERROR_NONE || kept == NULL) {
+        return code;
+    }
+    if (expiry_has_passed(keyspace->catalog, kept->row.expires_at_ms)) {
+        return keyspace->is_applying ? row_purge(keyspace, project, key->name,
+                                                 keyspace->catalog->state.clock_ms, error)
+                                     : ERROR_NONE;
+    }
+    describe(key, &kept->row);
+    return value != NULL ? read_value(keyspace, project, key->name, kept, value, error)
+                         : ERROR_NONE;
+}
+
+/* A negative difference is added by unsigned wraparound. */
+static inline void add_totals(struct catalog *catalog, struct project *project, uint64_t keys,
+                              uint64_t bytes, uint64_t digest) {
+    project->keys += keys;
     project->used_bytes += bytes;
     project->digest += digest;
-    machine->state.keys += factor;
-    machine->state.used_bytes += bytes;
-    machine->state.digest += digest;
-    projects_mark_dirty(&machine->projects, project);
+    catalog->state.keys += keys;
+    catalog->state.used_bytes += bytes;
+    catalog->state.digest += digest;
+    projects_mark_dirty(&catalog->projects, project);
 }
 
-static inline void count_change(struct machine *machine, struct project *project, struct slice key,
-                                const struct row *old, const struct row *row) {
-    if (old->exists) {
-        count_row(machine, project, key, old, -1);
+static inline void record_change(struct keyspace *keyspace, struct project *project,
+                                 const struct key *old, const struct row *row,
+                                 enum machine_event_kind event) {
+    const struct key key = {.name = old->name, .exists = row->exists, .size = row->size};
+    add_totals(keyspace->catalog, project, (uint64_t)row->exists - old->exists,
+               key_usage(&key) - key_usage(old), row->hash - old->hash);
+    keyspace->expiry.n_written += row->expires_at_ms != 0;
+    if (keyspace->on_change != NULL) {
+        keyspace->on_change(keyspace->on_change_data, project, old, row);
     }
-    if (row->exists) {
-        count_row(machine, project, key, row, 1);
-    }
-    if (machine->listings.n > 0) {
-        listings_update(machine, project, key, old, row);
-    }
+    machine_event_record(keyspace->events, project, event, old->name);
 }
 
-enum error_code row_put(struct machine *machine, struct project *project, struct slice key,
-                        const struct row *old, struct slice value, uint64_t expires_at_ms,
-                        uint64_t version, enum machine_event_kind event, struct error *error) {
+void row_put(struct keyspace *keyspace, struct project *project, const struct key *old,
+             struct slice value, uint64_t expires_at_ms, uint64_t version,
+             enum machine_event_kind event) {
     const struct row row = {
         .exists = true,
         .expires_at_ms = expires_at_ms,
-        .hash = digest_row(project->seed, key, value, expires_at_ms),
+        .hash = digest_row(project->seed, old->name, value, expires_at_ms),
         .size = value.size,
         .version = version,
     };
-    (void)error;
-    machine_note_work(machine, 0, value.size);
-    machine->expiry.n_written += expires_at_ms != 0;
-    lsm_put(machine->lsm, place_of(project, key), old->exists, &row, value);
-    count_change(machine, project, key, old, &row);
-    machine_event_record(machine->events, project, event, key);
-    return ERROR_NONE;
+    keyspace_count_work(keyspace, 0, value.size);
+    lsm_put(keyspace->lsm, row_place_of(project, old->name), old->exists, &row, value);
+    record_change(keyspace, project, old, &row, event);
 }
 
-enum error_code row_touch(struct machine *machine, struct project *project, struct slice key,
-                          const struct row *old, uint64_t expires_at_ms, uint64_t version,
-                          struct error *error) {
-    ASSERT(old->exists);
+enum error_code row_touch(struct keyspace *keyspace, struct project *project, const struct key *old,
+                          uint64_t expires_at_ms, uint64_t version, struct error *error) {
     struct kept_row *kept;
-    enum error_code code = find(machine, project, key, &kept, error);
+    enum error_code code = find_stored(keyspace, project, old->name, &kept, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    ASSERT(kept != NULL);
-    struct row row = *old;
+    ASSERT(old->exists && kept != NULL);
+    struct row row = kept->row;
     row.expires_at_ms = expires_at_ms;
     row.version = version;
     row.hash = digest_row_moved(old->hash, old->expires_at_ms, expires_at_ms);
-    machine->expiry.n_written += expires_at_ms != 0;
-    lsm_touch(machine->lsm, kept, &row);
-    count_change(machine, project, key, old, &row);
-    machine_event_record(machine->events, project,
-                         expires_at_ms != 0 ? MACHINE_EVENT_EXPIRE : MACHINE_EVENT_PERSIST, key);
+    lsm_touch(keyspace->lsm, kept, &row);
+    record_change(keyspace, project, old, &row,
+                  expires_at_ms != 0 ? MACHINE_EVENT_EXPIRE : MACHINE_EVENT_PERSIST);
     return ERROR_NONE;
 }
 
-void machine_set_version(struct machine *machine, struct slice project, struct slice key,
-                         uint64_t version) {
-    ASSERT(machine->is_in_memory);
-    const struct project *found = projects_find(&machine->projects, project);
-    struct kept_row *kept =
-        found != NULL ? lsm_get_cached(machine->lsm, place_of(found, key)) : NULL;
-    if (kept != NULL && kept->row.exists) {
-        struct row row = kept->row;
-        row.version = version;
-        lsm_touch(machine->lsm, kept, &row);
-    }
-}
-
-static void drop_row(struct machine *machine, struct project *project, struct slice key,
-                     const struct row *old, enum machine_event_kind why) {
+void row_remove(struct keyspace *keyspace, struct project *project, const struct key *old,
+                enum machine_event_kind event) {
     ASSERT(old->exists && project->keys > 0);
-    lsm_delete(machine->lsm, place_of(project, key), true);
-    count_change(machine, project, key, old, &(struct row){0});
-    machine_event_record(machine->events, project, why, key);
+    lsm_delete(keyspace->lsm, row_place_of(project, old->name), true);
+    record_change(keyspace, project, old, &(struct row){0}, event);
 }
 
-enum error_code row_remove(struct machine *machine, struct project *project, struct slice key,
-                           const struct row *old, struct error *error) {
-    (void)error;
-    drop_row(machine, project, key, old, MACHINE_EVENT_DELETE);
-    return ERROR_NONE;
-}
-
-enum error_code row_purge(struct machine *machine, struct project *project, struct slice key,
+enum error_code row_purge(struct keyspace *keyspace, struct project *project, struct slice name,
                           uint64_t until_ms, struct error *error) {
     struct kept_row *kept;
-    enum error_code code = find_stored(machine, project, key, &kept, error);
+    enum error_code code = find_stored(keyspace, project, name, &kept, error);
     if (code == ERROR_NONE && kept != NULL && expiry_is_due(kept->row.expires_at_ms, until_ms)) {
-        const struct row old = kept->row;
-        drop_row(machine, project, key, &old, MACHINE_EVENT_EXPIRED);
+        struct key old = {.name = name};
+        describe(&old, &kept->row);
+        row_remove(keyspace, project, &old, MACHINE_EVENT_EXPIRED);
     }
     return code;
+}
+
+/* ---- whole projects ---- */
+
+void keyspace_clear(struct keyspace *keyspace, struct project *project) {
+    if (project->keys > 0) {
+        lsm_clear(keyspace->lsm, project->id, project->epoch++, project->used_bytes);
+        add_totals(keyspace->catalog, project, -project->keys, -project->used_bytes,
+                   -project->digest);
+        machine_event_record(keyspace->events, project, MACHINE_EVENT_CLEAR, (struct slice){0});
+    }
+}
+
+void keyspace_revoke_token(struct keyspace *keyspace, struct project *project, uint64_t id) {
+    token_remove(keyspace->catalog, project, id);
+    machine_event_record(keyspace->events, project, MACHINE_EVENT_REVOKED, SLICE_U64(id));
+}
+
+void keyspace_revoke_tokens(struct keyspace *keyspace, struct project *project) {
+    while (project->n_tokens > 0) {
+        keyspace_revoke_token(keyspace, project, project->tokens[project->n_tokens - 1].id);
+    }
+}
+
+/* The rows remain until compaction, under a project ID that is never reused. */
+void keyspace_retire_project(struct keyspace *keyspace, struct project *project) {
+    struct catalog *catalog = keyspace->catalog;
+    keyspace_clear(keyspace, project);
+    keyspace_revoke_tokens(keyspace, project);
+    STATEMENT_QUEUE(&catalog->statements, STATEMENT_PROJECT_REMOVE, SQL_NUMBER(project->id));
+    catalog->state.digest -= digest_project(project->seed, project->quota);
 }

@@ -15,7 +15,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/exec/splits.h"
+#include "node/machine/persist/instance.h"
 #include "os/files.h"
 
 static const char unfinished_suffix[] = ".incoming-split";
@@ -42,7 +43,7 @@ bool machine_read_split(struct slice payload, struct slot_map *told) {
 /* ---- creating the child's state ---- */
 
 struct lsm_metadata *machine_open_spares(struct machine *parent) {
-    return lsm_copy_metadata(parent->lsm);
+    return lsm_copy_metadata(parent->keyspace.lsm);
 }
 
 static enum error_code put_entry(const struct database *database, const struct machine_entry *entry,
@@ -90,7 +91,7 @@ static enum error_code mark(const struct machine_options *child, const struct ma
 }
 
 static enum error_code copy(struct machine *parent, const char *path, struct error *error) {
-    struct lsm_snapshot *rows = lsm_snapshot_take(parent->lsm);
+    struct lsm_snapshot *rows = lsm_snapshot_take(parent->keyspace.lsm);
     enum error_code code = lsm_snapshot_share(rows, path, error);
     lsm_snapshot_release(rows);
     return code == ERROR_NONE ? tables_copy_whole(&parent->tables.database, path, error) : code;
@@ -125,8 +126,9 @@ enum error_code machine_make_child(struct machine *parent, const char *path,
     char *unfinished = files_join(path, unfinished_suffix);
     char *born = files_join(path, born_suffix);
     const struct machine_options child = {.path = unfinished, .shard = slot_map_newest(&told)};
-    enum error_code code =
-        splits_is_due(parent, &told) ? make(parent, &child, entry, born, error) : ERROR_NONE;
+    enum error_code code = splits_is_due(&parent->catalog, &told)
+                               ? make(parent, &child, entry, born, error)
+                               : ERROR_NONE;
     mem_free(born);
     mem_free(unfinished);
     slot_map_free(&told);
@@ -165,36 +167,4 @@ enum error_code machine_take_birth(const char *path, struct error *error) {
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
     mem_free(born);
     return code == ERROR_NONE ? machine_forget_birth(path, error) : code;
-}
-
-enum error_code child_apply_birth(struct machine *machine, struct error *error) {
-    struct tables *tables = &machine->tables;
-    bool found = false;
-    enum error_code code = database_has_table(&tables->database, "birth", &found, error);
-    if (code != ERROR_NONE || !found) {
-        return code;
-    }
-    code = tables_step(tables, STATEMENT_BIRTH_GET, &found, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    struct buffer payload = {0};
-    struct machine_entry entry = {.kind = MACHINE_COMMANDS};
-    if (found) {
-        buffer_append_slice(&payload, tables_bytes(tables, STATEMENT_BIRTH_GET, 2));
-        entry.index = tables_u64(tables, STATEMENT_BIRTH_GET, 0);
-        entry.term = tables_u64(tables, STATEMENT_BIRTH_GET, 1);
-        entry.payload = buffer_slice(&payload);
-        tables_reset(tables, STATEMENT_BIRTH_GET);
-    }
-    tables_note(tables, STATEMENT_BIRTH_CLEAR);
-    tables_note(tables, STATEMENT_BIRTH_DROP);
-    code = entry.index == machine->state.applied_index + 1 && machine_entry_splits(entry.payload)
-               ? machine_apply(machine, &entry, 1, NULL, NULL, error)
-               : error_set(error, ERROR_CORRUPT,
-                           "%s is corrupt: the record of the split that created it is missing; "
-                           "see docs/corruption.md",
-                           tables->database.path);
-    buffer_free(&payload);
-    return code;
 }

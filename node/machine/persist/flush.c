@@ -3,35 +3,37 @@
  * A flush covers the entries that were applied when it began. It freezes their changes, and
  * another thread writes the rows while further entries are applied. One SQLite transaction then
  * updates the manifest, the metadata tables and the applied index together. */
+#include "node/machine/persist/flush.h"
+
 #include "base/assert.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/once_rows.h"
 
 static void save_project(struct machine *machine, const struct project *project) {
-    struct tables *tables = &machine->tables;
-    tables_u64_is(tables, project->id);
-    tables_bytes_are(tables, project_name(project));
-    tables_u64_is(tables, project->epoch);
-    tables_u64_is(tables, project->quota);
-    tables_u64_is(tables, project->used_bytes);
-    tables_u64_is(tables, project->keys);
-    tables_u64_is(tables, project->digest);
-    tables_note(tables, STATEMENT_PROJECT_PUT);
+    STATEMENT_QUEUE(&machine->catalog.statements, STATEMENT_PROJECT_PUT, SQL_NUMBER(project->id),
+                    SQL_BYTES(project_name(project)), SQL_NUMBER(project->epoch),
+                    SQL_NUMBER(project->quota), SQL_NUMBER(project->used_bytes),
+                    SQL_NUMBER(project->keys), SQL_NUMBER(project->digest));
+}
+
+static void save_watermark(struct machine *machine) {
+    struct expiry *expiry = &machine->keyspace.expiry;
+    if (expiry_is_exact(&machine->catalog.state) && expiry->purged_ms != expiry->saved_ms) {
+        statement_queue(&machine->catalog.statements, STATEMENT_PURGED_MAKE, NULL, 0);
+        STATEMENT_QUEUE(&machine->catalog.statements, STATEMENT_PURGED_PUT,
+                        SQL_NUMBER(expiry->purged_ms));
+        expiry->saved_ms = expiry->purged_ms;
+    }
 }
 
 static void save_meta(struct machine *machine) {
-    struct tables *tables = &machine->tables;
-    const struct machine_state *state = &machine->state;
-    tables_u64_is(tables, state->applied_index);
-    tables_u64_is(tables, state->applied_term);
-    tables_u64_is(tables, state->clock_ms);
-    tables_u64_is(tables, state->digest);
-    tables_u64_is(tables, state->keys);
-    tables_u64_is(tables, state->used_bytes);
-    tables_u64_is(tables, (uint64_t)state->wall_offset_ms);
-    tables_u64_is(tables, state->config_index);
-    tables_bytes_are(tables, buffer_slice(&machine->config));
-    tables_u64_is(tables, machine->projects.last_id);
-    tables_note(tables, STATEMENT_META_PUT);
+    const struct machine_state *state = &machine->catalog.state;
+    STATEMENT_QUEUE(&machine->catalog.statements, STATEMENT_META_PUT,
+                    SQL_NUMBER(state->applied_index), SQL_NUMBER(state->applied_term),
+                    SQL_NUMBER(state->clock_ms), SQL_NUMBER(state->digest), SQL_NUMBER(state->keys),
+                    SQL_NUMBER(state->used_bytes), SQL_NUMBER((uint64_t)state->wall_offset_ms),
+                    SQL_NUMBER(state->config_index),
+                    SQL_BYTES(buffer_slice(&machine->catalog.config)),
+                    SQL_NUMBER(machine->catalog.projects.last_id));
 }
 
 bool machine_is_flushing(const struct machine *machine) {
@@ -40,28 +42,28 @@ bool machine_is_flushing(const struct machine *machine) {
 
 static void freeze_tables(struct machine *machine) {
     struct project *project;
-    while ((project = projects_take_dirty(&machine->projects)) != NULL) {
+    while ((project = projects_take_dirty(&machine->catalog.projects)) != NULL) {
         save_project(machine, project);
     }
     once_save(machine);
-    expiry_save(machine);
+    save_watermark(machine);
     save_meta(machine);
-    tables_freeze(&machine->tables);
+    tables_freeze(&machine->tables, &machine->catalog.statements);
 }
 
 void machine_begin_flush(struct machine *machine) {
     ASSERT(!machine->is_flushing && !machine->is_in_memory);
     freeze_tables(machine);
-    lsm_flush_begin(machine->lsm);
-    machine->flush = (struct flush){.state = machine->state,
-                                    .replay_us = machine->replay_us,
+    lsm_flush_begin(machine->keyspace.lsm);
+    machine->flush = (struct flush){.state = machine->catalog.state,
+                                    .replay_us = machine->keyspace.replay_us,
                                     .bytes = machine->unflushed_bytes};
-    buffer_assign(&machine->flush_config, buffer_slice(&machine->config));
+    buffer_assign(&machine->flush_config, buffer_slice(&machine->catalog.config));
     machine->is_flushing = true;
 }
 
 enum error_code machine_write_flush(struct machine *machine, struct error *error) {
-    return lsm_flush_write(machine->lsm, error);
+    return lsm_flush_write(machine->keyspace.lsm, error);
 }
 
 /* Runs the transaction that updates the manifest. Entries may be applied while it waits for the
@@ -70,14 +72,14 @@ static enum error_code save_manifest(struct machine *machine, struct error *erro
     machine->is_busy = true;
     ownership_part(machine->ownership);
     enum error_code code = tables_write(&machine->tables, error);
-    code = code == ERROR_NONE ? lsm_manifest_write(machine->lsm, error) : code;
+    code = code == ERROR_NONE ? lsm_manifest_write(machine->keyspace.lsm, error) : code;
     code = code == ERROR_NONE ? tables_end_transaction(&machine->tables, error) : code;
     ownership_join(machine->ownership);
     machine->is_busy = false;
-    lsm_manifest_end(machine->lsm, code == ERROR_NONE);
+    lsm_manifest_end(machine->keyspace.lsm, code == ERROR_NONE);
     machine_share_filters(machine);
     if (code != ERROR_NONE) {
-        tables_take_back(&machine->tables);
+        tables_take_back(&machine->tables, &machine->catalog.statements);
     }
     return code;
 }
@@ -86,8 +88,8 @@ enum error_code machine_end_flush(struct machine *machine, bool is_written, stru
     ASSERT(machine->is_flushing);
     machine->is_flushing = false;
     if (!is_written) {
-        lsm_manifest_end(machine->lsm, false);
-        tables_take_back(&machine->tables);
+        lsm_manifest_end(machine->keyspace.lsm, false);
+        tables_take_back(&machine->tables, &machine->catalog.statements);
         return ERROR_NONE;
     }
     enum error_code code = save_manifest(machine, error);
@@ -96,15 +98,17 @@ enum error_code machine_end_flush(struct machine *machine, bool is_written, stru
         machine->flushed = machine->flush.state;
         machine->flushed_config = machine->flush_config;
         machine->flush_config = before;
-        machine->replay_us -= machine->flush.replay_us;
+        machine->keyspace.replay_us -= machine->flush.replay_us;
         machine->unflushed_bytes -= machine->flush.bytes;
-        code = expiry_settle(machine, error); /* the new SSTables have new expiry lists */
+        code =
+            executor_settle(&machine->executor, error); /* the new SSTables have new expiry lists */
     }
     return code;
 }
 
 bool machine_manifest_is_stale(const struct machine *machine) {
-    return !machine->is_flushing && !machine->is_in_memory && lsm_manifest_is_stale(machine->lsm);
+    return !machine->is_flushing && !machine->is_in_memory &&
+           lsm_manifest_is_stale(machine->keyspace.lsm);
 }
 
 enum error_code machine_save_manifest(struct machine *machine, struct error *error) {
@@ -112,7 +116,7 @@ enum error_code machine_save_manifest(struct machine *machine, struct error *err
         return ERROR_NONE;
     }
     enum error_code code = save_manifest(machine, error);
-    return code == ERROR_NONE ? expiry_settle(machine, error) : code;
+    return code == ERROR_NONE ? executor_settle(&machine->executor, error) : code;
 }
 
 enum error_code machine_flush_at_once(struct machine *machine, struct error *error) {
@@ -127,7 +131,8 @@ enum error_code machine_flush_all(struct machine *machine, struct error *error) 
         return ERROR_NONE;
     }
     enum error_code code = machine_save_manifest(machine, error);
-    if (code != ERROR_NONE || machine->flushed.applied_index == machine->state.applied_index) {
+    if (code != ERROR_NONE ||
+        machine->flushed.applied_index == machine->catalog.state.applied_index) {
         return code;
     }
     return machine_flush_at_once(machine, error);
@@ -137,9 +142,9 @@ enum error_code machine_flush_all(struct machine *machine, struct error *error) 
 static enum error_code compact_while_behind(struct machine *machine, struct error *error) {
     enum error_code code = ERROR_NONE;
     bool did = true;
-    while (lsm_settle(machine->lsm)) { /* range tombstones are dropped only after this */
+    while (lsm_settle(machine->keyspace.lsm)) { /* range tombstones are dropped only after this */
     }
-    while (code == ERROR_NONE && did && lsm_compaction_is_behind(machine->lsm)) {
+    while (code == ERROR_NONE && did && lsm_compaction_is_behind(machine->keyspace.lsm)) {
         code = machine_compact(machine, false, &did, error);
         code = code == ERROR_NONE ? machine_save_manifest(machine, error) : code;
     }
@@ -157,7 +162,7 @@ static enum error_code flush_in_memory(struct machine *machine, struct error *er
     enum error_code code = tables_write(&machine->tables, error);
     code = code == ERROR_NONE ? tables_end_transaction(&machine->tables, error) : code;
     if (code != ERROR_NONE) {
-        tables_take_back(&machine->tables);
+        tables_take_back(&machine->tables, &machine->catalog.statements);
     }
     return code;
 }
@@ -183,9 +188,9 @@ struct slice machine_flushed_config(const struct machine *machine) {
 
 enum error_code machine_compact(struct machine *machine, bool is_idle, bool *did,
                                 struct error *error) {
-    return lsm_compact(machine->lsm, is_idle, did, error);
+    return lsm_compact(machine->keyspace.lsm, is_idle, did, error);
 }
 
 void machine_set_compaction_rate(struct machine *machine, uint64_t bytes_per_s) {
-    lsm_set_compaction_rate(machine->lsm, bytes_per_s);
+    lsm_set_compaction_rate(machine->keyspace.lsm, bytes_per_s);
 }

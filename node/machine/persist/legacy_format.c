@@ -1,45 +1,19 @@
-/* The legacy single-file format, with the rows in a table `kv` next to the metadata tables. Earlier
- * releases stored shards this way. Exports still use it, because every release and plain SQLite can
- * read it. */
+#include "node/machine/persist/legacy_format.h"
 
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
+#include "node/machine/persist/load.h"
+#include "node/machine/persist/recount.h"
 #include "os/files.h"
-
-/* Creates range tombstones for rows that were cleared but not yet deleted. */
-static enum error_code clear_garbage(struct machine *machine, const struct database *old,
-                                     struct error *error) {
-    sqlite3_stmt *get = NULL;
-    int rc = sqlite3_prepare_v2(old->handle, "SELECT project, epoch FROM garbage", -1, &get, NULL);
-    while (rc == SQLITE_OK && (rc = sqlite3_step(get)) == SQLITE_ROW) {
-        lsm_clear(machine->lsm, (uint64_t)sqlite3_column_int64(get, 0),
-                  (uint64_t)sqlite3_column_int64(get, 1), 1);
-        rc = SQLITE_OK;
-    }
-    sqlite3_finalize(get);
-    return rc == SQLITE_DONE ? ERROR_NONE : database_error(old, rc, error);
-}
-
-enum error_code old_form_load(struct machine *machine, const char *path, struct error *error) {
-    enum error_code code = lsm_open_legacy(&machine->lsm, path, error);
-    if (code == ERROR_NONE) {
-        code = clear_garbage(machine, &machine->tables.database, error);
-    }
-    code = code == ERROR_NONE ? machine_load(machine, error) : code;
-    if (code == ERROR_NONE) {
-        once_adopt_large(machine);
-    }
-    return code;
-}
 
 /* A legacy file is a complete shard, so its rows must add up to its own totals. */
 static enum error_code begin_recount(struct machine *machine, enum file_kind kind,
                                      struct error *error) {
     struct machine *legacy;
     char *path = bundle_path(machine->tables.database.path, kind, LEGACY_FILE);
-    const struct machine_options options = {.path = path, .level_max = machine->level_max};
+    const struct machine_options options = {.path = path, .level_max = machine->executor.level_max};
     enum error_code code = machine_open_to_read(&legacy, &options, error);
     if (code == ERROR_VERSION) { /* The format was a known one when the file was adopted. */
         code = database_error(&(struct database){.path = path}, SQLITE_CORRUPT, error);
@@ -82,19 +56,15 @@ static enum error_code fill(struct machine *machine, const struct machine_option
     const struct tables_options tables = {.path = unfinished,
                                           .cluster = options->cluster,
                                           .shard = options->shard,
-                                          .level_max = machine->level_max};
+                                          .level_max = machine->executor.level_max};
     enum error_code code = tables_open(&machine->tables, &tables, error);
     code = code == ERROR_NONE ? copy(machine, old, error) : code;
-    code = code == ERROR_NONE ? machine_open_rows(machine, options, error) : code;
-    code = code == ERROR_NONE ? lsm_adopt(machine->lsm, options->path, error) : code;
+    code = code == ERROR_NONE ? machine_open_rows(machine, options, old_form_verify_step, error)
+                              : code;
+    code = code == ERROR_NONE ? lsm_adopt(machine->keyspace.lsm, options->path, error) : code;
     code = code == ERROR_NONE ? machine_save_manifest(machine, error) : code;
-    code = code == ERROR_NONE ? clear_garbage(machine, old, error) : code;
-    code = code == ERROR_NONE ? machine_load(machine, error) : code;
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    once_adopt_large(machine);
-    code = machine_flush_at_once(machine, error);
+    code = code == ERROR_NONE ? machine_load_legacy(machine, old, error) : code;
+    code = code == ERROR_NONE ? machine_flush_at_once(machine, error) : code;
     return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
 }
 
@@ -133,7 +103,7 @@ enum error_code old_form_convert(const struct machine_options *options, struct e
         struct database old;
         code = database_open_as_it_is(&old, options->path, NULL, error);
         code = code == ERROR_NONE ? fill(machine, options, &old, unfinished, error) : code;
-        machine_abandon(machine);
+        machine_free(machine);
         database_close(&old);
     }
     code = code == ERROR_NONE ? remove_wal(unfinished, error) : code;

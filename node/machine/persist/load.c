@@ -1,9 +1,11 @@
-/* Loads the in-memory state from the metadata database, and checks its consistency. */
+#include "node/machine/persist/load.h"
+
 #include "node/lsm/row/digest.h"
 #include "node/machine/catalog/notifications.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/exec/once_store.h"
+#include "node/machine/persist/once_rows.h"
 
 enum {
     META_CLUSTER,
@@ -30,18 +32,13 @@ enum {
     PROJECT_DIGEST
 };
 
-static enum error_code damaged(const struct machine *machine, struct error *error,
-                               const char *what) {
-    return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
-                     machine->tables.database.path, what);
-}
-
 /* Steps to the meta row, which the caller resets. */
 static enum error_code step_to_meta(struct machine *machine, struct error *error) {
     bool found = false;
     enum error_code code = tables_step(&machine->tables, STATEMENT_META_GET, &found, error);
     if (code == ERROR_NONE && !found) {
-        return damaged(machine, error, "its metadata row is missing");
+        return corruption_error(machine->tables.database.path, "its metadata row is missing",
+                                error);
     }
     return code;
 }
@@ -74,7 +71,7 @@ static enum error_code load_meta(struct machine *machine, struct error *error) {
     }
     struct tables *tables = &machine->tables;
     const enum statement get = STATEMENT_META_GET;
-    machine->state = (struct machine_state){
+    machine->catalog.state = (struct machine_state){
         .applied_index = tables_u64(tables, get, META_APPLIED_INDEX),
         .applied_term = tables_u64(tables, get, META_APPLIED_TERM),
         .config_index = tables_u64(tables, get, META_CONFIG_INDEX),
@@ -84,52 +81,157 @@ static enum error_code load_meta(struct machine *machine, struct error *error) {
         .used_bytes = tables_u64(tables, get, META_USED_BYTES),
         .wall_offset_ms = (int64_t)tables_u64(tables, get, META_WALL_OFFSET),
     };
-    buffer_assign(&machine->config, tables_bytes(tables, get, META_CONFIG));
-    projects_free(&machine->projects);
-    machine->projects.last_id = tables_u64(tables, get, META_LAST_PROJECT);
+    buffer_assign(&machine->catalog.config, tables_bytes(tables, get, META_CONFIG));
+    machine->catalog.projects.last_id = tables_u64(tables, get, META_LAST_PROJECT);
     tables_reset(tables, get);
-    machine->state.level = machine->tables.level;
+    machine->catalog.state.level = machine->tables.level;
     return ERROR_NONE;
 }
 
-static enum error_code load_project(struct machine *machine, struct error *error) {
+static const char invalid_projects[] = "its list of projects is invalid";
+
+static const char *load_project(void *data) {
+    struct machine *machine = data;
     struct tables *tables = &machine->tables;
     const enum statement all = STATEMENT_PROJECT_ALL;
     struct slice name = tables_bytes(tables, all, PROJECT_NAME);
     uint64_t id = tables_u64(tables, all, PROJECT_ID);
     /* Projects are read in order of their IDs, which are unique and positive as signed numbers. */
-    if (id == 0 || id > INT64_MAX || !projects_have_room(&machine->projects, name) ||
+    if (id == 0 || id > INT64_MAX || !projects_have_room(&machine->catalog.projects, name) ||
         name.size > PROJECT_NAME_MAX) {
-        return damaged(machine, error, "its list of projects is invalid");
+        return invalid_projects;
     }
-    struct project *project = projects_add(&machine->projects, name, id);
+    struct project *project = projects_add(&machine->catalog.projects, name, id);
     project->epoch = tables_u64(tables, all, PROJECT_EPOCH);
     project->quota = tables_u64(tables, all, PROJECT_QUOTA);
     project->used_bytes = tables_u64(tables, all, PROJECT_USED_BYTES);
     project->keys = tables_u64(tables, all, PROJECT_KEYS);
     project->digest = tables_u64(tables, all, PROJECT_DIGEST);
-    notifications_load(&machine->projects, project);
-    return ERROR_NONE;
+    notifications_load(&machine->catalog.projects, project);
+    return NULL;
 }
 
 static enum error_code load_projects(struct machine *machine, struct error *error) {
-    for (;;) {
-        bool found = false;
-        enum error_code code = tables_step(&machine->tables, STATEMENT_PROJECT_ALL, &found, error);
-        if (code != ERROR_NONE) {
-            return code;
-        }
-        if (!found) {
-            return projects_have_twins(&machine->projects)
-                       ? damaged(machine, error, "its list of projects is invalid")
-                       : ERROR_NONE;
-        }
-        code = load_project(machine, error);
-        if (code != ERROR_NONE) {
-            tables_reset(&machine->tables, STATEMENT_PROJECT_ALL);
-            return code;
-        }
+    enum error_code code =
+        tables_each(&machine->tables, STATEMENT_PROJECT_ALL, load_project, machine, error);
+    return code == ERROR_NONE && projects_have_twins(&machine->catalog.projects)
+               ? corruption_error(machine->tables.database.path, invalid_projects, error)
+               : code;
+}
+
+/* ---- tokens ---- */
+
+enum { TOKEN_PROJECT, TOKEN_ID, TOKEN_ACCESS, TOKEN_CREATED, TOKEN_EXPIRY, TOKEN_SALT, TOKEN_HASH };
+static const char invalid_tokens[] = "its tokens do not match its projects";
+
+/* Decodes the current row of STATEMENT_TOKEN_ALL. Returns its project, or NULL if it is invalid. */
+static struct project *read_token(const struct machine *machine, struct token *token) {
+    const struct tables *tables = &machine->tables;
+    const enum statement all = STATEMENT_TOKEN_ALL;
+    struct slice salt = tables_bytes(tables, all, TOKEN_SALT);
+    struct slice hash = tables_bytes(tables, all, TOKEN_HASH);
+    uint64_t access = tables_u64(tables, all, TOKEN_ACCESS);
+    struct project *project =
+        projects_by_id(&machine->catalog.projects, tables_u64(tables, all, TOKEN_PROJECT));
+    if (project == NULL || salt.size != sizeof token->salt || hash.size != sizeof token->hash ||
+        !token_access_is_valid(project_name(project), access)) {
+        return NULL;
     }
+    *token = (struct token){
+        .id = tables_u64(tables, all, TOKEN_ID),
+        .created_ms = tables_u64(tables, all, TOKEN_CREATED),
+        .expires_at_ms = tables_u64(tables, all, TOKEN_EXPIRY),
+        .access = (uint8_t)access,
+    };
+    memcpy(token->salt, salt.data, salt.size);
+    memcpy(token->hash, hash.data, hash.size);
+    return project;
+}
+
+static const char *load_token(void *data) {
+    struct machine *machine = data;
+    struct token token;
+    struct project *project = read_token(machine, &token);
+    if (project == NULL || project->n_tokens == LIMIT_PROJECT_TOKENS ||
+        token_find(project, token.id) != NULL) {
+        return invalid_tokens;
+    }
+    token_load(&machine->catalog, project, &token);
+    return NULL;
+}
+
+struct token_count {
+    const struct machine *machine;
+    size_t rows;
+    uint64_t digest;
+    uint64_t next_expiry_ms;
+};
+
+static const char *count_token(void *data) {
+    struct token_count *count = data;
+    const struct machine_state *state = &count->machine->catalog.state;
+    struct token token;
+    const struct project *project = read_token(count->machine, &token);
+    if (project == NULL || token_find(project, token.id) == NULL ||
+        (!expiry_is_exact(state) && expiry_is_due(token.expires_at_ms, state->clock_ms))) {
+        return invalid_tokens;
+    }
+    count->rows++;
+    count->digest += token_digest(project->seed, &token);
+    count->next_expiry_ms = expiry_earlier(count->next_expiry_ms, token.expires_at_ms);
+    return NULL;
+}
+
+enum error_code tokens_recount(struct machine *machine, uint64_t *next_expiry_ms,
+                               struct error *error) {
+    struct token_count count = {.machine = machine};
+    enum error_code code =
+        tables_each(&machine->tables, STATEMENT_TOKEN_ALL, count_token, &count, error);
+    size_t expected = 0;
+    for (size_t i = 0; i < machine->catalog.projects.count; i++) {
+        expected += machine->catalog.projects.by_id[i]->n_tokens;
+    }
+    *next_expiry_ms = count.next_expiry_ms;
+    bool matches = count.rows == expected && count.digest == machine->catalog.tokens.digest;
+    return code != ERROR_NONE || matches
+               ? code
+               : corruption_error(machine->tables.database.path, invalid_tokens, error);
+}
+
+/* ---- the whole shard ---- */
+
+/* The table exists only in shards that know of a split. */
+static enum error_code load_splits(struct machine *machine, struct error *error) {
+    struct tables *tables = &machine->tables;
+    bool found;
+    enum error_code code =
+        tables_step_optional(tables, "splits", STATEMENT_SPLITS_GET, &found, error);
+    if (code != ERROR_NONE || !found) {
+        return code;
+    }
+    if (!slot_map_decode(tables_bytes(tables, STATEMENT_SPLITS_GET, 0), &machine->catalog.slots)) {
+        code =
+            corruption_error(machine->tables.database.path, "its list of splits is invalid", error);
+    }
+    tables_reset(tables, STATEMENT_SPLITS_GET);
+    machine->catalog.state.split_steps = slot_map_steps(&machine->catalog.slots);
+    return code;
+}
+
+/* An export or a resharded restore has no table, and needs none: it has no stale index entries. */
+static enum error_code load_watermark(struct machine *machine, struct error *error) {
+    struct tables *tables = &machine->tables;
+    struct expiry *expiry = &machine->keyspace.expiry;
+    const struct machine_state *state = &machine->catalog.state;
+    bool found;
+    enum error_code code =
+        tables_step_optional(tables, "purged", STATEMENT_PURGED_GET, &found, error);
+    if (code == ERROR_NONE && found) {
+        expiry->saved_ms = tables_u64(tables, STATEMENT_PURGED_GET, 0);
+        tables_reset(tables, STATEMENT_PURGED_GET);
+    }
+    expiry->purged_ms = expiry_is_exact(state) ? expiry->saved_ms : state->clock_ms;
+    return code == ERROR_NONE ? executor_settle(&machine->executor, error) : code;
 }
 
 /* The totals in the meta row are redundant, so they reveal a file that mixes two states. */
@@ -137,47 +239,125 @@ static enum error_code check_totals(struct machine *machine, struct error *error
     uint64_t keys = 0;
     uint64_t used_bytes = 0;
     uint64_t digest = 0;
-    for (size_t i = 0; i < machine->projects.count; i++) {
-        const struct project *project = machine->projects.by_id[i];
+    for (size_t i = 0; i < machine->catalog.projects.count; i++) {
+        const struct project *project = machine->catalog.projects.by_id[i];
         keys += project->keys;
         used_bytes += project->used_bytes;
         digest += project->digest + digest_project(project->seed, project->quota);
     }
-    digest += machine->once.digest;
-    digest += machine->tokens.digest;
-    if (keys != machine->state.keys || used_bytes != machine->state.used_bytes ||
-        digest != machine->state.digest) {
-        return damaged(machine, error,
-                       "its projects, tokens and sessions do not match the stored totals");
+    digest += machine->executor.once.digest;
+    digest += machine->catalog.tokens.digest;
+    if (keys != machine->catalog.state.keys || used_bytes != machine->catalog.state.used_bytes ||
+        digest != machine->catalog.state.digest) {
+        return corruption_error(machine->tables.database.path,
+                                "its projects, tokens and sessions do not match the stored totals",
+                                error);
     }
     return ERROR_NONE;
 }
 
 enum error_code machine_load(struct machine *machine, struct error *error) {
+    machine->keyspace.path = machine->tables.database.path;
     enum error_code code = load_meta(machine, error);
+    code = code == ERROR_NONE ? load_projects(machine, error) : code;
+    code = code == ERROR_NONE ? once_load(machine, &machine->executor.once, error) : code;
     if (code == ERROR_NONE) {
-        code = load_projects(machine, error);
+        code = tables_each(&machine->tables, STATEMENT_TOKEN_ALL, load_token, machine, error);
     }
-    if (code == ERROR_NONE) {
-        code = once_load(machine, &machine->once, error);
+    code = code == ERROR_NONE ? load_splits(machine, error) : code;
+    code = code == ERROR_NONE ? check_totals(machine, error) : code;
+    code = code == ERROR_NONE ? load_watermark(machine, error) : code;
+    if (code == ERROR_NONE && !expiry_is_exact(&machine->catalog.state) &&
+        expiry_is_due(machine->catalog.state.next_expiry_ms, machine->catalog.state.clock_ms)) {
+        code = corruption_error(machine->tables.database.path,
+                                "it contains expired keys that should have been deleted", error);
     }
-    if (code == ERROR_NONE) {
-        code = tokens_load(machine, error);
-    }
-    if (code == ERROR_NONE) {
-        code = splits_load(machine, error);
-    }
-    if (code == ERROR_NONE) {
-        code = check_totals(machine, error);
-    }
-    if (code == ERROR_NONE) {
-        code = expiry_load(machine, error);
-    }
-    if (code == ERROR_NONE && !expiry_is_exact(&machine->state) &&
-        expiry_is_due(machine->state.next_expiry_ms, machine->state.clock_ms)) {
-        code = damaged(machine, error, "it contains expired keys that should have been deleted");
-    }
-    machine->flushed = machine->state;
-    buffer_assign(&machine->flushed_config, buffer_slice(&machine->config));
+    machine->flushed = machine->catalog.state;
+    buffer_assign(&machine->flushed_config, buffer_slice(&machine->catalog.config));
     return code;
+}
+
+/* Creates range tombstones for rows that were cleared but not yet deleted. */
+static enum error_code clear_garbage(struct machine *machine, const struct database *old,
+                                     struct error *error) {
+    sqlite3_stmt *get = NULL;
+    int rc = sqlite3_prepare_v2(old->handle, "SELECT project, epoch FROM garbage", -1, &get, NULL);
+    while (rc == SQLITE_OK && (rc = sqlite3_step(get)) == SQLITE_ROW) {
+        lsm_clear(machine->keyspace.lsm, (uint64_t)sqlite3_column_int64(get, 0),
+                  (uint64_t)sqlite3_column_int64(get, 1), 1);
+        rc = SQLITE_OK;
+    }
+    sqlite3_finalize(get);
+    return rc == SQLITE_DONE ? ERROR_NONE : database_error(old, rc, error);
+}
+
+enum error_code machine_load_legacy(struct machine *machine, const struct database *old,
+                                    struct error *error) {
+    enum error_code code = clear_garbage(machine, old, error);
+    code = code == ERROR_NONE ? machine_load(machine, error) : code;
+    if (code == ERROR_NONE) {
+        once_adopt_large(&machine->executor);
+    }
+    return code;
+}
+
+/* ---- read-only machines ---- */
+
+enum error_code machine_load_to_read(struct machine *machine, const struct machine_options *options,
+                                     struct error *error) {
+    const struct lsm_options rows = {.path = machine->tables.database.path,
+                                     .shard = machine->tables.database.handle,
+                                     .filter_bytes = options->filter_bytes,
+                                     .defers_filters = options->defers_filters,
+                                     .files = options->files,
+                                     .only_reads = true};
+    enum error_code code = lsm_open(&machine->keyspace.lsm, &rows, error);
+    return code == ERROR_NONE ? machine_load(machine, error) : code;
+}
+
+static enum error_code load_to_read(struct machine *machine, const struct machine_options *options,
+                                    struct error *error) {
+    enum error_code code =
+        tables_open_to_read(&machine->tables, options->path, machine->executor.level_max, error);
+    if (code == ERROR_NONE && options->cluster != NULL) {
+        code = machine_check_identity(machine, options, error);
+    }
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    if (!machine->tables.is_old_form) {
+        return machine_load_to_read(machine, options, error);
+    }
+    code = lsm_open_legacy(&machine->keyspace.lsm, options->path, error);
+    return code == ERROR_NONE ? machine_load_legacy(machine, &machine->tables.database, error)
+                              : code;
+}
+
+enum error_code machine_open_to_read(struct machine **machine,
+                                     const struct machine_options *options, struct error *error) {
+    *machine = machine_new(options);
+    (*machine)->only_reads = true;
+    enum error_code code = load_to_read(*machine, options, error);
+    if (code != ERROR_NONE) {
+        machine_free(*machine);
+        *machine = NULL;
+    }
+    return code;
+}
+
+enum error_code machine_read_slots(const struct machine_options *options, struct slot_map *slots,
+                                   struct error *error) {
+    struct machine *machine = machine_new(options);
+    enum error_code code =
+        tables_open_to_read(&machine->tables, options->path, machine->executor.level_max, error);
+    code = code == ERROR_NONE ? machine_check_identity(machine, options, error) : code;
+    code = code == ERROR_NONE ? load_splits(machine, error) : code;
+    *slots = machine->catalog.slots;
+    machine->catalog.slots = (struct slot_map){0};
+    machine_free(machine);
+    return code;
+}
+
+bool machine_is_old_form(const struct machine *machine) {
+    return machine->tables.is_old_form;
 }

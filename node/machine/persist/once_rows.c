@@ -1,6 +1,4 @@
-/* Stores idempotency sessions in the database.
- *
- * The column `id` of once_sessions holds the session's ID followed by its payer's name. Sessions
+/* The column `id` of once_sessions holds the session's ID followed by its payer's name. Sessions
  * from feature level 1 have no payer.
  *
  * A row of once_results holds the results of one chunk, ordered by sequence number:
@@ -13,22 +11,18 @@
  * Results below the session's `low` are ignored, but stay in their row until it is rewritten for
  * another reason. Otherwise a client that sends DONE with every write would cause two row writes
  * each time. */
+#include "node/machine/persist/once_rows.h"
+
 #include <inttypes.h>
 
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mem.h"
 #include "base/search.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/exec/once_store.h"
 
 enum { SESSION_NUMBER, SESSION_ID, SESSION_TTL, SESSION_EXPIRES_AT, SESSION_LOW };
 enum { RESULTS_ID, RESULTS_SESSION, RESULTS_CHUNK, RESULTS_RESULTS };
-
-static enum error_code damaged(const struct machine *machine, struct error *error,
-                               const char *what) {
-    return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md",
-                     machine->tables.database.path, what);
-}
 
 /* --- loading ---------------------------------------------------------------------------------- */
 
@@ -40,7 +34,8 @@ struct loading {
     size_t count;
 };
 
-static enum error_code load_session(struct loading *loading, struct error *error) {
+static const char *load_session(void *data) {
+    struct loading *loading = data;
     struct tables *tables = &loading->machine->tables;
     const enum statement all = STATEMENT_SESSION_ALL;
     struct slice id = tables_bytes(tables, all, SESSION_ID);
@@ -51,7 +46,7 @@ static enum error_code load_session(struct loading *loading, struct error *error
     if (reader.failed || reader.rest.size > LIMIT_PROJECT_NAME || expires_at_ms == 0 || low == 0 ||
         low > INT64_MAX || loading->count == ONCE_SESSIONS_MAX ||
         once_find(loading->once, id) != NULL) {
-        return damaged(loading->machine, error, "a ONCE session record is invalid");
+        return "a ONCE session record is invalid";
     }
     struct once_session *session =
         once_add(loading->once, id, tables_u64(tables, all, SESSION_TTL), expires_at_ms, low);
@@ -61,7 +56,7 @@ static enum error_code load_session(struct loading *loading, struct error *error
     session->row = tables_u64(tables, all, SESSION_NUMBER);
     loading->once->last_row = session->row;
     loading->by_row[loading->count++] = session;
-    return ERROR_NONE;
+    return NULL;
 }
 
 static struct once_session *find_by_row(const struct loading *loading, uint64_t row) {
@@ -100,7 +95,8 @@ static bool load_result(struct once *once, struct once_session *session, struct 
     return true;
 }
 
-static enum error_code load_chunk(struct loading *loading, struct error *error) {
+static const char *load_chunk(void *data) {
+    struct loading *loading = data;
     struct machine *machine = loading->machine;
     struct tables *tables = &machine->tables;
     const enum statement all = STATEMENT_RESULTS_ALL;
@@ -109,7 +105,7 @@ static enum error_code load_chunk(struct loading *loading, struct error *error) 
     struct reader reader = reader_make(tables_bytes(tables, all, RESULTS_RESULTS));
     if (session == NULL || number > INT64_MAX / ONCE_CHUNK || reader.rest.size == 0 ||
         once_find_chunk(session, number) != NULL) {
-        return damaged(machine, error, "stored ONCE results refer to a missing session");
+        return "stored ONCE results refer to a missing session";
     }
     struct once_chunk *chunk = once_make_chunk(loading->once, session, number);
     chunk->row = tables_u64(tables, all, RESULTS_ID);
@@ -117,32 +113,13 @@ static enum error_code load_chunk(struct loading *loading, struct error *error) 
         chunk->row > loading->once->last_row ? chunk->row : loading->once->last_row;
     while (reader.rest.size > 0) {
         if (!load_result(loading->once, session, chunk, &reader)) {
-            return damaged(machine, error, "a stored ONCE result is invalid");
+            return "a stored ONCE result is invalid";
         }
     }
     if (chunk->count == 0) {
-        return damaged(machine, error, "a record of stored ONCE results is empty");
+        return "a record of stored ONCE results is empty";
     }
-    return ERROR_NONE;
-}
-
-static enum error_code load_rows(struct loading *loading, enum statement statement,
-                                 enum error_code (*load)(struct loading *loading,
-                                                         struct error *error),
-                                 struct error *error) {
-    struct tables *tables = &loading->machine->tables;
-    for (;;) {
-        bool found = false;
-        enum error_code code = tables_step(tables, statement, &found, error);
-        if (code != ERROR_NONE || !found) {
-            return code;
-        }
-        code = load(loading, error);
-        if (code != ERROR_NONE) {
-            tables_reset(tables, statement);
-            return code;
-        }
-    }
+    return NULL;
 }
 
 enum error_code once_load(struct machine *machine, struct once *once, struct error *error) {
@@ -153,9 +130,10 @@ enum error_code once_load(struct machine *machine, struct once *once, struct err
         .once = once,
         .by_row = mem_zalloc(ONCE_SESSIONS_MAX, sizeof(loading.by_row[0])),
     };
-    enum error_code code = load_rows(&loading, STATEMENT_SESSION_ALL, load_session, error);
+    enum error_code code =
+        tables_each(&machine->tables, STATEMENT_SESSION_ALL, load_session, &loading, error);
     if (code == ERROR_NONE) {
-        code = load_rows(&loading, STATEMENT_RESULTS_ALL, load_chunk, error);
+        code = tables_each(&machine->tables, STATEMENT_RESULTS_ALL, load_chunk, &loading, error);
     }
     mem_free(loading.by_row);
     once->settled_digest = once->digest;
@@ -174,15 +152,11 @@ static struct slice join_id(const struct once_session *session, uint8_t *joined)
 }
 
 static void save_session(struct machine *machine, struct once_session *session) {
-    struct tables *tables = &machine->tables;
     uint8_t id_and_payer[COMMAND_SESSION_SIZE + LIMIT_PROJECT_NAME];
-    session->row = session->row != 0 ? session->row : ++machine->once.last_row;
-    tables_u64_is(tables, session->row);
-    tables_bytes_are(tables, join_id(session, id_and_payer));
-    tables_u64_is(tables, session->ttl_ms);
-    tables_u64_is(tables, session->expires_at_ms);
-    tables_u64_is(tables, session->low);
-    tables_note(tables, STATEMENT_SESSION_PUT);
+    session->row = session->row != 0 ? session->row : ++machine->executor.once.last_row;
+    STATEMENT_QUEUE(&machine->catalog.statements, STATEMENT_SESSION_PUT, SQL_NUMBER(session->row),
+                    SQL_BYTES(join_id(session, id_and_payer)), SQL_NUMBER(session->ttl_ms),
+                    SQL_NUMBER(session->expires_at_ms), SQL_NUMBER(session->low));
     session->is_changed = false;
 }
 
@@ -205,20 +179,17 @@ static void encode_chunk(struct buffer *out, const struct once_chunk *chunk) {
 
 static void save_chunk(struct machine *machine, const struct once_session *session,
                        struct once_chunk *chunk, struct buffer *scratch) {
-    struct tables *tables = &machine->tables;
     scratch->size = 0;
     encode_chunk(scratch, chunk);
-    chunk->row = chunk->row != 0 ? chunk->row : ++machine->once.last_row;
-    tables_u64_is(tables, chunk->row);
-    tables_u64_is(tables, session->row);
-    tables_u64_is(tables, chunk->number);
-    tables_bytes_are(tables, buffer_slice(scratch));
-    tables_note(tables, STATEMENT_RESULTS_PUT);
+    chunk->row = chunk->row != 0 ? chunk->row : ++machine->executor.once.last_row;
+    STATEMENT_QUEUE(&machine->catalog.statements, STATEMENT_RESULTS_PUT, SQL_NUMBER(chunk->row),
+                    SQL_NUMBER(session->row), SQL_NUMBER(chunk->number),
+                    SQL_BYTES(buffer_slice(scratch)));
     chunk->is_changed = false;
 }
 
 void once_save(struct machine *machine) {
-    struct once *once = &machine->once;
+    struct once *once = &machine->executor.once;
     struct buffer scratch = {0};
     LIST_DRAIN(struct once_session, session, &once->changed, changed_link) {
         list_remove(&session->changed_link);
@@ -234,127 +205,6 @@ void once_save(struct machine *machine) {
     buffer_free(&scratch);
 }
 
-void once_settle(struct machine *machine) {
-    struct once *once = &machine->once;
-    machine->state.digest += once->digest - once->settled_digest;
-    once->settled_digest = once->digest;
-}
-
-/* --- results ---------------------------------------------------------------------------------- */
-
-/* Large results are stored in the LSM tree, as rows without a project. */
-static struct row_place place_of_large(const uint64_t *number, uint8_t key[sizeof(uint64_t)]) {
-    bytes_put_u64(key, __builtin_bswap64(*number)); /* big-endian, to sort by number */
-    return (struct row_place){.key = slice_make(key, sizeof *number)};
-}
-
-void once_keep(struct machine *machine, struct once_session *session, uint64_t sequence,
-               struct slice encoded) {
-    uint64_t large = 0;
-    uint8_t key[sizeof large];
-    if (encoded.size > ONCE_APART_MAX) {
-        large = ++machine->once.last_large;
-        lsm_put(machine->lsm, place_of_large(&large, key), false, &(struct row){0}, encoded);
-    }
-    struct once_chunk *chunk = once_make_chunk(&machine->once, session, sequence / ONCE_CHUNK);
-    once_put(&machine->once, session, chunk, (unsigned)(sequence % ONCE_CHUNK),
-             once_hash(session, sequence, encoded), encoded, large);
-    chunk->is_changed = true;
-    once_mark(&machine->once, session);
-}
-
-static enum error_code read_large(struct machine *machine, uint64_t large, struct buffer *encoded,
-                                  struct error *error) {
-    uint8_t key[sizeof large];
-    struct kept_row *kept;
-    enum error_code code = lsm_get(machine->lsm, place_of_large(&large, key), false, &kept, error);
-    return code == ERROR_NONE && kept != NULL ? lsm_get_value(machine->lsm, &kept, encoded, error)
-                                              : code;
-}
-
-enum error_code once_recall(struct machine *machine, const struct once_session *session,
-                            uint64_t sequence, const struct once_result *kept,
-                            struct buffer *encoded, struct error *error) {
-    ASSERT(encoded->size == 0);
-    if (!once_is_large(kept)) {
-        buffer_append_slice(encoded, once_bytes(kept));
-        return ERROR_NONE;
-    }
-    enum error_code code = read_large(machine, kept->at.large, encoded, error);
-    if (code == ERROR_NONE && (encoded->size != kept->size ||
-                               once_hash(session, sequence, buffer_slice(encoded)) != kept->hash)) {
-        code = damaged(machine, error, "a stored ONCE result does not match its checksum");
-    }
-    return code;
-}
-
-static void forget_result(struct machine *machine, struct once_session *session,
-                          struct once_chunk *chunk, unsigned place) {
-    const struct once_result *result = &chunk->results[place];
-    uint8_t key[sizeof(uint64_t)];
-    if (once_is_large(result)) {
-        lsm_delete(machine->lsm, place_of_large(&result->at.large, key), true);
-    }
-    once_clear(&machine->once, session, chunk, place);
-}
-
-/* Forgets the results of a chunk below the sequence, and the chunk when none is left. */
-static void forget_in_chunk(struct machine *machine, struct once_session *session,
-                            struct once_chunk *chunk, uint64_t low) {
-    for (unsigned i = 0; i < ONCE_CHUNK; i++) {
-        if (chunk->results[i].size > 0 && chunk->number * ONCE_CHUNK + i < low) {
-            forget_result(machine, session, chunk, i);
-        }
-    }
-    if (chunk->count > 0) {
-        return;
-    }
-    if (chunk->row != 0) {
-        tables_u64_is(&machine->tables, chunk->row);
-        tables_note(&machine->tables, STATEMENT_RESULTS_REMOVE);
-    }
-    once_drop_chunk(&machine->once, session, chunk);
-}
-
-void once_forget(struct machine *machine, struct once_session *session, uint64_t low) {
-    ASSERT(low > session->low);
-    once_set(&machine->once, session, session->expires_at_ms, low);
-    while (session->n_chunks > 0 && session->chunks[0]->number * ONCE_CHUNK < low) {
-        struct once_chunk *first = session->chunks[0];
-        bool ends_above = first->number * ONCE_CHUNK + ONCE_CHUNK > low;
-        forget_in_chunk(machine, session, first, low);
-        if (ends_above) {
-            break;
-        }
-    }
-}
-
-void once_remove(struct machine *machine, struct once_session *session) {
-    while (session->n_chunks > 0) {
-        forget_in_chunk(machine, session, session->chunks[session->n_chunks - 1], UINT64_MAX);
-    }
-    if (session->row != 0) {
-        tables_u64_is(&machine->tables, session->row);
-        tables_note(&machine->tables, STATEMENT_SESSION_REMOVE);
-    }
-    once_drop(&machine->once, session);
-}
-
-void once_adopt_large(struct machine *machine) {
-    for (size_t at = 0; at < machine->once.count; at++) {
-        const struct once_session *session = machine->once.heap[at];
-        for (unsigned i = 0; i < session->n_chunks * ONCE_CHUNK; i++) {
-            const struct once_result *result =
-                &session->chunks[i / ONCE_CHUNK]->results[i % ONCE_CHUNK];
-            uint8_t key[sizeof(uint64_t)];
-            if (once_is_large(result)) {
-                lsm_adopt_value(machine->lsm, place_of_large(&result->at.large, key),
-                                result->at.large, result->size);
-            }
-        }
-    }
-}
-
 /* --- recount ---------------------------------------------------------------------------------- */
 
 static enum error_code check_large(struct machine *machine, const struct once_session *session,
@@ -366,8 +216,9 @@ static enum error_code check_large(struct machine *machine, const struct once_se
         const struct once_result *result = &chunk->results[i % ONCE_CHUNK];
         if (once_is_large(result)) {
             encoded.size = 0;
-            code = once_recall(machine, session, chunk->number * ONCE_CHUNK + i % ONCE_CHUNK,
-                               result, &encoded, error);
+            code =
+                once_recall(&machine->executor, session,
+                            chunk->number * ONCE_CHUNK + i % ONCE_CHUNK, result, &encoded, error);
         }
     }
     buffer_free(&encoded);
@@ -376,7 +227,7 @@ static enum error_code check_large(struct machine *machine, const struct once_se
 
 static enum error_code compare(struct machine *machine, const struct once *counted,
                                struct error *error) {
-    const struct once *kept = &machine->once;
+    const struct once *kept = &machine->executor.once;
     if (counted->count != kept->count || counted->bytes != kept->bytes ||
         counted->digest != kept->digest || kept->digest != kept->settled_digest) {
         return error_set(error, ERROR_CORRUPT,

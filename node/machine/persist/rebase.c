@@ -1,10 +1,11 @@
 /* Turns a shard's state into the initial state of a restored or recovered cluster. */
 #include <inttypes.h>
 
-#include "node/machine/machine_internal.h"
+#include "node/machine/exec/once_store.h"
+#include "node/machine/persist/flush.h"
 
 enum error_code machine_rebase(struct machine *machine, uint64_t index, struct error *error) {
-    struct machine_state *state = &machine->state;
+    struct machine_state *state = &machine->catalog.state;
     if (index < state->applied_index) {
         return error_set(error, ERROR_INVALID,
                          "cannot restore or recover %s: it has applied log entry %" PRIu64
@@ -14,9 +15,9 @@ enum error_code machine_rebase(struct machine *machine, uint64_t index, struct e
     if (state->applied_index == 0 || state->applied_index == index) {
         return ERROR_NONE;
     }
-    once_close_sessions(machine);
+    once_close_sessions(&machine->executor);
     state->applied_index = index;
     state->config_index = index;
-    enum error_code code = expiry_settle(machine, error);
+    enum error_code code = executor_settle(&machine->executor, error);
     return code == ERROR_NONE ? machine_flush_at_once(machine, error) : code;
 }

@@ -1,13 +1,12 @@
-/* Recounts a shard's keys, bytes and digests from its rows, in bounded steps, and compares them
- * with the stored totals. This finds data that is missing from files whose checksums are valid.
- * machine_recount() runs the same code in one step. */
+#include "node/machine/persist/recount.h"
+
 #include <inttypes.h>
 
 #include "base/mem.h"
 #include "node/lsm/expiry_index.h"
 #include "node/lsm/row/digest.h"
-#include "node/machine/catalog/tokens.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/load.h"
+#include "node/machine/persist/once_rows.h"
 
 /* Sums over the live rows of a project. */
 struct sums {
@@ -18,7 +17,7 @@ struct sums {
 
 struct recount {
     struct machine *machine;
-    struct sums *projects; /* in the order of machine->projects.by_id */
+    struct sums *projects; /* in the order of machine->catalog.projects.by_id */
     struct lsm_iterator *rows;
     uint64_t large_results;
     uint64_t expected_large_results;
@@ -35,7 +34,7 @@ static enum error_code differs(const struct recount *recount, struct error *erro
 
 static enum error_code count_expiry(struct recount *recount, const struct row *row,
                                     struct error *error) {
-    uint64_t purged_ms = recount->machine->expiry.purged_ms;
+    uint64_t purged_ms = recount->machine->keyspace.expiry.purged_ms;
     if (expiry_is_due(row->expires_at_ms, purged_ms)) {
         return differs(recount, error, "an expired key was not deleted", row->expires_at_ms,
                        purged_ms);
@@ -47,7 +46,7 @@ static enum error_code count_expiry(struct recount *recount, const struct row *r
 /* Checks that the cached copy of the row, if any, matches the stored one. */
 static enum error_code compare_kept(const struct recount *recount, struct row_place place,
                                     const struct row *row, struct error *error) {
-    const struct kept_row *kept = lsm_get_cached(recount->machine->lsm, place);
+    const struct kept_row *kept = lsm_get_cached(recount->machine->keyspace.lsm, place);
     return kept == NULL || (kept->row.exists && kept->row.hash == row->hash)
                ? ERROR_NONE
                : differs(recount, error, "checksum of a key on disk compared with its cached copy",
@@ -56,7 +55,7 @@ static enum error_code compare_kept(const struct recount *recount, struct row_pl
 
 static enum error_code count_row(struct recount *recount, struct row_place place,
                                  const struct row *row, struct slice value, struct error *error) {
-    const struct projects *projects = &recount->machine->projects;
+    const struct projects *projects = &recount->machine->catalog.projects;
     const struct project *project = projects_by_id(projects, place.project);
     if (place.project == 0) {
         recount->large_results++;
@@ -106,8 +105,8 @@ static enum error_code count_rows(struct recount *recount, uint64_t *bytes, bool
 static enum error_code compare_projects(const struct recount *recount, struct error *error) {
     const struct machine *machine = recount->machine;
     struct sums total = {0};
-    for (size_t i = 0; i < machine->projects.count; i++) {
-        const struct project *project = machine->projects.by_id[i];
+    for (size_t i = 0; i < machine->catalog.projects.count; i++) {
+        const struct project *project = machine->catalog.projects.by_id[i];
         const struct sums *sums = &recount->projects[i];
         if (sums->keys != project->keys) {
             return differs(recount, error, "number of keys of a project", sums->keys,
@@ -124,30 +123,32 @@ static enum error_code compare_projects(const struct recount *recount, struct er
         total.used_bytes += sums->used_bytes;
         total.digest += sums->digest + digest_project(project->seed, project->quota);
     }
-    if (total.keys != machine->state.keys) {
-        return differs(recount, error, "keys", total.keys, machine->state.keys);
+    if (total.keys != machine->catalog.state.keys) {
+        return differs(recount, error, "keys", total.keys, machine->catalog.state.keys);
     }
-    if (total.used_bytes != machine->state.used_bytes) {
-        return differs(recount, error, "bytes", total.used_bytes, machine->state.used_bytes);
+    if (total.used_bytes != machine->catalog.state.used_bytes) {
+        return differs(recount, error, "bytes", total.used_bytes,
+                       machine->catalog.state.used_bytes);
     }
-    total.digest += machine->once.digest;
-    total.digest += machine->tokens.digest;
-    if (total.digest != machine->state.digest) {
-        return differs(recount, error, "digest", total.digest, machine->state.digest);
+    total.digest += machine->executor.once.digest;
+    total.digest += machine->catalog.tokens.digest;
+    if (total.digest != machine->catalog.state.digest) {
+        return differs(recount, error, "digest", total.digest, machine->catalog.state.digest);
     }
     return ERROR_NONE;
 }
 
 static enum error_code compare_expiry(const struct recount *recount, struct error *error) {
     struct machine *machine = recount->machine;
-    uint64_t next_ms = expiry_earlier(recount->next_expiry_ms, once_next_expiry(&machine->once));
-    lsm_rewind_sweep(machine->lsm);
-    enum error_code code = expiry_settle(machine, error);
+    uint64_t next_ms =
+        expiry_earlier(recount->next_expiry_ms, once_next_expiry(&machine->executor.once));
+    lsm_rewind_sweep(machine->keyspace.lsm);
+    enum error_code code = executor_settle(&machine->executor, error);
     return code != ERROR_NONE || next_ms == 0 ||
-                   expiry_is_due(machine->state.next_expiry_ms, next_ms)
+                   expiry_is_due(machine->catalog.state.next_expiry_ms, next_ms)
                ? code
                : differs(recount, error, "earliest key expiry time", next_ms,
-                         machine->state.next_expiry_ms);
+                         machine->catalog.state.next_expiry_ms);
 }
 
 static enum error_code compare_totals(const struct recount *recount, struct error *error) {
@@ -164,10 +165,10 @@ static enum error_code start(struct recount *recount, struct machine *machine,
                              struct error *error) {
     *recount = (struct recount){
         .machine = machine,
-        .projects = mem_zalloc(machine->projects.count, sizeof(struct sums)),
+        .projects = mem_zalloc(machine->catalog.projects.count, sizeof(struct sums)),
     };
     enum error_code code = once_recount(machine, &recount->expected_large_results, error);
-    recount->rows = lsm_iterator_begin(machine->lsm, (struct row_place){0});
+    recount->rows = lsm_iterator_begin(machine->keyspace.lsm, (struct row_place){0});
     return code == ERROR_NONE ? tokens_recount(machine, &recount->next_expiry_ms, error) : code;
 }
 
@@ -207,7 +208,7 @@ enum error_code recount_step(struct recount **recount, uint64_t *bytes, struct e
 void recount_cancel(struct recount **recount) {
     if (*recount != NULL) {
         release(*recount);
-        machine_abandon((*recount)->machine);
+        machine_free((*recount)->machine);
         mem_free(*recount);
         *recount = NULL;
     }
@@ -224,5 +225,28 @@ enum error_code machine_recount(struct machine *machine, struct error *error) {
     code = start(&recount, machine, error);
     code = code == ERROR_NONE ? advance(&recount, &bytes, &has_more, error) : code;
     release(&recount);
+    return code;
+}
+
+enum error_code machine_check(struct machine *machine, struct error *error) {
+    enum error_code code = database_check_pages(&machine->tables.database, error);
+    if (code == ERROR_NONE && !machine->tables.is_old_form) {
+        struct lsm_snapshot *rows = lsm_snapshot_take(machine->keyspace.lsm);
+        code = lsm_snapshot_verify(rows, error);
+        lsm_snapshot_release(rows);
+    }
+    return code == ERROR_NONE ? machine_recount(machine, error) : code;
+}
+
+enum error_code machine_verify(const struct machine_options *options, struct machine_state *state,
+                               struct error *error) {
+    struct machine *machine;
+    enum error_code code = machine_open_to_read(&machine, options, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    code = machine_check(machine, error);
+    *state = machine_state(machine);
+    machine_free(machine);
     return code;
 }

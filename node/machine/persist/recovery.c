@@ -3,7 +3,8 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/exec/splits.h"
+#include "node/machine/persist/flush.h"
 #include "os/files.h"
 
 /* --- staged copies ---------------------------------------------------------------------------- */
@@ -63,7 +64,7 @@ static enum error_code stage_orphans(struct machine *machine, const struct recov
     SHARD_SET_EACH (child, &point->orphans) {
         const struct machine_options options = {
             .path = path, .cluster = point->cluster, .shard = child};
-        const struct split *split = slot_map_split(&machine->slots, child);
+        const struct split *split = slot_map_split(&machine->catalog.slots, child);
         /* A split that this machine has applied has created the child in the usual way. */
         if (code == ERROR_NONE && (split == NULL || split->index == 0)) {
             code = machine_export(machine, path, error);
@@ -80,19 +81,20 @@ static enum error_code stage_orphans(struct machine *machine, const struct recov
 enum error_code machine_recover(struct machine *machine, const struct recovery_point *point,
                                 struct error *error) {
     enum error_code code = machine_flush_all(machine, error);
-    if (code != ERROR_NONE || machine->state.applied_index == point->index) {
+    if (code != ERROR_NONE || machine->catalog.state.applied_index == point->index) {
         return code;
     }
     code = stage_orphans(machine, point, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    splits_catch_up(machine, &point->slots);
+    splits_catch_up(&machine->keyspace, &point->slots);
     /* A backup may predate the level, which cannot be raised in the log while members are down. */
-    while (machine->state.level < MACHINE_LEVEL_4 || machine->state.level < point->level) {
-        apply_next_level(machine);
+    while (machine->catalog.state.level < MACHINE_LEVEL_4 ||
+           machine->catalog.state.level < point->level) {
+        catalog_set_level(&machine->catalog, machine->catalog.state.level + 1);
     }
-    const struct machine_entry entry = {.index = machine->state.applied_index + 1,
+    const struct machine_entry entry = {.index = machine->catalog.state.applied_index + 1,
                                         .term = point->term,
                                         .kind = MACHINE_CONFIG,
                                         .payload = buffer_slice(&point->config)};

@@ -6,14 +6,15 @@
 
 #include "base/mem.h"
 #include "base/threshold.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/recount.h"
+#include "node/machine/persist/snapshot.h"
 #include "os/files.h"
 #include "os/fs.h"
 
 enum { STEP_BYTES = 4 << 20, PIECE_BYTES = 128 << 10, RECOUNT_STEP_BYTES = STEP_BYTES };
 
 bool machine_verifies_reads(struct machine *machine) {
-    return !lsm_has_legacy_rows(machine->lsm);
+    return !lsm_has_legacy_rows(machine->keyspace.lsm);
 }
 
 /* Replaces the next range of the file in the page cache by what the disk holds. The verification
@@ -71,7 +72,7 @@ static enum error_code scrub_next_file(const char *database, const struct bundle
 
 static enum error_code scrub_files(struct machine *machine, struct scrub_cursor *cursor,
                                    struct error *error) {
-    struct lsm_snapshot *files = lsm_snapshot_take(machine->lsm);
+    struct lsm_snapshot *files = lsm_snapshot_take(machine->keyspace.lsm);
     struct bundle_parts parts = {0};
     lsm_snapshot_list(files, &parts);
     for (unsigned i = 0; i < parts.n && cursor->phase == SCRUB_START; i++) {

@@ -1,4 +1,5 @@
-/* Creates, verifies and installs snapshots, either as a set of files or as one legacy database. */
+#include "node/machine/persist/snapshot.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -7,7 +8,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/lsm/file/immutable_db.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/load.h"
 #include "os/files.h"
 
 /* ---- writing ---- */
@@ -31,9 +32,10 @@ enum error_code machine_export_begin(struct machine *machine, struct machine_exp
                                               .term = flushed->applied_term,
                                               .config_index = flushed->config_index};
     export->state = *flushed;
-    export->options = (struct machine_options){
-        .shard = machine->shard, .level_max = machine->level_max, .files = machine->files};
-    export->rows = lsm_snapshot_take(machine->lsm);
+    export->options = (struct machine_options){.shard = machine->catalog.shard,
+                                               .level_max = machine->executor.level_max,
+                                               .files = machine->files};
+    export->rows = lsm_snapshot_take(machine->keyspace.lsm);
     tables->path = mem_strdup(machine->tables.database.path);
     int rc =
         sqlite3_open_v2(tables->path, &tables->handle,
@@ -165,33 +167,7 @@ enum error_code machine_close_to_file(struct machine *machine, struct error *err
     return code;
 }
 
-/* ---- checking ---- */
-
-static enum error_code load_rows(struct machine *machine, const struct machine_options *options,
-                                 struct error *error) {
-    const struct lsm_options rows = {.path = machine->tables.database.path,
-                                     .shard = machine->tables.database.handle,
-                                     .filter_bytes = options->filter_bytes,
-                                     .defers_filters = options->defers_filters,
-                                     .files = options->files,
-                                     .only_reads = true};
-    enum error_code code = lsm_open(&machine->lsm, &rows, error);
-    return code == ERROR_NONE ? machine_load(machine, error) : code;
-}
-
-static enum error_code load_to_read(struct machine *machine, const struct machine_options *options,
-                                    struct error *error) {
-    enum error_code code =
-        tables_open_to_read(&machine->tables, options->path, machine->level_max, error);
-    if (code == ERROR_NONE && options->cluster != NULL) {
-        code = machine_check_identity(machine, options, error);
-    }
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    return machine->tables.is_old_form ? old_form_load(machine, options->path, error)
-                                       : load_rows(machine, options, error);
-}
+/* ---- reading ---- */
 
 enum error_code machine_export_open(struct machine_export *export, struct machine **machine,
                                     struct error *error) {
@@ -203,179 +179,14 @@ enum error_code machine_export_open(struct machine_export *export, struct machin
     opened->tables.database = export->tables;
     export->rows = NULL;
     export->tables = (struct database){0};
-    enum error_code code = tables_verify(&opened->tables, opened->level_max, error);
-    code = code == ERROR_NONE ? load_rows(opened, &options, error) : code;
+    enum error_code code = tables_verify(&opened->tables, opened->executor.level_max, error);
+    code = code == ERROR_NONE ? machine_load_to_read(opened, &options, error) : code;
     if (code != ERROR_NONE) {
         machine_abandon(opened);
         opened = NULL;
     }
     *machine = opened;
     return code;
-}
-
-enum error_code machine_open_to_read(struct machine **machine,
-                                     const struct machine_options *options, struct error *error) {
-    *machine = machine_new(options);
-    (*machine)->only_reads = true;
-    enum error_code code = load_to_read(*machine, options, error);
-    if (code != ERROR_NONE) {
-        machine_abandon(*machine);
-        *machine = NULL;
-    }
-    return code;
-}
-
-enum error_code machine_read_slots(const struct machine_options *options, struct slot_map *slots,
-                                   struct error *error) {
-    struct machine *machine = machine_new(options);
-    enum error_code code =
-        tables_open_to_read(&machine->tables, options->path, machine->level_max, error);
-    code = code == ERROR_NONE ? machine_check_identity(machine, options, error) : code;
-    code = code == ERROR_NONE ? splits_load(machine, error) : code;
-    *slots = machine->slots;
-    machine->slots = (struct slot_map){0};
-    machine_abandon(machine);
-    return code;
-}
-
-bool machine_is_old_form(const struct machine *machine) {
-    return machine->tables.is_old_form;
-}
-
-enum error_code machine_verify(const struct machine_options *options, struct machine_state *state,
-                               struct error *error) {
-    struct machine *machine;
-    enum error_code code = machine_open_to_read(&machine, options, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    code = machine_check(machine, error);
-    *state = machine_state(machine);
-    machine_abandon(machine);
-    return code;
-}
-
-/* ---- replacing ---- */
-
-/* Marks a complete snapshot that has not replaced the old database yet. */
-static const char received_suffix[] = ".received";
-
-bool machine_exists(const struct machine_options *options) {
-    return files_exists(options->path, "") || files_exists(options->path, received_suffix);
-}
-
-static enum error_code remove_durably(const char *path, const char *suffix, struct error *error) {
-    enum error_code code = files_remove(path, suffix, error);
-    return code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
-}
-
-static enum error_code rename_durably(const char *from, const char *to, struct error *error) {
-    enum error_code code = files_rename(from, to, error);
-    return code == ERROR_NONE ? files_sync_directory_of(to, error) : code;
-}
-
-static enum error_code remove_journals(const char *path, struct error *error) {
-    static const char *const suffixes[] = {"-wal", "-shm", "-journal"};
-    enum error_code code = ERROR_NONE;
-    for (size_t i = 0; i < sizeof(suffixes) / sizeof(suffixes[0]) && code == ERROR_NONE; i++) {
-        code = remove_durably(path, suffixes[i], error);
-    }
-    return code;
-}
-
-/* While the old database exists, all data files belong to it. After that they belong to the
- * snapshot. The WAL is removed after the old database, which may be corrupt without it, and before
- * the new one arrives, into which SQLite would replay it. */
-static enum error_code put_in_place(const char *received, const char *path, struct error *error) {
-    enum error_code code = ERROR_NONE;
-    if (files_exists(path, "")) {
-        code = lsm_remove_files(path, error);
-        code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
-        code = code == ERROR_NONE ? remove_durably(path, "", error) : code;
-    }
-    code = code == ERROR_NONE ? remove_journals(path, error) : code;
-    code = code == ERROR_NONE ? lsm_move_files(received, path, error) : code;
-    return code == ERROR_NONE ? rename_durably(received, path, error) : code;
-}
-
-enum error_code machine_replace(const struct machine_options *options, const char *staged,
-                                struct error *error) {
-    char *received = files_join(options->path, received_suffix);
-    enum error_code code = files_sync(staged, error);
-    code = code == ERROR_NONE ? lsm_move_files(staged, received, error) : code;
-    if (code == ERROR_NONE) {
-        code = rename_durably(staged, received, error);
-    }
-    if (code == ERROR_NONE) {
-        code = put_in_place(received, options->path, error);
-    }
-    mem_free(received);
-    return code;
-}
-
-/* The old database is intact as long as it exists. It can be ahead of the snapshot if an earlier
- * release, which ignores received snapshots, has continued to use it. */
-static enum error_code is_ahead(const struct machine_options *options, const char *received,
-                                bool *ahead, struct error *error) {
-    struct machine *old = NULL;
-    struct machine_options other = *options;
-    struct machine_state state;
-    *ahead = false;
-    if (!files_exists(options->path, "")) {
-        return ERROR_NONE;
-    }
-    enum error_code code = machine_open_file(&old, options, error);
-    if (code != ERROR_NONE) {
-        return code == ERROR_CORRUPT ? ERROR_NONE : code;
-    }
-    uint64_t index = machine_state(old).applied_index;
-    machine_close(old);
-    other.path = received;
-    code = machine_verify(&other, &state, error);
-    *ahead = code == ERROR_NONE ? index > state.applied_index
-                                : code == ERROR_CORRUPT || code == ERROR_VERSION;
-    return *ahead ? ERROR_NONE : code;
-}
-
-/* Removes the files of an export or a conversion (old_form.c) that a crash interrupted. */
-static enum error_code remove_unfinished(const char *path, struct error *error) {
-    static const char *const suffixes[] = {".written", ".converted", ".converted-wal",
-                                           ".converted-shm", ".converted-journal"};
-    enum error_code code = ERROR_NONE;
-    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0] && code == ERROR_NONE; i++) {
-        code = files_remove(path, suffixes[i], error);
-    }
-    return code;
-}
-
-enum error_code machine_finish_replacement(const struct machine_options *options,
-                                           struct error *error) {
-    enum error_code removed = remove_unfinished(options->path, error);
-    if (removed != ERROR_NONE) {
-        return removed;
-    }
-    char *received = files_join(options->path, received_suffix);
-    enum error_code code = ERROR_NONE;
-    if (files_exists(received, "")) {
-        bool ahead = false;
-        code = is_ahead(options, received, &ahead, error);
-        if (code == ERROR_NONE) {
-            code = ahead ? remove_durably(received, "", error)
-                         : put_in_place(received, options->path, error);
-        }
-    }
-    code = code == ERROR_NONE ? lsm_remove_files(received, error) : code;
-    mem_free(received);
-    return code;
-}
-
-/* Removing the database is the commit point. When a new one is created, SQLite discards the old
- * WAL, and data files that are not in the manifest are deleted. */
-enum error_code machine_remove(const struct machine_options *options, const char *leftovers,
-                               struct error *error) {
-    enum error_code code = remove_durably(options->path, "", error);
-    code = code == ERROR_NONE ? remove_journals(options->path, error) : code;
-    return code == ERROR_NONE ? lsm_move_files(options->path, leftovers, error) : code;
 }
 
 /* ---- bootstrapping a new cluster ---- */

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/machine/codec/state.h"
 #include "node/machine/persist/wal_rewrite.h"
 
 enum {
@@ -213,7 +214,6 @@ enum error_code tables_empty_wal(const struct tables *tables, struct error *erro
 }
 
 void tables_close(struct tables *tables) {
-    buffer_free(&tables->noted);
     buffer_free(&tables->frozen);
     database_close(&tables->database);
     *tables = (struct tables){0};
@@ -298,37 +298,11 @@ enum error_code tables_copy_whole(const struct database *from, const char *path,
 
 /* ---- writing ---- */
 
-void tables_u64_is(struct tables *tables, uint64_t value) {
-    ASSERT(tables->n_values < TABLES_PARAMETERS_MAX);
-    tables->values[tables->n_values++] = (struct tables_value){.number = value};
-}
-
-void tables_bytes_are(struct tables *tables, struct slice bytes) {
-    ASSERT(tables->n_values < TABLES_PARAMETERS_MAX);
-    tables->values[tables->n_values++] = (struct tables_value){.bytes = bytes, .is_bytes = true};
-}
-
-void tables_note(struct tables *tables, enum statement statement) {
-    struct buffer *noted = &tables->noted;
-    buffer_put_u8(noted, (uint8_t)statement);
-    buffer_put_u8(noted, (uint8_t)tables->n_values);
-    for (unsigned i = 0; i < tables->n_values; i++) {
-        const struct tables_value *value = &tables->values[i];
-        buffer_put_u8(noted, value->is_bytes);
-        if (value->is_bytes) {
-            buffer_put_bytes(noted, value->bytes);
-        } else {
-            buffer_put_u64(noted, value->number);
-        }
-    }
-    tables->n_values = 0;
-}
-
-void tables_freeze(struct tables *tables) {
+void tables_freeze(struct tables *tables, struct buffer *queue) {
     ASSERT(tables->frozen.size == 0);
     buffer_free(&tables->frozen);
-    tables->frozen = tables->noted;
-    tables->noted = (struct buffer){0};
+    tables->frozen = *queue;
+    *queue = (struct buffer){0};
 }
 
 static enum error_code prepared(struct tables *tables, enum statement statement,
@@ -398,11 +372,11 @@ enum error_code tables_end_transaction(struct tables *tables, struct error *erro
     return code;
 }
 
-void tables_take_back(struct tables *tables) {
+void tables_take_back(struct tables *tables, struct buffer *queue) {
     checksum_roll_back(&tables->database);
-    buffer_append_slice(&tables->frozen, buffer_slice(&tables->noted));
-    buffer_free(&tables->noted);
-    tables->noted = tables->frozen;
+    buffer_append_slice(&tables->frozen, buffer_slice(queue));
+    buffer_free(queue);
+    *queue = tables->frozen;
     tables->frozen = (struct buffer){0};
 }
 
@@ -421,6 +395,27 @@ enum error_code tables_step(struct tables *tables, enum statement statement, boo
     if (rc != SQLITE_ROW) {
         code = rc == SQLITE_DONE ? ERROR_NONE : database_error(&tables->database, rc, error);
         (void)sqlite3_reset(reading);
+    }
+    return code;
+}
+
+enum error_code tables_step_optional(struct tables *tables, const char *table,
+                                     enum statement statement, bool *has_row, struct error *error) {
+    *has_row = false;
+    enum error_code code = database_has_table(&tables->database, table, has_row, error);
+    return code == ERROR_NONE && *has_row ? tables_step(tables, statement, has_row, error) : code;
+}
+
+enum error_code tables_each(struct tables *tables, enum statement statement,
+                            const char *(*visit)(void *data), void *data, struct error *error) {
+    enum error_code code;
+    bool has_row;
+    while ((code = tables_step(tables, statement, &has_row, error)) == ERROR_NONE && has_row) {
+        const char *problem = visit(data);
+        if (problem != NULL) {
+            tables_reset(tables, statement);
+            return corruption_error(tables->database.path, problem, error);
+        }
     }
     return code;
 }

@@ -1,15 +1,15 @@
 /* Copies projects unchanged from one machine to another. */
-#include "node/lsm/row/digest.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/exec/once_store.h"
+#include "node/machine/persist/flush.h"
 #include "protocol/slot.h"
 
 /* Takes the highest applied index, because versions are log indexes and must not be reused. Takes
  * the earliest clock, so that no key expires early. That could revive expired keys and tokens that
  * are not purged yet, so those are not copied. */
 static void take_state(struct machine *machine, const struct machine_state *other) {
-    struct machine_state *state = &machine->state;
+    struct machine_state *state = &machine->catalog.state;
     if (state->applied_index == 0 || other->clock_ms < state->clock_ms) {
         state->clock_ms = other->clock_ms;
     }
@@ -21,17 +21,16 @@ static void take_state(struct machine *machine, const struct machine_state *othe
         state->applied_term = other->applied_term;
     }
     if (other->level > state->level) {
-        state->level = other->level;
-        tables_u64_is(&machine->tables, other->level);
-        tables_note(&machine->tables, STATEMENT_LEVEL_PUT);
+        catalog_set_level(&machine->catalog, other->level);
     }
 }
 
 static enum error_code take_row(struct machine *machine, struct project *project, struct slice key,
                                 const struct row *row, struct slice value, struct error *error) {
-    enum error_code code = row_put(machine, project, key, &(struct row){0}, value,
-                                   row->expires_at_ms, row->version, MACHINE_EVENT_SET, error);
-    if (code == ERROR_NONE && machine_state(machine).has_many_rows) {
+    enum error_code code = ERROR_NONE;
+    row_put(&machine->keyspace, project, &(struct key){.name = key}, value, row->expires_at_ms,
+            row->version, MACHINE_EVENT_SET);
+    if (machine_state(machine).has_many_rows) {
         code = machine_flush_anyway(machine, error);
         machine_hold_to_limit(machine);
     }
@@ -42,7 +41,7 @@ static enum error_code take_rows(struct machine *machine, struct project *projec
                                  struct machine *from, const struct project *original,
                                  uint64_t *expired_digest, struct error *error) {
     struct lsm_iterator *walk = lsm_iterator_begin(
-        from->lsm, (struct row_place){.project = original->id, .epoch = original->epoch});
+        from->keyspace.lsm, (struct row_place){.project = original->id, .epoch = original->epoch});
     struct buffer value = {0};
     enum error_code code = ERROR_NONE;
     while (code == ERROR_NONE) {
@@ -53,7 +52,7 @@ static enum error_code take_rows(struct machine *machine, struct project *projec
         if (code != ERROR_NONE || !found || place.project != original->id) {
             break;
         }
-        if (expiry_has_passed(from, row.expires_at_ms)) {
+        if (expiry_has_passed(&from->catalog, row.expires_at_ms)) {
             *expired_digest += row.hash;
             continue;
         }
@@ -71,17 +70,14 @@ static enum error_code take_rows(struct machine *machine, struct project *projec
 static enum error_code take_project(struct machine *machine, struct machine *from,
                                     const struct project *original, struct error *error) {
     struct slice name = project_name(original);
-    if (!projects_have_room(&machine->projects, name)) {
+    struct project *project = catalog_add_project(&machine->catalog, name, original->quota);
+    if (project == NULL) {
         return error_set(error, ERROR_TOOBIG, "a shard holds at most %d projects", LIMIT_PROJECTS);
     }
-    struct project *project = projects_add(&machine->projects, name, machine->projects.last_id + 1);
     project->epoch = original->epoch;
-    project->quota = original->quota;
-    projects_mark_dirty(&machine->projects, project);
-    machine->state.digest += digest_project(project->seed, project->quota);
     for (unsigned i = 0; i < original->n_tokens; i++) {
-        if (!expiry_has_passed(from, original->tokens[i].expires_at_ms)) {
-            token_add(machine, project, &original->tokens[i]);
+        if (!expiry_has_passed(&from->catalog, original->tokens[i].expires_at_ms)) {
+            token_add(&machine->catalog, project, &original->tokens[i]);
         }
     }
     uint64_t expired_digest = 0;
@@ -97,10 +93,10 @@ static enum error_code take_project(struct machine *machine, struct machine *fro
 enum error_code machine_take_projects(struct machine *machine, struct machine *from, unsigned shard,
                                       unsigned n_shards, struct error *error) {
     enum error_code code = ERROR_NONE;
-    take_state(machine, &from->state);
-    once_take_tombstones(machine, from);
-    for (size_t i = 0; i < from->projects.count && code == ERROR_NONE; i++) {
-        const struct project *project = from->projects.by_id[i];
+    take_state(machine, &from->catalog.state);
+    once_take_tombstones(&machine->executor, &from->executor);
+    for (size_t i = 0; i < from->catalog.projects.count && code == ERROR_NONE; i++) {
+        const struct project *project = from->catalog.projects.by_id[i];
         struct slice name = project_name(project);
         unsigned owner =
             project_is_of_credentials(name) ? 0 : slot_shard(project_slot(name), n_shards);

@@ -2,16 +2,17 @@
  * folders, so the cost of a page depends on its entries and not on the number of keys. */
 #include "base/glob.h"
 #include "base/limits.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/keyspace/key_walk.h"
 
 /* A folder needs a seek, so it counts as several keys. */
 enum { FOLDER_STEPS = 8, ENTRIES_MAX = 1000 };
+/* BROWSE_RANGE has one more argument, the upper bound. */
+enum { BROWSE_ARGS = 5 };
 /* The limit on the values in a page. A single larger value is still returned. */
 #define VALUES_MAX (4 * MIB)
 
 struct browsing {
-    struct machine *machine;
-    const struct project *project;
+    struct operation *op;
     struct slice prefix;
     struct slice delimiter; /* empty: no folders */
     struct slice pattern;   /* matched against the full key */
@@ -64,30 +65,24 @@ static void add(struct browsing *browsing, struct slice name, bool is_folder) {
 static bool has_room(const struct browsing *browsing) {
     return browsing->n_found < browsing->most && browsing->steps < LIMIT_SCAN_KEYS &&
            browsing->bytes < LIMIT_SCAN_BYTES && browsing->match_steps < READ_MATCH_STEPS &&
-           (browsing->steps == 0 || !key_walk_should_stop(browsing->machine));
+           (browsing->steps == 0 || !key_walk_should_stop(browsing->op));
 }
 
 /* Collects keys until the next folder, the end of the page or the end of the prefix. */
-static enum error_code walk(struct browsing *browsing, struct error *error) {
+static void walk(struct browsing *browsing) {
     struct buffer from = browsing->place; /* must not change during the walk */
-    struct key_walk walk;
-    struct slice key, folder;
-    enum error_code code;
-    bool found;
+    struct slice folder;
     browsing->place = (struct buffer){0};
-    key_walk_begin(&walk, browsing->machine, browsing->project, buffer_slice(&from),
-                   buffer_slice(&browsing->end));
-    while ((code = key_walk_next(&walk, &key, &found, error)) == ERROR_NONE) {
-        browsing->is_done = !found;
-        if (browsing->is_done) {
-            break;
-        }
+    struct key_walk walk =
+        key_walk_begin(browsing->op, buffer_slice(&from), buffer_slice(&browsing->end));
+    while (!(browsing->is_done = !key_walk_next(&walk))) {
+        struct slice key = walk.key;
         if (!has_room(browsing)) {
             set_place(browsing, key);
             break;
         }
         browsing->bytes += key.size;
-        bool is_live = !expiry_has_passed(browsing->machine, walk.expires_at_ms);
+        bool is_live = !expiry_has_passed(browsing->op->context->catalog, walk.expires_at_ms);
         if (is_live && find_folder(browsing, key, &folder)) {
             browsing->steps += FOLDER_STEPS;
             add(browsing, folder, true);
@@ -101,26 +96,23 @@ static enum error_code walk(struct browsing *browsing, struct error *error) {
     }
     key_walk_end(&walk);
     buffer_free(&from);
-    return code;
 }
 
 /* The reverse of walk(), which repeatedly seeks the last key before the position. */
-static enum error_code walk_back(struct browsing *browsing, struct error *error) {
+static void walk_back(struct browsing *browsing) {
     struct buffer last = {0};
-    uint64_t expires_at_ms = 0;
-    struct slice key, folder;
-    enum error_code code;
-    while ((code = key_walk_last(browsing->machine, browsing->project, browsing->from,
-                                 buffer_slice(&browsing->place), &last, &expires_at_ms, error)) ==
-           ERROR_NONE) {
-        key = buffer_slice(&last);
+    struct slice folder;
+    for (;;) {
+        uint64_t expires_at_ms =
+            key_walk_last(browsing->op, browsing->from, buffer_slice(&browsing->place), &last);
+        struct slice key = buffer_slice(&last);
         browsing->is_done = key.size == 0;
         if (browsing->is_done || !has_room(browsing)) {
             break;
         }
         browsing->steps += FOLDER_STEPS;
         browsing->bytes += key.size;
-        bool is_live = !expiry_has_passed(browsing->machine, expires_at_ms);
+        bool is_live = !expiry_has_passed(browsing->op->context->catalog, expires_at_ms);
         if (is_live && find_folder(browsing, key, &folder)) {
             add(browsing, folder, true);
             key = folder;
@@ -130,65 +122,54 @@ static enum error_code walk_back(struct browsing *browsing, struct error *error)
         set_place(browsing, key);
     }
     buffer_free(&last);
-    return code;
 }
 
 /* Adds an entry to the page: [folder], or [key, value size, TTL in milliseconds, version] and
- * optionally the value. *fits is false if the value would exceed the page's limit. */
-static enum error_code describe(const struct browsing *browsing, bool is_folder, struct slice name,
-                                struct result *page, bool *fits, struct error *error) {
-    struct machine *machine = browsing->machine;
-    struct row row;
-    struct buffer value = {0};
-    *fits = true;
+ * optionally the value. Returns false if the value would exceed the page's limit. */
+static bool describe(const struct browsing *browsing, bool is_folder, struct slice name,
+                     struct result *page) {
     if (is_folder) {
         result_add_array(page, 1);
         result_add_bulk(page, name);
-        return ERROR_NONE;
+        return true;
     }
-    enum error_code code = row_find(machine, browsing->project, name, &row, error);
-    if (code == ERROR_NONE && browsing->has_values) {
-        *fits = page->data.size == 0 || page->data.size + row.size <= VALUES_MAX;
-        code = *fits ? row_get(machine, browsing->project, name, &row, &value, error) : code;
+    const struct key key = keyspace_find(browsing->op, name);
+    if (browsing->has_values && page->data.size > 0 && page->data.size + key.size > VALUES_MAX) {
+        return false;
     }
-    if (code == ERROR_NONE && *fits) {
-        result_add_array(page, browsing->has_values ? 5 : 4);
-        result_add_bulk(page, name);
-        result_add_integer(page, (int64_t)row.size);
-        result_add_integer(page, read_time_left(machine, &row));
-        result_add_integer(page, (int64_t)row.version);
-        if (browsing->has_values) {
-            result_add_bulk(page, buffer_slice(&value));
-        }
+    result_add_array(page, browsing->has_values ? 5 : 4);
+    result_add_bulk(page, name);
+    result_add_integer(page, (int64_t)key.size);
+    result_add_integer(page, keyspace_ttl_ms(browsing->op, &key));
+    result_add_integer(page, (int64_t)key.version);
+    if (browsing->has_values) {
+        struct buffer value = {0};
+        (void)keyspace_get(browsing->op, name, &value);
+        result_add_bulk(page, buffer_slice(&value));
+        buffer_free(&value);
     }
-    buffer_free(&value);
-    return code;
+    return true;
 }
 
 /* Adds the collected entries to the page. If it fills up, the next page starts at that entry. */
-static enum error_code fill(struct browsing *browsing, struct result *page, struct error *error) {
+static void fill(struct browsing *browsing, struct result *page) {
     struct reader found = reader_make(buffer_slice(&browsing->found));
     struct slice last = {0};
-    enum error_code code = ERROR_NONE;
-    for (uint64_t i = 0; i < browsing->n_found && code == ERROR_NONE; i++) {
+    for (uint64_t i = 0; i < browsing->n_found; i++) {
         bool is_folder = reader_u8(&found) != 0;
         struct slice name = reader_bytes(&found);
-        bool fits;
-        code = describe(browsing, is_folder, name, page, &fits, error);
-        if (!fits) {
+        if (!describe(browsing, is_folder, name, page)) {
             set_place(browsing, browsing->is_reverse ? last : name);
             browsing->is_done = false;
             browsing->n_found = i;
         }
         last = name;
     }
-    return code;
 }
 
-static enum error_code answer(struct browsing *browsing, struct result *result,
-                              struct error *error) {
+static void answer(struct browsing *browsing, struct result *result) {
     struct result page = {0};
-    enum error_code code = fill(browsing, &page, error);
+    fill(browsing, &page);
     result_begin_array(result, 2);
     if (browsing->is_done) {
         result_add_nil(result);
@@ -198,26 +179,22 @@ static enum error_code answer(struct browsing *browsing, struct result *result,
     result_add_array(result, (uint32_t)browsing->n_found);
     buffer_append_slice(&result->data, buffer_slice(&page.data));
     result_free(&page);
-    return code;
 }
 
-static struct browsing begin(struct machine *machine, const struct project *project,
-                             const struct command *command) {
-    struct reader args = reader_make(command->args);
-    bool has_range = command->kind == COMMAND_BROWSE_RANGE;
-    struct browsing browsing = {.machine = machine, .project = project};
-    browsing.prefix = command_next_arg(&args);
-    browsing.delimiter = command_next_arg(&args);
-    browsing.pattern = command_next_arg(&args);
-    browsing.from = command_next_arg(&args);
-    if (has_range) {
-        browsing.to = command_next_arg(&args);
-        browsing.is_reverse = (command->flags & COMMAND_FLAG_REVERSE) != 0;
-        browsing.has_values = (command->flags & COMMAND_FLAG_VALUES) != 0;
+static struct browsing begin(struct operation *op) {
+    struct browsing browsing = {.op = op};
+    browsing.prefix = next_arg(op);
+    browsing.delimiter = next_arg(op);
+    browsing.pattern = next_arg(op);
+    browsing.from = next_arg(op);
+    if (op->command->n_args > BROWSE_ARGS) {
+        browsing.to = next_arg(op);
+        browsing.is_reverse = has_flag(op, COMMAND_FLAG_REVERSE);
+        browsing.has_values = has_flag(op, COMMAND_FLAG_VALUES);
     }
-    uint64_t count = bytes_get_u64(command_next_arg(&args).data);
+    uint64_t count = next_number(op);
     browsing.most = count < 1 ? 1 : count < ENTRIES_MAX ? count : ENTRIES_MAX;
-    browsing.is_done = project == NULL;
+    browsing.is_done = op->project == NULL;
     if (slice_compare(browsing.from, browsing.prefix) < 0) {
         browsing.from = browsing.prefix;
     }
@@ -234,23 +211,17 @@ static void set_first_place(struct browsing *browsing) {
     set_place(browsing, browsing->is_reverse ? buffer_slice(end) : browsing->from);
 }
 
-enum error_code read_browse(struct machine *machine, const struct project *project,
-                            const struct command *command, struct result *result,
-                            struct error *error) {
-    struct browsing browsing = begin(machine, project, command);
-    enum error_code code = ERROR_NONE;
+void read_browse(struct operation *op) {
+    struct browsing browsing = begin(op);
     set_first_place(&browsing);
     if (browsing.is_reverse && !browsing.is_done) {
-        code = walk_back(&browsing, error);
+        walk_back(&browsing);
     }
-    while (!browsing.is_reverse && !browsing.is_done && has_room(&browsing) && code == ERROR_NONE) {
-        code = walk(&browsing, error);
+    while (!browsing.is_reverse && !browsing.is_done && has_room(&browsing)) {
+        walk(&browsing);
     }
-    if (code == ERROR_NONE) {
-        code = answer(&browsing, result, error);
-    }
+    answer(&browsing, op->result);
     buffer_free(&browsing.place);
     buffer_free(&browsing.end);
     buffer_free(&browsing.found);
-    return code;
 }

@@ -6,12 +6,14 @@
  *
  * Listings are local to a replica and belong to no request. Losing one costs time but never changes
  * a result. */
+#include "node/machine/scan/listings.h"
+
 #include <inttypes.h>
 
 #include "base/glob.h"
 #include "base/mem.h"
 #include "base/threshold.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/keyspace/key_walk.h"
 
 enum {
     LISTING_STEP_WORK = 8192, /* The unit is one key or tombstone. */
@@ -137,11 +139,7 @@ static void insert_match(struct listing *listing, struct slice key, uint64_t exp
     match->expires_at_ms = expires_at_ms;
     match->size = key.size;
     memcpy(match->key, key.data, key.size);
-    if (listing->n_matches == listing->capacity) {
-        listing->capacity = 2 * listing->capacity + 16;
-        listing->matches =
-            mem_realloc(listing->matches, listing->capacity * sizeof listing->matches[0]);
-    }
+    ARRAY_GROW(listing->matches, listing->n_matches, listing->capacity, 16);
     memmove(&listing->matches[at + 1], &listing->matches[at],
             (listing->n_matches - at) * sizeof listing->matches[0]);
     listing->matches[at] = match;
@@ -163,8 +161,8 @@ static void remove_match(struct listing *listing, struct slice key) {
 }
 
 /* Adds a key to the covered keys or removes it, and returns the work that matching it took. */
-static uint64_t count_key(const struct machine *machine, struct listing *listing, struct slice key,
-                          uint64_t expires_at_ms, bool is_added) {
+static uint64_t count_key(const struct keyspace *keyspace, struct listing *listing,
+                          struct slice key, uint64_t expires_at_ms, bool is_added) {
     uint64_t steps = 0;
     uint64_t sign = is_added ? 1 : UINT64_MAX;
     bool matches = glob_match_counted(buffer_slice(&listing->pattern), key, &steps);
@@ -173,22 +171,22 @@ static uint64_t count_key(const struct machine *machine, struct listing *listing
     listing->match_steps += sign * steps;
     if (matches && !is_added) {
         remove_match(listing, key);
-    } else if (matches && !expiry_is_due(expires_at_ms, machine->state.clock_ms)) {
+    } else if (matches && !expiry_is_due(expires_at_ms, keyspace->catalog->state.clock_ms)) {
         insert_match(listing, key, expires_at_ms);
     }
     return (key.size + steps) / BYTES_PER_WORK;
 }
 
 /* Also reports the matches that are overdue: see machine_read_overdue_ms(). */
-static void remove_expired(struct machine *machine, struct listing *listing) {
-    if (!expiry_is_due(listing->first_expiry_ms, read_now_ms(machine))) {
+static void remove_expired(struct keyspace *keyspace, struct listing *listing) {
+    if (!expiry_is_due(listing->first_expiry_ms, catalog_now_ms(keyspace->catalog))) {
         return;
     }
     uint32_t n = 0;
     listing->first_expiry_ms = 0;
     for (uint32_t i = 0; i < listing->n_matches; i++) {
         struct match *match = listing->matches[i];
-        if (expiry_has_passed(machine, match->expires_at_ms)) {
+        if (expiry_has_passed(keyspace->catalog, match->expires_at_ms)) {
             listing->reply_bytes -= MATCH_FRAME_BYTES + match->size;
             mem_free(match);
         } else {
@@ -228,9 +226,10 @@ static bool refuse_project(const struct project *project, struct slice pattern,
     return true;
 }
 
-static bool refuse_reply(struct machine *machine, struct listing *listing, struct result *result) {
+static bool refuse_reply(struct keyspace *keyspace, struct listing *listing,
+                         struct result *result) {
     if (reply_exceeds(listing, 1)) {
-        remove_expired(machine, listing);
+        remove_expired(keyspace, listing);
     }
     if (!reply_exceeds(listing, 1)) {
         return false;
@@ -260,6 +259,9 @@ static bool refuse_key(const struct listing *listing, struct slice key, struct r
 static struct listing *take_at(struct listings *listings, unsigned at) {
     struct listing *listing = listings->items[at];
     listings->items[at] = listings->items[--listings->n];
+    if (listings->n == 0) {
+        listings->keyspace->on_change = NULL;
+    }
     return listing;
 }
 
@@ -293,44 +295,45 @@ static bool make_room(struct listings *listings) {
     return !is_full(listings);
 }
 
-static bool is_idle(const struct machine *machine, const struct listing *listing) {
-    return read_now_ms(machine) > listing->until_ms;
+static bool is_idle(const struct listings *listings, const struct listing *listing) {
+    return catalog_now_ms(listings->keyspace->catalog) > listing->until_ms;
 }
 
-void listings_age(struct machine *machine) {
-    struct listings *listings = &machine->listings;
+void listings_age(struct listings *listings) {
     listings->step++;
     for (unsigned i = listings->n; i > 0; i--) {
-        if (is_idle(machine, listings->items[i - 1])) {
+        if (is_idle(listings, listings->items[i - 1])) {
             listing_free(take_at(listings, i - 1));
         }
     }
 }
 
-void listings_end_request(struct machine *machine, bool has_paused) {
-    struct listings *listings = &machine->listings;
+void listings_end_request(struct listings *listings, bool has_paused) {
     for (unsigned i = 0; i < listings->n; i++) {
         struct listing *listing = listings->items[i];
         if (listing->reserved_step == UINT64_MAX) {
             listing->reserved_step = has_paused ? listings->step + RESERVED_STEPS : 0;
-            listing->until_ms = read_now_ms(machine) + (has_paused ? RESERVED_MS : LINGER_MS);
+            listing->until_ms = catalog_now_ms(listings->keyspace->catalog) +
+                                (has_paused ? RESERVED_MS : LINGER_MS);
         }
     }
     listings->used = 0;
 }
 
-void listings_update(struct machine *machine, const struct project *project, struct slice key,
-                     const struct row *old, const struct row *row) {
+static void update(void *data, const struct project *project, const struct key *old,
+                   const struct row *row) {
     enum { MOVES_PER_US = 4096 };
-    struct listings *listings = &machine->listings;
+    struct listings *listings = data;
+    struct keyspace *keyspace = listings->keyspace;
+    struct slice key = old->name;
     bool matters = old->exists != row->exists || old->expires_at_ms != row->expires_at_ms;
     for (unsigned i = listings->n; i > 0; i--) {
         struct listing *listing = listings->items[i - 1];
-        bool is_dropped = is_idle(machine, listing);
+        bool is_dropped = is_idle(listings, listing);
         if (matters && !is_dropped && is_of_project(listing, project) && covers(listing, key)) {
-            uint64_t work = old->exists ? count_key(machine, listing, key, 0, false) : 0;
-            work += row->exists ? count_key(machine, listing, key, row->expires_at_ms, true) : 0;
-            machine_meter_work(machine, work + listing->n_matches / MOVES_PER_US);
+            uint64_t work = old->exists ? count_key(keyspace, listing, key, 0, false) : 0;
+            work += row->exists ? count_key(keyspace, listing, key, row->expires_at_ms, true) : 0;
+            keyspace_meter_work(keyspace, work + listing->n_matches / MOVES_PER_US);
             is_dropped = reply_exceeds(listing, 2) || matching_exceeds(listing, 2);
         }
         if (is_dropped) {
@@ -363,81 +366,66 @@ static uint64_t step_work(const struct walk_step *step, const struct listing *li
 }
 
 /* Continues until the listing is complete, the result is an error, or the scan pauses. */
-static enum error_code scan(struct key_walk *walk, struct listing *listing, bool may_pause,
-                            struct result *result, struct error *error) {
-    struct machine *machine = walk->machine;
-    uint64_t pause_at =
-        may_pause ? machine->walks.work + step_work(&machine->walks, listing) : UINT64_MAX;
+static void scan(struct operation *op, struct key_walk *walk, struct listing *listing,
+                 bool may_pause) {
+    struct keyspace *keyspace = op->context->keyspace;
+    struct walk_step *step = &keyspace->walks;
+    uint64_t pause_at = may_pause ? step->work + step_work(step, listing) : UINT64_MAX;
     uint64_t keys_before = listing->keys;
-    while (!refuse_reply(machine, listing, result) && !listing->is_complete) {
-        struct slice key;
-        bool found = false;
-        enum error_code code =
-            machine->walks.work < pause_at
-                ? key_walk_next(walk, &key, &found, error)
-                : error_set(error, ERROR_BUSY, "the key scan was paused to let other requests run");
-        if (code != ERROR_NONE || (found && refuse_key(listing, key, result))) {
+    while (!refuse_reply(keyspace, listing, op->result) && !listing->is_complete) {
+        bool found = step->work < pause_at ? key_walk_next(walk) : key_walk_pause(op);
+        if (!operation_may_continue(op) || (found && refuse_key(listing, walk->key, op->result))) {
             listing->stalls += listing->keys == keys_before;
-            return code;
+            return;
         }
         listing->is_complete = !found;
         if (found) {
-            machine->walks.work += count_key(machine, listing, key, walk->expires_at_ms, true);
-            listing->next.size = 0;
-            buffer_append_slice(&listing->next, key);
+            step->work += count_key(keyspace, listing, walk->key, walk->expires_at_ms, true);
+            buffer_assign(&listing->next, walk->key);
             buffer_put_u8(&listing->next, 0);
         }
     }
-    return ERROR_NONE;
 }
 
-static enum error_code advance(struct machine *machine, const struct project *project,
-                               struct listing *listing, bool may_pause, struct result *result,
-                               struct error *error) {
-    struct key_walk walk;
-    key_walk_begin(&walk, machine, project, buffer_slice(&listing->next),
-                   buffer_slice(&listing->end));
-    enum error_code code = scan(&walk, listing, may_pause, result, error);
+static void advance(struct operation *op, struct listing *listing, bool may_pause) {
+    struct key_walk walk =
+        key_walk_begin(op, buffer_slice(&listing->next), buffer_slice(&listing->end));
+    scan(op, &walk, listing, may_pause);
     key_walk_end(&walk);
-    if (code == ERROR_NONE && result->kind != RESULT_ERROR) {
-        remove_expired(machine, listing);
-        machine->walks.work += listing->n_matches;
-        result_begin_array(result, listing->n_matches);
+    if (operation_may_continue(op)) {
+        remove_expired(op->context->keyspace, listing);
+        op->context->keyspace->walks.work += listing->n_matches;
+        result_begin_array(op->result, listing->n_matches);
         for (uint32_t i = 0; i < listing->n_matches; i++) {
-            result_add_bulk(result, key_at(listing, i));
+            result_add_bulk(op->result, key_at(listing, i));
         }
     }
-    return code;
 }
 
-enum error_code read_keys(struct machine *machine, const struct project *project,
-                          const struct command *command, struct result *result,
-                          struct error *error) {
-    struct listings *listings = &machine->listings;
-    struct reader args = reader_make(command->args);
-    struct slice pattern = command_next_arg(&args);
-    result_begin_array(result, 0);
-    if (project == NULL || refuse_project(project, pattern, result)) {
-        return ERROR_NONE;
+void read_keys(struct operation *op) {
+    struct keyspace *keyspace = op->context->keyspace;
+    struct listings *listings = &op->context->scans->listings;
+    const struct project *project = op->project;
+    struct slice pattern = next_arg(op);
+    result_begin_array(op->result, 0);
+    if (project == NULL || refuse_project(project, pattern, op->result) || !key_walk_admit(op, 0)) {
+        return;
     }
-    enum error_code code = key_walk_admit(machine, project, 0, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    struct listing *saved = machine->walks.may_pause ? take(listings, project, pattern) : NULL;
+    struct listing *saved = keyspace->walks.may_pause ? take(listings, project, pattern) : NULL;
     struct listing *listing = saved != NULL ? saved : listing_new(project, pattern);
-    bool may_save = machine->walks.may_pause && make_room(listings);
+    bool may_save = keyspace->walks.may_pause && make_room(listings);
     /* If the table is full, a scan that needs more than one step keeps starting again until there
      * is room. A transaction that already has a listing must not wait, because that can deadlock.
      */
-    bool may_pause = may_save || (machine->walks.may_pause && listings->used == 0);
-    code = advance(machine, project, listing, may_pause, result, error);
-    if (may_save && (saved != NULL || (code == ERROR_BUSY && listing->keys > 0))) {
+    bool may_pause = may_save || (keyspace->walks.may_pause && listings->used == 0);
+    advance(op, listing, may_pause);
+    if (may_save && (saved != NULL || (op->context->code == ERROR_BUSY && listing->keys > 0))) {
         listing->reserved_step = UINT64_MAX;
         listings->items[listings->n++] = listing;
         listings->used++;
+        keyspace->on_change = update;
+        keyspace->on_change_data = listings;
     } else {
         listing_free(listing);
     }
-    return code;
 }

@@ -8,8 +8,8 @@
 #include "base/prng.h"
 #include "node/lsm/row/digest.h"
 #include "node/lsm/row/key_prefix.h"
-#include "node/machine/exec/apply.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/keyspace/key_walk.h"
+#include "node/machine/scan/listings.h"
 
 /* ---- SCAN ----
  *
@@ -40,22 +40,18 @@ struct page {
 
 /* Searches from the page's position for the cursor's key, and moves the position after it, or to
  * the start if there is no such key. After LIMIT_SEARCH_KEYS keys, the next call must continue. */
-static enum error_code search_cursor(struct machine *machine, const struct project *project,
-                                     uint64_t cursor, struct page *page, struct error *error) {
+static void search_cursor(struct operation *op, uint64_t cursor, struct page *page) {
     struct buffer from = page->place;
-    struct key_walk walk;
-    struct slice key;
     page->place = (struct buffer){0};
-    key_walk_begin(&walk, machine, project, buffer_slice(&from), (struct slice){0});
+    struct key_walk walk = key_walk_begin(op, buffer_slice(&from), (struct slice){0});
     uint64_t keys = 0;
     uint64_t bytes = 0;
-    enum error_code code;
-    bool found;
-    while ((code = key_walk_next(&walk, &key, &found, error)) == ERROR_NONE && found) {
-        bool is_it = cursor_of(project, key) == cursor;
+    while (key_walk_next(&walk)) {
+        struct slice key = walk.key;
+        bool is_it = cursor_of(op->project, key) == cursor;
         bytes += key.size;
         if (is_it || ++keys == LIMIT_SEARCH_KEYS || bytes >= LIMIT_SEARCH_BYTES ||
-            key_walk_should_stop(machine)) {
+            key_walk_should_stop(op)) {
             buffer_append_slice(&page->place, key);
             buffer_put_u8(&page->place, 0); /* no key lies between the two */
             page->cursor = is_it ? 0 : cursor;
@@ -64,54 +60,48 @@ static enum error_code search_cursor(struct machine *machine, const struct proje
     }
     key_walk_end(&walk);
     buffer_free(&from);
-    return code;
 }
 
 /* Finds the position at which the scan resumes. Sets page->cursor if the search is unfinished. */
-static enum error_code find_place(struct machine *machine, const struct project *project,
-                                  uint64_t cursor, struct page *page, struct error *error) {
+static void find_place(struct operation *op, uint64_t cursor, struct page *page) {
     bool is_found = false;
-    if (cursor == 0 ||
-        (scan_cursors_find(&machine->cursors, owner_of(project), cursor, &page->place, &is_found) &&
-         is_found)) {
-        return ERROR_NONE;
+    if (cursor == 0 || (scan_cursors_find(&op->context->scans->cursors, owner_of(op->project),
+                                          cursor, &page->place, &is_found) &&
+                        is_found)) {
+        return;
     }
-    enum error_code code = search_cursor(machine, project, cursor, page, error);
-    if (code == ERROR_NONE && page->cursor != 0) {
-        scan_cursors_put(&machine->cursors, owner_of(project), cursor, buffer_slice(&page->place),
-                         false);
+    search_cursor(op, cursor, page);
+    if (page->cursor != 0) {
+        scan_cursors_put(&op->context->scans->cursors, owner_of(op->project), cursor,
+                         buffer_slice(&page->place), false);
     }
-    return code;
 }
 
 /* Ends the page, and caches the shortest position between `last` and `next`. */
-static void end_page(struct machine *machine, const struct project *project, struct slice last,
-                     struct slice next, struct page *page) {
-    page->cursor = cursor_of(project, last);
+static void end_page(struct operation *op, struct slice last, struct slice next,
+                     struct page *page) {
+    page->cursor = cursor_of(op->project, last);
     struct slice place = slice_make(next.data, key_common(last, next) + 1);
-    scan_cursors_put(&machine->cursors, owner_of(project), page->cursor, place, true);
+    scan_cursors_put(&op->context->scans->cursors, owner_of(op->project), page->cursor, place,
+                     true);
 }
 
-static enum error_code fill_page(struct machine *machine, const struct project *project,
-                                 uint64_t most_keys, struct slice pattern, struct page *page,
-                                 struct error *error) {
+static void fill_page(struct operation *op, uint64_t most_keys, struct slice pattern,
+                      struct page *page) {
     struct buffer last = {0};
-    struct key_walk walk;
-    struct slice key;
-    key_walk_begin(&walk, machine, project, buffer_slice(&page->place), (struct slice){0});
+    struct key_walk walk = key_walk_begin(op, buffer_slice(&page->place), (struct slice){0});
     uint64_t examined = 0;
     uint64_t live = 0;
     uint64_t match_steps = 0;
     uint64_t bytes = 0;
-    enum error_code code;
-    bool found;
-    while ((code = key_walk_next(&walk, &key, &found, error)) == ERROR_NONE && found) {
+    while (key_walk_next(&walk)) {
+        struct slice key = walk.key;
         if (live == most_keys || examined == LIMIT_SCAN_KEYS || bytes >= LIMIT_SCAN_BYTES ||
-            match_steps >= READ_MATCH_STEPS || (examined > 0 && key_walk_should_stop(machine))) {
-            end_page(machine, project, buffer_slice(&last), key, page);
+            match_steps >= READ_MATCH_STEPS || (examined > 0 && key_walk_should_stop(op))) {
+            end_page(op, buffer_slice(&last), key, page);
             break;
         }
-        bool is_live = !expiry_has_passed(machine, walk.expires_at_ms);
+        bool is_live = !expiry_has_passed(op->context->catalog, walk.expires_at_ms);
         live += is_live;
         examined++;
         bytes += key.size;
@@ -123,7 +113,6 @@ static enum error_code fill_page(struct machine *machine, const struct project *
     }
     key_walk_end(&walk);
     buffer_free(&last);
-    return code;
 }
 
 static void answer_page(const struct page *page, struct result *result) {
@@ -135,28 +124,21 @@ static void answer_page(const struct page *page, struct result *result) {
     buffer_append_slice(&result->data, buffer_slice(&page->elements.data));
 }
 
-enum error_code read_scan(struct machine *machine, const struct project *project,
-                          const struct command *command, struct result *result,
-                          struct error *error) {
-    struct reader args = reader_make(command->args);
-    uint64_t cursor = apply_next_number(&args);
-    uint64_t count = apply_next_number(&args);
-    struct slice pattern = command_next_arg(&args);
+void read_scan(struct operation *op) {
+    uint64_t cursor = next_number(op);
+    uint64_t count = next_number(op);
+    struct slice pattern = next_arg(op);
     uint64_t most = count < 1 ? 1 : count < LIMIT_SCAN_KEYS ? count : LIMIT_SCAN_KEYS;
     struct page page = {0};
-    enum error_code code = ERROR_NONE;
-    if (project != NULL) {
-        code = find_place(machine, project, cursor, &page, error);
+    if (op->project != NULL) {
+        find_place(op, cursor, &page);
     }
-    if (project != NULL && code == ERROR_NONE && page.cursor == 0) {
-        code = fill_page(machine, project, most, pattern, &page, error);
+    if (op->project != NULL && page.cursor == 0 && operation_may_continue(op)) {
+        fill_page(op, most, pattern, &page);
     }
-    if (code == ERROR_NONE) {
-        answer_page(&page, result);
-    }
+    answer_page(&page, op->result);
     buffer_free(&page.place);
     result_free(&page.elements);
-    return code;
 }
 
 /* ---- RANDOMKEY ----
@@ -168,31 +150,18 @@ enum error_code read_scan(struct machine *machine, const struct project *project
 enum { FORKS_MAX = 64 }; /* at this depth, any key of the branch is accepted */
 
 /* The first key that is not before `from`. */
-static enum error_code fetch_first(struct machine *machine, const struct project *project,
-                                   struct slice from, struct buffer *out, struct error *error) {
-    struct key_walk walk;
-    struct slice key;
-    bool found = false;
-    key_walk_begin(&walk, machine, project, from, (struct slice){0});
-    enum error_code code = key_walk_next(&walk, &key, &found, error);
-    out->size = 0;
-    if (code == ERROR_NONE && found) {
-        buffer_append_slice(out, key);
-    }
+static void fetch_first(struct operation *op, struct slice from, struct buffer *out) {
+    struct key_walk walk = key_walk_begin(op, from, (struct slice){0});
+    buffer_assign(out, key_walk_next(&walk) ? walk.key : (struct slice){0});
     key_walk_end(&walk);
-    return code;
 }
 
 /* The last key that starts with `prefix`, when some key does. */
-static enum error_code fetch_last(struct machine *machine, const struct project *project,
-                                  struct slice prefix, struct buffer *out, struct error *error) {
+static void fetch_last(struct operation *op, struct slice prefix, struct buffer *out) {
     struct buffer end = {0};
     key_prefix_end(prefix, &end);
-    uint64_t expires_at_ms;
-    enum error_code code = key_walk_last(machine, project, (struct slice){0}, buffer_slice(&end),
-                                         out, &expires_at_ms, error);
+    (void)key_walk_last(op, (struct slice){0}, buffer_slice(&end), out);
     buffer_free(&end);
-    return code;
 }
 
 /* Sets *first to the prefix of a random branch between the two keys. Returns false if *first itself
@@ -213,59 +182,45 @@ static bool choose_branch(struct buffer *first, struct slice last, struct prng *
 }
 
 /* Answers with the first key from `from` on that has not expired, unless that is too far away. */
-static enum error_code answer_live_key(struct machine *machine, const struct project *project,
-                                       struct slice from, struct result *result,
-                                       struct error *error) {
-    struct key_walk walk;
-    struct slice key;
-    enum error_code code = ERROR_NONE;
-    bool found = true;
-    key_walk_begin(&walk, machine, project, from, (struct slice){0});
-    for (unsigned i = 0; i < LIMIT_SCAN_KEYS && code == ERROR_NONE && found; i++) {
-        code = key_walk_next(&walk, &key, &found, error);
-        if (code == ERROR_NONE && found && !expiry_has_passed(machine, walk.expires_at_ms)) {
-            result->kind = RESULT_BULK;
-            buffer_append_slice(&result->data, key);
+static void answer_live_key(struct operation *op, struct slice from) {
+    struct key_walk walk = key_walk_begin(op, from, (struct slice){0});
+    for (unsigned i = 0; i < LIMIT_SCAN_KEYS && key_walk_next(&walk); i++) {
+        if (!expiry_has_passed(op->context->catalog, walk.expires_at_ms)) {
+            op->result->kind = RESULT_BULK;
+            buffer_append_slice(&op->result->data, walk.key);
             break;
         }
     }
     key_walk_end(&walk);
-    return code;
 }
 
-enum error_code read_random_key(struct machine *machine, const struct project *project,
-                                const struct command *command, struct result *result,
-                                struct error *error) {
-    struct reader args = reader_make(command->args);
+void read_random_key(struct operation *op) {
     struct prng prng;
-    prng_seed(&prng, apply_next_number(&args));
-    result->kind = RESULT_NIL;
-    if (project == NULL || project->keys == 0) {
-        return ERROR_NONE;
+    prng_seed(&prng, next_number(op));
+    op->result->kind = RESULT_NIL;
+    if (op->project == NULL || op->project->keys == 0) {
+        return;
     }
     struct buffer key = {0};
     struct buffer last = {0};
     size_t prefix_size = 0;
-    enum error_code code = fetch_first(machine, project, (struct slice){0}, &key, error);
-    for (unsigned i = 0; i < FORKS_MAX && code == ERROR_NONE; i++) {
-        code = fetch_last(machine, project, slice_make(key.data, prefix_size), &last, error);
-        if (code != ERROR_NONE || slice_equal(buffer_slice(&key), buffer_slice(&last)) ||
+    fetch_first(op, (struct slice){0}, &key);
+    for (unsigned i = 0; i < FORKS_MAX && operation_may_continue(op); i++) {
+        fetch_last(op, slice_make(key.data, prefix_size), &last);
+        if (!operation_may_continue(op) || slice_equal(buffer_slice(&key), buffer_slice(&last)) ||
             !choose_branch(&key, buffer_slice(&last), &prng)) {
             break;
         }
         prefix_size = key.size;
         struct buffer prefix = key;
         key = (struct buffer){0};
-        code = fetch_first(machine, project, buffer_slice(&prefix), &key, error);
+        fetch_first(op, buffer_slice(&prefix), &key);
         buffer_free(&prefix);
     }
-    if (code == ERROR_NONE) {
-        code = answer_live_key(machine, project, buffer_slice(&key), result, error);
-    }
-    if (code == ERROR_NONE && result->kind == RESULT_NIL) {
-        code = answer_live_key(machine, project, (struct slice){0}, result, error);
+    answer_live_key(op, buffer_slice(&key));
+    if (op->result->kind == RESULT_NIL) {
+        answer_live_key(op, (struct slice){0});
     }
     buffer_free(&key);
     buffer_free(&last);
-    return code;
 }

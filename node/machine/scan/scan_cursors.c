@@ -1,14 +1,12 @@
 #include "node/machine/scan/scan_cursors.h"
 
 #include "base/assert.h"
+#include "base/hash_table.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "node/lsm/row/key_prefix.h"
 
-enum {
-    BUCKETS = 4096, /* of cursors, and of projects */
-    STEM_MIN = 256  /* shorter prefixes are not worth sharing */
-};
+enum { STEM_MIN = 256 }; /* shorter prefixes are not worth sharing */
 
 /* A prefix that one or more positions share. */
 struct stem {
@@ -19,11 +17,10 @@ struct stem {
 };
 
 struct entry {
-    struct list_node link;   /* in `fresh` or `used` */
-    struct list_node bucket; /* in table->cursors */
+    struct list_node link; /* in `fresh` or `used` */
+    struct hash_node node; /* in table->cursors */
     struct scan_share *share;
     uint64_t epoch;
-    uint64_t cursor;
     bool is_found;
     unsigned scans;    /* scans that received this cursor and have not used it yet */
     struct stem *stem; /* NULL: none */
@@ -34,10 +31,9 @@ struct entry {
 
 /* The cursors of one project. */
 struct scan_share {
-    struct list_node link;   /* in table->shares */
-    struct list_node bucket; /* in table->projects */
+    struct list_node link; /* in table->shares */
+    struct hash_node node; /* in table->projects */
     struct scan_table *table;
-    uint64_t project;
     struct list_node fresh; /* cursors that scans still need, oldest first */
     struct list_node used;  /* all other cursors, oldest first */
     struct list_node stems;
@@ -45,20 +41,15 @@ struct scan_share {
 };
 
 struct scan_table {
-    struct list_node cursors[BUCKETS];
-    struct list_node projects[BUCKETS];
+    struct hash_table cursors;
+    struct hash_table projects;
     struct list_node shares; /* least recently used first */
     uint64_t bytes;
 };
 
 static struct scan_table *table_new(void) {
-    struct scan_table *table = mem_alloc(sizeof *table);
-    for (unsigned i = 0; i < BUCKETS; i++) {
-        list_init(&table->cursors[i]);
-        list_init(&table->projects[i]);
-    }
+    struct scan_table *table = mem_zalloc(1, sizeof *table);
     list_init(&table->shares);
-    table->bytes = 0;
     return table;
 }
 
@@ -74,20 +65,14 @@ static void discount(struct scan_share *share, size_t bytes) {
 }
 
 static struct scan_share *share_find(struct scan_table *table, uint64_t project) {
-    const struct list_node *bucket = &table->projects[project % BUCKETS];
-    LIST_EACH(struct scan_share, share, bucket, bucket) {
-        if (share->project == project) {
-            return share;
-        }
-    }
-    return NULL;
+    return HASH_FIND(struct scan_share, &table->projects, node, project);
 }
 
 static struct scan_share *share_new(struct scan_table *table, uint64_t project) {
     struct scan_share *share = mem_alloc(sizeof *share);
-    *share = (struct scan_share){.table = table, .project = project};
+    *share = (struct scan_share){.table = table};
     list_push(&table->shares, &share->link);
-    list_push(&table->projects[project % BUCKETS], &share->bucket);
+    hash_table_insert(&table->projects, &share->node, project);
     list_init(&share->fresh);
     list_init(&share->used);
     list_init(&share->stems);
@@ -105,7 +90,7 @@ static void entry_free(struct entry *entry) {
     }
     discount(share, sizeof *entry + entry->size);
     list_remove(&entry->link);
-    list_remove(&entry->bucket);
+    hash_table_remove(&share->table->cursors, &entry->node);
     mem_free(entry);
 }
 
@@ -126,7 +111,7 @@ static void share_shrink(struct scan_share *share) {
     discount(share, sizeof *share);
     ASSERT(share->bytes == 0);
     list_remove(&share->link);
-    list_remove(&share->bucket);
+    hash_table_remove(&share->table->projects, &share->node);
     mem_free(share);
 }
 
@@ -136,18 +121,22 @@ static struct scan_share *first_share(const struct scan_table *table) {
 
 void scan_cursors_free(struct scan_cursors *cursors) {
     struct scan_table *table = cursors->table;
-    while (table != NULL && !list_empty(&table->shares)) {
+    if (table == NULL) {
+        return;
+    }
+    while (!list_empty(&table->shares)) {
         share_shrink(first_share(table));
     }
-    ASSERT(table == NULL || table->bytes == 0);
+    ASSERT(table->bytes == 0);
+    hash_table_free(&table->cursors);
+    hash_table_free(&table->projects);
     mem_free(table);
     *cursors = (struct scan_cursors){0};
 }
 
 static struct entry *find(const struct scan_share *share, uint64_t epoch, uint64_t cursor) {
-    const struct list_node *bucket = &share->table->cursors[cursor % BUCKETS];
-    LIST_EACH(struct entry, entry, bucket, bucket) {
-        if (entry->cursor == cursor && entry->share == share && entry->epoch == epoch) {
+    HASH_EACH_MATCH(struct entry, entry, &share->table->cursors, node, cursor) {
+        if (entry->share == share && entry->epoch == epoch) {
             return entry;
         }
     }
@@ -243,10 +232,9 @@ void scan_cursors_put(struct scan_cursors *cursors, struct scan_owner owner, uin
     }
     struct entry *entry = entry_new(share, place);
     entry->epoch = owner.epoch;
-    entry->cursor = cursor;
     entry->is_found = is_found;
     entry->scans = scans + 1;
-    list_push(&share->table->cursors[cursor % BUCKETS], &entry->bucket);
+    hash_table_insert(&share->table->cursors, &entry->node, cursor);
     list_push(&share->fresh, &entry->link);
     keep_within_bounds(share, entry);
 }

@@ -1,184 +1,131 @@
-/* Commands that delete, rename, copy and expire keys. */
-#include "node/machine/exec/apply.h"
+/* Commands that apply to keys of any type. */
+#include "base/number.h"
+#include "node/machine/keyspace/keyspace.h"
 
-enum error_code apply_delete(const struct batch_context *batch, const struct command *command,
-                             struct result *result, struct error *error) {
-    struct reader args = reader_make(command->args);
-    result->kind = RESULT_INTEGER;
-    for (uint32_t i = 0; i < command->n_args; i++) {
-        struct target target;
-        enum error_code code = apply_find(batch, command, command_next_arg(&args), &target, error);
-        if (code == ERROR_NONE && target.row.exists) {
-            result->integer++;
-            code = apply_remove(batch, &target, error);
-        }
-        if (code != ERROR_NONE) {
-            return code;
-        }
+void apply_delete(struct operation *op) {
+    result_set_integer(op->result, 0);
+    for (uint32_t i = 0; i < op->command->n_args; i++) {
+        const struct key key = keyspace_find(op, next_arg(op));
+        op->result->integer += key.exists;
+        keyspace_delete(op, &key);
     }
-    return ERROR_NONE;
 }
 
-/* Changes the expiry time of an existing key. A time in the past deletes the key. */
-static enum error_code move_expiry(const struct batch_context *batch, const struct command *command,
-                                   const struct target *target, uint64_t expires_at_ms,
-                                   struct error *error) {
-    if (apply_is_past(batch, command, expires_at_ms)) {
-        return apply_remove(batch, target, error);
+void apply_rename(struct operation *op) {
+    const struct key from = keyspace_find(op, next_arg(op));
+    const struct key to = keyspace_find(op, next_arg(op));
+    bool only_new = has_flag(op, COMMAND_FLAG_NX);
+    bool moves = !slice_equal(from.name, to.name) && !(only_new && to.exists);
+    if (only_new) {
+        result_set_integer(op->result, moves);
     }
-    if (expires_at_ms == target->row.expires_at_ms) {
-        return ERROR_NONE;
+    if (!from.exists) {
+        OP_REFUSE(op, REFUSAL_NO_KEY);
+    } else if (moves) {
+        keyspace_copy(op, &from, &to, true);
     }
-    return row_touch(batch->machine, target->project, target->key, &target->row, expires_at_ms,
-                     batch->index, error);
 }
 
-static void refuse_time(struct result *result, const char *command) {
-    result_set_error(result, ERROR_INVALID, "invalid expire time in '%s' command", command);
+void apply_copy(struct operation *op) {
+    const struct key from = keyspace_find(op, next_arg(op));
+    const struct key to = keyspace_find(op, next_arg(op));
+    bool copies = from.exists && !slice_equal(from.name, to.name) &&
+                  (!to.exists || has_flag(op, COMMAND_FLAG_REPLACE));
+    result_set_integer(op->result, copies);
+    if (copies) {
+        keyspace_copy(op, &from, &to, false);
+    }
 }
 
-enum error_code apply_getex(const struct batch_context *batch, const struct command *command,
-                            struct result *result, struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct slice key = command_next_arg(&args);
-    struct target target;
-    enum error_code code = apply_get(batch, command, key, &target, &result->data, error);
-    result->kind = target.row.exists ? RESULT_BULK : RESULT_NIL;
-    if (code != ERROR_NONE || !target.row.exists) {
-        return code;
-    }
-    uint64_t expires_at_ms;
-    if (!apply_expiry(batch, command, 0, &expires_at_ms)) {
-        refuse_time(result, "getex");
-        return ERROR_NONE;
-    }
-    return move_expiry(batch, command, &target, expires_at_ms, error);
-}
+/* ---- expiry ---- */
 
 /* A key without an expiry time compares as if its TTL were infinite. */
-static bool may_expire(const struct command *command, const struct row *row,
-                       uint64_t expires_at_ms) {
-    uint64_t old_ms = row->expires_at_ms != 0 ? row->expires_at_ms : UINT64_MAX;
-    return !((command->flags & COMMAND_FLAG_NX) && row->expires_at_ms != 0) &&
-           !((command->flags & COMMAND_FLAG_XX) && row->expires_at_ms == 0) &&
-           !((command->flags & COMMAND_FLAG_GT) && expires_at_ms <= old_ms) &&
-           !((command->flags & COMMAND_FLAG_LT) && expires_at_ms >= old_ms);
+static bool may_expire(const struct operation *op, const struct key *key, uint64_t expires_at_ms) {
+    uint64_t old_ms = key->expires_at_ms != 0 ? key->expires_at_ms : UINT64_MAX;
+    return !has_flag(op, key->expires_at_ms != 0 ? COMMAND_FLAG_NX : COMMAND_FLAG_XX) &&
+           !(has_flag(op, COMMAND_FLAG_GT) && expires_at_ms <= old_ms) &&
+           !(has_flag(op, COMMAND_FLAG_LT) && expires_at_ms >= old_ms);
 }
 
-enum error_code apply_expire(const struct batch_context *batch, const struct command *command,
-                             struct result *result, struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct slice key = command_next_arg(&args);
-    struct target target;
-    enum error_code code = apply_find(batch, command, key, &target, error);
-    result->kind = RESULT_INTEGER;
-    if (code != ERROR_NONE || !target.row.exists) {
-        return code;
-    }
+void apply_expire(struct operation *op) {
+    const struct key key = keyspace_find(op, next_arg(op));
     uint64_t expires_at_ms;
-    if (!apply_expiry(batch, command, 0, &expires_at_ms)) {
-        refuse_time(result, "expire");
-        return ERROR_NONE;
+    result_set_integer(op->result, 0);
+    if (key.exists && keyspace_requested_expiry(op, "expire", &expires_at_ms) &&
+        may_expire(op, &key, expires_at_ms)) {
+        result_set_integer(op->result, 1);
+        keyspace_expire(op, &key, expires_at_ms);
     }
-    if (!may_expire(command, &target.row, expires_at_ms)) {
-        return ERROR_NONE;
-    }
-    result->integer = 1;
-    return move_expiry(batch, command, &target, expires_at_ms, error);
 }
 
-enum error_code apply_persist(const struct batch_context *batch, const struct command *command,
-                              struct result *result, struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct slice key = command_next_arg(&args);
-    struct target target;
-    enum error_code code = apply_find(batch, command, key, &target, error);
-    result->kind = RESULT_INTEGER;
-    if (code != ERROR_NONE || !target.row.exists || target.row.expires_at_ms == 0) {
-        return code;
-    }
-    result->integer = 1;
-    return move_expiry(batch, command, &target, 0, error);
+void apply_persist(struct operation *op) {
+    const struct key key = keyspace_find(op, next_arg(op));
+    result_set_integer(op->result, key.expires_at_ms != 0);
+    keyspace_expire(op, &key, 0);
 }
 
-/* Copies the value and expiry time of `from` to the key of `to`. */
-static enum error_code copy_row(const struct batch_context *batch, const struct command *command,
-                                const struct target *from, const struct target *to,
-                                struct error *error) {
+static void reply_time(struct operation *op, int64_t ms) {
+    bool rounds = ms > 0 && has_flag(op, COMMAND_FLAG_ROUND_S);
+    result_set_integer(op->result, rounds ? ms / 1000 + (ms % 1000 >= 500) : ms);
+}
+
+void read_ttl(struct operation *op) {
+    const struct key key = keyspace_find(op, next_arg(op));
+    reply_time(op, keyspace_ttl_ms(op, &key));
+}
+
+void read_expiry_time(struct operation *op) {
+    const struct key key = keyspace_find(op, next_arg(op));
+    reply_time(op, key.expires_at_ms != 0 ? (int64_t)key.expires_at_ms : keyspace_ttl_ms(op, &key));
+}
+
+/* ---- metadata ---- */
+
+void read_exists(struct operation *op) {
+    result_set_integer(op->result, 0);
+    for (uint32_t i = 0; i < op->command->n_args; i++) {
+        op->result->integer += keyspace_find(op, next_arg(op)).exists;
+    }
+}
+
+void read_versions(struct operation *op) {
+    op->result->kind = RESULT_INTEGERS;
+    for (uint32_t i = 0; i < op->command->n_args; i++) {
+        buffer_put_u64(&op->result->data, keyspace_find(op, next_arg(op)).version);
+    }
+}
+
+void read_type(struct operation *op) {
+    op->result->kind = RESULT_STATUS;
+    buffer_put_text(&op->result->data, keyspace_find(op, next_arg(op)).exists ? "string" : "none");
+}
+
+/* Returns the encoding that Redis would use for the value. */
+static const char *encoding_of(struct operation *op, const struct key *key) {
+    enum { INTEGER_MAX = 20, EMBEDDED_MAX = 44 };
     struct buffer value = {0};
-    struct row row;
-    enum error_code code = row_get(batch->machine, from->project, from->key, &row, &value, error);
-    if (code == ERROR_NONE) {
-        struct project *project = apply_existing_project(batch, command);
-        code = row_put(batch->machine, project, to->key, &to->row, buffer_slice(&value),
-                       row.expires_at_ms, batch->index, MACHINE_EVENT_SET, error);
-    }
+    int64_t number;
+    bool is_integer = key->size <= INTEGER_MAX && keyspace_get(op, key->name, &value).exists &&
+                      number_parse_integer(buffer_slice(&value), &number);
     buffer_free(&value);
-    return code;
+    return is_integer ? "int" : key->size <= EMBEDDED_MAX ? "embstr" : "raw";
 }
 
-static uint64_t bytes_of(const struct target *target) {
-    return target->row.exists ? target->key.size + target->row.size : 0;
-}
-
-static enum error_code find_two(const struct batch_context *batch, const struct command *command,
-                                struct target *from, struct target *to, struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct slice source = command_next_arg(&args);
-    struct slice destination = command_next_arg(&args);
-    enum error_code code = apply_find(batch, command, source, from, error);
-    return code == ERROR_NONE ? apply_find(batch, command, destination, to, error) : code;
-}
-
-static enum error_code move_row(const struct batch_context *batch, const struct command *command,
-                                const struct target *from, const struct target *to,
-                                struct result *result, struct error *error) {
-    uint64_t added = to->key.size + from->row.size;
-    enum error_code code =
-        apply_check_quota(batch, command, added, bytes_of(from) + bytes_of(to), result, error);
-    if (code != ERROR_NONE || result->kind == RESULT_ERROR) {
-        return code;
+void read_inspect(struct operation *op) {
+    const struct key key = keyspace_find(op, next_arg(op));
+    uint64_t aspect = next_number(op);
+    if (!key.exists) {
+        op->result->kind = RESULT_NIL;
+    } else if (aspect == COMMAND_ASPECT_ENCODING) {
+        op->result->kind = RESULT_BULK;
+        buffer_put_text(&op->result->data, encoding_of(op, &key));
+    } else if (aspect == COMMAND_ASPECT_REFCOUNT || aspect == COMMAND_ASPECT_IDLETIME) {
+        result_set_integer(op->result, aspect == COMMAND_ASPECT_REFCOUNT);
+    } else if (aspect == COMMAND_ASPECT_MEMORY) {
+        result_set_integer(op->result, (int64_t)key_usage(&key));
+    } else if (aspect == COMMAND_ASPECT_FREQ) {
+        OP_REFUSE(op, REFUSAL_NO_LFU);
+    } else {
+        OP_REFUSE(op, REFUSAL_KEY_ATTRIBUTE, .numbers = {aspect});
     }
-    code = copy_row(batch, command, from, to, error);
-    return code == ERROR_NONE ? apply_remove(batch, from, error) : code;
-}
-
-enum error_code apply_rename(const struct batch_context *batch, const struct command *command,
-                             struct result *result, struct error *error) {
-    struct target from;
-    struct target to;
-    enum error_code code = find_two(batch, command, &from, &to, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    if (!from.row.exists) {
-        result_set_error(result, ERROR_GENERIC, "no such key");
-        return ERROR_NONE;
-    }
-    bool only_new = (command->flags & COMMAND_FLAG_NX) != 0;
-    bool moves = !slice_equal(from.key, to.key) && !(only_new && to.row.exists);
-    result->kind = only_new ? RESULT_INTEGER : RESULT_OK;
-    result->integer = only_new && moves;
-    return moves ? move_row(batch, command, &from, &to, result, error) : ERROR_NONE;
-}
-
-enum error_code apply_copy(const struct batch_context *batch, const struct command *command,
-                           struct result *result, struct error *error) {
-    struct target from;
-    struct target to;
-    enum error_code code = find_two(batch, command, &from, &to, error);
-    result->kind = RESULT_INTEGER;
-    if (code != ERROR_NONE || !from.row.exists || slice_equal(from.key, to.key)) {
-        return code;
-    }
-    if (to.row.exists && !(command->flags & COMMAND_FLAG_REPLACE)) {
-        return ERROR_NONE;
-    }
-    code = apply_check_quota(batch, command, to.key.size + from.row.size, bytes_of(&to), result,
-                             error);
-    if (code != ERROR_NONE || result->kind == RESULT_ERROR) {
-        return code;
-    }
-    result->integer = 1;
-    return copy_row(batch, command, &from, &to, error);
 }

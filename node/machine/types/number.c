@@ -9,72 +9,33 @@
 
 #include "base/assert.h"
 #include "base/number.h"
-#include "node/machine/exec/apply.h"
+#include "node/machine/keyspace/keyspace.h"
 
 enum { FLOAT_TEXT_MAX = 5 * 1024 }; /* the largest long double has 4933 integer digits */
 
-static enum error_code store_text(const struct batch_context *batch, const struct command *command,
-                                  const struct target *target, const char *text, uint64_t limit,
-                                  struct result *result, struct error *error) {
+/* The next argument is the limit on the value's size. */
+static void store_text(struct operation *op, const struct key *key, const char *text) {
     struct slice value = slice_of(text);
-    if (!apply_fits_limit(value.size, limit, result)) {
-        return ERROR_NONE;
+    if (keyspace_check_size(op, value.size, next_number(op))) {
+        keyspace_update(op, key, value);
     }
-    return apply_store(batch, command, target, value, target->row.expires_at_ms, result, error);
 }
 
-/* Fills the result and returns false when the value is no integer or the sum would not be one. */
-static bool add_integers(const struct target *target, struct slice value, int64_t delta,
-                         int64_t *sum, struct result *result) {
-    *sum = 0;
-    if (target->row.exists && !number_parse_integer(value, sum)) {
-        result_set_error(result, ERROR_INVALID, "value is not an integer or out of range");
-        return false;
-    }
-    if (__builtin_add_overflow(*sum, delta, sum)) {
-        result_set_error(result, ERROR_INVALID, "increment or decrement would overflow");
-        return false;
-    }
-    return true;
-}
-
-enum error_code apply_increment(const struct batch_context *batch, const struct command *command,
-                                struct result *result, struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct slice key = command_next_arg(&args);
-    int64_t delta = (int64_t)apply_next_number(&args);
-    uint64_t limit = apply_next_number(&args);
-    struct target target;
+void apply_increment(struct operation *op) {
     struct buffer value = {0};
-    enum error_code code = apply_get(batch, command, key, &target, &value, error);
+    const struct key key = keyspace_get(op, next_arg(op), &value);
     int64_t sum = 0;
-    if (code == ERROR_NONE && add_integers(&target, buffer_slice(&value), delta, &sum, result)) {
+    if (key.exists && !number_parse_integer(buffer_slice(&value), &sum)) {
+        OP_REFUSE(op, REFUSAL_NOT_INTEGER);
+    } else if (__builtin_add_overflow(sum, (int64_t)next_number(op), &sum)) {
+        OP_REFUSE(op, REFUSAL_OVERFLOW);
+    } else {
         char text[32];
         snprintf(text, sizeof text, "%" PRId64, sum);
-        result->kind = RESULT_INTEGER;
-        result->integer = sum;
-        code = store_text(batch, command, &target, text, limit, result, error);
+        result_set_integer(op->result, sum);
+        store_text(op, &key, text);
     }
     buffer_free(&value);
-    return code;
-}
-
-/* Fills the result and returns false when one of the two or their sum is not a finite number. */
-static bool add_floats(const struct target *target, struct slice value, struct slice increment,
-                       long double *sum, struct result *result) {
-    long double old = 0;
-    long double added = 0;
-    if ((target->row.exists && !number_parse_float(value, &old)) ||
-        !number_parse_float(increment, &added)) {
-        result_set_error(result, ERROR_INVALID, "value is not a valid float");
-        return false;
-    }
-    *sum = old + added;
-    if (!isfinite(*sum)) {
-        result_set_error(result, ERROR_INVALID, "increment would produce NaN or Infinity");
-        return false;
-    }
-    return true;
 }
 
 /* Writes up to 17 decimal places, without trailing zeros or an exponent. */
@@ -94,24 +55,22 @@ static void format_float(long double number, char text[FLOAT_TEXT_MAX]) {
     }
 }
 
-enum error_code apply_increment_float(const struct batch_context *batch,
-                                      const struct command *command, struct result *result,
-                                      struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct slice key = command_next_arg(&args);
-    struct slice increment = command_next_arg(&args);
-    uint64_t limit = apply_next_number(&args);
-    struct target target;
+void apply_increment_float(struct operation *op) {
     struct buffer value = {0};
-    enum error_code code = apply_get(batch, command, key, &target, &value, error);
-    long double sum = 0;
-    if (code == ERROR_NONE && add_floats(&target, buffer_slice(&value), increment, &sum, result)) {
+    const struct key key = keyspace_get(op, next_arg(op), &value);
+    long double old = 0;
+    long double added = 0;
+    if ((key.exists && !number_parse_float(buffer_slice(&value), &old)) ||
+        !number_parse_float(next_arg(op), &added)) {
+        OP_REFUSE(op, REFUSAL_NOT_FLOAT);
+    } else if (!isfinite(old + added)) {
+        OP_REFUSE(op, REFUSAL_NOT_FINITE);
+    } else {
         char text[FLOAT_TEXT_MAX];
-        format_float(sum, text);
-        result->kind = RESULT_BULK;
-        buffer_append_slice(&result->data, slice_of(text));
-        code = store_text(batch, command, &target, text, limit, result, error);
+        format_float(old + added, text);
+        op->result->kind = RESULT_BULK;
+        buffer_put_text(&op->result->data, text);
+        store_text(op, &key, text);
     }
     buffer_free(&value);
-    return code;
 }

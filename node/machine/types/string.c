@@ -1,293 +1,228 @@
-/* Commands that write values. */
+/* Commands on strings. */
 #include <stdlib.h>
 
-#include "base/mem.h"
-#include "node/machine/exec/apply.h"
+#include "base/limits.h"
+#include "node/machine/keyspace/keyspace.h"
 
-/* Evaluates the command's condition in `args`, if any. The stored value is read only if it could be
- * equal. */
-static enum error_code check_condition(const struct batch_context *batch,
-                                       const struct command *command, struct reader *args,
-                                       const struct target *target, bool *holds,
-                                       struct error *error) {
-    *holds = true;
-    if (command->flags & COMMAND_FLAG_IFVER) {
-        uint64_t wanted = apply_next_number(args);
-        *holds = target->row.exists ? target->row.version == wanted : wanted == 0;
-        return ERROR_NONE;
-    }
-    if (!(command->flags & COMMAND_FLAG_IFEQ)) {
-        return ERROR_NONE;
-    }
-    struct slice wanted = command_next_arg(args);
-    *holds = target->row.exists && target->row.size == wanted.size;
-    if (!*holds) {
-        return ERROR_NONE;
-    }
-    struct buffer value = {0};
-    struct row row;
-    enum error_code code =
-        row_get(batch->machine, target->project, target->key, &row, &value, error);
-    *holds = code == ERROR_NONE && slice_equal(buffer_slice(&value), wanted);
-    buffer_free(&value);
-    return code;
+/* ---- whole values ---- */
+
+/* Makes the key's value, or nil, the result. */
+static inline struct key reply_value(struct operation *op, struct slice name) {
+    const struct key key = keyspace_get(op, name, &op->result->data);
+    op->result->kind = key.exists ? RESULT_BULK : RESULT_NIL;
+    return key;
 }
 
-static bool is_blocked(const struct command *command, const struct row *old) {
-    return ((command->flags & COMMAND_FLAG_NX) && old->exists) ||
-           ((command->flags & COMMAND_FLAG_XX) && !old->exists);
+void read_get(struct operation *op) {
+    (void)reply_value(op, next_arg(op));
 }
 
-/* Stores the key after all conditions have passed. */
-static enum error_code set_value(const struct batch_context *batch, const struct command *command,
-                                 const struct target *target, struct slice value,
-                                 struct result *result, struct error *error) {
+void apply_getdel(struct operation *op) {
+    const struct key key = reply_value(op, next_arg(op));
+    keyspace_delete(op, &key);
+}
+
+void apply_getex(struct operation *op) {
+    const struct key key = reply_value(op, next_arg(op));
     uint64_t expires_at_ms;
-    if (!apply_expiry(batch, command, target->row.expires_at_ms, &expires_at_ms)) {
-        result_set_error(result, ERROR_INVALID, "invalid expire time in 'set' command");
-        return ERROR_NONE;
-    }
-    if (apply_is_past(batch, command, expires_at_ms)) {
-        return target->row.exists ? apply_remove(batch, target, error) : ERROR_NONE;
-    }
-    return apply_store(batch, command, target, value, expires_at_ms, result, error);
-}
-
-/* Sets the result of a SET without errors. With GET, it already contains the old value. */
-static void answer_set(const struct command *command, const struct row *old, bool blocked,
-                       struct result *result) {
-    if (command->flags & COMMAND_FLAG_GET) {
-        result->kind = old->exists ? RESULT_BULK : RESULT_NIL;
-    } else if (command->flags & COMMAND_FLAG_COUNT) {
-        result->kind = RESULT_INTEGER;
-        result->integer = !blocked;
-    } else {
-        result->kind = blocked ? RESULT_NIL : RESULT_OK;
+    if (key.exists && keyspace_requested_expiry(op, "getex", &expires_at_ms)) {
+        keyspace_expire(op, &key, expires_at_ms);
     }
 }
 
-enum error_code apply_set(const struct batch_context *batch, const struct command *command,
-                          struct result *result, struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct slice key = command_next_arg(&args);
-    struct slice value = command_next_arg(&args);
-    struct target target;
-    bool wants_old = (command->flags & COMMAND_FLAG_GET) != 0;
-    enum error_code code = wants_old ? apply_get(batch, command, key, &target, &result->data, error)
-                                     : apply_find(batch, command, key, &target, error);
-    bool holds = false;
-    if (code == ERROR_NONE) {
-        code = check_condition(batch, command, &args, &target, &holds, error);
-    }
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    bool blocked = !holds || is_blocked(command, &target.row);
-    answer_set(command, &target.row, blocked, result);
-    return blocked ? ERROR_NONE : set_value(batch, command, &target, value, result, error);
-}
-
-enum error_code apply_delete_matching(const struct batch_context *batch,
-                                      const struct command *command, struct result *result,
-                                      struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct slice key = command_next_arg(&args);
-    struct target target;
-    bool holds = false;
-    enum error_code code = apply_find(batch, command, key, &target, error);
-    if (code == ERROR_NONE) {
-        code = check_condition(batch, command, &args, &target, &holds, error);
-    }
-    result->kind = RESULT_INTEGER;
-    if (code != ERROR_NONE || !holds || !target.row.exists) {
-        return code;
-    }
-    result->integer = 1;
-    return apply_remove(batch, &target, error);
-}
-
-enum error_code apply_getdel(const struct batch_context *batch, const struct command *command,
-                             struct result *result, struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct slice key = command_next_arg(&args);
-    struct target target;
-    enum error_code code = apply_get(batch, command, key, &target, &result->data, error);
-    result->kind = target.row.exists ? RESULT_BULK : RESULT_NIL;
-    if (code != ERROR_NONE || !target.row.exists) {
-        return code;
-    }
-    return apply_remove(batch, &target, error);
-}
-
-/* Stores a modified value with the key's existing expiry time. The result is the new length. */
-static enum error_code store_changed(const struct batch_context *batch,
-                                     const struct command *command, const struct target *target,
-                                     const struct buffer *value, struct result *result,
-                                     struct error *error) {
-    result->kind = RESULT_INTEGER;
-    result->integer = (int64_t)value->size;
-    return apply_store(batch, command, target, buffer_slice(value), target->row.expires_at_ms,
-                       result, error);
-}
-
-enum error_code apply_append(const struct batch_context *batch, const struct command *command,
-                             struct result *result, struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct slice key = command_next_arg(&args);
-    struct slice added = command_next_arg(&args);
-    uint64_t limit = apply_next_number(&args);
-    struct target target;
-    enum error_code code = apply_find(batch, command, key, &target, error);
-    if (code != ERROR_NONE || !apply_fits_limit(target.row.size + added.size, limit, result)) {
-        return code;
-    }
+void read_version(struct operation *op) {
     struct buffer value = {0};
-    buffer_reserve(&value, (size_t)target.row.size + added.size);
-    code = apply_get(batch, command, key, &target, &value, error);
-    if (code == ERROR_NONE) {
-        buffer_append_slice(&value, added);
-        code = store_changed(batch, command, &target, &value, result, error);
+    const struct key key = keyspace_get(op, next_arg(op), &value);
+    op->result->kind = RESULT_NIL;
+    if (key.exists) {
+        result_begin_array(op->result, 2);
+        result_add_bulk(op->result, buffer_slice(&value));
+        result_add_integer(op->result, (int64_t)key.version);
     }
     buffer_free(&value);
-    return code;
 }
 
-/* Writes `patch` at `offset`, and pads a shorter value with zeros. */
-static void overwrite(struct buffer *value, size_t offset, struct slice patch) {
-    size_t end = offset + patch.size;
-    if (end > value->size) {
-        buffer_reserve(value, end - value->size);
-        memset(value->data + value->size, 0, end - value->size);
-        value->size = end;
+/* Evaluates IFVER or IFEQ, if given. The stored value is read only if it could be equal. */
+static inline bool condition_holds(struct operation *op, const struct key *key) {
+    if (!has_flag(op, COMMAND_FLAG_IFEQ)) {
+        return !has_flag(op, COMMAND_FLAG_IFVER) || key->version == next_number(op);
     }
-    memcpy(value->data + offset, patch.data, patch.size);
+    struct slice wanted = next_arg(op);
+    struct buffer value = {0};
+    bool holds = key->size == wanted.size && keyspace_get(op, key->name, &value).exists &&
+                 slice_equal(buffer_slice(&value), wanted);
+    buffer_free(&value);
+    return holds;
 }
 
-enum error_code apply_setrange(const struct batch_context *batch, const struct command *command,
-                               struct result *result, struct error *error) {
-    struct reader args = reader_make(command->args);
-    struct slice key = command_next_arg(&args);
-    uint64_t offset = apply_next_number(&args);
-    struct slice patch = command_next_arg(&args);
-    uint64_t limit = apply_next_number(&args);
-    struct target target;
-    enum error_code code = apply_find(batch, command, key, &target, error);
-    if (code != ERROR_NONE) {
-        return code;
+void read_check(struct operation *op) {
+    const struct key key = keyspace_find(op, next_arg(op));
+    result_set_integer(op->result, condition_holds(op, &key));
+}
+
+void apply_delete_matching(struct operation *op) {
+    const struct key key = keyspace_find(op, next_arg(op));
+    bool deletes = key.exists && condition_holds(op, &key);
+    result_set_integer(op->result, deletes);
+    if (deletes) {
+        keyspace_delete(op, &key);
     }
-    if (patch.size == 0) {
-        result->kind = RESULT_INTEGER;
-        result->integer = (int64_t)target.row.size;
-        return ERROR_NONE;
+}
+
+void apply_set(struct operation *op) {
+    struct slice name = next_arg(op);
+    struct slice value = next_arg(op);
+    bool returns_old = has_flag(op, COMMAND_FLAG_GET);
+    const struct key key = returns_old ? reply_value(op, name) : keyspace_find(op, name);
+    bool sets =
+        !has_flag(op, key.exists ? COMMAND_FLAG_NX : COMMAND_FLAG_XX) && condition_holds(op, &key);
+    if (has_flag(op, COMMAND_FLAG_COUNT)) {
+        result_set_integer(op->result, sets);
+    } else if (!sets && !returns_old) {
+        op->result->kind = RESULT_NIL;
     }
+    uint64_t expires_at_ms;
+    if (sets && has_flag(op, COMMAND_FLAG_KEEPTTL)) {
+        keyspace_update(op, &key, value);
+    } else if (sets && keyspace_requested_expiry(op, "set", &expires_at_ms)) {
+        keyspace_set(op, &key, value, expires_at_ms);
+    }
+}
+
+/* ---- ranges ---- */
+
+void read_strlen(struct operation *op) {
+    result_set_integer(op->result, (int64_t)keyspace_find(op, next_arg(op)).size);
+}
+
+/* Resolves an index that may count from the end. */
+static int64_t position_of(int64_t index, int64_t size) {
+    return index >= 0 ? index : index < -size ? 0 : index + size;
+}
+
+void read_getrange(struct operation *op) {
+    struct buffer value = {0};
+    int64_t size = (int64_t)keyspace_get_paced(op, next_arg(op), &value).size;
+    int64_t first = (int64_t)next_number(op);
+    int64_t last = (int64_t)next_number(op);
+    /* As in Redis, a reversed range of negative indexes is empty before any clamping. */
+    bool is_reversed = first < 0 && first > last;
+    int64_t from = position_of(first, size);
+    int64_t to = position_of(last, size);
+    to = to < size ? to : size - 1;
+    op->result->kind = RESULT_BULK;
+    if (!is_reversed && from <= to) {
+        buffer_append(&op->result->data, value.data + from, (size_t)(to - from) + 1);
+    }
+    buffer_free(&value);
+}
+
+/* Writes `patch` at `offset`, and pads a shorter value with zeros. The next argument is the limit
+ * on the value's size, and the result is its new size. */
+static void write_range(struct operation *op, const struct key *key, uint64_t offset,
+                        struct slice patch) {
     uint64_t end = offset > UINT64_MAX - patch.size ? UINT64_MAX : offset + patch.size;
-    uint64_t size = end > target.row.size ? end : target.row.size;
-    if (!apply_fits_limit(size, limit, result)) {
-        return ERROR_NONE;
+    uint64_t size = end > key->size ? end : key->size;
+    if (!keyspace_check_size(op, size, next_number(op))) {
+        return;
     }
     struct buffer value = {0};
-    code = apply_get(batch, command, key, &target, &value, error);
-    if (code == ERROR_NONE) {
-        overwrite(&value, (size_t)offset, patch);
-        code = store_changed(batch, command, &target, &value, result, error);
+    buffer_reserve(&value, (size_t)size);
+    (void)keyspace_get(op, key->name, &value);
+    if (size > 0) {
+        memset(value.data + value.size, 0, (size_t)size - value.size);
+        memcpy(value.data + offset, patch.data, patch.size);
     }
+    result_set_integer(op->result, (int64_t)size);
+    keyspace_update(op, key, slice_make(value.data, (size_t)size));
     buffer_free(&value);
-    return code;
 }
 
-/* One pair of a multi-key write, which is all-or-nothing. */
+void apply_append(struct operation *op) {
+    const struct key key = keyspace_find(op, next_arg(op));
+    write_range(op, &key, key.size, next_arg(op));
+}
+
+void apply_setrange(struct operation *op) {
+    const struct key key = keyspace_find(op, next_arg(op));
+    uint64_t offset = next_number(op);
+    struct slice patch = next_arg(op);
+    result_set_integer(op->result, (int64_t)key.size);
+    if (patch.size > 0) {
+        write_range(op, &key, offset, patch);
+    }
+}
+
+/* ---- several keys ---- */
+
+static void reply_values(struct operation *op, bool with_metadata) {
+    struct result *result = op->result;
+    struct buffer value = {0};
+    result_begin_array(result, op->command->n_args);
+    for (uint32_t i = 0; i < op->command->n_args && result->kind != RESULT_ERROR; i++) {
+        const struct key key = keyspace_get(op, next_arg(op), &value);
+        if (result->data.size + value.size > LIMIT_ANSWER_SIZE) {
+            OP_REFUSE(op, REFUSAL_MGET_SIZE, .numbers = {LIMIT_ANSWER_SIZE});
+        } else if (!key.exists) {
+            result_add_nil(result);
+        } else if (with_metadata) {
+            result_add_array(result, 3);
+            result_add_bulk(result, buffer_slice(&value));
+            result_add_integer(result, (int64_t)key.version);
+            result_add_integer(result, (int64_t)key.expires_at_ms);
+        } else {
+            result_add_bulk(result, buffer_slice(&value));
+        }
+    }
+    buffer_free(&value);
+}
+
+void read_many(struct operation *op) {
+    reply_values(op, false);
+}
+
+void read_rows(struct operation *op) {
+    reply_values(op, true);
+}
 
 struct pair {
     struct slice key;
     struct slice value;
-    uint32_t position;
-    struct row row;
 };
 
+/* Orders by key, and then by position in the command. */
 static int compare_pairs(const void *a, const void *b) {
-    const struct pair *x = a;
-    const struct pair *y = b;
-    int order = slice_compare(x->key, y->key);
-    if (order != 0) {
-        return order;
-    }
-    return x->position < y->position ? -1 : x->position > y->position;
+    struct slice x = ((const struct pair *)a)->key;
+    struct slice y = ((const struct pair *)b)->key;
+    int order = slice_compare(x, y);
+    return order != 0 ? order : (x.data > y.data) - (x.data < y.data);
 }
 
-/* Returns the pairs sorted by key. For a repeated key, the last pair wins. */
-static struct pair *take_pairs(const struct command *command, uint32_t *count) {
-    uint32_t given = command->n_args / 2;
-    struct pair *pairs = mem_zalloc(given, sizeof(pairs[0]));
-    struct reader args = reader_make(command->args);
-    for (uint32_t i = 0; i < given; i++) {
-        pairs[i].key = command_next_arg(&args);
-        pairs[i].value = command_next_arg(&args);
-        pairs[i].position = i;
+/* Every release emits the events in key order. For a repeated key, the last value wins. */
+void apply_set_many(struct operation *op) {
+    uint32_t n = op->command->n_args / 2;
+    struct pair *pairs = mem_zalloc(n, sizeof *pairs);
+    for (uint32_t i = 0; i < n; i++) {
+        pairs[i].key = next_arg(op);
+        pairs[i].value = next_arg(op);
     }
-    qsort(pairs, given, sizeof(pairs[0]), compare_pairs);
-    *count = 0;
-    for (uint32_t i = 0; i < given; i++) {
-        if (*count > 0 && slice_equal(pairs[*count - 1].key, pairs[i].key)) {
-            --*count;
+    qsort(pairs, n, sizeof *pairs, compare_pairs);
+    bool is_blocked = false;
+    keyspace_begin(op, BATCH_EXPIRES_AT_ONCE);
+    for (uint32_t i = 0; i < n; i++) {
+        if (i + 1 == n || !slice_equal(pairs[i].key, pairs[i + 1].key)) {
+            const struct key key = keyspace_find(op, pairs[i].key);
+            is_blocked = is_blocked || (key.exists && has_flag(op, COMMAND_FLAG_NX));
+            keyspace_set(op, &key, pairs[i].value, 0);
         }
-        pairs[(*count)++] = pairs[i];
-    }
-    return pairs;
-}
-
-/* Looks up all keys, and sums the sizes of their old and new rows. */
-static enum error_code measure_pairs(const struct batch_context *batch,
-                                     const struct project *project, struct pair *pairs,
-                                     uint32_t count, uint64_t *added, uint64_t *removed,
-                                     bool *some_exist, struct error *error) {
-    *added = 0;
-    *removed = 0;
-    *some_exist = false;
-    for (uint32_t i = 0; i < count; i++) {
-        struct pair *pair = &pairs[i];
-        enum error_code code = row_find(batch->machine, project, pair->key, &pair->row, error);
-        if (code != ERROR_NONE) {
-            return code;
-        }
-        *added += pair->key.size + pair->value.size;
-        *removed += pair->row.exists ? pair->key.size + pair->row.size : 0;
-        *some_exist = *some_exist || pair->row.exists;
-    }
-    return ERROR_NONE;
-}
-
-static enum error_code store_pairs(const struct batch_context *batch, const struct command *command,
-                                   const struct pair *pairs, uint32_t count, struct result *result,
-                                   struct error *error) {
-    struct project *project = apply_project(batch, command, result);
-    enum error_code code = ERROR_NONE;
-    for (uint32_t i = 0; i < count && project != NULL && code == ERROR_NONE; i++) {
-        code = row_put(batch->machine, project, pairs[i].key, &pairs[i].row, pairs[i].value, 0,
-                       batch->index, MACHINE_EVENT_SET, error);
-    }
-    return code;
-}
-
-enum error_code apply_set_many(const struct batch_context *batch, const struct command *command,
-                               struct result *result, struct error *error) {
-    const struct project *project = apply_existing_project(batch, command);
-    bool only_new = (command->flags & COMMAND_FLAG_NX) != 0;
-    uint32_t count = 0;
-    struct pair *pairs = take_pairs(command, &count);
-    uint64_t added = 0;
-    uint64_t removed = 0;
-    bool some_exist = false;
-    enum error_code code =
-        measure_pairs(batch, project, pairs, count, &added, &removed, &some_exist, error);
-    bool blocked = only_new && some_exist;
-    result->kind = only_new ? RESULT_INTEGER : RESULT_OK;
-    result->integer = only_new && !blocked;
-    if (code == ERROR_NONE && !blocked) {
-        code = apply_check_quota(batch, command, added, removed, result, error);
-    }
-    if (code == ERROR_NONE && !blocked && result->kind != RESULT_ERROR) {
-        code = store_pairs(batch, command, pairs, count, result, error);
     }
     mem_free(pairs);
-    return code;
+    if (has_flag(op, COMMAND_FLAG_NX)) {
+        result_set_integer(op->result, !is_blocked);
+    }
+    if (is_blocked) {
+        keyspace_abort(op);
+    } else {
+        (void)keyspace_commit(op);
+    }
 }

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "node/lsm/row/digest.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "os/files.h"
 #include "tests/unit/node/machine/once_fixture.h"
 #include "tests/unit/node/machine/shard_files.h"

@@ -1,5 +1,5 @@
 /* The checksum of a shard's database: when it appears, and where it is verified. */
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "os/files.h"
 #include "tests/unit/node/machine/one_machine.h"
 #include "tests/unit/node/machine/shard_files.h"

@@ -2,7 +2,7 @@
  * an operation does not depend on the number of expiring keys. */
 #include "base/prng.h"
 #include "node/lsm/expiry_index.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "tests/unit/node/machine/one_machine.h"
 
 enum { MANY = 30000, STEP_WORK_MAX = 600 };
@@ -22,7 +22,7 @@ static int setup_level_4(void **state) {
 #define EXPIRY_TEST(name) TEST_WITH(name, setup_level_4, teardown)
 
 static uint64_t work(void) {
-    return lsm_expiry_work(f.machine->lsm);
+    return lsm_expiry_work(f.machine->keyspace.lsm);
 }
 
 static uint64_t keys(void) {
@@ -367,7 +367,8 @@ static void apply_everywhere(struct buffer *batch) {
             t.n_refused += t.machines[m].results[i].code == ERROR_QUOTA;
         }
     }
-    assert_int_equal(t.machines[0].machine->state.digest, t.machines[1].machine->state.digest);
+    assert_int_equal(t.machines[0].machine->catalog.state.digest,
+                     t.machines[1].machine->catalog.state.digest);
     buffer_free(batch);
 }
 
@@ -462,8 +463,8 @@ TEST(lazy_purging_gives_the_results_and_events_of_eager_purging) {
     run_rounds();
     assert_true(t.n_refused > 100);
     for (unsigned m = 0; m < MACHINES; m++) {
-        assert_int_equal(t.machines[m].machine->state.digest,
-                         t.machines[ORACLE].machine->state.digest);
+        assert_int_equal(t.machines[m].machine->catalog.state.digest,
+                         t.machines[ORACLE].machine->catalog.state.digest);
         assert_memory_equal(t.histories[m], t.histories[ORACLE], sizeof t.histories[m]);
         fixture_recount(&t.machines[m]);
         fixture_destroy(&t.machines[m]);

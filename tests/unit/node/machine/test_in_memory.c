@@ -4,7 +4,7 @@
 
 #include "base/prng.h"
 #include "node/lsm/memtable/memtable.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "tests/unit/node/machine/file_looks.h"
 #include "tests/unit/node/machine/once_fixture.h"
 #include "tests/unit/test.h"

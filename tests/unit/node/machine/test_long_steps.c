@@ -2,7 +2,7 @@
 #include "base/prng.h"
 #include "node/lsm/expiry_index.h"
 #include "node/lsm/lsm_internal.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "tests/unit/node/machine/one_machine.h"
 #include "tests/unit/node/machine/transaction_builder.h"
 
@@ -49,7 +49,7 @@ static void queue(struct transaction_builder *builder, enum command_kind kind, s
 }
 
 static uint64_t rows_visited(void) {
-    return f.machine->lsm->walks.visited;
+    return f.machine->keyspace.lsm->walks.visited;
 }
 
 /* ---- KEYS ---- */
@@ -133,7 +133,7 @@ STEP_TEST(keys_takes_bounded_steps_and_returns_the_final_state) {
     at(9000);
     set("other", "key", "v");
     apply_only();
-    assert_int_equal(f.machine->listings.n, 0);
+    assert_int_equal(f.machine->scans.listings.n, 0);
 }
 
 STEP_TEST(a_saved_listing_follows_the_limit_and_reports_overdue_keys) {
@@ -310,7 +310,7 @@ STEP_TEST(randomkey_in_a_write_yields_while_it_sorts_and_skips_tombstones) {
 }
 
 static uint64_t expiry_work(void) {
-    return lsm_expiry_work(f.machine->lsm);
+    return lsm_expiry_work(f.machine->keyspace.lsm);
 }
 
 STEP_TEST(a_write_at_the_quota_yields_among_stale_index_entries) {

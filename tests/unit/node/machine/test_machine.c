@@ -3,7 +3,8 @@
 #include "tests/unit/node/machine/one_machine.h"
 
 #include "node/lsm/row/digest.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/exec/prefetch.h"
+#include "node/machine/persist/flush.h"
 #include "tests/unit/node/machine/transaction_builder.h"
 #include "tests/unit/test.h"
 

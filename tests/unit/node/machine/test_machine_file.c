@@ -5,7 +5,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "tests/unit/node/machine/shard_files.h"
 #include "tests/unit/test.h"
 

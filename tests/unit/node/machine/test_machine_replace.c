@@ -7,7 +7,7 @@
 #include <sys/wait.h>
 
 #include "base/assert.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "tests/unit/node/machine/shard_files.h"
 #include "tests/unit/test.h"
 

@@ -1,7 +1,7 @@
 /* Rows that were changed in memory and are not in files yet, beside those that are. */
 #include "base/number.h"
 #include "base/prng.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "tests/unit/node/machine/file_looks.h"
 #include "tests/unit/node/machine/one_machine.h"
 #include "tests/unit/test.h"
@@ -187,16 +187,16 @@ TEST_WITH(rows_take_memory_that_others_leave, setup, teardown) {
         apply_only();
     }
     assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
-    while (lsm_settle(f.machine->lsm)) {
+    while (lsm_settle(f.machine->keyspace.lsm)) {
     }
-    assert_in_range(lsm_memory(f.machine->lsm).bytes, 2 * OWN + OWN / 4, 4 * OWN);
+    assert_in_range(lsm_memory(f.machine->keyspace.lsm).bytes, 2 * OWN + OWN / 4, 4 * OWN);
     row_share_note(&other, OWN);
-    uint64_t before = lsm_memory(f.machine->lsm).bytes;
+    uint64_t before = lsm_memory(f.machine->keyspace.lsm).bytes;
     bool more = true;
     for (unsigned steps = 0; more; steps++) {
         more = machine_tidy(f.machine);
-        assert_true(lsm_memory(f.machine->lsm).bytes + OWN / 2 >= before);
-        before = lsm_memory(f.machine->lsm).bytes;
+        assert_true(lsm_memory(f.machine->keyspace.lsm).bytes + OWN / 2 >= before);
+        before = lsm_memory(f.machine->keyspace.lsm).bytes;
     }
     assert_in_range(before, OWN, 2 * OWN);
     assert_in_range(row_share_limit(&other), 2 * OWN, 2 * OWN + OWN / 8);
@@ -238,14 +238,14 @@ TEST_WITH(changed_rows_ask_for_a_flush, setup, teardown) {
     assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
     while (machine_tidy(f.machine)) {
     }
-    assert_in_range(lsm_memory(f.machine->lsm).bytes, LIMIT / 2, LIMIT);
+    assert_in_range(lsm_memory(f.machine->keyspace.lsm).bytes, LIMIT / 2, LIMIT);
     assert_int_equal(machine_state(f.machine).keys, n);
     fixture_recount(&f);
 }
 
 static uint64_t filter_bytes(void) {
     struct lsm_stats figures;
-    lsm_stats(f.machine->lsm, &figures);
+    lsm_stats(f.machine->keyspace.lsm, &figures);
     return figures.filter_bytes;
 }
 
@@ -313,12 +313,12 @@ TEST_WITH(a_costly_pattern_ends_a_scan_page_early, setup, teardown) {
 
 static struct result read_in_one_step(enum command_kind kind, const struct slice *args,
                                       uint32_t n_args) {
-    uint64_t before = lsm_tombstones_skipped(f.machine->lsm);
+    uint64_t before = lsm_tombstones_skipped(f.machine->keyspace.lsm);
     machine_allow_pauses(f.machine, true);
     struct result result = fixture_read(&f, kind, 0, "p", args, n_args);
     assert_false(machine_read_has_paused(f.machine));
     machine_allow_pauses(f.machine, false);
-    assert_in_range(lsm_tombstones_skipped(f.machine->lsm) - before, 1, 66000);
+    assert_in_range(lsm_tombstones_skipped(f.machine->keyspace.lsm) - before, 1, 66000);
     return result;
 }
 

@@ -2,7 +2,7 @@
 #include <fcntl.h>
 
 #include "node/machine/codec/project_name.h"
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "os/files.h"
 #include "tests/unit/node/machine/once_fixture.h"
 

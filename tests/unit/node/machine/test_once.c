@@ -1,5 +1,5 @@
 /* Exactly-once sessions in the state machine. */
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "tests/unit/node/machine/once_fixture.h"
 #include "tests/unit/node/machine/shard_files.h"
 #include "tests/unit/test.h"
@@ -417,4 +417,23 @@ TEST_WITH(damage_is_noticed, setup, teardown) {
     begin();
     add_swap(1, 3, "k", 1, 'z');
     assert_int_equal(fixture_try_apply(&f), ERROR_CORRUPT);
+}
+
+TEST_WITH(stored_errors_are_numbers_from_level_5, setup, teardown) {
+    open_session(1, TTL_MS);
+    begin();
+    add_swap(1, 1, "n", 1, 'x');
+    add_incr(&f.batch, 1, 2, 0, "n");
+    fixture_add_levels(&f.batch);
+    add_incr(&f.batch, 1, 3, 0, "n");
+    add_swap(1, 4, "n", 1, '1');
+    fixture_apply(&f);
+    fixture_reopen(&f);
+    const struct result *result = incr(1, 2, 0);
+    assert_int_equal(result->integer, 0);
+    assert_true(slice_contains(buffer_slice(&result->data), "not an integer"));
+    result = incr(1, 3, 0);
+    expect_error(result, ERROR_INVALID);
+    assert_int_equal(result->integer, REFUSAL_NOT_INTEGER);
+    assert_false(slice_contains(buffer_slice(&result->data), "integer"));
 }

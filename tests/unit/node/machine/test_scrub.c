@@ -1,7 +1,7 @@
 /* The scrub and both ends of a snapshot must find what offline verification finds. */
 #include "node/machine/persist/scrub.h"
 
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "os/files.h"
 #include "tests/unit/node/machine/once_fixture.h"
 
@@ -66,17 +66,17 @@ static void expect_every_check_to_fail(void) {
 
 static struct row_place place_of_last_key(void) {
     static const unsigned key = VALUES - 1;
-    const struct project *project = projects_find(&f.machine->projects, slice_of("p"));
+    const struct project *project = projects_find(&f.machine->catalog.projects, slice_of("p"));
     return (struct row_place){project->id, project->epoch, slice_make(&key, sizeof key)};
 }
 
 TEST_WITH(a_missing_row_is_found, setup_values, teardown) {
-    lsm_delete(f.machine->lsm, place_of_last_key(), true);
+    lsm_delete(f.machine->keyspace.lsm, place_of_last_key(), true);
     expect_every_check_to_fail();
 }
 
 TEST_WITH(a_row_without_its_value_is_found, setup_values, teardown) {
-    lsm_adopt_value(f.machine->lsm, place_of_last_key(), VALUES + 1, MIB);
+    lsm_adopt_value(f.machine->keyspace.lsm, place_of_last_key(), VALUES + 1, MIB);
     expect_every_check_to_fail();
 }
 

@@ -3,7 +3,7 @@
 #include <fcntl.h>
 #include <sys/wait.h>
 
-#include "node/machine/machine_internal.h"
+#include "node/machine/persist/flush.h"
 #include "os/fs.h"
 #include "tests/unit/node/machine/one_machine.h"
 #include "tests/unit/node/machine/shard_files.h"

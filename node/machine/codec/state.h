@@ -1,0 +1,88 @@
+/* The types that all layers of the state machine share with its callers: see machine.h. */
+#pragma once
+
+#include "base/limits.h"
+#include "node/lsm/row/work_meter.h"
+#include "node/machine/codec/command.h"
+
+enum {
+    MACHINE_LEVEL_2 = 2,
+    MACHINE_LEVEL_3 = 3,
+    MACHINE_LEVEL_4 = 4,
+    MACHINE_LEVEL_5 = 5,
+    MACHINE_LEVEL_MAX = MACHINE_LEVEL_5
+};
+enum { MACHINE_PURGE_STEP = 4096 };
+/* machine_read() stops once its results reach this size. The last result may exceed it. */
+#define MACHINE_READ_BYTES (8 * MIB)
+/* A step also ends once it has removed this many bytes, so that no batch takes seconds. */
+#define MACHINE_PURGE_BYTES (64 * MIB)
+
+struct machine_state {
+    uint64_t applied_index;
+    uint64_t applied_term;
+    uint64_t config_index; /* index of the entry that `config` came from, 0 when none */
+    uint64_t clock_ms;
+    unsigned level;           /* feature level */
+    unsigned split_steps;     /* slot_map_steps() of machine_slots() */
+    uint64_t digest;          /* order-independent digest of all live rows and projects */
+    uint64_t credentials;     /* the part of the digest that covers named credentials */
+    uint64_t next_expiry_ms;  /* this replica's lower bound; 0 when nothing expires */
+    uint64_t keys;            /* in all projects, including expired keys that are not purged yet */
+    uint64_t used_bytes;      /* the size of those keys and their values */
+    uint64_t projects;        /* includes the projects that hold scripts */
+    uint64_t sessions;        /* idempotency sessions */
+    uint64_t session_bytes;   /* their size, as counted toward the limit */
+    uint64_t unwritten;       /* rows that the next flush writes */
+    bool has_many_rows;       /* unflushed rows use much of the row memory */
+    bool is_full;             /* entries should wait for the running flush to free memory */
+    uint64_t flushed_index;   /* of the last flush */
+    uint64_t replay_us;       /* see machine_apply() */
+    uint64_t change_us;       /* growth of replay_us if every unflushed row changes again */
+    uint64_t unflushed_bytes; /* size of the unflushed entries, which predicts file growth */
+    int64_t wall_offset_ms;   /* see machine_set_wall_offset(); not replicated */
+};
+
+enum machine_entry_kind {
+    MACHINE_COMMANDS = 1, /* payload is a command batch */
+    MACHINE_BARRIER = 2,  /* no payload */
+    MACHINE_CONFIG = 3    /* payload is an encoded Raft configuration, kept as it is */
+};
+
+struct machine_entry {
+    uint64_t index;
+    uint64_t term;
+    enum machine_entry_kind kind;
+    struct slice payload;
+};
+
+/* Called during machine_apply() for each command of a batch, in order. The callee may move the
+ * result's data out (and zero the buffer); what is left is freed. */
+typedef void (*machine_result_cb)(void *data, uint64_t index, struct command_origin origin,
+                                  struct result *result);
+
+struct machine_work {
+    struct work_meter meter;
+    /* During a machine_result_cb, these describe the command. */
+    struct slice project;
+    uint64_t began_us; /* meter.total_us before it */
+    bool copies;       /* see TRAIT_COPIES */
+};
+
+static inline bool expiry_is_exact(const struct machine_state *state) {
+    return state->level >= MACHINE_LEVEL_4;
+}
+
+/* Returns the earlier of two times, where 0 means never. */
+static inline uint64_t expiry_earlier(uint64_t a_ms, uint64_t b_ms) {
+    return a_ms == 0 || (b_ms != 0 && b_ms < a_ms) ? b_ms : a_ms;
+}
+
+static inline bool expiry_is_due(uint64_t expires_at_ms, uint64_t now_ms) {
+    return expires_at_ms != 0 && expires_at_ms <= now_ms;
+}
+
+static inline enum error_code corruption_error(const char *path, const char *what,
+                                               struct error *error) {
+    return error_set(error, ERROR_CORRUPT, "%s is corrupt: %s; see docs/corruption.md", path, what);
+}

@@ -1,0 +1,56 @@
+/* Runs one operation, which may be nested in another. */
+#pragma once
+
+#include "node/machine/catalog/access.h"
+#include "node/machine/keyspace/context.h"
+
+static inline struct operation operation_make(struct operation_context *context,
+                                              const struct command *command,
+                                              struct result *result) {
+    return (struct operation){.command = command,
+                              .result = result,
+                              .args = reader_make(command->args),
+                              .context = context,
+                              .project =
+                                  projects_find(&context->catalog->projects, command->project)};
+}
+
+/* Returns an operation that takes part in the batch of `outer`. */
+static inline struct operation operation_in_batch(const struct operation *outer,
+                                                  const struct command *command,
+                                                  struct result *result) {
+    struct operation op = *outer;
+    op.command = command;
+    op.result = result;
+    op.args = reader_make(command->args);
+    return op;
+}
+
+/* Calls the handler of an operation that is already authorized. */
+static inline void operation_call(struct operation *op) {
+    op->context->handlers[op->command->kind](op);
+}
+
+/* Authorizes, counts and executes a command. */
+static inline void operation_run(struct operation_context *context, const struct command *command,
+                                 struct result *result) {
+    struct operation op = operation_make(context, command, result);
+    if (!access_is_allowed(context->catalog, op.project, command, result)) {
+        return;
+    }
+    bool is_counted = op.project != NULL && !command_has(command->kind, TRAIT_UNCOUNTED);
+    if (!command_is_write(command->kind)) {
+        operation_call(&op);
+        if (is_counted && context->code != ERROR_BUSY) { /* A paused read runs again. */
+            request_rate_add(&op.project->rate, catalog_now_ms(context->catalog));
+        }
+        return;
+    }
+    if (is_counted) { /* The write may delete the project. */
+        request_rate_add(&op.project->rate, context->catalog->state.clock_ms);
+    }
+    if (command_has(command->kind, TRAIT_COPIES) && context->keyspace->work != NULL) {
+        context->keyspace->work->copies = true;
+    }
+    operation_call(&op);
+}

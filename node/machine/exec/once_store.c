@@ -1,0 +1,188 @@
+#include "node/machine/exec/once_store.h"
+
+#include "node/machine/codec/once_stamp.h"
+
+/* Expired sessions have their own purge budget, separate from that of keys and counted in deleted
+ * rows. A session is always purged whole. */
+enum { PURGE_ROWS = MACHINE_PURGE_STEP };
+
+bool once_is_closed(const struct once_session *session) {
+    return session->low == INT64_MAX && once_stamp_of(session->id).until_ms != 0;
+}
+
+void once_settle(struct executor *executor) {
+    struct once *once = &executor->once;
+    executor->catalog->state.digest += once->digest - once->settled_digest;
+    once->settled_digest = once->digest;
+}
+
+/* --- results ---------------------------------------------------------------------------------- */
+
+/* Large results are stored in the LSM tree, as rows without a project. */
+static struct row_place place_of_large(const uint64_t *number, uint8_t key[sizeof(uint64_t)]) {
+    bytes_put_u64(key, __builtin_bswap64(*number)); /* big-endian, to sort by number */
+    return (struct row_place){.key = slice_make(key, sizeof *number)};
+}
+
+void once_keep(struct executor *executor, struct once_session *session, uint64_t sequence,
+               struct slice encoded) {
+    uint64_t large = 0;
+    uint8_t key[sizeof large];
+    if (encoded.size > ONCE_APART_MAX) {
+        large = ++executor->once.last_large;
+        lsm_put(executor->keyspace->lsm, place_of_large(&large, key), false, &(struct row){0},
+                encoded);
+    }
+    struct once_chunk *chunk = once_make_chunk(&executor->once, session, sequence / ONCE_CHUNK);
+    once_put(&executor->once, session, chunk, (unsigned)(sequence % ONCE_CHUNK),
+             once_hash(session, sequence, encoded), encoded, large);
+    chunk->is_changed = true;
+    once_mark(&executor->once, session);
+}
+
+static enum error_code read_large(struct executor *executor, uint64_t large, struct buffer *encoded,
+                                  struct error *error) {
+    uint8_t key[sizeof large];
+    struct kept_row *kept;
+    enum error_code code =
+        lsm_get(executor->keyspace->lsm, place_of_large(&large, key), false, &kept, error);
+    return code == ERROR_NONE && kept != NULL
+               ? lsm_get_value(executor->keyspace->lsm, &kept, encoded, error)
+               : code;
+}
+
+enum error_code once_recall(struct executor *executor, const struct once_session *session,
+                            uint64_t sequence, const struct once_result *kept,
+                            struct buffer *encoded, struct error *error) {
+    ASSERT(encoded->size == 0);
+    if (!once_is_large(kept)) {
+        buffer_append_slice(encoded, once_bytes(kept));
+        return ERROR_NONE;
+    }
+    enum error_code code = read_large(executor, kept->at.large, encoded, error);
+    if (code == ERROR_NONE && (encoded->size != kept->size ||
+                               once_hash(session, sequence, buffer_slice(encoded)) != kept->hash)) {
+        code = corruption_error(executor->keyspace->path,
+                                "a stored ONCE result does not match its checksum", error);
+    }
+    return code;
+}
+
+static void forget_result(struct executor *executor, struct once_session *session,
+                          struct once_chunk *chunk, unsigned place) {
+    const struct once_result *result = &chunk->results[place];
+    uint8_t key[sizeof(uint64_t)];
+    if (once_is_large(result)) {
+        lsm_delete(executor->keyspace->lsm, place_of_large(&result->at.large, key), true);
+    }
+    once_clear(&executor->once, session, chunk, place);
+}
+
+/* Forgets the results of a chunk below the sequence, and the chunk when none is left. */
+static void forget_in_chunk(struct executor *executor, struct once_session *session,
+                            struct once_chunk *chunk, uint64_t low) {
+    for (unsigned i = 0; i < ONCE_CHUNK; i++) {
+        if (chunk->results[i].size > 0 && chunk->number * ONCE_CHUNK + i < low) {
+            forget_result(executor, session, chunk, i);
+        }
+    }
+    if (chunk->count > 0) {
+        return;
+    }
+    if (chunk->row != 0) {
+        STATEMENT_QUEUE(&executor->catalog->statements, STATEMENT_RESULTS_REMOVE,
+                        SQL_NUMBER(chunk->row));
+    }
+    once_drop_chunk(&executor->once, session, chunk);
+}
+
+void once_forget(struct executor *executor, struct once_session *session, uint64_t low) {
+    ASSERT(low > session->low);
+    once_set(&executor->once, session, session->expires_at_ms, low);
+    while (session->n_chunks > 0 && session->chunks[0]->number * ONCE_CHUNK < low) {
+        struct once_chunk *first = session->chunks[0];
+        bool ends_above = first->number * ONCE_CHUNK + ONCE_CHUNK > low;
+        forget_in_chunk(executor, session, first, low);
+        if (ends_above) {
+            break;
+        }
+    }
+}
+
+void once_remove(struct executor *executor, struct once_session *session) {
+    while (session->n_chunks > 0) {
+        forget_in_chunk(executor, session, session->chunks[session->n_chunks - 1], UINT64_MAX);
+    }
+    if (session->row != 0) {
+        STATEMENT_QUEUE(&executor->catalog->statements, STATEMENT_SESSION_REMOVE,
+                        SQL_NUMBER(session->row));
+    }
+    once_drop(&executor->once, session);
+}
+
+void once_adopt_large(struct executor *executor) {
+    for (size_t at = 0; at < executor->once.count; at++) {
+        const struct once_session *session = executor->once.heap[at];
+        for (unsigned i = 0; i < session->n_chunks * ONCE_CHUNK; i++) {
+            const struct once_result *result =
+                &session->chunks[i / ONCE_CHUNK]->results[i % ONCE_CHUNK];
+            uint8_t key[sizeof(uint64_t)];
+            if (once_is_large(result)) {
+                lsm_adopt_value(executor->keyspace->lsm, place_of_large(&result->at.large, key),
+                                result->at.large, result->size);
+            }
+        }
+    }
+}
+
+uint64_t once_purge(struct executor *executor, uint64_t now_ms) {
+    struct once_session *session;
+    uint64_t rows = 0;
+    while ((session = once_first(&executor->once)) != NULL && session->expires_at_ms <= now_ms) {
+        if (rows >= PURGE_ROWS) {
+            return session->expires_at_ms;
+        }
+        rows += 1 + session->n_chunks + session->n_large;
+        once_remove(executor, session);
+    }
+    return 0;
+}
+
+/* --- restores -------------------------------------------------------------------------------- */
+
+/* If such a session were simply forgotten, a shard that has split would adopt it as new, and would
+ * apply a retried write a second time. */
+static bool needs_tombstone(const struct executor *executor, const struct once_session *session) {
+    return once_stamp_of(session->id).until_ms > executor->catalog->state.clock_ms;
+}
+
+void once_close_sessions(struct executor *executor) {
+    size_t n = executor->once.count;
+    if (n == 0) {
+        return;
+    }
+    /* Removing a session reorders the heap. */
+    struct once_session **sessions = mem_dup(executor->once.heap, n * sizeof sessions[0]);
+    for (size_t i = 0; i < n; i++) {
+        if (!needs_tombstone(executor, sessions[i])) {
+            once_remove(executor, sessions[i]);
+        } else if (!once_is_closed(sessions[i])) {
+            once_forget(executor, sessions[i], INT64_MAX);
+        }
+    }
+    mem_free(sessions);
+    once_settle(executor);
+}
+
+/* The tombstones have no payer, so they take nothing from the shares of new sessions. */
+void once_take_tombstones(struct executor *executor, const struct executor *from) {
+    struct once *once = &executor->once;
+    for (size_t i = 0; i < from->once.count && once->count < LIMIT_ONCE_SESSIONS_LEVEL_1; i++) {
+        const struct once_session *session = from->once.heap[i];
+        struct slice id = slice_make(session->id, sizeof session->id);
+        if (needs_tombstone(from, session) && once_find(once, id) == NULL) {
+            once_mark(once, once_add(once, id, session->ttl_ms, session->expires_at_ms, INT64_MAX));
+        }
+    }
+    once_settle(executor);
+}

@@ -1,0 +1,33 @@
+/* What the operations of one log entry, or of one call to machine_read(), have in common. */
+#pragma once
+
+#include "node/machine/keyspace/keyspace.h"
+#include "node/machine/keyspace/rows.h"
+
+typedef void (*operation_handler)(struct operation *op);
+
+struct operation_context {
+    struct catalog *catalog;
+    struct keyspace *keyspace;
+    uint64_t index;  /* the entry's log index, and the version of the keys that it writes */
+    uint64_t now_ms; /* the time for computing and checking new expiry times */
+    uint64_t default_quota;
+    /* The first storage error, or ERROR_BUSY if a read has paused. It ends all the operations. */
+    enum error_code code;
+    struct error *error;
+
+    /* The keyspace only passes these on to the handlers in higher layers. */
+    struct scans *scans;
+    struct executor *executor;
+    const operation_handler *handlers; /* by kind */
+    bool script_lost;                  /* a SCRIPT of this entry had no effect */
+};
+
+static inline bool operation_may_continue(const struct operation *op) {
+    return op->context->code == ERROR_NONE && op->result->kind != RESULT_ERROR;
+}
+
+/* Finds or creates a project. Returns NULL and refuses the command if there are too many. */
+struct project *keyspace_open_project(struct operation *op, struct slice name);
+/* Does the same for the command's own project. */
+bool keyspace_ensure_project(struct operation *op);

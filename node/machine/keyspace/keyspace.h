@@ -1,0 +1,102 @@
+/* The interface through which commands read and change keys, and the only one that types/ uses. It
+ * enforces the quota, and maintains the digest, versions, expiry and change events.
+ *
+ * A handler behaves the same whether its command arrives directly, in MULTI, as a part of ATOMIC or
+ * from a script. It need not check for storage errors: after one, every key reads as missing,
+ * writes do nothing, and the result is discarded. */
+#pragma once
+
+#include "node/machine/codec/command.h"
+#include "node/machine/keyspace/key.h"
+
+/* One execution of a command. */
+struct operation {
+    const struct command *command;
+    struct result *result; /* initially OK */
+    struct reader args;    /* the arguments that have not been read yet */
+
+    /* Types do not use the remaining fields. */
+    struct operation_context *context;
+    struct project *project;   /* NULL while the project does not exist */
+    struct write_batch *batch; /* NULL if writes take effect immediately */
+    uint32_t part;             /* the one-based position within ATOMIC, or 0 */
+};
+
+/* Declares the handler of each operation. */
+#define WRITE(name, number, traits, flags, args, function, ...) void function(struct operation *op);
+#define READ(name, number, traits, flags, args, function, ...) void function(struct operation *op);
+#include "protocol/commands/all.def"
+
+static inline struct slice next_arg(struct operation *op) {
+    return reader_bytes(&op->args);
+}
+
+static inline uint64_t next_number(struct operation *op) {
+    struct slice number = next_arg(op);
+    ASSERT(number.size == sizeof(uint64_t));
+    return bytes_get_u64(number.data);
+}
+
+static inline bool has_flag(const struct operation *op, unsigned flag) {
+    return (op->command->flags & flag) != 0;
+}
+
+/* Replaces the result with an error of protocol/refusals.def, and returns false. ONCE may store the
+ * error, so a command on keys must not use result_set_error(). */
+#define OP_REFUSE(op, ...) keyspace_refuse(op, (struct refusal){.id = __VA_ARGS__})
+bool keyspace_refuse(struct operation *op, struct refusal refusal);
+/* Refuses the command if a value of this size exceeds `max_value`. */
+bool keyspace_check_size(struct operation *op, uint64_t size, uint64_t max_value);
+/* Computes the expiry time that the command requests, or 0 for none. If it is out of range, refuses
+ * the command under the given name. */
+bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t *expires_at_ms);
+
+/* ---- reading ---- */
+
+/* Looks up a key without reading its value. An expired key is missing. */
+struct key keyspace_find(struct operation *op, struct slice name);
+/* Looks up a string, and replaces the contents of `value` with it. */
+struct key keyspace_get(struct operation *op, struct slice name, struct buffer *value);
+/* Like keyspace_get(), for a read whose reply can be far smaller than the value. The limit on
+ * replies does not bound a pipeline of such reads, so this may postpone the command. */
+struct key keyspace_get_paced(struct operation *op, struct slice name, struct buffer *value);
+/* Returns the TTL in milliseconds, -1 if the key never expires, or -2 if it is missing. */
+int64_t keyspace_ttl_ms(const struct operation *op, const struct key *key);
+
+/* ---- writing ----
+ *
+ * A write that is refused, for example by the quota, changes nothing and replaces the result with
+ * an error. A handler therefore sets its result first. An expiry time of 0 means never, and one in
+ * the past deletes the key. */
+
+/* Stores a string, and keeps the key's expiry time. */
+void keyspace_update(struct operation *op, const struct key *key, struct slice value);
+/* Stores a string with a new expiry time. */
+void keyspace_set(struct operation *op, const struct key *key, struct slice value,
+                  uint64_t expires_at_ms);
+/* These two ignore a missing key, and are never refused. */
+void keyspace_expire(struct operation *op, const struct key *key, uint64_t expires_at_ms);
+void keyspace_delete(struct operation *op, const struct key *key);
+/* Copies the value and expiry time of an existing key to a different key. */
+void keyspace_copy(struct operation *op, const struct key *from, const struct key *to,
+                   bool deletes_source);
+
+/* ---- batches ----
+ *
+ * A batch makes several writes all-or-nothing. Lookups see its writes, and only their total must
+ * fit the quota. A commit writes each changed key once, in the order of the first lookups. Keys
+ * must be looked up within the batch, and their names must outlive it. Batches do not nest. */
+
+enum batch_expiry {
+    BATCH_EXPIRES_AT_ONCE,
+    BATCH_EXPIRES_AT_COMMIT /* Until then, a key whose new expiry time has passed still exists. */
+};
+
+void keyspace_begin(struct operation *op, enum batch_expiry expiry);
+/* Returns the number of different keys that the batch has looked up. */
+size_t keyspace_batch_size(const struct operation *op);
+/* Refuses the command unless the writes so far fit the quota. The batch stays open. */
+bool keyspace_check_quota(struct operation *op);
+/* Ends the batch. Aborts it and returns false if the result is an error or becomes one. */
+bool keyspace_commit(struct operation *op);
+void keyspace_abort(struct operation *op);

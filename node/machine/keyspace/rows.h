@@ -1,0 +1,98 @@
+/* The rows of a shard. Every change to a key passes through here, which keeps the totals, the
+ * digest and the events in step with it. Commands use keyspace.h instead. */
+#pragma once
+
+#include "node/lsm/lsm.h"
+#include "node/machine/catalog/catalog.h"
+#include "node/machine/keyspace/events.h"
+#include "node/machine/keyspace/key.h"
+
+/* See expiry.c. Replicas may differ in all of this. */
+struct expiry {
+    uint64_t purged_ms;          /* the watermark */
+    uint64_t saved_ms;           /* the watermark that the database has or is about to get */
+    uint64_t batch_purges_at_ms; /* any batch from this time on has to purge something; 0: never */
+    /* For machine_plan_purge(). */
+    uint64_t n_written;     /* expiring keys, since the previous search */
+    uint64_t unlogged_work; /* of searches since the previous purge entry */
+    bool has_backlog;
+};
+
+/* See machine_allow_pauses(). */
+struct walk_step {
+    bool may_pause;
+    uint64_t key_bytes; /* of the multi-key reads in this step */
+    bool has_paused;
+    bool is_admitted;        /* The current command has begun to walk. */
+    uint64_t skipped_before; /* lsm_tombstones_skipped() at that point */
+    uint64_t work_before;    /* `work` at that point */
+    uint64_t work;
+    uint64_t work_limit; /* see key_walk_admit() */
+    uint64_t projects;   /* one bit, chosen by ID, for each project that has walked */
+};
+
+struct keyspace {
+    struct catalog *catalog;
+    struct lsm *lsm;
+    const char *path; /* of the database, for messages */
+    struct expiry expiry;
+    struct walk_step walks;
+    bool is_applying;
+    uint64_t replay_us;            /* see machine_apply() */
+    struct machine_work *work;     /* see machine_count_work() */
+    struct machine_events *events; /* NULL if events are not recorded */
+    /* Unless NULL, this is called after each change. `old` or `row` may be missing. */
+    void (*on_change)(void *data, const struct project *project, const struct key *old,
+                      const struct row *row);
+    void *on_change_data;
+};
+
+/* The cost model of replay_us: per entry, per row lookup, per value byte, and for the first change
+ * to a stored or a new row since the last flush. */
+enum {
+    REPLAY_ENTRY_US = 2,
+    REPLAY_LOOK_US = 1,
+    REPLAY_BYTES_PER_US = 256,
+    REPLAY_STORED_US = 1,
+    REPLAY_NEW_US = 2
+};
+
+/* Counts work toward the current job. Other shards may run before this returns. */
+static inline void keyspace_meter_work(struct keyspace *keyspace, uint64_t us) {
+    work_meter_add(keyspace->work != NULL ? &keyspace->work->meter : NULL, us);
+}
+
+/* The same, and counts it toward replay_us if an entry is being applied. */
+static inline void keyspace_count_work(struct keyspace *keyspace, uint64_t us, uint64_t bytes) {
+    keyspace_meter_work(keyspace, us + bytes / REPLAY_BYTES_PER_US);
+    if (keyspace->is_applying) {
+        keyspace->replay_us += us + bytes / REPLAY_BYTES_PER_US;
+    }
+}
+
+static inline struct row_place row_place_of(const struct project *project, struct slice key) {
+    return (struct row_place){.project = project->id, .epoch = project->epoch, .key = key};
+}
+
+/* Fills in a key that has only its name set, and appends its verified value unless `value` is NULL.
+ * An expired key is missing, and while an entry is being applied, the lookup purges it. */
+enum error_code row_find(struct keyspace *keyspace, struct project *project, struct key *key,
+                         struct buffer *value, struct error *error);
+/* These three change the key `old`, which row_find() returned. */
+void row_put(struct keyspace *keyspace, struct project *project, const struct key *old,
+             struct slice value, uint64_t expires_at_ms, uint64_t version,
+             enum machine_event_kind event);
+enum error_code row_touch(struct keyspace *keyspace, struct project *project, const struct key *old,
+                          uint64_t expires_at_ms, uint64_t version, struct error *error);
+void row_remove(struct keyspace *keyspace, struct project *project, const struct key *old,
+                enum machine_event_kind event);
+/* Purges the key if it exists and expires at or before `until_ms`. */
+enum error_code row_purge(struct keyspace *keyspace, struct project *project, struct slice name,
+                          uint64_t until_ms, struct error *error);
+
+/* Advances the project's epoch, which makes its rows unreachable without touching them. */
+void keyspace_clear(struct keyspace *keyspace, struct project *project);
+void keyspace_revoke_token(struct keyspace *keyspace, struct project *project, uint64_t id);
+void keyspace_revoke_tokens(struct keyspace *keyspace, struct project *project);
+/* Performs every step of removing a project except projects_remove(). */
+void keyspace_retire_project(struct keyspace *keyspace, struct project *project);

@@ -1,0 +1,171 @@
+#include "node/machine/persist/instance.h"
+
+#include "base/threshold.h"
+
+/* The target size of an SSTable. A compaction needs free space for a few of them. */
+#define FILE_BYTES (64 * MIB)
+
+/* The minimum memory for unflushed rows. */
+#define ROWS_LEAST (256 * KIB)
+
+/* ---- opening ---- */
+
+struct machine *machine_new(const struct machine_options *options) {
+    struct machine *machine = mem_zalloc(1, sizeof *machine);
+    machine->catalog.shard = options->shard;
+    machine->keyspace.catalog = &machine->catalog;
+    machine->scans.listings.keyspace = &machine->keyspace;
+    machine->executor = (struct executor){
+        .catalog = &machine->catalog, .keyspace = &machine->keyspace, .scans = &machine->scans};
+    machine->executor.level_max = options->level_max != 0 ? options->level_max : MACHINE_LEVEL_MAX;
+    machine->share =
+        (struct row_share){.budget = options->rows_bytes > 0 ? options->rows_budget : NULL,
+                           .own_bytes = options->rows_bytes};
+    machine->filters =
+        (struct row_share){.budget = options->filters_budget, .own_bytes = options->filter_bytes};
+    machine->rows_limit = options->rows_bytes;
+    machine->ownership = options->ownership;
+    machine->files = options->files;
+    machine->is_in_memory = options->is_in_memory;
+    return machine;
+}
+
+enum error_code machine_open_rows(struct machine *machine, const struct machine_options *options,
+                                  enum error_code (*verify_legacy)(void *, struct legacy_step,
+                                                                   bool *, struct error *),
+                                  struct error *error) {
+    const struct lsm_options rows = {.path = options->is_in_memory ? NULL : options->path,
+                                     .shard = machine->tables.database.handle,
+                                     .filter_bytes = row_share_limit(&machine->filters),
+                                     .defers_filters = options->defers_filters,
+                                     .spares = options->spares,
+                                     .throttle = options->throttle,
+                                     .files = options->files,
+                                     .verify_legacy = verify_legacy,
+                                     .data = machine,
+                                     .file_bytes = THRESHOLD(FILE_BYTES)};
+    machine->keyspace.path = machine->tables.database.path;
+    enum error_code code = lsm_open(&machine->keyspace.lsm, &rows, error);
+    if (code == ERROR_NONE) {
+        machine_share_filters(machine);
+    }
+    return code;
+}
+
+void machine_free(struct machine *machine) {
+    if (machine->keyspace.lsm != NULL) {
+        lsm_close(machine->keyspace.lsm);
+    }
+    if (machine->pinned != NULL) {
+        lsm_snapshot_release(machine->pinned);
+    }
+    tables_close(&machine->tables);
+    row_share_note(&machine->share, 0);
+    row_share_note(&machine->filters, 0);
+    catalog_free(&machine->catalog);
+    once_free(&machine->executor.once);
+    scan_cursors_free(&machine->scans.cursors);
+    listings_free(&machine->scans.listings);
+    buffer_free(&machine->flush_config);
+    buffer_free(&machine->flushed_config);
+    mem_free(machine);
+}
+
+/* ---- state ---- */
+
+struct machine_state machine_state(const struct machine *machine) {
+    struct machine_state state = machine->catalog.state;
+    struct lsm_memory memory = lsm_memory(machine->keyspace.lsm);
+    uint64_t limit =
+        machine->rows_limit > THRESHOLD(ROWS_LEAST) ? machine->rows_limit : THRESHOLD(ROWS_LEAST);
+    state.unwritten = memory.n_changed;
+    /* Rows being flushed and new changes need memory at the same time. A throttled flush takes a
+     * third of the time in which its rows were written, and speeds up before memory is full. */
+    uint64_t both = memory.changed_bytes + memory.frozen_bytes;
+    state.has_many_rows = memory.changed_bytes > limit - limit / 4 || both > limit;
+    state.is_full = both > limit + limit / 4;
+    state.flushed_index = machine->flushed.applied_index;
+    state.replay_us = machine->keyspace.replay_us;
+    state.change_us = executor_change_us(&machine->executor);
+    state.unflushed_bytes = machine->unflushed_bytes;
+    state.projects = machine->catalog.projects.count;
+    state.sessions = machine->executor.once.count;
+    state.session_bytes = machine->executor.once.bytes;
+    return state;
+}
+
+struct slice machine_config(const struct machine *machine) {
+    return buffer_slice(&machine->catalog.config);
+}
+
+enum error_code machine_apply(struct machine *machine, const struct machine_entry *entries,
+                              unsigned n, machine_result_cb on_result, void *data,
+                              struct error *error) {
+    if (n == 0) {
+        return ERROR_NONE;
+    }
+    /* The event loop relies on the rows of its commands staying in memory. */
+    bool evicts = !machine->is_busy && !ownership_is_lent(machine->ownership);
+    const struct apply_options options = {on_result, data,
+                                          evicts ? machine->rows_limit : UINT64_MAX};
+    enum error_code code = executor_apply(&machine->executor, entries, n, &options, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    for (unsigned i = 0; i < n; i++) {
+        machine->unflushed_bytes += entries[i].payload.size;
+    }
+    machine_hold_to_limit(machine);
+    return ERROR_NONE;
+}
+
+/* ---- memory ---- */
+
+/* If other machines need memory, the limit falls gradually, because evicting many rows at once
+ * would stall the shard. */
+static void follow_share(struct machine *machine, uint64_t bytes) {
+    enum { FALL_BYTES = 64 * KIB };
+    row_share_note(&machine->share, bytes);
+    uint64_t limit = row_share_limit(&machine->share);
+    uint64_t held = bytes < machine->rows_limit ? bytes : machine->rows_limit;
+    uint64_t lowest = held > FALL_BYTES ? held - FALL_BYTES : 0;
+    machine->rows_limit = limit > lowest ? limit : lowest;
+}
+
+/* Nothing is evicted while the worker writes the tables, because the event loop relies on the rows
+ * of its next commands staying in memory. */
+void machine_hold_to_limit(struct machine *machine) {
+    if (!machine->is_busy) {
+        (void)lsm_settle(machine->keyspace.lsm);
+        follow_share(machine, lsm_memory(machine->keyspace.lsm).bytes);
+        lsm_shrink(machine->keyspace.lsm, machine->rows_limit);
+    }
+}
+
+void machine_share_filters(struct machine *machine) {
+    struct lsm_stats figures;
+    lsm_stats(machine->keyspace.lsm, &figures);
+    row_share_note(&machine->filters, figures.filter_bytes);
+    lsm_allow_filters(machine->keyspace.lsm, row_share_limit(&machine->filters));
+}
+
+bool machine_tidy(struct machine *machine) {
+    if (lsm_load_filter(machine->keyspace.lsm)) {
+        machine_share_filters(machine);
+        return true;
+    }
+    uint64_t before = lsm_memory(machine->keyspace.lsm).bytes;
+    bool settles = lsm_settle(machine->keyspace.lsm);
+    machine_hold_to_limit(machine);
+    return settles || lsm_memory(machine->keyspace.lsm).bytes < before;
+}
+
+struct machine_room machine_room(const struct machine *machine) {
+    struct lsm_stats figures;
+    lsm_stats(machine->keyspace.lsm, &figures);
+    return (struct machine_room){
+        .file_bytes = figures.file_bytes + database_file_bytes(&machine->tables.database),
+        .wal_bytes = machine->is_in_memory ? 0 : tables_wal_bytes(&machine->tables),
+        .data_bytes = machine->catalog.state.used_bytes,
+        .is_behind = !machine->is_in_memory && lsm_compaction_is_behind(machine->keyspace.lsm)};
+}

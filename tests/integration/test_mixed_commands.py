@@ -1,0 +1,202 @@
+"""The previous release and this one agree on replies, events and digests under random commands."""
+
+import json
+import random
+
+import test_upgrade
+from harness.case import ClusterTest, big
+from harness.resp import ReplyError
+from harness.wait import wait_for
+from test_members import as_map
+
+QUOTA = 200
+FUTURE_MS = 4102444800000
+OUT_OF_RANGE_MS = 2**63 - 1
+SCRIPT = """
+local replies = {}
+for i, command in ipairs(cjson.decode(ARGV[1])) do replies[i] = redis.pcall(unpack(command)) end
+return replies
+"""
+
+
+class Generator:
+    """Makes requests on a few keys. With short TTLs, their replies depend on when they run."""
+
+    def __init__(self, short_ttls):
+        self.short_ttls = short_ttls
+
+    def key(self):
+        return random.choice(["a", "b", "c", "d", "e", "longer-key", "the-longest-of-all-keys"])
+
+    def value(self):
+        return random.choice(["", "7", "1.5", 2**63 - 1, *("x" * n for n in (30, 60, 90, 120))])
+
+    def expiry(self):
+        if self.short_ttls and random.random() < 0.6:
+            return ["PX", random.randint(1, 8)]
+        later = ["PXAT", FUTURE_MS + random.randrange(3)]
+        return random.choice([later, later, later, ["PXAT", 1], ["PX", OUT_OF_RANGE_MS]])
+
+    def expire(self):
+        unit, time_ms = self.expiry()
+        return ["PEXPIRE" if unit == "PX" else "PEXPIREAT", self.key(), time_ms]
+
+    def set(self):
+        return ["SET", self.key(), self.value(), *random.choice([[], ["KEEPTTL"], self.expiry()])]
+
+    def write(self):
+        key, other, value = self.key(), self.key(), self.value()
+        return random.choice([
+            self.set(),
+            self.set(),
+            self.set() + random.choice([["NX"], ["XX"], ["GET"], ["IFEQ", value], ["IFVER", 0]]),
+            self.expire() + random.choice([[], ["NX"], ["XX"], ["GT"], ["LT"]]),
+            [random.choice(["MSET", "MSETNX"]), key, value, other, self.value(), self.key(), "1"],
+            [random.choice(["APPEND", "SETNX", "GETSET"]), key, value],
+            [random.choice(["RENAME", "RENAMENX", "COPY", "DEL"]), key, other],
+            [random.choice(["INCR", "PERSIST", "GETDEL"]), key],
+            ["COPY", key, other, "REPLACE"],
+            ["INCRBYFLOAT", key, random.choice(["0.25", "inf"])],
+            ["SETRANGE", key, random.choice([0, 5, 100, 1 << 28]), value],
+            ["GETEX", key, *random.choice([["PERSIST"], self.expiry()])],
+            ["DELEX", key, "IFEQ", value],
+        ])
+
+    def command(self):
+        key = self.key()
+        return self.write() if random.random() < 0.7 else random.choice([
+            [random.choice(["GET", "STRLEN", "TYPE", "EXPIRETIME", "PEXPIRETIME"]), key],
+            [random.choice(["MGET", "EXISTS"]), key, self.key()],
+            ["GETRANGE", key, random.randint(-40, 40), random.randint(-40, 40)],
+            ["OBJECT", random.choice(["ENCODING", "FREQ", "REFCOUNT"]), key],
+            ["MEMORY", "USAGE", key],
+        ])
+
+    def part(self):
+        key = self.key()
+        return random.choice([
+            self.set(), self.set(), self.set(), ["EXPIRE", key, *self.expiry()], ["SUM", key, 1],
+            ["DEL", key], ["GET", key], ["PERSIST", key], ["CHECK", key, 0], ["EQUAL", key, "7"],
+        ])
+
+    def request(self):
+        """Returns the request's commands, and whether ONCE may precede the last one."""
+        commands = [self.command() for _ in range(random.randint(1, 5))]
+        return random.choice([
+            (commands, False),
+            ([self.write()], True),
+            ([["MULTI"], *commands, self.set(), ["EXEC"]], True),
+            ([["ATOMIC", *(word for _ in commands for word in self.part()), *self.set()]], True),
+            ([["EVAL", SCRIPT, 0, json.dumps([list(map(str, each)) for each in commands])]], False),
+        ])
+
+
+def comparable(reply, hides_versions=False):
+    if isinstance(reply, ReplyError):
+        return reply.text.replace("twin-", "main-")
+    if isinstance(reply, list):
+        return [each > 0 if hides_versions and isinstance(each, int)
+                else comparable(each, hides_versions) for each in reply]
+    return reply
+
+
+def events_until_end(subscriber):
+    events = []
+    while events[-1:] != [[b"__keyspace@0__:end", b"expired"]]:
+        events.append(subscriber.read()[2:])
+    return events
+
+
+class MixedCommandsTest(ClusterTest):
+    def connect(self, nodes, project):
+        return [self.enterContext(node.client(project)) for node in nodes]
+
+    def compare_replies(self, nodes, name):
+        """A gateway replies from its own replica, so each release serves one of two projects."""
+        clients = []
+        for node, project in zip(nodes, (f"main-{name}", f"twin-{name}")):
+            node.call("PROJECT", "CREATE", project, "QUOTA", QUOTA)
+            clients += self.connect([node], project)
+        for _ in range(150):
+            commands, _ = Generator(short_ttls=False).request()
+            is_atomic = commands[0][0] == "ATOMIC"
+            replies = [[comparable(reply, is_atomic) for reply in client.pipeline(commands)]
+                       for client in clients]
+            self.assertEqual(*replies, commands)
+
+    def compare_stored_results(self, nodes, project):
+        """The results stay in the digest. Returns the ONCE requests with their replies."""
+        nodes[0].call("PROJECT", "CREATE", project, "QUOTA", QUOTA)
+        clients = self.connect(nodes, project)
+        subscribers = self.connect(nodes, project)
+        for subscriber in subscribers:
+            subscriber.call("PSUBSCRIBE", "__keyspace@0__:*")
+        session = clients[0].call("ONCE", "OPEN", "TTL", 3600000)
+        stored = []
+        for number in range(1, 251):
+            commands, allows_once = Generator(short_ttls=True).request()
+            if allows_once:
+                commands[-1] = ["ONCE", session, number, *commands[-1]]
+            random.shuffle(clients)
+            replies = comparable(clients[0].pipeline(commands))
+            if allows_once:
+                self.assertEqual(comparable(clients[1].pipeline(commands)), replies, commands)
+                stored.append((commands, replies))
+        nodes[0].call("PROJECT", "SET-QUOTA", project, 2 * QUOTA)
+        clients[0].call("SET", "end", "", "PX", 50)
+        self.assertEqual(*map(events_until_end, subscribers))
+        return stored
+
+    def wait_for_level(self, cluster, level):
+        def levels():
+            return {as_map(node.call("CLUSTER", "MEMBERS"))["level"] for node in cluster.nodes}
+
+        wait_for(lambda: levels() == {level}, f"feature level {level}", 60)
+
+    def make_leader(self, cluster, node):
+        def leads():
+            leader = cluster.leader_of()
+            if leader is not node:
+                with leader.client() as client:
+                    client.pipeline([["CLUSTER", "TRANSFER", 0, node.id]])
+            return leader is node
+
+        wait_for(leads, f"node {node.id} to lead", 60)
+
+    def run_rounds(self, rounds):
+        cluster = self.make_cluster(shards=1)
+        nodes = cluster.nodes[:2]
+        nodes[0].binary = test_upgrade.release_before()
+        cluster.start()
+        self.wait_for_level(cluster, test_upgrade.LEVEL - 1)
+        stored = {}
+        for number in range(rounds):
+            self.make_leader(cluster, nodes[number % 2])
+            self.compare_replies(nodes, number)
+            stored[f"once-{number}"] = self.compare_stored_results(nodes, f"once-{number}")
+        for error in ("QUOTA project", "QUOTA part", "not an integer", "invalid expire time"):
+            self.assertTrue(error in str(stored), error)
+        cluster.wait_caught_up()
+        for node in cluster.nodes:
+            self.assertEqual(node.info("cluster")["digest_mismatches"], "0")
+        for node in cluster.nodes:
+            node.stop()
+        self.assertEqual(*map(test_upgrade.digests, nodes))
+
+        nodes[0].binary = None
+        cluster.start()
+        with nodes[0].client() as client:
+            raise_level = [["CLUSTER", "LEVEL", "RAISE", test_upgrade.LEVEL]]
+            wait_for(lambda: client.pipeline(raise_level) == ["OK"], "all members to connect")
+        self.wait_for_level(cluster, test_upgrade.LEVEL)
+        for project, requests in stored.items():
+            with nodes[0].client(project) as client:
+                for commands, replies in requests:
+                    self.assertEqual(comparable(client.pipeline(commands)), replies, commands)
+
+    def test_random_commands(self):
+        self.run_rounds(2)
+
+    @big
+    def test_many_random_commands(self):
+        self.run_rounds(40)
