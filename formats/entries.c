@@ -8,7 +8,7 @@
 #include "base/json.h"
 #include "base/nearest.h"
 #include "base/number.h"
-#include "formats/field.h"
+#include "formats/input/field.h"
 
 enum { DETECT_BYTES = 64 * 1024 };
 

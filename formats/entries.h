@@ -6,13 +6,13 @@
  *             {"invoke_kv_end": 2}                        trailer with the number of keys
  *   array     [{"key": "k", "value": "v"}, ...]           as `sqlite3 -json` writes it
  *   wrangler  an array of Cloudflare entries, or the full output of `wrangler kv bulk get`
- *   tables    see formats/table.h
+ *   tables    see formats/table/table.h
  *
  * In lines, the value is a string. key_base64 and value_base64 hold data that is not UTF-8. ttl_ms
  * is the remaining TTL, and is absent if the key does not expire. A file with a header must have a
  * trailer, so that truncation is detected.
  *
- * Lines and arrays may also contain entries of Deno KV (formats/deno.h), or of Cloudflare's
+ * Lines and arrays may also contain entries of Deno KV (formats/deno/deno.h), or of Cloudflare's
  * `wrangler kv bulk put` with expiration, expiration_ttl, base64 and metadata.
  *
  * The reader gets its input from a callback and holds one entry at a time. */
@@ -24,9 +24,9 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/limits.h"
-#include "formats/deno.h"
-#include "formats/table.h"
-#include "formats/window.h"
+#include "formats/deno/deno.h"
+#include "formats/input/window.h"
+#include "formats/table/table.h"
 
 /* A value in the file takes at most this: 64 MiB in which each byte is escaped. */
 #define ENTRIES_TEXT_MAX (6 * LIMIT_VALUE_SIZE_MAX + 8 * MIB)

@@ -3,8 +3,8 @@
 #include <stdio.h>
 
 #include "base/json.h"
-#include "formats/csv.h"
 #include "formats/entries_internal.h"
+#include "formats/table/csv.h"
 
 const char *entries_label(struct slice key, char text[ENTRIES_LABEL_SIZE]) {
     size_t size = 0;

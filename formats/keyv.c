@@ -2,7 +2,7 @@
 
 #include "base/json.h"
 #include "base/number.h"
-#include "formats/field.h"
+#include "formats/input/field.h"
 
 void keyv_free(struct keyv *keyv) {
     buffer_free(&keyv->name);

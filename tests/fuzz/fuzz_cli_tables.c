@@ -3,11 +3,11 @@
 #include <stdlib.h>
 
 #include "base/json.h"
-#include "formats/copy_text.h"
-#include "formats/csv.h"
+#include "formats/input/text_input.h"
 #include "formats/keyv.h"
-#include "formats/sql_dump.h"
-#include "formats/text_input.h"
+#include "formats/table/copy_text.h"
+#include "formats/table/csv.h"
+#include "formats/table/sql_dump.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

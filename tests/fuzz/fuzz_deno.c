@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/json.h"
-#include "formats/deno.h"
+#include "formats/deno/deno.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -7,7 +7,7 @@
 
 #include "backup/format/archive.h"
 #include "base/mem.h"
-#include "client/cli/gather.h"
+#include "client/cli/cluster/gather.h"
 #include "os/clock.h"
 
 enum {

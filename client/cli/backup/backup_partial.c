@@ -1,7 +1,7 @@
 #include "client/cli/backup/backup_partial.h"
 
 #include "backup/schedule.h"
-#include "client/cli/gather.h"
+#include "client/cli/cluster/gather.h"
 #include "os/clock.h"
 
 enum { REPORT_SIZE = 256 /* nodes truncate a much longer report, which would drop its tag */ };

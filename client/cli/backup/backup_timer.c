@@ -15,7 +15,7 @@
 #include "client/cli/backup/backup_place.h"
 #include "client/cli/backup/backup_prune.h"
 #include "client/cli/backup/backup_verify.h"
-#include "client/cli/gather.h"
+#include "client/cli/cluster/gather.h"
 #include "os/clock.h"
 #include "protocol/health/node_info.h"
 

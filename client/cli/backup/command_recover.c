@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "base/json.h"
+#include "client/cli/cluster/gather.h"
 #include "client/cli/commands.h"
-#include "client/cli/gather.h"
 #include "os/clock.h"
 
 enum {

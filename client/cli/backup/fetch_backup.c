@@ -16,7 +16,7 @@
 #include "client/cli/backup/backup_partial.h"
 #include "client/cli/backup/backup_place.h"
 #include "client/cli/backup/backup_verify.h"
-#include "client/cli/gather.h"
+#include "client/cli/cluster/gather.h"
 #include "os/clock.h"
 #include "os/fs.h"
 #include "os/throttle.h"

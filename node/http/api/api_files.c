@@ -5,8 +5,8 @@
 
 #include "base/json.h"
 #include "formats/entries.h"
+#include "formats/input/text_input.h"
 #include "formats/keyv.h"
-#include "formats/text_input.h"
 #include "node/http/api/import_check.h"
 #include "node/http/api/keys.h"
 #include "os/clock.h"

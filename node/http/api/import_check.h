@@ -4,7 +4,7 @@
 #pragma once
 
 #include "formats/entries.h"
-#include "formats/quota_forecast.h"
+#include "formats/transfer/quota_forecast.h"
 #include "node/http/api/api.h"
 
 struct import_check {

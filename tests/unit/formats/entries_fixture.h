@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "formats/entries.h"
-#include "formats/text_input.h"
+#include "formats/input/text_input.h"
 #include "tests/source.h"
 #include "tests/unit/test.h"
 

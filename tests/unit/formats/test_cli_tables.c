@@ -2,9 +2,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "formats/copy_text.h"
-#include "formats/csv.h"
 #include "formats/keyv.h"
+#include "formats/table/copy_text.h"
+#include "formats/table/csv.h"
 #include "tests/unit/formats/entries_fixture.h"
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))

@@ -2,8 +2,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "client/cli/redis_url.h"
-#include "formats/key_set.h"
+#include "base/key_set.h"
+#include "client/cli/redis/redis_url.h"
 #include "tests/unit/test.h"
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))

@@ -1,0 +1,330 @@
+#include "client/cli/redis/redis_source.h"
+
+#include <stdio.h>
+
+#include "base/glob.h"
+
+static const char channel[] = "__redis__:invalidate";
+
+static struct slice text_of(const redisReply *reply) {
+    return reply->str != NULL ? slice_make(reply->str, reply->len) : slice_make("", 0);
+}
+
+static enum error_code refuse(const char *command, const redisReply *reply, struct error *error) {
+    return reply->type == REDIS_REPLY_ERROR
+               ? error_set(error, ERROR_IO, "%s: %s", command, reply->str)
+               : error_set(error, ERROR_IO, "%s: unexpected reply for a Redis server", command);
+}
+
+/* --- open and close --------------------------------------------------------------------------- */
+
+enum error_code redis_source_open(struct redis_source *source, const struct redis_url *url,
+                                  const char *pattern, struct error *error) {
+    *source = (struct redis_source){.pattern = slice_of(pattern != NULL ? pattern : "")};
+    buffer_append(&source->cursor, "0", 1);
+    return redis_link_open(&source->data, url, error);
+}
+
+void redis_source_close(struct redis_source *source) {
+    redis_link_close(&source->data);
+    redis_link_close(&source->feed);
+    buffer_free(&source->cursor);
+    key_set_free(&source->changed);
+}
+
+enum error_code redis_source_count(struct redis_source *source, uint64_t *count,
+                                   struct error *error) {
+    redisReply *reply;
+    enum error_code code = redis_link_call(&source->data, "DBSIZE", &reply, error);
+    if (code == ERROR_NONE) {
+        *count = reply->integer > 0 ? (uint64_t)reply->integer : 0;
+        freeReplyObject(reply);
+    }
+    return code;
+}
+
+/* Whether an INFO section contains the line. Returns false if the command fails. */
+static bool info_says(struct redis_source *source, const char *section, const char *line) {
+    redisReply *reply;
+    if (redis_link_call(&source->data, section, &reply, NULL) != ERROR_NONE) {
+        return false;
+    }
+    bool found = reply->type == REDIS_REPLY_STRING && strstr(reply->str, line) != NULL;
+    freeReplyObject(reply);
+    return found;
+}
+
+const char *redis_source_warning(struct redis_source *source) {
+    if (info_says(source, "INFO cluster", "cluster_enabled:1")) {
+        return "is a node of a Redis Cluster and has only some of its keys: import from each "
+               "primary";
+    }
+    if (info_says(source, "INFO replication", "role:slave")) {
+        return "is a replica: changes that it has not received from its primary are not copied";
+    }
+    return NULL;
+}
+
+/* --- changes ---------------------------------------------------------------------------------- */
+
+static enum error_code start_feed(struct redis_source *source, struct error *error) {
+    redisReply *reply;
+    char words[96];
+    enum error_code code = redis_link_call(&source->feed, "CLIENT ID", &reply, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    snprintf(words, sizeof words, "CLIENT TRACKING ON REDIRECT %lld BCAST", reply->integer);
+    freeReplyObject(reply);
+    code = redis_link_call(&source->feed, "SUBSCRIBE __redis__:invalidate", &reply, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    freeReplyObject(reply);
+    code = redis_link_call(&source->data, words, &reply, error);
+    if (code == ERROR_NONE) {
+        freeReplyObject(reply);
+    }
+    return code;
+}
+
+enum error_code redis_source_follow(struct redis_source *source, const struct redis_url *url,
+                                    struct error *error) {
+    enum error_code code = redis_link_open(&source->feed, url, error);
+    code = code == ERROR_NONE ? start_feed(source, error) : code;
+    if (code != ERROR_NONE) {
+        redis_link_close(&source->feed);
+    }
+    return code;
+}
+
+static void note_keys(struct redis_source *source, const redisReply *keys) {
+    if (keys->type != REDIS_REPLY_ARRAY) {
+        source->was_emptied = true;
+        return;
+    }
+    for (size_t i = 0; i < keys->elements; i++) {
+        struct slice key = text_of(keys->element[i]);
+        if (source->pattern.size == 0 || glob_match(source->pattern, key, false)) {
+            key_set_add(&source->changed, key);
+        }
+    }
+}
+
+/* ["message", channel, keys], or ["pong", ""]. */
+static void take_message(struct redis_source *source, const redisReply *message) {
+    if (message->type != REDIS_REPLY_ARRAY || message->elements < 2) {
+        return;
+    }
+    if (slice_equal_nocase(text_of(message->element[0]), "pong")) {
+        source->n_pongs++;
+    } else if (message->elements == 3 &&
+               slice_equal(text_of(message->element[1]), slice_of(channel))) {
+        note_keys(source, message->element[2]);
+    }
+}
+
+enum error_code redis_source_listen(struct redis_source *source, int wait_ms, struct error *error) {
+    for (;;) {
+        redisReply *message;
+        enum error_code code = redis_link_poll(&source->feed, wait_ms, &message, error);
+        if (code != ERROR_NONE || message == NULL) {
+            return code;
+        }
+        take_message(source, message);
+        freeReplyObject(message);
+        wait_ms = 0;
+    }
+}
+
+enum error_code redis_source_ping(struct redis_source *source, struct error *error) {
+    redisReply *reply;
+    enum error_code code = redis_link_call(&source->data, "PING", &reply, error);
+    if (code == ERROR_NONE) {
+        freeReplyObject(reply);
+    }
+    return code;
+}
+
+enum error_code redis_source_settle(struct redis_source *source, struct error *error) {
+    uint64_t before = source->n_pongs;
+    enum error_code code = ERROR_NONE;
+    redis_link_add_text(&source->feed, "PING");
+    while (code == ERROR_NONE && source->n_pongs == before) {
+        redisReply *message;
+        code = redis_link_reply(&source->feed, &message, error);
+        if (code == ERROR_NONE) {
+            take_message(source, message);
+            freeReplyObject(message);
+        }
+    }
+    return code == ERROR_NONE ? redis_source_ping(source, error) : code;
+}
+
+/* --- keys ------------------------------------------------------------------------------------- */
+
+static bool is_scan(const redisReply *reply) {
+    return reply->type == REDIS_REPLY_ARRAY && reply->elements == 2 &&
+           reply->element[0]->type == REDIS_REPLY_STRING &&
+           reply->element[1]->type == REDIS_REPLY_ARRAY;
+}
+
+enum error_code redis_source_scan(struct redis_source *source, redisReply **keys, bool *is_last,
+                                  struct error *error) {
+    struct slice words[] = {slice_of("SCAN"),  buffer_slice(&source->cursor),
+                            slice_of("COUNT"), slice_of("1000"),
+                            slice_of("MATCH"), source->pattern};
+    redisReply *reply;
+    redis_link_add(&source->data, source->pattern.size > 0 ? 6 : 4, words);
+    enum error_code code = redis_link_reply(&source->data, &reply, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    if (!is_scan(reply)) {
+        code = refuse("SCAN", reply, error);
+        freeReplyObject(reply);
+        return code;
+    }
+    buffer_assign(&source->cursor, text_of(reply->element[0]));
+    *is_last = slice_equal(buffer_slice(&source->cursor), slice_of("0"));
+    *keys = reply->element[1];
+    reply->element[1] = NULL;
+    freeReplyObject(reply);
+    return ERROR_NONE;
+}
+
+/* --- values ----------------------------------------------------------------------------------- */
+
+static void ask(struct redis_source *source, const char *command, struct slice key) {
+    struct slice words[] = {slice_of(command), key};
+    redis_link_add(&source->data, 2, words);
+}
+
+static bool has_prefix(const redisReply *reply, const char *prefix) {
+    return reply->type == REDIS_REPLY_ERROR && strncmp(reply->str, prefix, strlen(prefix)) == 0;
+}
+
+static enum redis_kind kind_named(struct slice name) {
+    static const char *const names[] = {
+        [REDIS_STRING] = "string", [REDIS_MISSING] = "none", [REDIS_HASH] = "hash",
+        [REDIS_LIST] = "list",     [REDIS_SET] = "set",      [REDIS_ZSET] = "zset",
+        [REDIS_STREAM] = "stream"};
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (slice_equal(name, slice_of(names[i]))) {
+            return (enum redis_kind)i;
+        }
+    }
+    return REDIS_OTHER;
+}
+
+static enum error_code take_size(struct redis_item *item, const redisReply *reply,
+                                 struct error *error) {
+    if (has_prefix(reply, "WRONGTYPE")) {
+        item->kind = REDIS_OTHER;
+        return ERROR_NONE;
+    }
+    if (reply->type != REDIS_REPLY_INTEGER || reply->integer < 0) {
+        return refuse("STRLEN", reply, error);
+    }
+    item->size = (size_t)reply->integer;
+    item->kind = item->size > LIMIT_VALUE_SIZE_MAX ? REDIS_BAD_VALUE : REDIS_STRING;
+    return ERROR_NONE;
+}
+
+static enum error_code take_kind(struct redis_item *item, const redisReply *reply,
+                                 struct error *error) {
+    if (reply->type != REDIS_REPLY_STATUS) {
+        return refuse("TYPE", reply, error);
+    }
+    item->kind = kind_named(text_of(reply));
+    /* The key was not a string a moment ago. Change tracking will report it again. */
+    item->kind = item->kind == REDIS_STRING ? REDIS_MISSING : item->kind;
+    return ERROR_NONE;
+}
+
+/* Sends a command for all items of one kind, then takes the answers. */
+static enum error_code ask_all(struct redis_source *source, const char *command,
+                               enum redis_kind kind, struct redis_item *items, size_t count,
+                               enum error_code (*take)(struct redis_item *, const redisReply *,
+                                                       struct error *),
+                               struct error *error) {
+    enum error_code code = ERROR_NONE;
+    for (size_t i = 0; i < count; i++) {
+        if (items[i].kind == kind) {
+            ask(source, command, items[i].entry.key);
+        }
+    }
+    for (size_t i = 0; i < count && code == ERROR_NONE; i++) {
+        redisReply *reply;
+        if (items[i].kind != kind) {
+            continue;
+        }
+        code = redis_link_reply(&source->data, &reply, error);
+        if (code == ERROR_NONE) {
+            code = take(&items[i], reply, error);
+            freeReplyObject(reply);
+        }
+    }
+    return code;
+}
+
+enum error_code redis_source_measure(struct redis_source *source, struct redis_item *items,
+                                     size_t count, struct error *error) {
+    for (size_t i = 0; i < count; i++) {
+        size_t size = items[i].entry.key.size;
+        items[i].kind = size == 0 || size > LIMIT_KEY_SIZE ? REDIS_BAD_KEY : REDIS_STRING;
+    }
+    enum error_code code = ask_all(source, "STRLEN", REDIS_STRING, items, count, take_size, error);
+    return code == ERROR_NONE ? ask_all(source, "TYPE", REDIS_OTHER, items, count, take_kind, error)
+                              : code;
+}
+
+static enum error_code take_value(struct redis_source *source, struct redis_item *item,
+                                  struct error *error) {
+    redisReply *left = NULL;
+    enum error_code code = redis_link_reply(&source->data, &item->reply, error);
+    code = code == ERROR_NONE ? redis_link_reply(&source->data, &left, error) : code;
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    int64_t ttl_ms = left->integer;
+    bool has_ttl = left->type == REDIS_REPLY_INTEGER;
+    freeReplyObject(left);
+    /* The key was deleted, or changed its type, after it was measured. */
+    bool is_gone = item->reply->type == REDIS_REPLY_NIL || has_prefix(item->reply, "WRONGTYPE");
+    if (is_gone || (has_ttl && (ttl_ms == -2 || ttl_ms == 0))) {
+        item->kind = REDIS_MISSING;
+        return ERROR_NONE;
+    }
+    if (item->reply->type != REDIS_REPLY_STRING || !has_ttl) {
+        return refuse("GET", item->reply, error);
+    }
+    item->entry.value = text_of(item->reply);
+    item->entry.ttl_ms = ttl_ms > 0 ? ttl_ms : 0;
+    item->kind = item->reply->len > LIMIT_VALUE_SIZE_MAX ? REDIS_BAD_VALUE : REDIS_STRING;
+    return ERROR_NONE;
+}
+
+enum error_code redis_source_read(struct redis_source *source, struct redis_item *items,
+                                  size_t count, struct error *error) {
+    enum error_code code = ERROR_NONE;
+    for (size_t i = 0; i < count; i++) {
+        if (items[i].kind == REDIS_STRING) {
+            ask(source, "GET", items[i].entry.key);
+            ask(source, "PTTL", items[i].entry.key);
+        }
+    }
+    for (size_t i = 0; i < count && code == ERROR_NONE; i++) {
+        if (items[i].kind == REDIS_STRING) {
+            code = take_value(source, &items[i], error);
+        }
+    }
+    return code;
+}
+
+void redis_items_free(struct redis_item *items, size_t count) {
+    for (size_t i = 0; i < count; i++) {
+        freeReplyObject(items[i].reply);
+        items[i].reply = NULL;
+    }
+}

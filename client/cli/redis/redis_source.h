@@ -1,0 +1,81 @@
+/* Scans the keys of a running Redis, Valkey or KeyDB, and tracks which of them change.
+ *
+ * Changes come from the invalidation messages for client-side caches (CLIENT TRACKING in broadcast
+ * mode). These need no server configuration, and name every key that is written, expires or is
+ * evicted. They arrive on a separate connection and carry no values. A caller that scans all keys
+ * after redis_source_follow(), and rereads each reported key, ends up with the server's state. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/key_set.h"
+#include "client/cli/redis/redis_link.h"
+#include "formats/entries.h"
+
+enum { SOURCE_PORTION = 1000 };
+
+struct redis_source {
+    struct redis_link data;
+    struct redis_link feed; /* open while changes are tracked */
+    struct slice pattern;   /* selects keys; empty selects all */
+    struct buffer cursor;   /* of the scan */
+    struct key_set changed; /* reported keys that the caller has not taken yet */
+    bool was_emptied;       /* by FLUSHALL or FLUSHDB, which report no key names */
+    uint64_t n_pongs;
+};
+
+/* What a key holds. */
+enum redis_kind {
+    REDIS_STRING,
+    REDIS_MISSING,
+    REDIS_HASH,
+    REDIS_LIST,
+    REDIS_SET,
+    REDIS_ZSET,
+    REDIS_STREAM,
+    REDIS_OTHER,
+    REDIS_BAD_KEY,   /* empty, or longer than LIMIT_KEY_SIZE */
+    REDIS_BAD_VALUE, /* longer than a server takes */
+    REDIS_NOT_KEYV,  /* a Keyv value was expected, but this is not one */
+    REDIS_KINDS
+};
+
+struct redis_item {
+    struct entry entry; /* key: the caller's; value and ttl_ms: from redis_source_read() */
+    enum redis_kind kind;
+    size_t size;       /* of the value */
+    redisReply *reply; /* holds the value */
+};
+
+enum error_code redis_source_open(struct redis_source *source, const struct redis_url *url,
+                                  const char *pattern, struct error *error);
+void redis_source_close(struct redis_source *source);
+enum error_code redis_source_count(struct redis_source *source, uint64_t *count,
+                                   struct error *error);
+
+/* Returns a warning about the server for the user, or NULL. */
+const char *redis_source_warning(struct redis_source *source);
+
+/* Starts tracking changes. Returns ERROR_GENERIC if the server does not support or permit it. */
+enum error_code redis_source_follow(struct redis_source *source, const struct redis_url *url,
+                                    struct error *error);
+/* Adds reported keys to `changed`. Waits up to `wait_ms` for the first one. */
+enum error_code redis_source_listen(struct redis_source *source, int wait_ms, struct error *error);
+/* Fails if the data connection is lost, which also ends change tracking. Serves as a keepalive too,
+ * because servers close idle connections. */
+enum error_code redis_source_ping(struct redis_source *source, struct error *error);
+/* Waits until `changed` includes every key that was written before this call. */
+enum error_code redis_source_settle(struct redis_source *source, struct error *error);
+
+/* Returns the next keys as an array that the caller frees. *is_last marks the end of the scan. */
+enum error_code redis_source_scan(struct redis_source *source, redisReply **keys, bool *is_last,
+                                  struct error *error);
+/* Fills kind and size of up to SOURCE_PORTION items. */
+enum error_code redis_source_measure(struct redis_source *source, struct redis_item *items,
+                                     size_t count, struct error *error);
+/* Reads the values and TTLs of the string items, some of which may have been deleted since. Call
+ * redis_items_free() afterwards, even on error. */
+enum error_code redis_source_read(struct redis_source *source, struct redis_item *items,
+                                  size_t count, struct error *error);
+void redis_items_free(struct redis_item *items, size_t count);

@@ -1,0 +1,132 @@
+#include "client/cli/redis/redis_url.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/bytes.h"
+#include "base/number.h"
+
+enum { LAST_DB = 1000000 };
+
+static const char *const schemes[] = {"redis://", "rediss://", "unix://"};
+enum scheme { REDIS, REDISS, UNIX, SCHEMES };
+
+static enum scheme scheme_of(const char *text) {
+    for (size_t i = 0; i < SCHEMES; i++) {
+        if (strncmp(text, schemes[i], strlen(schemes[i])) == 0) {
+            return (enum scheme)i;
+        }
+    }
+    return SCHEMES;
+}
+
+bool redis_url_is(const char *text) {
+    return scheme_of(text) != SCHEMES;
+}
+
+/* Returns the user information including its @, or an empty slice. The last @ is used, because the
+ * password may contain an unescaped one. */
+static struct slice login_of(struct slice rest) {
+    size_t size = 0;
+    for (size_t i = 0; i < rest.size && rest.data[i] != '/'; i++) {
+        size = rest.data[i] == '@' ? i + 1 : size;
+    }
+    return slice_make(rest.data, size);
+}
+
+/* [USER][:PASSWORD] */
+static bool read_login(struct slice login, struct redis_url *url) {
+    struct slice user = slice_cut(&login, ':');
+    return percent_decode(user, url->user, REDIS_URL_TEXT) &&
+           percent_decode(login, url->password, REDIS_URL_TEXT);
+}
+
+static bool read_db(struct slice text, struct redis_url *url) {
+    int64_t number = 0;
+    if (text.size > 0 && (!number_parse_integer(text, &number) || number < 0 || number > LAST_DB)) {
+        return false;
+    }
+    url->db = (uint32_t)number;
+    return true;
+}
+
+static bool read_port(struct slice text, struct redis_url *url) {
+    int64_t number;
+    if (!number_parse_integer(text, &number) || number < 1 || number > 65535) {
+        return false;
+    }
+    snprintf(url->port, sizeof url->port, "%" PRId64, number);
+    return true;
+}
+
+/* HOST, HOST:PORT, [IPV6] or [IPV6]:PORT. */
+static bool read_address(struct slice text, struct redis_url *url) {
+    struct slice host = text;
+    bool has_port;
+    memcpy(url->port, "6379", sizeof "6379");
+    if (slice_has_prefix(text, "[")) {
+        text = slice_make(text.data + 1, text.size - 1);
+        if (!slice_try_cut(&text, ']', &host) || (text.size > 0 && text.data[0] != ':')) {
+            return false;
+        }
+        has_port = text.size > 0;
+        (void)slice_cut(&text, ':');
+    } else {
+        has_port = slice_try_cut(&text, ':', &host);
+    }
+    return host.size > 0 && percent_decode(host, url->host, REDIS_URL_TEXT) &&
+           (!has_port || read_port(text, url));
+}
+
+static bool read_server(struct slice text, struct redis_url *url) {
+    struct slice address = slice_cut(&text, '/');
+    return read_address(address, url) && read_db(text, url);
+}
+
+static bool read_socket(struct slice path, struct redis_url *url) {
+    url->is_socket = true;
+    return path.size >= 2 && path.data[0] == '/' && percent_decode(path, url->host, REDIS_URL_TEXT);
+}
+
+/* Parses db=DB. Sets *is_unknown for any other parameter. */
+static bool read_query(struct slice query, struct redis_url *url, bool *is_unknown) {
+    while (query.size > 0) {
+        struct slice value = slice_cut(&query, '&');
+        *is_unknown = !slice_equal(slice_cut(&value, '='), slice_of("db"));
+        if (*is_unknown || value.size == 0 || url->db != 0 || !read_db(value, url)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+enum error_code redis_url_parse(const char *text, struct redis_url *url, struct error *error) {
+    enum scheme scheme = scheme_of(text);
+    *url = (struct redis_url){.has_tls = scheme == REDISS};
+    struct slice rest = slice_of(text + (scheme != SCHEMES ? strlen(schemes[scheme]) : 0));
+    struct slice login = login_of(rest);
+    bool good = scheme != SCHEMES;
+    if (good && login.size > 0) {
+        good = read_login(slice_make(login.data, login.size - 1), url);
+        rest = slice_make(rest.data + login.size, rest.size - login.size);
+    }
+    bool is_unknown = false;
+    struct slice place = slice_cut(&rest, '?');
+    good = good && (scheme == UNIX ? read_socket(place, url) : read_server(place, url)) &&
+           read_query(rest, url, &is_unknown);
+    snprintf(url->label, sizeof url->label, "%s%s%s/%" PRIu32, url->host, url->is_socket ? "" : ":",
+             url->port, url->db);
+    if (is_unknown) {
+        return error_set(error, ERROR_INVALID,
+                         "the only query parameter that a Redis URL supports is db=DB");
+    }
+    if (!good) {
+        return error_set(
+            error, ERROR_INVALID,
+            "expected redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// with TLS, or "
+            "unix:///PATH[?db=DB]; special characters of a password are "
+            "percent-encoded, such as %%40 for @");
+    }
+    return ERROR_NONE;
+}

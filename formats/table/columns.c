@@ -1,0 +1,224 @@
+#include "formats/table/columns.h"
+
+#include <ctype.h>
+#include <stdio.h>
+
+#include "base/settings_text.h"
+
+/* Deno KV's column names are omitted, because they have no meaning in other tables. */
+static const char *const names[] = {"key", "value", "ttl_ms", "namespace", "expires"};
+
+/* Quoted white space is data. */
+static bool is_blank(const struct row *row, size_t i) {
+    struct slice cell = row_cell(row, i);
+    return cell.size == 0 || (!row->is_quoted[i] && settings_text_trim(cell).size == 0);
+}
+
+size_t columns_width(const struct row *row) {
+    size_t width = row->count;
+    while (width > 0 && is_blank(row, width - 1)) {
+        width--;
+    }
+    return width;
+}
+
+size_t columns_place_of(const struct row *row, const char *name) {
+    for (size_t i = 0; i < row->count; i++) {
+        if (slice_equal_nocase(settings_text_trim(row_cell(row, i)), name)) {
+            return i;
+        }
+    }
+    return ROW_CELLS;
+}
+
+static void find_places(struct columns *columns, const struct row *row) {
+    for (size_t i = 0; i < COLUMNS; i++) {
+        columns->places[i] =
+            i < sizeof names / sizeof names[0] ? columns_place_of(row, names[i]) : ROW_CELLS;
+    }
+    columns->width = columns_width(row);
+    columns->ttl_unit_ms = 1;
+}
+
+static bool is_known(const struct columns *columns, size_t place) {
+    for (size_t i = 0; i < COLUMNS; i++) {
+        if (columns->places[i] == place) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Detects a Keyv table, whose key column may be called `id`. In other tables, `namespace` and
+ * `expires` are ordinary columns. */
+static void look_for_keyv(struct columns *columns, const struct row *row) {
+    size_t *places = columns->places;
+    size_t key = places[COLUMN_KEY];
+    places[COLUMN_KEY] = key != ROW_CELLS ? key : columns_place_of(row, "id");
+    bool is_keyv = places[COLUMN_KEY] != ROW_CELLS && places[COLUMN_VALUE] != ROW_CELLS;
+    for (size_t i = 0; i < columns->width; i++) {
+        is_keyv = is_keyv && is_known(columns, i);
+    }
+    if (!is_keyv) {
+        places[COLUMN_KEY] = key;
+    }
+    if (!is_keyv || places[COLUMN_NAMESPACE] == ROW_CELLS || places[COLUMN_EXPIRES] == ROW_CELLS) {
+        places[COLUMN_NAMESPACE] = ROW_CELLS;
+        places[COLUMN_EXPIRES] = ROW_CELLS;
+    }
+}
+
+static void look_for_deno(struct columns *columns, const struct row *row) {
+    size_t key = columns_place_of(row, "k");
+    size_t value = columns_place_of(row, "v");
+    size_t encoding = columns_place_of(row, "v_encoding");
+    if (key != ROW_CELLS && value != ROW_CELLS && encoding != ROW_CELLS) {
+        columns->places[COLUMN_KEY] = key;
+        columns->places[COLUMN_VALUE] = value;
+        columns->places[COLUMN_ENCODING] = encoding;
+        columns->places[COLUMN_ENDS] = columns_place_of(row, "expiration_ms");
+    }
+}
+
+/* In a table with two columns, identifying one also identifies the other. */
+static void complete_pair(struct columns *columns, const struct row *row) {
+    size_t *places = columns->places;
+    if (columns->width != 2 || places[COLUMN_TTL] != ROW_CELLS) {
+        return;
+    }
+    size_t key = places[COLUMN_KEY] != ROW_CELLS ? places[COLUMN_KEY] : columns_place_of(row, "id");
+    if (key != ROW_CELLS && places[COLUMN_VALUE] == ROW_CELLS) {
+        places[COLUMN_KEY] = key;
+        places[COLUMN_VALUE] = 1 - key;
+    } else if (key == ROW_CELLS && places[COLUMN_VALUE] != ROW_CELLS) {
+        places[COLUMN_KEY] = 1 - places[COLUMN_VALUE];
+    }
+}
+
+bool columns_are_names(const struct row *row) {
+    struct columns columns = {.width = 0};
+    find_places(&columns, row);
+    look_for_keyv(&columns, row);
+    look_for_deno(&columns, row);
+    return columns.places[COLUMN_KEY] != ROW_CELLS && columns.places[COLUMN_VALUE] != ROW_CELLS;
+}
+
+bool columns_may_be_names(const struct row *row) {
+    return columns_place_of(row, names[COLUMN_KEY]) != ROW_CELLS ||
+           columns_place_of(row, names[COLUMN_VALUE]) != ROW_CELLS;
+}
+
+void columns_take_order(struct columns *columns, size_t width) {
+    for (size_t i = 0; i < COLUMNS; i++) {
+        columns->places[i] = ROW_CELLS;
+    }
+    columns->places[COLUMN_KEY] = 0;
+    columns->places[COLUMN_VALUE] = 1;
+    columns->width = width;
+}
+
+/* --- expiries --------------------------------------------------------------------------------- */
+
+enum { PLAIN_NAME = 24 };
+
+/* Reduces a name to lowercase letters and digits, so "TTL (ms)" becomes "ttlms". May truncate. */
+static void simplify(struct slice name, char out[PLAIN_NAME]) {
+    size_t size = 0;
+    for (size_t i = 0; i < name.size && size + 1 < PLAIN_NAME; i++) {
+        if (name.data[i] < 0x80 && isalnum(name.data[i])) {
+            out[size++] = (char)tolower(name.data[i]);
+        }
+    }
+    out[size] = '\0';
+}
+
+/* Returns the unit of a TTL column in milliseconds, or 0 if the name does not specify one. */
+static int64_t ttl_unit(const char *name) {
+    static const struct {
+        const char *name;
+        int64_t ms;
+    } units[] = {{"ttlms", 1},         {"ttlmillis", 1},  {"ttlmilliseconds", 1},
+                 {"ttlseconds", 1000}, {"ttlsecs", 1000}, {"ttlsec", 1000}};
+    for (size_t i = 0; i < sizeof units / sizeof units[0]; i++) {
+        if (strcmp(name, units[i].name) == 0) {
+            return units[i].ms;
+        }
+    }
+    return 0;
+}
+
+static bool looks_like_expiry(const char *name) {
+    static const char *const whole[] = {"exp",      "ex",         "px",         "pttl",
+                                        "lifetime", "timetolive", "validuntil", "maxage"};
+    size_t size = strlen(name);
+    for (size_t i = 0; i < sizeof whole / sizeof whole[0]; i++) {
+        if (strcmp(name, whole[i]) == 0) {
+            return true;
+        }
+    }
+    return strstr(name, "expir") != NULL || strncmp(name, "ttl", 3) == 0 ||
+           (size >= 3 && strcmp(name + size - 3, "ttl") == 0);
+}
+
+/* Finds a TTL column with another name than ttl_ms. Returns false if a column looks like an expiry
+ * but cannot be interpreted. */
+static bool find_ttl(struct columns *columns, const struct row *row, char reason[COLUMNS_REASON]) {
+    char name[PLAIN_NAME];
+    size_t doubtful = ROW_CELLS;
+    for (size_t i = 0; i < columns->width && columns->places[COLUMN_TTL] == ROW_CELLS; i++) {
+        if (is_known(columns, i)) {
+            continue;
+        }
+        simplify(row_cell(row, i), name);
+        int64_t unit = ttl_unit(name);
+        if (unit > 0) {
+            columns->places[COLUMN_TTL] = i;
+            columns->ttl_unit_ms = unit;
+            buffer_append_slice(&columns->ttl, settings_text_trim(row_cell(row, i)));
+        } else if (looks_like_expiry(name) && doubtful == ROW_CELLS) {
+            doubtful = i;
+        }
+    }
+    if (columns->places[COLUMN_TTL] != ROW_CELLS || doubtful == ROW_CELLS) {
+        return true;
+    }
+    struct slice cell = settings_text_trim(row_cell(row, doubtful));
+    snprintf(reason, COLUMNS_REASON,
+             "the column '%.*s' looks like an expiry, but its unit is unknown: name it ttl_ms, "
+             "with the milliseconds that are left, or remove it",
+             (int)(cell.size < 64 ? cell.size : 64), (const char *)cell.data);
+    return false;
+}
+
+/* --- the header row --------------------------------------------------------------------------- */
+
+bool columns_take_names(struct columns *columns, const struct row *row,
+                        char reason[COLUMNS_REASON]) {
+    columns->ttl.size = 0;
+    find_places(columns, row);
+    look_for_keyv(columns, row);
+    look_for_deno(columns, row);
+    complete_pair(columns, row);
+    if (columns->places[COLUMN_KEY] == ROW_CELLS || columns->places[COLUMN_VALUE] == ROW_CELLS) {
+        snprintf(reason, COLUMNS_REASON,
+                 "cannot identify the key and value columns; name them key and value in the file");
+        return false;
+    }
+    if (!find_ttl(columns, row, reason)) {
+        return false;
+    }
+    /* Its other columns are internal. */
+    bool is_deno = columns->places[COLUMN_ENCODING] != ROW_CELLS;
+    for (size_t i = 0; i < columns->width && !is_deno; i++) {
+        struct slice name = settings_text_trim(row_cell(row, i));
+        if (!is_known(columns, i) && name.size > 0) {
+            key_set_add(&columns->others, name);
+        }
+    }
+    return true;
+}
+
+void columns_free(struct columns *columns) {
+    key_set_free(&columns->others);
+    buffer_free(&columns->ttl);
+}

@@ -1,0 +1,505 @@
+#include "formats/table/sql_dump.h"
+
+#include "base/settings_text.h"
+#include "formats/table/copy_text.h"
+#include "formats/table/sql_value.h"
+
+enum { SQL_OTHERS = 5 };
+
+struct reading {
+    struct sql_dump *dump;
+    struct sql_text text;
+    struct row *row;
+    enum sql_names *names;
+};
+
+static bool take_any(struct sql_text *text, const char *const *words, size_t count) {
+    for (size_t i = 0; i < count; i++) {
+        if (sql_take_word(text, words[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+#define TAKE_ANY(text, words) take_any(text, words, sizeof(words) / sizeof((words)[0]))
+
+/* --- tables ----------------------------------------------------------------------------------- */
+
+/* DATABASE.TABLE, or a TABLE in the current database. */
+struct table_name {
+    struct buffer database;
+    struct buffer table;
+};
+
+static void name_free(struct table_name *name) {
+    buffer_free(&name->database);
+    buffer_free(&name->table);
+}
+
+static enum row_status take_table(struct sql_text *text, struct table_name *name) {
+    buffer_append_slice(&name->database, buffer_slice(&text->writer->database));
+    enum row_status status = sql_take_name(text, &name->table);
+    while (status == ROW_OK && sql_take_sign(text, '.')) {
+        buffer_assign(&name->database, buffer_slice(&name->table));
+        name->table.size = 0;
+        status = sql_take_name(text, &name->table);
+    }
+    return status;
+}
+
+/* Whether it is the table that is wanted, by its name or by DATABASE.NAME. */
+static bool is_wanted(const struct sql_dump *dump, const struct table_name *name) {
+    struct slice wanted = slice_of(dump->table);
+    size_t size = name->database.size;
+    if (slice_equal_nocase(buffer_slice(&name->table), dump->table)) {
+        return true;
+    }
+    return size > 0 && wanted.size > size + 1 && wanted.data[size] == '.' &&
+           memcmp(wanted.data, name->database.data, size) == 0 &&
+           slice_equal_nocase(buffer_slice(&name->table), dump->table + size + 1);
+}
+
+/* Tables with the same name in different databases must not be merged. */
+static enum row_status note_found(struct reading *reading, const struct table_name *name) {
+    struct sql_dump *dump = reading->dump;
+    if (dump->found && !slice_equal(buffer_slice(&dump->database), buffer_slice(&name->database))) {
+        return sql_bad(
+            &reading->text,
+            "several databases in the dump have a table of this name; use --table DATABASE.TABLE");
+    }
+    if (!dump->found) {
+        buffer_append_slice(&dump->database, buffer_slice(&name->database));
+    }
+    dump->found = true;
+    dump->begins = true;
+    return ROW_OK;
+}
+
+/* --- columns ---------------------------------------------------------------------------------- */
+
+static uint32_t find_bytea_cells(const struct sql_dump *dump, const struct row *names) {
+    uint32_t cells = 0;
+    for (size_t column = 0; column < dump->columns.count; column++) {
+        for (size_t i = 0; (dump->bytea_columns >> column & 1) != 0 && i < names->count; i++) {
+            cells |= (uint32_t)slice_equal(row_cell(names, i), row_cell(&dump->columns, column))
+                     << i;
+        }
+    }
+    return cells;
+}
+
+/* Reads the optional column list (NAME, ...), which defaults to that of CREATE TABLE. */
+static enum row_status take_columns(struct reading *reading) {
+    struct sql_text *text = &reading->text;
+    if (!sql_take_sign(text, '(')) {
+        if (reading->dump->columns.count > 0) {
+            row_copy(reading->row, &reading->dump->columns);
+            *reading->names = SQL_IS_CREATED;
+        }
+        return ROW_OK;
+    }
+    *reading->names = SQL_IS_NAMES;
+    do {
+        enum row_status status = sql_take_name(text, &reading->row->text);
+        if (status != ROW_OK || !row_end_cell(reading->row, false)) {
+            return status != ROW_OK ? status : ROW_BAD;
+        }
+    } while (sql_take_sign(text, ','));
+    if (sql_take_sign(text, ')')) {
+        return ROW_OK;
+    }
+    return text->at == text->text.size ? sql_at_end(text) : sql_bad(text, "expected a )");
+}
+
+/* Whether a word in CREATE TABLE starts a constraint. KEY is a column name except in MySQL. */
+static bool is_constraint(const struct sql_text *text, struct slice word) {
+    static const char *const words[] = {"CONSTRAINT", "PRIMARY", "UNIQUE",   "FOREIGN", "CHECK",
+                                        "EXCLUDE",    "INDEX",   "FULLTEXT", "SPATIAL", "LIKE"};
+    for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
+        if (slice_equal_nocase(word, words[i])) {
+            return true;
+        }
+    }
+    return slice_equal_nocase(word, "KEY") && text->writer->strings == SQL_STRINGS_ESCAPED;
+}
+
+/* Skips to the comma or parenthesis that ends a column definition. */
+static enum row_status pass_definition(struct sql_text *text) {
+    enum row_status status = ROW_OK;
+    unsigned ignored = 0;
+    for (unsigned depth = 0; status == ROW_OK;) {
+        sql_skip_space(text);
+        int c = sql_peek(text, 0);
+        if (depth == 0 && (c == ',' || c == ')')) {
+            break;
+        }
+        depth += c == '(';
+        depth -= c == ')';
+        status = c < 0 ? sql_at_end(text) : sql_pass_token(text, &ignored);
+    }
+    return status;
+}
+
+/* Reads the column names that follow the table name in a complete CREATE TABLE statement. Records
+ * none if the syntax is unexpected. */
+static void learn_columns(struct sql_dump *dump, struct sql_text *text) {
+    struct row *columns = &dump->columns;
+    dump->bytea_columns = 0;
+    enum row_status status = sql_take_sign(text, '(') ? ROW_OK : ROW_BAD;
+    row_clear(columns);
+    while (status == ROW_OK) {
+        size_t start = columns->text.size;
+        sql_skip_space(text);
+        bool is_quoted = !sql_is_word(sql_peek(text, 0));
+        status = sql_take_name(text, &columns->text);
+        size_t size = columns->text.size - start;
+        struct slice name = size > 0 ? slice_make(columns->text.data + start, size) : slice_of("");
+        if (!is_quoted && is_constraint(text, name)) {
+            columns->text.size = start;
+        } else if (status == ROW_OK && !row_end_cell(columns, false)) {
+            status = ROW_BAD;
+        } else if (status == ROW_OK &&
+                   (sql_take_word(text, "bytea") || sql_take_word(text, "\"bytea\""))) {
+            dump->bytea_columns |= UINT32_C(1) << (columns->count - 1);
+        }
+        status = status == ROW_OK ? pass_definition(text) : status;
+        if (status == ROW_OK && !sql_take_sign(text, ',')) {
+            return;
+        }
+    }
+    row_clear(columns);
+}
+
+static enum row_status read_create(struct reading *reading) {
+    static const char *const kinds[] = {"TEMP",  "TEMPORARY", "UNLOGGED", "GLOBAL",
+                                        "LOCAL", "OR",        "REPLACE"};
+    static const char *const with_body[] = {"TRIGGER", "FUNCTION", "PROCEDURE"};
+    static const char *const conditions[] = {"IF", "NOT", "EXISTS"};
+    struct sql_text *text = &reading->text;
+    while (TAKE_ANY(text, kinds)) {
+    }
+    if (!sql_take_word(text, "TABLE")) {
+        return sql_pass_statement(text, TAKE_ANY(text, with_body));
+    }
+    while (TAKE_ANY(text, conditions)) {
+    }
+    struct sql_text inner = *text;
+    enum row_status status = sql_pass_statement(text, false);
+    struct table_name name = {.table = {0}};
+    inner.text.size = text->at;
+    inner.is_whole = true;
+    if (status == ROW_NONE && take_table(&inner, &name) == ROW_OK &&
+        is_wanted(reading->dump, &name)) {
+        learn_columns(reading->dump, &inner);
+    }
+    name_free(&name);
+    return status;
+}
+
+/* --- rows ------------------------------------------------------------------------------------- */
+
+/* Reads the table name of INSERT INTO or COPY. For the requested table, sets *wanted and stores the
+ * column names in the row. */
+static enum row_status enter_table(struct reading *reading, bool *wanted) {
+    struct sql_dump *dump = reading->dump;
+    struct table_name name = {.table = {0}};
+    enum row_status status = take_table(&reading->text, &name);
+    *wanted = status == ROW_OK && is_wanted(dump, &name);
+    if (*wanted) {
+        status = take_columns(reading);
+        dump->bytea_cells = find_bytea_cells(dump, reading->row);
+        status = status == ROW_OK ? note_found(reading, &name) : status;
+    } else if (status == ROW_OK && dump->others.count < SQL_OTHERS) {
+        key_set_add(&dump->others, buffer_slice(&name.table));
+    }
+    name_free(&name);
+    return status;
+}
+
+/* Consumes VALUES and any OVERRIDING clause before it. */
+static enum row_status take_values_word(struct sql_text *text) {
+    enum { LONGEST = 40 };
+    static const char *const before[] = {"OVERRIDING", "SYSTEM", "USER", "VALUE"};
+    size_t start = text->at;
+    while (TAKE_ANY(text, before)) {
+    }
+    if (sql_take_word(text, "VALUES")) {
+        return ROW_OK;
+    }
+    return text->text.size - start < LONGEST && !text->is_whole
+               ? ROW_MORE
+               : sql_bad(text, "unsupported SQL statement");
+}
+
+static enum row_status read_insert(struct reading *reading) {
+    static const char *const before[] = {"OR",       "IGNORE",       "REPLACE", "ABORT",
+                                         "ROLLBACK", "FAIL",         "DELAYED", "LOW_PRIORITY",
+                                         "INTO",     "HIGH_PRIORITY"};
+    struct sql_text *text = &reading->text;
+    bool wanted;
+    while (TAKE_ANY(text, before)) {
+    }
+    sql_skip_space(text);
+    text->writer->has_backticks = text->writer->has_backticks || sql_peek(text, 0) == '`';
+    enum row_status status = enter_table(reading, &wanted);
+    if (status == ROW_OK && !wanted) {
+        return sql_pass_simple(text);
+    }
+    status = status == ROW_OK ? take_values_word(text) : status;
+    if (status != ROW_OK) {
+        return status;
+    }
+    reading->dump->place = SQL_VALUES;
+    return *reading->names != SQL_IS_ROW ? ROW_OK : ROW_NONE;
+}
+
+static enum row_status read_copy(struct reading *reading) {
+    struct sql_text *text = &reading->text;
+    bool wanted;
+    text->writer->strings = SQL_STRINGS_PLAIN;
+    enum row_status status = enter_table(reading, &wanted);
+    status = status == ROW_OK ? sql_pass_statement(text, false) : status;
+    if (status != ROW_NONE) {
+        return status;
+    }
+    const uint8_t *at = text->text.data + text->at;
+    const uint8_t *end = memchr(at, '\n', text->text.size - text->at);
+    if (end == NULL) {
+        return sql_at_end(text);
+    }
+    text->at = (size_t)(end + 1 - text->text.data);
+    reading->dump->place = wanted ? SQL_COPY : SQL_COPY_OTHER;
+    return *reading->names != SQL_IS_ROW ? ROW_OK : ROW_NONE;
+}
+
+/* --- other statements ------------------------------------------------------------------------- */
+
+/* UPDATE, DELETE and TRUNCATE are skipped for other tables. The latter two are also harmless before
+ * the first row. */
+static enum row_status read_change(struct reading *reading, bool is_update) {
+    static const char *const before[] = {"LOW_PRIORITY", "IGNORE", "QUICK",
+                                         "FROM",         "TABLE",  "ONLY"};
+    struct sql_text *text = &reading->text;
+    struct table_name name = {.table = {0}};
+    while (TAKE_ANY(text, before)) {
+    }
+    enum row_status status = take_table(text, &name);
+    bool wanted = status == ROW_OK && is_wanted(reading->dump, &name);
+    name_free(&name);
+    if (wanted && (is_update || reading->dump->found)) {
+        return sql_bad(text, "the dump updates or deletes rows of the table; create a dump that "
+                             "has only INSERT statements");
+    }
+    return status == ROW_OK ? sql_pass_simple(text) : status;
+}
+
+static enum row_status read_use(struct reading *reading) {
+    struct buffer name = {0};
+    enum row_status status = sql_take_name(&reading->text, &name);
+    if (status == ROW_OK) {
+        struct buffer *database = &reading->dump->writer.database;
+        buffer_assign(database, buffer_slice(&name));
+        status = sql_pass_simple(&reading->text);
+    }
+    buffer_free(&name);
+    return status;
+}
+
+/* Returns the next line, or an empty slice if it is incomplete. */
+static struct slice next_line(struct sql_text *text) {
+    struct slice rest = slice_make(text->text.data + text->at, text->text.size - text->at);
+    const uint8_t *end = rest.size > 0 ? memchr(rest.data, '\n', rest.size) : NULL;
+    if (end != NULL || text->is_whole) {
+        rest.size = end != NULL ? (size_t)(end + 1 - rest.data) : rest.size;
+        text->at += rest.size;
+        return rest;
+    }
+    return slice_make(rest.data, 0);
+}
+
+static bool is_semicolon(struct slice line) {
+    return slice_equal(settings_text_trim(line), slice_of(";"));
+}
+
+/* Whether the line is "DELIMITER ;". */
+static bool ends_delimited(struct slice line) {
+    static const char word[] = "DELIMITER";
+    size_t size = sizeof word - 1;
+    return line.size > size && slice_equal_nocase(slice_make(line.data, size), word) &&
+           is_semicolon(slice_make(line.data + size, line.size - size));
+}
+
+/* Skips the statements under a custom DELIMITER, which define triggers or procedures. */
+static enum row_status pass_delimited(struct sql_text *text) {
+    struct slice line = next_line(text);
+    bool is_over = is_semicolon(line);
+    while (line.size > 0 && !is_over) {
+        line = next_line(text);
+        is_over = ends_delimited(line);
+    }
+    return line.size > 0 ? ROW_NONE : sql_at_end(text);
+}
+
+static enum row_status read_other(struct reading *reading) {
+    static const char *const of_sqlite[] = {"PRAGMA", "BEGIN TRANSACTION"};
+    static const char *const of_mysql[] = {"LOCK"};
+    struct sql_text *text = &reading->text;
+    struct sql_writer *writer = text->writer;
+    size_t start = text->at;
+    if (sql_take_word(text, "ROLLBACK")) {
+        return sql_bad(text, "the dump ends in ROLLBACK, which sqlite3 writes when it cannot read "
+                             "the whole database");
+    }
+    bool is_set = sql_take_word(text, "SET");
+    if (writer->strings == SQL_STRINGS_UNKNOWN && !is_set) {
+        writer->strings = TAKE_ANY(text, of_sqlite)  ? SQL_STRINGS_PLAIN
+                          : TAKE_ANY(text, of_mysql) ? SQL_STRINGS_ESCAPED
+                                                     : SQL_STRINGS_UNKNOWN;
+    }
+    enum row_status status = sql_pass_simple(text);
+    if (is_set && status == ROW_NONE) {
+        sql_learn(writer, slice_make(text->text.data + start, text->at - start));
+    }
+    return status;
+}
+
+static enum row_status read_statement(struct reading *reading) {
+    static const char *const inserts[] = {"INSERT", "REPLACE"};
+    static const char *const removals[] = {"DELETE", "TRUNCATE"};
+    struct sql_text *text = &reading->text;
+    text->is_between = true;
+    sql_skip_space(text);
+    text->is_between = false;
+    if (text->at == text->text.size) {
+        return text->is_whole ? ROW_NONE : ROW_MORE;
+    }
+    return TAKE_ANY(text, inserts)            ? read_insert(reading)
+           : sql_take_word(text, "COPY")      ? read_copy(reading)
+           : sql_take_word(text, "CREATE")    ? read_create(reading)
+           : sql_take_word(text, "UPDATE")    ? read_change(reading, true)
+           : TAKE_ANY(text, removals)         ? read_change(reading, false)
+           : sql_take_word(text, "USE")       ? read_use(reading)
+           : sql_take_word(text, "DELIMITER") ? pass_delimited(text)
+                                              : read_other(reading);
+}
+
+/* --- values ----------------------------------------------------------------------------------- */
+
+/* Reads (VALUE, ...) and a following comma. Anything other than a comma ends the statement. */
+static enum row_status read_values(struct reading *reading) {
+    struct sql_text *text = &reading->text;
+    if (!sql_take_sign(text, '(')) {
+        return text->at == text->text.size ? sql_at_end(text) : sql_bad(text, "expected a (");
+    }
+    do {
+        enum row_status status = sql_take_value(text, reading->row);
+        if (status != ROW_OK) {
+            return status;
+        }
+    } while (sql_take_sign(text, ','));
+    if (!sql_take_sign(text, ')')) {
+        return text->at == text->text.size ? sql_at_end(text) : sql_bad(text, "expected a )");
+    }
+    if (sql_take_sign(text, ',')) {
+        return ROW_OK;
+    }
+    enum row_status status = sql_pass_simple(text);
+    if (status == ROW_NONE) {
+        reading->dump->place = SQL_STATEMENTS;
+        status = ROW_OK;
+    }
+    return status;
+}
+
+/* Skips the COPY rows of another table, with any number of columns, up to the end marker. */
+static enum row_status pass_copied(struct reading *reading) {
+    enum { PORTION = 1 << 16 };
+    while (reading->text.at < PORTION) {
+        struct slice line = next_line(&reading->text);
+        if (line.size == 0) {
+            return reading->text.at > 0 ? ROW_NONE : sql_at_end(&reading->text);
+        }
+        if (slice_equal(settings_text_trim(line), slice_of("\\."))) {
+            reading->dump->place = SQL_STATEMENTS;
+            break;
+        }
+    }
+    return ROW_NONE;
+}
+
+static enum row_status read_copied(struct reading *reading) {
+    struct sql_text *text = &reading->text;
+    if (text->text.size == 0) {
+        return sql_at_end(text);
+    }
+    enum row_status status = copy_text_read(text->text, text->is_whole, reading->row, &text->at);
+    if (status == ROW_OK && text->text.data[text->at - 1] != '\n') {
+        return sql_at_end(text); /* the last value may be truncated */
+    }
+    if (status == ROW_NONE) {
+        reading->dump->place = SQL_STATEMENTS;
+    }
+    return status;
+}
+
+/* --- the whole dump --------------------------------------------------------------------------- */
+
+bool sql_dump_is(struct slice text) {
+    static const char *const first[] = {"PRAGMA", "BEGIN", "CREATE",  "INSERT",  "COPY",
+                                        "SET",    "START", "USE",     "LOCK",    "DROP",
+                                        "DELETE", "ALTER", "REPLACE", "TRUNCATE"};
+    struct sql_writer writer = {.strings = SQL_STRINGS_UNKNOWN};
+    struct sql_text sql = {.text = text, .is_whole = true, .writer = &writer};
+    bool is_dump = false;
+    if (text.size > 0 && text.data[0] != '\\') {
+        while (sql_take_sign(&sql, ';')) { /* follows one of MySQL's executable comments */
+        }
+        is_dump = TAKE_ANY(&sql, first) && (sql_peek(&sql, 0) == ' ' || sql_peek(&sql, 0) == ';');
+    }
+    buffer_free(&writer.database);
+    return is_dump;
+}
+
+enum row_status sql_dump_read(struct sql_dump *dump, struct slice text, bool is_whole,
+                              struct row *row, enum sql_names *names, size_t *used) {
+    struct reading reading = {.dump = dump,
+                              .text = {.text = text, .is_whole = is_whole, .writer = &dump->writer},
+                              .row = row,
+                              .names = names};
+    enum sql_strings strings = dump->writer.strings;
+    enum row_status status;
+    row_clear(row);
+    row->reason = NULL;
+    *names = SQL_IS_ROW;
+    switch (dump->place) {
+    case SQL_STATEMENTS:
+        status = read_statement(&reading);
+        break;
+    case SQL_VALUES:
+        status = read_values(&reading);
+        break;
+    case SQL_COPY:
+        status = read_copied(&reading);
+        break;
+    default:
+        status = pass_copied(&reading);
+        break;
+    }
+    if (status == ROW_OK && *names == SQL_IS_ROW && dump->bytea_cells != 0) {
+        status = sql_decode_bytea(&reading.text, row, dump->bytea_cells);
+    }
+    if (status == ROW_MORE) {
+        dump->writer.strings = strings; /* a later dialect setting must not apply to earlier text */
+    }
+    row->reason = reading.text.reason != NULL ? reading.text.reason : row->reason;
+    *used = reading.text.at;
+    return status;
+}
+
+void sql_dump_free(struct sql_dump *dump) {
+    key_set_free(&dump->others);
+    buffer_free(&dump->writer.database);
+    buffer_free(&dump->database);
+    row_free(&dump->columns);
+}

@@ -1,0 +1,39 @@
+/* Reads the rows of one table from an SQL dump of `sqlite3 FILE .dump`, pg_dump, mysqldump or a
+ * similar tool. It understands INSERT, REPLACE and COPY, and skips other statements and tables. A
+ * statement that would change rows that were already returned is rejected. */
+#pragma once
+
+#include "base/key_set.h"
+#include "formats/table/sql_text.h"
+
+enum sql_place { SQL_STATEMENTS, SQL_VALUES, SQL_COPY, SQL_COPY_OTHER };
+
+/* Starts as {.table = name}, which may be DATABASE.NAME. */
+struct sql_dump {
+    const char *table;
+    struct sql_writer writer;
+    enum sql_place place;
+    bool found;             /* the table has been seen */
+    struct buffer database; /* the database in which it was seen */
+    bool begins;            /* a new statement begins, which may have other columns */
+    struct row columns;     /* of the table, as CREATE TABLE names them */
+    uint32_t bytea_columns; /* a bit for each of `columns` that has the type bytea */
+    uint32_t bytea_cells;   /* the same, in the column order of the current statement */
+    struct key_set others;  /* the first skipped tables, for an error message */
+};
+
+/* The kind of row that sql_dump_read() returned. */
+enum sql_names {
+    SQL_IS_ROW,
+    SQL_IS_NAMES,  /* the column names of the current statement */
+    SQL_IS_CREATED /* the column names from CREATE TABLE */
+};
+
+/* Whether a text begins like such a dump. */
+bool sql_dump_is(struct slice text);
+
+/* Consumes *used bytes at the start of `text`. Returns ROW_OK for a data row or column names, and
+ * ROW_NONE if it skipped something else. Call it repeatedly until the text is consumed. */
+enum row_status sql_dump_read(struct sql_dump *dump, struct slice text, bool is_whole,
+                              struct row *row, enum sql_names *names, size_t *used);
+void sql_dump_free(struct sql_dump *dump);

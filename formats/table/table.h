@@ -1,0 +1,40 @@
+/* Reads keys and values from a table in CSV, PostgreSQL's COPY format or an SQL dump.
+ *
+ * The columns are key and value, in this order unless a header names them
+ * (formats/table/columns.h). Ambiguous input, such as a title above the table, is rejected. */
+#pragma once
+
+#include <stdint.h>
+
+#include "formats/input/window.h"
+#include "formats/table/columns.h"
+#include "formats/table/sql_dump.h"
+
+enum table_form { TABLE_NONE, TABLE_CSV, TABLE_COPY, TABLE_SQL };
+
+/* Starts as {.form = form, .sql = {.table = name}}. */
+struct table {
+    enum table_form form;
+    bool is_detected; /* the form was guessed from the content */
+    char separator;   /* of CSV; 0: not known yet */
+    struct sql_dump sql;
+    struct row row;
+    size_t used; /* size of the row that was returned last */
+    bool has_begun;
+    bool has_names; /* the column names are known */
+    struct columns columns;
+    struct buffer key; /* holds a key that was assembled from parts */
+    struct buffer value;
+    int64_t expires_ms; /* the row's expiry as a Unix time, or 0 if not given */
+    bool is_converted;  /* the row's value contained a type that JSON lacks */
+};
+
+/* Guesses the format from the start of the input. Returns TABLE_CSV or TABLE_COPY only if the first
+ * row is unambiguous: a header, or a row with a Keyv value. */
+enum table_form table_detect(struct slice text, bool is_whole);
+
+/* Reads the next row, which is valid until the next call. *found is false at the end. *ttl_ms is 0
+ * if the key does not expire. */
+enum error_code table_next(struct table *table, struct window *window, struct slice *key,
+                           struct slice *value, int64_t *ttl_ms, bool *found, struct error *error);
+void table_free(struct table *table);
