@@ -97,6 +97,16 @@ class ImportChecksTest(CliTest):
         self.assertEqual(node.call("PROJECT", "LIST")[1], [])
 
     @quick
+    def test_batches_fit_a_small_max_value(self):
+        node = self.start_node(max_value="64KiB")
+        rows = [(f"{i:04}" + "k" * 4000, "v" * 1000) for i in range(300)]
+        status, answer = http_import(node, table(rows), "format=csv")
+        self.assertEqual((status, answer.get("keys")), (200, 300), answer)
+        exported = self.run_cli("export", "-p", "web", "--format", "csv").out
+        _, *records = csv.reader(io.StringIO(exported.decode()))
+        self.assertTrue(records == [[*row, ""] for row in rows], exported[:100])
+
+    @quick
     def test_a_namespace_column_may_contain_colons(self):
         node = self.start_node()
         header = ("key", "value", "namespace", "expires")

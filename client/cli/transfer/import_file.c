@@ -6,50 +6,212 @@
 #include <unistd.h>
 
 #include "base/json.h"
+#include "base/search.h"
 #include "client/cli/read_file.h"
-#include "os/clock.h"
 
-/* A batch may have to wait for a new leader, or carry a value of many MiB. */
-enum { BATCH_TIMEOUT_MS = 60000 };
+enum {
+    /* A shared table interleaves its projects, and a transaction is limited to one project. The
+     * queue then holds this many batches, so that each transaction still carries many keys. */
+    QUEUE_BATCHES = 64,
+    PROJECTS_MAX = 250000,
+    SEEN_KEYS_BYTES = 32 * 1024 * 1024
+};
 
-/* --- options ---------------------------------------------------------------------------------- */
+struct destination {
+    struct import_target target; /* must be first */
+    char *name;
+    bool has_usage;
+    bool is_new;
+};
 
-static const struct {
-    const char *name;
-    const char *suffix; /* the file extension that selects this format, or NULL */
-    enum entries_form form;
-    enum table_form table;
-} forms[] = {{"auto", NULL, ENTRIES_AUTO, TABLE_NONE},
-             {"object", NULL, ENTRIES_OBJECT, TABLE_NONE},
-             {"lines", ".jsonl", ENTRIES_LINES, TABLE_NONE},
-             {"lines", ".ndjson", ENTRIES_LINES, TABLE_NONE},
-             {"wrangler", NULL, ENTRIES_WRANGLER, TABLE_NONE},
-             {"csv", ".csv", ENTRIES_TABLE, TABLE_CSV},
-             {"copy", NULL, ENTRIES_TABLE, TABLE_COPY},
-             {"sql", ".sql", ENTRIES_TABLE, TABLE_SQL},
-             {"mysql", NULL, ENTRIES_TABLE, TABLE_SQL}};
+/* --- refused rows ----------------------------------------------------------------------------- */
 
-enum { FORMS = sizeof forms / sizeof forms[0] };
-
-static bool has_suffix(const char *path, const char *suffix) {
-    size_t size = strlen(path);
-    size_t suffix_size = strlen(suffix);
-    return size >= suffix_size && strcasecmp(path + size - suffix_size, suffix) == 0;
-}
-
-/* Returns the index in `forms`, or FORMS if the name is unknown. */
-static size_t find_form(const char *name, const char *path) {
-    bool is_auto = name == NULL || strcmp(name, "auto") == 0;
-    for (size_t i = 0; i < FORMS; i++) {
-        bool is_this =
-            is_auto ? path != NULL && forms[i].suffix != NULL && has_suffix(path, forms[i].suffix)
-                    : strcmp(name, forms[i].name) == 0;
-        if (is_this) {
-            return i;
-        }
+/* Returns 0 if the import continues after a refused row, and otherwise `code`. */
+static int count_refused(struct import_file *file, int code) {
+    if (!file->importer.is_dry && !file->skips_refused) {
+        return code;
     }
-    return is_auto ? 0 : FORMS;
+    if (file->n_refused++ == 0) {
+        file->refused_code = code;
+    }
+    return EXIT_OK;
 }
+
+__attribute__((format(printf, 4, 5))) static int
+refuse_row(struct import_file *file, int code, uint64_t line, const char *format, ...) {
+    char reason[1024];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(reason, sizeof reason, format, arguments);
+    va_end(arguments);
+    return count_refused(
+        file, cli_fail(file->cli, code, "%s: line %" PRIu64 ": %s", file->name, line, reason));
+}
+
+/* Reports an error of the parser. Returns 0 if reading continues. */
+static int report_parse_error(struct import_file *file, struct slice message) {
+    enum resume resume = file->importer.entries.window.resume;
+    if (cli_interrupted) {
+        return cli_fail(file->cli, EXIT_INTERRUPTED, "interrupted");
+    }
+    int code = cli_fail(file->cli, EXIT_LOCAL, "%s: %.*s", file->name, (int)message.size,
+                        (const char *)message.data);
+    if (resume == RESUME_NEXT_ENTRY ||
+        (resume == RESUME_NEXT_LINE && file->importer.is_dry && !file->skips_refused)) {
+        return count_refused(file, code);
+    }
+    if (file->importer.is_dry && !file->cli->json) {
+        cli_note(file->cli,
+                 "the check is incomplete, because the file cannot be parsed after this error");
+    }
+    return code;
+}
+
+static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
+                          struct slice message) {
+    struct import_file *file = data;
+    const struct destination *project = file->batch_project;
+    if (cause == IMPORT_SYNTAX) {
+        return report_parse_error(file, message);
+    }
+    if (cause == IMPORT_NOT_KEYV) {
+        return refuse_row(file, EXIT_LOCAL, line,
+                          "the value is not Keyv's JSON, or contains a Buffer or a BigInt; "
+                          "--keyv projects stores it unchanged");
+    }
+    if (cause == IMPORT_QUOTA) {
+        return refuse_row(
+            file, EXIT_REFUSED, line, "project %s would exceed its quota of %" PRIu64 " bytes%s",
+            project->name, project->target.quota_bytes,
+            project->is_new ? " (default_quota); create it with a larger quota first" : "");
+    }
+    if (file->importer.replaces) {
+        return cli_fail(file->cli, EXIT_REFUSED,
+                        "the project was cleared, but part of the file was refused because the "
+                        "quota or limits changed during the import: %.*s",
+                        (int)message.size, (const char *)message.data);
+    }
+    return refuse_row(file, EXIT_REFUSED, line, "%.*s", (int)message.size,
+                      (const char *)message.data);
+}
+
+/* --- projects and batches --------------------------------------------------------------------- */
+
+static int select_namespace(void *data, const struct entry *entry, bool *is_valid) {
+    struct import_file *file = data;
+    if (!file->has_all_projects) {
+        return EXIT_OK;
+    }
+    struct slice name = keyv_namespace(entry);
+    ikv_project *project = NULL;
+    buffer_assign(&file->namespace, name);
+    buffer_put_u8(&file->namespace, '\0');
+    file->importer.keyv.project = (const char *)file->namespace.data;
+    *is_valid = strlen(file->importer.keyv.project) == name.size &&
+                ikv_project_open(file->cli->client, file->importer.keyv.project, NULL,
+                                 IKV_LINEARIZABLE, 0, &project) != IKV_ERR_INVALID;
+    ikv_project_close(project);
+    return *is_valid ? EXIT_OK
+                     : refuse_row(file, EXIT_LOCAL, entry->line,
+                                  "the key has no namespace that is a valid project name (1 to 128 "
+                                  "characters, no control characters)");
+}
+
+static int check_sizes(struct import_file *file, const struct entry *entry, bool *fits) {
+    *fits = entry->key.size > 0;
+    if (!*fits) {
+        return refuse_row(file, EXIT_LOCAL, entry->line,
+                          "the key is empty after its namespace is removed");
+    }
+    if (!file->importer.is_dry && !file->skips_refused) {
+        return EXIT_OK; /* the server's own error ends the import */
+    }
+    int code = import_limits_check_value(&file->limits, entry->value.size, fits);
+    return code != EXIT_OK || *fits
+               ? code
+               : refuse_row(file, EXIT_REFUSED, entry->line,
+                            "the value has %zu bytes, which exceeds the server's max_value",
+                            entry->value.size);
+}
+
+/* Adds the project if it is new. Returns NULL if there are too many. */
+static struct import_target *find_target(struct import_file *file, const char *name) {
+    size_t count = file->n_projects;
+    size_t low = 0;
+    LOWER_BOUND(low, count, i, strcmp(file->projects[i]->name, name) < 0);
+    if (low < count && strcmp(file->projects[low]->name, name) == 0) {
+        return &file->projects[low]->target;
+    }
+    if (count == PROJECTS_MAX) {
+        return NULL;
+    }
+    struct destination *project = mem_alloc(sizeof *project);
+    *project = (struct destination){.target = {.id = file->n_projects++, .name_size = strlen(name)},
+                                    .name = mem_strdup(name)};
+    memmove(file->projects + low + 1, file->projects + low,
+            (count - low) * sizeof(struct destination *));
+    file->projects[low] = project;
+    return &project->target;
+}
+
+static int admit_entry(void *data, const struct entry *entry, struct import_target **target) {
+    struct import_file *file = data;
+    bool fits;
+    int code = check_sizes(file, entry, &fits);
+    if (code != EXIT_OK || !fits) {
+        return code;
+    }
+    *target = find_target(file, file->importer.keyv.project);
+    return *target != NULL ? EXIT_OK
+                           : cli_fail(file->cli, EXIT_LOCAL,
+                                      "%s: line %" PRIu64 ": the file has more than %d namespaces; "
+                                      "split it into smaller files and import each",
+                                      file->name, entry->line, PROJECTS_MAX);
+}
+
+static int load_usage(struct import_file *file, struct destination *project) {
+    struct import_usage usage;
+    int code = import_limits_get_usage(&file->limits, file->runner.project, true, &usage);
+    project->has_usage = true;
+    project->is_new = usage.is_missing;
+    project->target.has_keys = usage.used_bytes > 0;
+    project->target.used_bytes = usage.used_bytes;
+    project->target.quota_bytes = usage.quota_bytes;
+    file->n_new_projects += usage.is_missing;
+    return code;
+}
+
+static int before_batch(void *data, const struct import_row *rows, size_t count) {
+    struct import_file *file = data;
+    struct destination *project = (struct destination *)rows->target;
+    file->batch_project = project;
+    snprintf(file->batch_label, sizeof file->batch_label, "%s: %sline %" PRIu64, file->name,
+             count > 1 ? "batch starting at " : "", rows->line);
+    if (file->has_all_projects) {
+        int error = ikv_project_open(file->cli->client, project->name, NULL, IKV_LINEARIZABLE, 0,
+                                     &file->batch_handle);
+        if (error != IKV_OK) {
+            return cli_fail_reply(file->cli, error, NULL, project->name);
+        }
+        file->runner.project = file->batch_handle;
+    }
+    bool needs_usage = file->importer.is_dry || file->has_all_projects;
+    return needs_usage && !project->has_usage ? load_usage(file, project) : EXIT_OK;
+}
+
+static int after_batch(void *data) {
+    struct import_file *file = data;
+    ikv_project_close(file->batch_handle);
+    file->batch_handle = NULL;
+    file->state.count = file->importer.n_keys;
+    file->state.bytes = file->importer.bytes;
+    file->state.done =
+        text_input_file_bytes(&file->importer.text, entries_passed(&file->importer.entries));
+    progress_tell(&file->progress, &file->state);
+    return cli_interrupted ? cli_fail(file->cli, EXIT_INTERRUPTED, "interrupted") : EXIT_OK;
+}
+
+/* --- the file --------------------------------------------------------------------------------- */
 
 int keyv_choose(struct keyv *keyv, const struct cli *cli, const struct arguments *arguments) {
     static const char *const kinds[] = {
@@ -67,177 +229,90 @@ int keyv_choose(struct keyv *keyv, const struct cli *cli, const struct arguments
                           text);
 }
 
-/* --- open and close --------------------------------------------------------------------------- */
-
 static ssize_t read_bytes(void *data, void *buffer, size_t size) {
     const struct import_file *file = data;
     return file_read(file->handle, buffer, size);
 }
 
-int import_file_open(struct import_file *file, struct cli *cli, const struct arguments *arguments) {
-    const char *path = arguments->n_words > 0 ? arguments->words[0] : NULL;
+static const struct importer_callbacks callbacks = {read_bytes,       admit_entry,  report_refusal,
+                                                    select_namespace, before_batch, after_batch};
+
+static int open_input(struct import_file *file, const struct arguments *arguments,
+                      const char *path) {
     const char *format = argument_option(arguments, "format");
     const char *encoding = argument_option(arguments, "encoding");
-    const char *table = argument_option(arguments, "table");
-    size_t form = find_form(format, path);
-    *file = (struct import_file){.cli = cli, .handle = -1};
-    file->is_dry = argument_option(arguments, "dry-run") != NULL;
-    file->skips_refused = argument_option(arguments, "skip-refused") != NULL;
-    file->has_all_projects = argument_option(arguments, "all-projects") != NULL;
-    int64_t timeout_ms = cli->connection.timeout_ms;
-    file->limits = (struct import_limits){
-        .cli = cli,
-        .is_optional = file->is_dry,
-        .timeout_ms = (uint32_t)(timeout_ms > BATCH_TIMEOUT_MS ? timeout_ms : BATCH_TIMEOUT_MS)};
-    file->name = path != NULL && strcmp(path, "-") != 0 ? path : "standard input";
-    if (form == FORMS) {
+    enum import_open result =
+        importer_open(&file->importer, path, format, encoding, argument_option(arguments, "table"));
+    if (result == IMPORT_UNKNOWN_FORMAT) {
         return cli_fail(
-            cli, EXIT_USAGE,
+            file->cli, EXIT_USAGE,
             "--format must be auto, object, lines, csv, copy, sql, mysql or wrangler, not '%s'",
             format);
     }
-    if (!text_input_init(&file->text, encoding, read_bytes, file)) {
+    if (result == IMPORT_UNKNOWN_ENCODING) {
         return cli_fail(
-            cli, EXIT_USAGE,
+            file->cli, EXIT_USAGE,
             "--encoding: '%s' is not a known encoding; run iconv -l to list the encodings",
             encoding);
     }
-    entries_init(&file->entries, forms[form].form, text_input_read, &file->text);
-    file->entries.table.form = forms[form].table;
-    file->entries.table.sql.table = table != NULL ? table : file->entries.table.sql.table;
-    sql_writer_name(&file->entries.table.sql.writer, format != NULL ? format : "");
-    int code = keyv_choose(&file->keyv, cli, arguments);
-    return code == EXIT_OK ? file_open(cli, path, &file->handle, &file->size) : code;
+    int code = keyv_choose(&file->importer.keyv, file->cli, arguments);
+    return code == EXIT_OK ? file_open(file->cli, path, &file->handle, &file->state.total) : code;
+}
+
+int import_file_open(struct import_file *file, struct cli *cli, const struct arguments *arguments,
+                     bool replaces) {
+    const char *path = arguments->n_words > 0 ? arguments->words[0] : NULL;
+    bool is_dry = argument_option(arguments, "dry-run") != NULL;
+    *file = (struct import_file){.cli = cli, .handle = -1};
+    file->name = path != NULL && strcmp(path, "-") != 0 ? path : "standard input";
+    file->skips_refused = argument_option(arguments, "skip-refused") != NULL;
+    file->has_all_projects = argument_option(arguments, "all-projects") != NULL;
+    file->projects = mem_zalloc(PROJECTS_MAX, sizeof(struct destination *));
+    cli_runner_init(&file->runner, cli, false);
+    file->runner.context = replaces ? file->name : file->batch_label;
+    file->runner.returns_too_big = replaces;
+    file->limits = (struct import_limits){
+        .cli = cli, .is_optional = is_dry, .timeout_ms = file->runner.timeout_ms};
+    size_t n_batches = file->has_all_projects ? QUEUE_BATCHES : 1;
+    file->importer = (struct importer){.runner = &file->runner.base,
+                                       .callbacks = &callbacks,
+                                       .data = file,
+                                       .is_dry = is_dry,
+                                       .replaces = replaces,
+                                       .queue_rows_max = n_batches * IMPORT_BATCH_ROWS,
+                                       .queue_bytes_max = n_batches * IMPORT_BATCH_BYTES,
+                                       .transaction_bytes_max = IMPORT_TRANSACTION_BYTES,
+                                       .seen_bytes_max = SEEN_KEYS_BYTES};
+    int code = progress_start(&file->progress, cli, argument_option(arguments, "progress"),
+                              is_dry ? "checked" : "imported", "keys");
+    return code == EXIT_OK ? open_input(file, arguments, path) : code;
 }
 
 void import_file_close(struct import_file *file) {
-    entries_free(&file->entries);
-    text_input_free(&file->text);
-    keyv_free(&file->keyv);
+    importer_free(&file->importer);
+    cli_runner_free(&file->runner);
+    ikv_project_close(file->batch_handle);
+    for (size_t i = 0; i < file->n_projects; i++) {
+        mem_free(file->projects[i]->name);
+        mem_free(file->projects[i]);
+    }
+    mem_free(file->projects);
     buffer_free(&file->namespace);
     if (file->handle > STDIN_FILENO) {
         close(file->handle);
     }
 }
 
-/* --- reading ---------------------------------------------------------------------------------- */
-
-uint64_t import_file_passed(const struct import_file *file) {
-    return text_input_file_bytes(&file->text, entries_passed(&file->entries));
-}
-
-static int count_refused(struct import_file *file, int code) {
-    if (!file->is_dry && !file->skips_refused) {
-        return code;
-    }
-    if (file->n_refused++ == 0) {
-        file->refused_code = code;
-    }
-    return EXIT_OK;
-}
-
-int import_file_refuse(struct import_file *file, int code, uint64_t line, const char *format, ...) {
-    char reason[1024];
-    va_list arguments;
-    va_start(arguments, format);
-    vsnprintf(reason, sizeof reason, format, arguments);
-    va_end(arguments);
-    return count_refused(
-        file, cli_fail(file->cli, code, "%s: line %" PRIu64 ": %s", file->name, line, reason));
-}
-
-/* Reports an error of the parser. Returns 0 if reading continues. */
-static int report_parse_error(struct import_file *file, const struct error *error) {
-    const struct error *cause = &file->text.error;
-    enum resume resume = file->entries.window.resume;
-    if (cli_interrupted) {
-        return cli_fail(file->cli, EXIT_INTERRUPTED, "interrupted");
-    }
-    bool is_text = error->code == ERROR_IO && cause->code != ERROR_NONE;
-    int code = cli_fail(file->cli, EXIT_LOCAL, "%s: %s", file->name,
-                        is_text ? cause->message : error->message);
-    if (resume == RESUME_NEXT_ENTRY ||
-        (resume == RESUME_NEXT_LINE && file->is_dry && !file->skips_refused)) {
-        return count_refused(file, code);
-    }
-    if (file->is_dry && !file->cli->json) {
-        cli_note(file->cli,
-                 "the check is incomplete, because the file cannot be parsed after this error");
-    }
-    return code;
-}
-
-/* Returns false if the entry's namespace is not a valid project name. */
-static bool select_project(struct import_file *file, const struct entry *entry) {
-    struct slice name = keyv_namespace(entry);
-    ikv_project *project = NULL;
-    buffer_assign(&file->namespace, name);
-    buffer_put_u8(&file->namespace, '\0');
-    file->keyv.project = (const char *)file->namespace.data;
-    bool is_valid = strlen(file->keyv.project) == name.size &&
-                    ikv_project_open(file->cli->client, file->keyv.project, NULL, IKV_LINEARIZABLE,
-                                     0, &project) != IKV_ERR_INVALID;
-    ikv_project_close(project);
-    return is_valid;
-}
-
-static int check_sizes(struct import_file *file, const struct entry *entry, bool *fits) {
-    *fits = entry->key.size > 0;
-    if (!*fits) {
-        return import_file_refuse(file, EXIT_LOCAL, entry->line,
-                                  "the key is empty after its namespace is removed");
-    }
-    if (!file->is_dry && !file->skips_refused) {
-        return EXIT_OK; /* the server's own error ends the import */
-    }
-    int code = import_limits_check_value(&file->limits, entry->value.size, fits);
-    return code != EXIT_OK || *fits
-               ? code
-               : import_file_refuse(file, EXIT_REFUSED, entry->line,
-                                    "the value has %zu bytes, which exceeds the server's max_value",
-                                    entry->value.size);
-}
-
-/* The expiry time in the values of a Keyv table applies even without --keyv. */
-static int convert(struct import_file *file, struct entry *entry, bool *is_wanted) {
-    enum entries_form form = file->entries.form;
-    if (file->keyv.kind == KEYV_NONE && (form == ENTRIES_TABLE || form == ENTRIES_ARRAY)) {
-        file->keyv.kind = KEYV_PREFIXES;
-    }
-    if (file->has_all_projects && !select_project(file, entry)) {
-        return import_file_refuse(file, EXIT_LOCAL, entry->line,
-                                  "the key has no namespace that is a valid project name (1 to 128 "
-                                  "characters, no control characters)");
-    }
-    int64_t now_ms = (int64_t)clock_wall_ms();
-    enum keyv_result result =
-        entry_settle(entry, now_ms) ? keyv_convert(&file->keyv, entry, now_ms) : KEYV_EXPIRED;
-    file->n_expired += result == KEYV_EXPIRED;
-    file->n_foreign += result == KEYV_FOREIGN;
-    if (result == KEYV_BAD) {
-        return import_file_refuse(file, EXIT_LOCAL, entry->line,
-                                  "the value is not Keyv's JSON, or contains a Buffer or a BigInt; "
-                                  "--keyv projects stores it unchanged");
-    }
-    return result == KEYV_TAKEN ? check_sizes(file, entry, is_wanted) : EXIT_OK;
-}
-
-int import_file_next(struct import_file *file, struct entry *entry, bool *found) {
-    struct error error = {0};
-    bool is_wanted = false;
-    int code = EXIT_OK;
-    do {
-        if (entries_next(&file->entries, entry, found, &error) != ERROR_NONE) {
-            code = report_parse_error(file, &error);
-            *found = true; /* not the end of the file */
-        } else if (*found) {
-            code = convert(file, entry, &is_wanted);
-        }
-    } while (code == EXIT_OK && *found && !is_wanted && !cli_interrupted);
-    return code == EXIT_OK && *found && !is_wanted
+int import_file_step(struct import_file *file) {
+    uint64_t n_admitted = file->importer.n_admitted;
+    int code = importer_step(&file->importer);
+    bool was_skipped = !file->importer.is_done && file->importer.n_admitted == n_admitted;
+    return code == EXIT_OK && was_skipped && cli_interrupted
                ? cli_fail(file->cli, EXIT_INTERRUPTED, "interrupted")
                : code;
 }
+
+/* --- the summary ------------------------------------------------------------------------------ */
 
 /* Appends the column names as a comma-separated list. */
 static void put_columns(const struct key_set *names, struct buffer *out) {
@@ -249,13 +324,13 @@ static void put_columns(const struct key_set *names, struct buffer *out) {
 }
 
 static void tell_columns(const struct import_file *file) {
-    const struct columns *columns = &file->entries.table.columns;
+    const struct columns *columns = &file->importer.entries.table.columns;
     struct buffer names = {0};
     put_columns(&columns->others, &names);
     if (names.size > 0) {
         cli_note(file->cli, "%s that were skipped: %.*s",
-                 file->entries.form == ENTRIES_TABLE ? "columns" : "fields", (int)names.size,
-                 (const char *)names.data);
+                 file->importer.entries.form == ENTRIES_TABLE ? "columns" : "fields",
+                 (int)names.size, (const char *)names.data);
     }
     if (columns->ttl.size > 0) {
         cli_note(file->cli, "the column '%.*s' was used as the time to live",
@@ -266,7 +341,7 @@ static void tell_columns(const struct import_file *file) {
 
 void import_file_put(const struct import_file *file, struct cli *cli) {
     struct buffer names = {0};
-    put_columns(&file->entries.table.columns.others, &names);
+    put_columns(&file->importer.entries.table.columns.others, &names);
     if (names.size > 0) {
         json_put_name(&cli->out, "left_out_columns");
         buffer_printf(&cli->out, "[%.*s]", (int)names.size, (const char *)names.data);
@@ -275,33 +350,34 @@ void import_file_put(const struct import_file *file, struct cli *cli) {
     if (file->n_refused > 0) {
         json_put_unsigned(&cli->out, "refused", file->n_refused);
     }
-    if (file->entries.n_converted > 0) {
-        json_put_unsigned(&cli->out, "converted", file->entries.n_converted);
+    if (file->importer.entries.n_converted > 0) {
+        json_put_unsigned(&cli->out, "converted", file->importer.entries.n_converted);
     }
 }
 
 void import_file_tell(const struct import_file *file) {
     tell_columns(file);
-    if (file->entries.n_converted > 0) {
+    if (file->importer.entries.n_converted > 0) {
         cli_note(file->cli,
                  "%" PRIu64 " values had types that JSON lacks: dates and bytes became strings, "
                  "maps and sets became arrays, and large integers became numbers",
-                 file->entries.n_converted);
+                 file->importer.entries.n_converted);
     }
-    if (file->entries.n_lossy > 0) {
+    if (file->importer.entries.n_lossy > 0) {
         cli_note(file->cli,
                  "warning: %" PRIu64
                  " values contain U+FFFD, which `wrangler kv bulk get` prints in place of binary "
                  "data; copy binary values with `wrangler kv key get`",
-                 file->entries.n_lossy);
+                 file->importer.entries.n_lossy);
     }
-    if (file->n_expired > 0) {
-        cli_note(file->cli, "%" PRIu64 " keys had expired and were skipped", file->n_expired);
+    if (file->importer.n_expired > 0) {
+        cli_note(file->cli, "%" PRIu64 " keys had expired and were skipped",
+                 file->importer.n_expired);
     }
-    if (file->n_foreign > 0) {
+    if (file->importer.n_foreign > 0) {
         cli_note(file->cli,
                  "%" PRIu64 " keys are not in the namespace %s and were skipped; --all-projects "
                  "imports every namespace",
-                 file->n_foreign, file->keyv.project);
+                 file->importer.n_foreign, file->importer.keyv.project);
     }
 }

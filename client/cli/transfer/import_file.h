@@ -1,45 +1,44 @@
-/* Reads the entries to import from a file or standard input, in any supported format and
- * encoding. */
+/* Connects the import engine to a file or standard input, to the projects that receive its rows,
+ * and to the messages and exit codes of the command line. */
 #pragma once
 
 #include "client/cli/commands.h"
+#include "client/cli/progress.h"
+#include "client/cli/transfer/cli_runner.h"
 #include "client/cli/transfer/import_limits.h"
-#include "formats/entries.h"
-#include "formats/input/text_input.h"
-#include "formats/keyv.h"
+#include "formats/transfer/import.h"
 
 struct import_file {
     struct cli *cli;
     const char *name; /* for messages */
     int handle;
-    uint64_t size; /* 0: not known */
-    struct text_input text;
-    struct entries entries;
-    struct keyv keyv;
+    struct importer importer;
+    struct cli_runner runner;
     struct import_limits limits;
-    bool is_dry;
+    struct progress progress;
+    struct progress_state state;
     bool skips_refused;
-    bool has_all_projects;   /* keyv.project then names the project of the current entry */
+    bool has_all_projects;   /* importer.keyv.project then names the project of the current entry */
     struct buffer namespace; /* holds that name */
-    uint64_t n_refused;      /* rows that were reported without ending the import */
-    int refused_code;        /* the exit code of the first one */
-    uint64_t n_expired;      /* entries skipped because they had expired */
-    uint64_t n_foreign;      /* entries skipped because they belong to another Keyv namespace */
+    struct destination **projects; /* sorted by name */
+    uint64_t n_projects;
+    uint64_t n_new_projects; /* did not exist before the import */
+    const struct destination *batch_project;
+    ikv_project *batch_handle; /* only with has_all_projects */
+    char batch_label[512];
+    uint64_t n_refused; /* rows that were reported without ending the import */
+    int refused_code;   /* the exit code of the first one */
 };
 
-/* Opens the file in the first argument, or standard input, with the format options of the command
- * line. Returns 0, or prints the error and returns an exit code. Call import_file_close() in either
- * case. */
-int import_file_open(struct import_file *file, struct cli *cli, const struct arguments *arguments);
+/* Opens the file in the first argument, or standard input, with the options of the command line.
+ * Returns 0, or prints the error and returns an exit code. Call import_file_close() in either case.
+ */
+int import_file_open(struct import_file *file, struct cli *cli, const struct arguments *arguments,
+                     bool replaces);
 void import_file_close(struct import_file *file);
 
-/* Reads the next entry, which is valid until the next call. Returns 0 or an exit code. */
-int import_file_next(struct import_file *file, struct entry *entry, bool *found);
-/* Returns the number of file bytes consumed. */
-uint64_t import_file_passed(const struct import_file *file);
-/* Reports a row that cannot be imported. Returns 0 if the import continues, otherwise `code`. */
-int import_file_refuse(struct import_file *file, int code, uint64_t line, const char *format, ...)
-    __attribute__((format(printf, 4, 5)));
+/* Like importer_step(), but also stops for a signal while entries are being skipped. */
+int import_file_step(struct import_file *file);
 /* Prints notes about the data that was deliberately skipped. */
 void import_file_tell(const struct import_file *file);
 /* Adds the skipped columns, if any, to the JSON object in cli->out. */

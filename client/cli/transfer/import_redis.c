@@ -8,11 +8,9 @@
 #include "base/mem.h"
 #include "client/cli/progress.h"
 #include "client/cli/transfer/import_file.h"
-#include "formats/input/field.h"
 
 enum {
     GROUP_BYTES = 1024 * 1024,
-    GROUP_TIMEOUT_MS = 60000, /* allows for an election, or a value of many MiB */
     LISTEN_MS = 200,
     PING_EVERY = 50 /* idle waits */
 };
@@ -28,7 +26,7 @@ struct moving {
     struct progress_state state;
     struct left_out left_out;
     struct keyv keyv;
-    uint32_t timeout_ms;
+    struct cli_runner runner;
     uint64_t changes; /* changes copied after the scan */
     uint64_t written; /* those that were not deletions or expirations */
     bool is_dry;
@@ -61,13 +59,8 @@ static struct slice name_of(struct moving *moving, const struct redis_item *item
     return key;
 }
 
-static int add_delete(ikv_transaction *transaction, struct slice key) {
-    ikv_bytes words[] = {ikv_text("DEL"), ikv_bytes_of(key.data, key.size)};
-    return ikv_transaction_add(transaction, 2, words);
-}
-
 /* A key that is missing or has an unsupported type is deleted, so that no older value remains. */
-static int add_item(struct moving *moving, ikv_transaction *transaction, struct redis_item *item) {
+static void add_item(struct moving *moving, struct redis_item *item) {
     struct entry entry = item->entry;
     if (item->kind == REDIS_STRING && moving->keyv.kind != KEYV_NONE) {
         /* The TTL comes from Redis, not from Keyv's wrapper. */
@@ -81,8 +74,11 @@ static int add_item(struct moving *moving, ikv_transaction *transaction, struct 
         }
         entry.ttl_ms = item->entry.ttl_ms;
     }
-    return item->kind == REDIS_STRING ? write_entry(transaction, &entry)
-                                      : add_delete(transaction, name_of(moving, item));
+    if (item->kind == REDIS_STRING) {
+        import_add_entry(&moving->runner.base, &entry);
+    } else {
+        runner_add_key(&moving->runner.base, "DEL", name_of(moving, item));
+    }
 }
 
 static int leave_out_value(struct moving *moving, const struct redis_item *item) {
@@ -90,14 +86,14 @@ static int leave_out_value(struct moving *moving, const struct redis_item *item)
     int existed;
     left_out_add(&moving->left_out, REDIS_BAD_VALUE, item->entry.key);
     int error = ikv_delete(moving->cli->project, ikv_bytes_of(key.data, key.size),
-                           moving->timeout_ms, &existed);
+                           moving->runner.timeout_ms, &existed);
     return error == IKV_OK ? EXIT_OK : cli_fail_reply(moving->cli, error, NULL, "delete");
 }
 
 static int check_item(struct moving *moving, const struct redis_item *item,
-                      const ikv_value *value) {
-    struct slice text = cli_slice(value);
-    if (value->type != IKV_ERROR) {
+                      struct runner_result result) {
+    struct slice text = result.text;
+    if (result.type != RUNNER_ERROR) {
         bool is_copied = item->kind == REDIS_STRING;
         moving->state.count += is_copied && !moving->is_whole;
         moving->changes += moving->is_whole;
@@ -111,47 +107,21 @@ static int check_item(struct moving *moving, const struct redis_item *item,
     return cli_fail(moving->cli, EXIT_REFUSED, "%.*s", (int)text.size, (const char *)text.data);
 }
 
-static int check_group(struct moving *moving, const struct redis_item *items, size_t count,
-                       const ikv_value *value) {
-    int code = EXIT_OK;
-    size_t answered = 0;
-    for (size_t i = 0; i < count && code == EXIT_OK; i++) {
-        if (items[i].kind == REDIS_BAD_KEY) {
-            continue;
-        }
-        if (value->type != IKV_ARRAY || answered == value->size) {
-            return cli_fail(moving->cli, EXIT_UNREACHABLE, "unexpected reply to a transaction");
-        }
-        code = check_item(moving, &items[i], &value->elements[answered++]);
-    }
-    return code;
-}
-
 static int write_group(struct moving *moving, struct redis_item *items, size_t count) {
-    ikv_reply *reply = NULL;
-    ikv_transaction *transaction = ikv_transaction_new(moving->cli->project);
-    int error = transaction != NULL ? IKV_OK : IKV_ERR_NOMEM;
-    size_t n_commands = 0;
-    for (size_t i = 0; i < count && error == IKV_OK; i++) {
+    struct runner *runner = &moving->runner.base;
+    for (size_t i = 0; i < count; i++) {
         if (items[i].kind != REDIS_BAD_KEY) {
-            error = add_item(moving, transaction, &items[i]);
-            n_commands++;
+            add_item(moving, &items[i]);
         }
     }
-    if (error == IKV_OK && n_commands > 0) {
-        error = ikv_transaction_run(transaction, moving->timeout_ms, &reply);
+    moving->runner.returns_too_big = count == 1;
+    int code = moving->runner.n_commands > 0 ? runner->exec(runner) : EXIT_OK;
+    for (size_t i = 0; i < count && code == EXIT_OK; i++) {
+        if (items[i].kind != REDIS_BAD_KEY) {
+            code = check_item(moving, &items[i], runner->next(runner));
+        }
     }
-    int code = EXIT_OK;
-    if (error == IKV_ERR_TOO_BIG && count == 1) {
-        code = leave_out_value(moving, items);
-    } else if (error != IKV_OK) {
-        code = cli_fail_reply(moving->cli, error, reply, NULL);
-    } else if (n_commands > 0) {
-        code = check_group(moving, items, count, ikv_reply_value(reply));
-    }
-    ikv_reply_free(reply);
-    ikv_transaction_free(transaction);
-    return code;
+    return code == CLI_RUNNER_TOO_BIG ? leave_out_value(moving, items) : code;
 }
 
 /* --- from the source -------------------------------------------------------------------------- */
@@ -475,7 +445,7 @@ static int empty_project(const struct moving *moving, bool is_sure) {
     int code = cli_confirm(cli, is_sure, "Delete all keys of project %s, and copy those of %s?",
                            ikv_project_name(cli->project), moving->url.label);
     if (code == EXIT_OK) {
-        int error = ikv_clear(cli->project, moving->timeout_ms);
+        int error = ikv_clear(cli->project, moving->runner.timeout_ms);
         code = error == IKV_OK ? EXIT_OK : cli_fail_reply(cli, error, NULL, "clear");
     }
     return code;
@@ -514,10 +484,9 @@ static int read_url(struct moving *moving, const char *url) {
 
 int import_redis(struct cli *cli, const struct arguments *arguments, const char *url,
                  bool replaces) {
-    int64_t timeout_ms = cli->connection.timeout_ms;
     struct moving moving = {
         .cli = cli, .replaces = replaces, .is_dry = argument_option(arguments, "dry-run") != NULL};
-    moving.timeout_ms = (uint32_t)(timeout_ms > GROUP_TIMEOUT_MS ? timeout_ms : GROUP_TIMEOUT_MS);
+    cli_runner_init(&moving.runner, cli, false);
     moving.follows = !moving.is_dry && argument_option(arguments, "until-caught-up") == NULL;
     int code = keyv_choose(&moving.keyv, cli, arguments);
     code = code == EXIT_OK ? read_url(&moving, url) : code;
@@ -530,15 +499,7 @@ int import_redis(struct cli *cli, const struct arguments *arguments, const char 
     code = code == EXIT_OK ? move(&moving) : code;
     redis_source_close(&moving.source);
     left_out_free(&moving.left_out);
+    cli_runner_free(&moving.runner);
     keyv_free(&moving.keyv);
     return code;
-}
-
-int write_entry(ikv_transaction *transaction, const struct entry *entry) {
-    char number[24];
-    int size = snprintf(number, sizeof number, "%" PRId64, field_clamp_ttl(entry->ttl_ms));
-    ikv_bytes words[] = {ikv_text("SET"), ikv_bytes_of(entry->key.data, entry->key.size),
-                         ikv_bytes_of(entry->value.data, entry->value.size), ikv_text("PX"),
-                         ikv_bytes_of(number, (size_t)size)};
-    return ikv_transaction_add(transaction, entry->ttl_ms > 0 ? 5 : 3, words);
 }

@@ -10,9 +10,6 @@
 int import_redis(struct cli *cli, const struct arguments *arguments, const char *url,
                  bool replaces);
 
-/* Adds a SET of the entry to the transaction. Returns a client library error code. */
-int write_entry(ikv_transaction *transaction, const struct entry *entry);
-
 /* The keys that an import from a server skipped, grouped by reason. */
 
 /* A zeroed struct is empty. Names beyond LEFT_OUT_MEMORY are not kept: the count is then a lower

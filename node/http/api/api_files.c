@@ -1,26 +1,65 @@
-/* /export and /import: a project's keys as a file, in the forms of docs/cli.md. */
+/* GET /export and POST /import connect the engine in formats/transfer to a request. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/json.h"
-#include "formats/entries.h"
-#include "formats/input/text_input.h"
-#include "formats/keyv.h"
-#include "node/http/api/import_check.h"
-#include "node/http/api/keys.h"
-#include "os/clock.h"
+#include "formats/transfer/export.h"
+#include "formats/transfer/import.h"
+#include "node/http/api/api.h"
 
 enum {
-    PAGE_KEYS = 1000,
-    BATCH_KEYS = 1000,
-    BATCH_BYTES = 1024 * 1024,
-    /* A transaction takes LIMIT_RESP_ARGS words; a SET with an expiry has five, and counts once
-     * more.
-     */
-    REPLACE_WORDS = 65000,
-    ESCAPED_MAX = 6 /* bytes of JSON that stand for one */
+    DRY_RUN_ROWS = 500, /* per transaction */
+    SEEN_KEYS_BYTES = 1024 * 1024,
+    REFUSED_MAX = 1000, /* rows that a dry run lists */
+    SUMMARIZED_MAX = 3, /* those that its error message repeats */
+    ESCAPED_MAX = 6     /* the longest JSON escape of one byte */
 };
+
+/* Converts a handler's result to that of an engine callback. */
+static int to_code(bool is_good) {
+    return is_good ? 0 : 1;
+}
+
+/* --- running commands ------------------------------------------------------------------------- */
+
+struct session_runner {
+    struct runner base;
+    struct exchange *exchange;
+    unsigned n_commands;
+    struct slice results;
+};
+
+static void add_command(struct runner *base, size_t argc, const struct slice *argv) {
+    struct session_runner *runner = (struct session_runner *)base;
+    fiber_yield_if_due();
+    if (runner->n_commands++ == 0) {
+        link_say(&runner->exchange->link, "MULTI");
+    }
+    link_send(&runner->exchange->link, (unsigned)argc, argv);
+}
+
+static int exec_transaction(struct runner *base) {
+    struct session_runner *runner = (struct session_runner *)base;
+    bool is_good = api_exec(runner->exchange, runner->n_commands, &runner->results);
+    runner->n_commands = 0;
+    if (is_good) {
+        (void)reply_next(&runner->results); /* the array header */
+    }
+    return to_code(is_good);
+}
+
+static struct runner_result next_result(struct runner *base) {
+    struct reply reply = reply_next(&((struct session_runner *)base)->results);
+    return (struct runner_result){.type = reply.kind == REPLY_NIL       ? RUNNER_NIL
+                                          : reply.kind == REPLY_INTEGER ? RUNNER_INTEGER
+                                          : reply.kind == REPLY_BULK    ? RUNNER_STRING
+                                          : reply.kind == REPLY_ERROR   ? RUNNER_ERROR
+                                                                        : RUNNER_OTHER,
+                                  .integer = reply.integer,
+                                  .text = reply.text};
+}
+
+static const struct runner session_methods = {add_command, exec_transaction, next_result};
 
 /* --- export ----------------------------------------------------------------------------------- */
 
@@ -33,115 +72,81 @@ static const struct export_form {
                     {"object", ENTRIES_OBJECT, "application/json", "json"},
                     {"csv", ENTRIES_TABLE, "text/csv; charset=utf-8", "csv"}};
 
-struct export {
-    struct exchange *exchange;
-    const struct export_form *form;
-    struct slice prefix;
-    struct buffer place;
-    struct key_reading reading; /* the keys of one page */
-    struct buffer out;          /* not sent yet */
-    uint64_t count;
-    bool is_last; /* page */
-};
+static const struct export_form *requested_form(const struct exchange *exchange) {
+    return &export_forms[api_asked(exchange, "format")->number];
+}
 
-/* The answer begins once there is much of it: so what is wrong with a small project, or with the
- * first keys of a large one, is told as an error. */
-static bool send_out(struct export *export, bool is_end) {
-    struct exchange *exchange = export->exchange;
-    if (!is_end && export->out.size < BATCH_BYTES) {
-        return true;
-    }
+/* The response begins with the first part of the file, so a failure in a small project, or in the
+ * first keys of a large one, still gets an error status. */
+static int stream_output(void *data, struct slice bytes) {
+    struct exchange *exchange = data;
     if (!exchange->streams) {
-        exchange->reply.type = export->form->type;
+        exchange->reply.type = requested_form(exchange)->type;
         buffer_printf(&exchange->reply.headers,
                       "Content-Disposition: attachment; filename=export.%s\r\n"
                       "Content-Security-Policy: sandbox\r\n",
-                      export->form->suffix);
+                      requested_form(exchange)->suffix);
         http_begin_stream(exchange);
     }
-    bool sent = http_stream(exchange, buffer_slice(&export->out));
-    export->out.size = 0;
-    return sent;
+    return to_code(http_stream(exchange, bytes));
 }
 
-/* Names and sizes of the next keys. */
-static bool read_page(struct export *export) {
-    char count[16];
-    const struct slice argv[] = {
-        slice_of("BROWSE"), export->prefix,
-        slice_of("FROM"),   buffer_slice(&export->place),
-        slice_of("COUNT"),  slice_make(count, (size_t)snprintf(count, 16, "%d", PAGE_KEYS))};
+static int fail_export(void *exchange, bool is_reply, struct slice message) {
+    return to_code(is_reply ? api_fail_reply(exchange, message)
+                            : api_fail(exchange, 400, "ERR", "%.*s", (int)message.size,
+                                       (const char *)message.data));
+}
+
+/* Exports the page at *cursor and advances the cursor. `page` keeps a copy of the listing, because
+ * the exporter's commands invalidate the reply. */
+static bool export_page(struct exchange *exchange, struct exporter *exporter, struct buffer *page,
+                        struct reply *cursor) {
+    const struct slice argv[] = {slice_of("BROWSE"), api_asked(exchange, "prefix")->text,
+                                 slice_of("FROM"),   cursor->text,
+                                 slice_of("COUNT"),  slice_of("1000")};
     struct slice reply;
-    if (!api_ask(export->exchange, 6, argv, &reply)) {
+    if (!api_ask(exchange, 6, argv, &reply)) {
         return false;
     }
+    buffer_assign(page, reply);
+    reply = buffer_slice(page);
     (void)reply_next(&reply);
-    struct reply next = reply_next(&reply);
-    export->is_last = next.kind == REPLY_NIL;
-    buffer_assign(&export->place, next.text);
-    key_reading_clear(&export->reading);
-    for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
+    *cursor = reply_next(&reply);
+    int code = 0;
+    for (int64_t n = reply_next(&reply).integer; n > 0 && code == 0; n--) {
         (void)reply_next(&reply);
         struct slice key = reply_next(&reply).text;
-        uint64_t size = (uint64_t)reply_next(&reply).integer;
-        if (!entries_is_internal_key(key)) {
-            key_reading_add(&export->reading, key, size);
-        }
-        reply_skip(&reply); /* time left */
+        code = exporter_add(exporter, key, (uint64_t)reply_next(&reply).integer);
+        reply_skip(&reply); /* TTL */
         reply_skip(&reply); /* version */
     }
-    return true;
-}
-
-static bool put_entry(struct export *export, const struct key_read *read) {
-    const struct entry entry = {.key = read->key,
-                                .value = read->value,
-                                .ttl_ms = read->facts.left_ms > 0 ? read->facts.left_ms : 0};
-    struct error error;
-    if (entries_write(&export->out, export->form->form, &entry, export->count == 0, &error) !=
-        ERROR_NONE) {
-        return api_fail(export->exchange, 400, "ERR", "%s", error.message);
-    }
-    export->count++;
-    return send_out(export, false);
-}
-
-static bool export_page(struct export *export) {
-    struct key_read read;
-    bool is_good = true;
-    while (is_good && key_reading_next(&export->reading, &read)) {
-        /* Deleted and expired keys are left out. In a file, a TTL of 0 means none. */
-        is_good = !read.has_value || read.facts.left_ms == 0 || put_entry(export, &read);
-    }
-    return is_good && !export->reading.has_failed;
-}
-
-static bool export_all(struct export *export) {
-    entries_write_header(&export->out, export->form->form);
-    bool is_good = true;
-    while (is_good && !export->is_last) {
-        is_good = read_page(export) && export_page(export);
-    }
-    if (is_good) {
-        entries_write_end(&export->out, export->form->form, export->count);
-        is_good = send_out(export, true);
-    }
-    export->exchange->is_cut = !is_good;
-    return is_good;
+    return code == 0;
 }
 
 static bool export_keys(struct exchange *exchange) {
-    struct export export = {.exchange = exchange,
-                            .reading = {.exchange = exchange, .value_max = UINT64_MAX},
-                            .form = &export_forms[api_asked(exchange, "format")->number],
-                            .prefix = api_asked(exchange, "prefix")->text};
+    static const struct exporter_callbacks callbacks = {.write = stream_output,
+                                                        .fail = fail_export};
     const struct slice begin[] = {slice_of("PROJECT"), slice_of("BEGIN-EXPORT")};
     struct slice reply;
-    bool is_good =
-        api_enter(exchange) && api_ask(exchange, 2, begin, &reply) && export_all(&export);
-    buffer_free(&export.place);
-    key_reading_free(&export.reading);
-    buffer_free(&export.out);
+    if (!api_enter(exchange) || !api_ask(exchange, 2, begin, &reply)) {
+        return false;
+    }
+    struct session_runner runner = {.base = session_methods, .exchange = exchange};
+    struct exporter exporter = {.runner = &runner.base,
+                                .callbacks = &callbacks,
+                                .data = exchange,
+                                .form = requested_form(exchange)->form};
+    struct buffer page = {0};
+    struct reply cursor = {.kind = REPLY_BULK};
+    bool is_good = true;
+    exporter_begin(&exporter);
+    while (is_good && cursor.kind != REPLY_NIL) {
+        is_good = export_page(exchange, &exporter, &page, &cursor);
+    }
+    is_good = is_good && exporter_finish(&exporter) == 0;
+    exchange->is_cut = !is_good;
+    buffer_free(&page);
+    exporter_free(&exporter);
     return is_good;
 }
 
@@ -149,178 +154,142 @@ static bool export_keys(struct exchange *exchange) {
 
 struct import {
     struct exchange *exchange;
-    struct text_input text;
-    struct entries entries;
-    struct keyv keyv;
-    struct buffer table;    /* that is wanted of a dump; with its NUL */
-    struct buffer format;   /* the same */
-    struct buffer encoding; /* the same */
-    bool replaces;
-    bool is_dry;
-    struct import_check check; /* of a dry run */
-    uint64_t n_batch;          /* commands between MULTI and EXEC */
-    uint64_t batch_bytes;
-    uint64_t words;
-    uint64_t quota;
-    uint64_t used_bytes; /* by the project before the import */
-    uint64_t stored;
-    uint64_t bytes;
-    bool is_crowded; /* no room for an entry of the file */
+    struct importer importer;
+    struct import_target target;
+    uint64_t n_arguments;  /* in the transaction of a replacement */
+    bool is_out_of_memory; /* an entry did not fit in the budget for request bodies */
+    struct buffer refused; /* the rows that a dry run has refused, as JSON array elements */
+    unsigned n_refused;
+    struct buffer summary; /* its error reply: a code, a space and the first few refusals */
 };
 
-/* What is read of an entry is held until all of it is there. */
+/* The parser buffers a whole entry, so its buffer counts toward the budget for request bodies. */
 static ssize_t read_body(void *data, void *buffer, size_t size) {
     struct import *import = data;
     struct http_connection *connection = import->exchange->connection;
-    uint64_t wanted = import->entries.window.bytes.size;
-    import->is_crowded =
+    uint64_t wanted = import->importer.entries.window.bytes.size;
+    import->is_out_of_memory =
         wanted > connection->held && !http_hold(connection, wanted - connection->held);
-    return import->is_crowded ? -1 : http_read_body(import->exchange, buffer, size);
+    return import->is_out_of_memory ? -1 : http_read_body(import->exchange, buffer, size);
 }
 
-/* Which keys came to be stored before something went wrong. */
-static bool fail_import(struct import *import, uint64_t line, const char *words) {
-    const char *what = import->replaces ? "nothing was changed" : "";
+/* The message also says how many keys were stored before the error. */
+static bool fail_import(struct import *import, uint64_t line, const char *message) {
+    const char *unchanged = import->importer.replaces ? "nothing was changed" : "";
     char stored[64] = "";
-    if (!import->replaces && !import->is_dry) {
-        snprintf(stored, sizeof stored, "%" PRIu64 " keys were imported", import->stored);
+    if (!import->importer.replaces && !import->importer.is_dry) {
+        snprintf(stored, sizeof stored, "%" PRIu64 " keys were imported", import->importer.n_keys);
     }
-    if (import->is_crowded) {
-        words = "memory limit for large values reached; try again later";
+    if (import->is_out_of_memory) {
+        message = "memory limit for large values reached; try again later";
     }
-    return api_fail(import->exchange, import->is_crowded ? 429 : 400,
-                    import->is_crowded ? "BUSY" : "ERR", "line %" PRIu64 ": %s; %s%s", line, words,
-                    what, stored);
+    return api_fail(import->exchange, import->is_out_of_memory ? 429 : 400,
+                    import->is_out_of_memory ? "BUSY" : "ERR", "line %" PRIu64 ": %s; %s%s", line,
+                    message, unchanged, stored);
 }
 
-/* Carries out what is queued, and looks for errors among the answers. */
-static bool run_batch(struct import *import) {
-    struct exchange *exchange = import->exchange;
-    struct slice reply;
-    if (import->n_batch == 0) {
-        return true;
+/* Responds with the refused rows. `is_complete` says whether the whole file was read. */
+static bool fail_dry_run(struct import *import, bool is_complete) {
+    struct buffer *out = &import->exchange->reply.body;
+    buffer_printf(&import->summary, "rows that would be refused: %s%u",
+                  is_complete ? "" : "at least ", import->n_refused);
+    api_fail_reply(import->exchange, buffer_slice(&import->summary)); /* sets the status */
+    out->size = 0;
+    json_open(out, NULL, '{');
+    api_put_error(out, buffer_slice(&import->summary));
+    json_open(out, "refused", '[');
+    buffer_append_slice(out, buffer_slice(&import->refused));
+    json_close(out, ']');
+    json_put_bool(out, "complete", is_complete);
+    json_end_line(out);
+    return false;
+}
+
+static bool record_refusal(struct import *import, uint64_t line, const char *code,
+                           const char *message) {
+    if (import->n_refused == REFUSED_MAX) {
+        return fail_dry_run(import, false);
     }
-    if (!api_exec(exchange, (unsigned)import->n_batch, &reply)) {
-        return false;
+    if (import->n_refused == 0) {
+        buffer_printf(&import->summary, "%s ", code);
     }
-    for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
-        struct reply result = reply_next(&reply);
-        if (result.kind == REPLY_ERROR) {
-            return api_fail_reply(exchange, result.text);
-        }
-        import->stored++;
+    if (import->n_refused++ < SUMMARIZED_MAX) {
+        buffer_printf(&import->summary, "line %" PRIu64 ": %s; ", line, message);
     }
-    import->n_batch = 0;
-    import->batch_bytes = 0;
+    json_open(&import->refused, NULL, '{');
+    json_put_unsigned(&import->refused, "line", line);
+    json_put_text(&import->refused, "code", code);
+    json_put_words(&import->refused, "message", slice_of(message));
+    json_close(&import->refused, '}');
     return true;
 }
 
-static void queue(struct import *import, unsigned argc, const struct slice *argv) {
-    if (import->n_batch == 0) {
-        link_say(&import->exchange->link, "MULTI");
-    }
-    link_send(&import->exchange->link, argc, argv);
-    import->n_batch++;
-}
-
-static const char too_large_to_replace[] =
-    "the file is too large to replace the project's keys in one transaction; nothing was changed: "
-    "import it into an empty project with strategy=merge";
-
-/* One transaction replaces all, so its bounds are those of a request. */
-static bool fits(struct import *import, const struct entry *entry) {
-    uint64_t bytes = import->bytes + entry->key.size + entry->value.size;
-    import->words += entry->ttl_ms > 0 ? 6 : 4;
-    return !import->replaces ||
-           (import->words <= REPLACE_WORDS && bytes <= import->exchange->http->max_value);
-}
-
-static bool store(struct import *import, const struct entry *entry) {
-    char ttl[24];
-    size_t size = entry->key.size + entry->value.size;
-    const struct slice argv[] = {
-        slice_of("SET"), entry->key, entry->value, slice_of("PX"),
-        slice_make(ttl, (size_t)snprintf(ttl, sizeof ttl, "%" PRId64, entry->ttl_ms))};
-    bool is_full = import->n_batch == BATCH_KEYS ||
-                   (import->n_batch > 0 && import->batch_bytes + size > BATCH_BYTES);
-    if (!fits(import, entry)) {
-        return api_fail(import->exchange, 413, "TOOBIG", "%s", too_large_to_replace);
-    }
-    if (is_full && !import->replaces && !run_batch(import)) {
-        return false;
-    }
-    import->bytes += size;
-    import->batch_bytes += size;
-    queue(import, entry->ttl_ms > 0 ? 5 : 3, argv);
-    return true;
-}
-
-static bool check_entry(struct import *import, const struct entry *entry) {
-    if (entry->value.size <= import->exchange->http->max_value) {
-        if (!fits(import, entry)) {
-            return import_check_refuse(&import->check, entry->line, "TOOBIG",
-                                       too_large_to_replace) &&
-                   import_check_finish(&import->check, false);
-        }
-        import->bytes += entry->key.size + entry->value.size;
-        import->stored++;
-    }
-    return import_check_row(&import->check, entry);
-}
-
-/* Rows of Keyv's tables expire when their values say so. */
-static bool take_entry(struct import *import, struct entry *entry) {
-    enum entries_form form = import->entries.form;
-    if (form == ENTRIES_TABLE || form == ENTRIES_ARRAY) {
-        import->keyv.kind = KEYV_PREFIXES;
-    }
-    int64_t now_ms = (int64_t)clock_wall_ms();
-    bool is_taken =
-        entry_settle(entry, now_ms) && keyv_convert(&import->keyv, entry, now_ms) == KEYV_TAKEN;
-    return !is_taken || (import->is_dry ? check_entry(import, entry) : store(import, entry));
+/* Checks the queued rows first, so that the refusals stay in line order. */
+static bool refuse_row(struct import *import, uint64_t line, const char *code,
+                       const char *message) {
+    return importer_flush(&import->importer) == 0 && record_refusal(import, line, code, message);
 }
 
 /* Returns true if reading continues, which only a dry run does. */
-static bool report_parse_error(struct import *import, const struct error *error) {
-    bool is_text = error->code == ERROR_IO && import->text.error.code != ERROR_NONE;
-    const char *message = is_text ? import->text.error.message : error->message;
-    uint64_t line = import->entries.window.line;
+static bool report_parse_error(struct import *import, uint64_t line, struct slice error) {
+    char text[ERROR_MESSAGE_SIZE];
+    char *message = text;
+    slice_to_text(error, text, sizeof text);
     /* The parsers begin most messages with the line where the row starts. */
-    if (strncmp(message, "line ", 5) == 0) {
-        char *end;
-        line = strtoull(message + 5, &end, 10);
-        message = end + strspn(end, ":, ");
+    if (slice_has_prefix(error, "line ")) {
+        line = strtoull(text + 5, &message, 10);
+        message += strspn(message, ":, ");
     }
-    if (!import->is_dry || import->is_crowded) {
+    if (!import->importer.is_dry || import->is_out_of_memory) {
         return fail_import(import, line, message);
     }
-    return import_check_refuse(&import->check, line, "ERR", message) &&
-           (import->entries.window.resume != RESUME_NEVER ||
-            import_check_finish(&import->check, false));
+    return refuse_row(import, line, "ERR", message) &&
+           (import->importer.entries.window.resume != RESUME_NEVER || fail_dry_run(import, false));
 }
 
-static bool read_entries(struct import *import) {
-    struct entry entry;
-    struct error error = {0};
-    bool found = true;
-    bool is_good = true;
-    while (is_good && found) {
-        fiber_yield_if_due();
-        if (entries_next(&import->entries, &entry, &found, &error) != ERROR_NONE) {
-            is_good = report_parse_error(import, &error);
-            found = true; /* not the end of the file */
-        } else if (found) {
-            is_good = take_entry(import, &entry);
-        }
+/* IMPORT_NOT_KEYV cannot occur, because this route never unwraps Keyv's values. */
+static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
+                          struct slice message) {
+    struct import *import = data;
+    if (cause == IMPORT_QUOTA) {
+        return to_code(record_refusal(import, line, "QUOTA", "the project would exceed its quota"));
     }
-    return is_good && (!import->is_dry || import_check_finish(&import->check, true));
+    return to_code(cause == IMPORT_REPLY ? api_fail_reply(import->exchange, message)
+                                         : report_parse_error(import, line, message));
 }
 
-/* What the project may hold; asked first, since within the transaction the keys of before would go
- * before a part of the others is refused. */
+static bool fail_replacement_size(struct import *import, uint64_t line) {
+    static const char message[] =
+        "the file is too large to replace the project's keys in one transaction; nothing was "
+        "changed: import it into an empty project with strategy=merge";
+    return import->importer.is_dry
+               ? refuse_row(import, line, "TOOBIG", message) && fail_dry_run(import, false)
+               : api_fail(import->exchange, 413, "TOOBIG", "%s", message);
+}
+
+static int admit_entry(void *data, const struct entry *entry, struct import_target **target) {
+    struct import *import = data;
+    uint64_t max_value = import->exchange->http->max_value;
+    if (import->importer.is_dry && entry->value.size > max_value) {
+        char message[96];
+        snprintf(message, sizeof message, "the value has %zu bytes, which exceeds max_value",
+                 entry->value.size);
+        return to_code(refuse_row(import, entry->line, "TOOBIG", message));
+    }
+    /* A replacement is one transaction, in which each SET counts as one more argument. */
+    uint64_t bytes = import->importer.queued_bytes + entry->key.size + entry->value.size;
+    import->n_arguments += entry->ttl_ms > 0 ? 6 : 4;
+    if (import->importer.replaces &&
+        (import->n_arguments > IMPORT_REPLACE_ARGUMENTS || bytes > max_value)) {
+        return to_code(fail_replacement_size(import, entry->line));
+    }
+    *target = &import->target;
+    return 0;
+}
+
 static bool learn_quota(struct import *import) {
     struct slice reply;
-    import->quota = UINT64_MAX;
+    import->target.quota_bytes = UINT64_MAX;
     link_say(&import->exchange->link, "PROJECT", "INFO");
     if (!link_receive(&import->exchange->link, LINK_WAIT_MS, &reply)) {
         return api_fail_link(import->exchange);
@@ -334,37 +303,27 @@ static bool learn_quota(struct import *import) {
         struct slice name = reply_next(&reply).text;
         struct reply value = reply_next(&reply);
         if (slice_equal(name, slice_of("quota_bytes"))) {
-            import->quota = (uint64_t)value.integer;
+            import->target.quota_bytes = (uint64_t)value.integer;
         } else if (slice_equal(name, slice_of("used_bytes"))) {
-            import->used_bytes = (uint64_t)value.integer;
+            import->target.used_bytes = (uint64_t)value.integer;
+            import->target.has_keys = value.integer > 0;
         }
     }
     return true;
 }
 
-static void begin_replacement(struct import *import) {
-    const struct slice flush[] = {slice_of("FLUSHDB")};
-    queue(import, 1, flush);
-}
-
-static void begin_dry_run(struct import *import) {
-    /* A replacement is compared with the quota as a whole, at its end. */
-    import_check_init(&import->check, import->exchange,
-                      import->replaces ? UINT64_MAX : import->quota, import->used_bytes);
-}
-
 /* Nothing at all is what an export that failed leaves, and no reason to delete every key. */
-static bool end_replacement(struct import *import) {
-    if (import->bytes == 0 && !import->entries.is_whole) {
+static bool check_replacement(struct import *import) {
+    if (import->importer.queued_bytes == 0 && !import->importer.entries.is_whole) {
         return api_fail(import->exchange, 400, "ERR",
                         "the file is empty: did the export fail? Nothing was changed");
     }
-    return import->bytes <= import->quota ||
+    return import->importer.queued_bytes <= import->target.quota_bytes ||
            api_fail(import->exchange, 507, "QUOTA",
                     "the file has %" PRIu64
                     " bytes of keys and values, but the project's quota is %" PRIu64
                     "; nothing was changed",
-                    import->bytes, import->quota);
+                    import->importer.queued_bytes, import->target.quota_bytes);
 }
 
 /* Columns of a table that were left out. */
@@ -379,86 +338,75 @@ static void put_left_out(const struct key_set *names, struct buffer *out) {
     }
 }
 
+static void put_totals(const struct importer *importer, struct buffer *out) {
+    json_open(out, NULL, '{');
+    json_put_unsigned(out, "keys", importer->n_keys);
+    json_put_unsigned(out, "bytes", importer->bytes);
+    json_put_bool(out, "stored", !importer->is_dry);
+    put_left_out(&importer->entries.table.columns.others, out);
+    if (importer->entries.n_converted > 0) {
+        json_put_unsigned(out, "converted", importer->entries.n_converted);
+    }
+    json_end_line(out);
+}
+
 static bool run_import(struct import *import) {
-    if ((import->is_dry || import->replaces) && !learn_quota(import)) {
-        return false;
+    struct importer *importer = &import->importer;
+    importer->entries.window.text_max = ESCAPED_MAX * import->exchange->http->max_value + MIB;
+    importer->entries.window.yield = fiber_yield_if_due;
+    bool is_good = !(importer->is_dry || importer->replaces) || learn_quota(import);
+    while (is_good && !importer->is_done) {
+        fiber_yield_if_due();
+        is_good = importer_step(importer) == 0;
     }
-    if (import->is_dry) {
-        begin_dry_run(import);
-    } else if (import->replaces) {
-        begin_replacement(import);
-    }
-    bool is_good =
-        read_entries(import) && (!import->replaces || end_replacement(import)) && run_batch(import);
+    is_good =
+        is_good && (import->n_refused == 0 || fail_dry_run(import, true)) &&
+        (!importer->replaces || (check_replacement(import) && importer_replace(importer) == 0));
     if (is_good) {
-        uint64_t keys = import->stored - (import->replaces && !import->is_dry);
-        struct buffer *out = api_json(import->exchange);
-        json_open(out, NULL, '{');
-        json_put_unsigned(out, "keys", keys);
-        json_put_unsigned(out, "bytes", import->bytes);
-        json_put_bool(out, "stored", !import->is_dry);
-        put_left_out(&import->entries.table.columns.others, out);
-        if (import->entries.n_converted > 0) {
-            json_put_unsigned(out, "converted", import->entries.n_converted);
-        }
-        json_end_line(out);
+        put_totals(importer, api_json(import->exchange));
     }
     return is_good;
 }
 
-/* NULL: left out. */
-static const char *take_string(const struct exchange *exchange, const char *name,
-                               struct buffer *text) {
-    buffer_append_slice(text, api_asked(exchange, name)->text);
-    buffer_put_u8(text, '\0');
-    return text->size > 1 ? (const char *)text->data : NULL;
-}
-
-/* What the words of `format` mean, in their order, and how a table is read. */
-static const struct {
-    enum entries_form form;
-    enum table_form table;
-} import_forms[] = {{ENTRIES_AUTO, TABLE_NONE},  {ENTRIES_OBJECT, TABLE_NONE},
-                    {ENTRIES_LINES, TABLE_NONE}, {ENTRIES_TABLE, TABLE_CSV},
-                    {ENTRIES_TABLE, TABLE_COPY}, {ENTRIES_TABLE, TABLE_SQL},
-                    {ENTRIES_TABLE, TABLE_SQL},  {ENTRIES_WRANGLER, TABLE_NONE}};
-
-static bool choose_source(struct exchange *exchange, struct import *import) {
-    const struct api_value *format = api_asked(exchange, "format");
-    const char *table = take_string(exchange, "table", &import->table);
-    const char *name = take_string(exchange, "format", &import->format);
-    if (!text_input_init(&import->text, take_string(exchange, "encoding", &import->encoding),
-                         read_body, import)) {
-        return api_fail(exchange, 400, "ERR",
-                        "unknown character encoding in the parameter encoding; use a name such as "
-                        "utf-8 or windows-1252");
-    }
-    entries_init(&import->entries, import_forms[format->number].form, text_input_read,
-                 &import->text);
-    import->entries.table.form = import_forms[format->number].table;
-    if (table != NULL) {
-        import->entries.table.sql.table = table;
-    }
-    sql_writer_name(&import->entries.table.sql.writer, name != NULL ? name : "");
-    import->entries.window.text_max = ESCAPED_MAX * exchange->http->max_value + MIB;
-    import->entries.window.yield = fiber_yield_if_due;
-    return true;
+/* Returns a copy for mem_free(), or NULL if the parameter is absent or empty. */
+static char *copy_parameter(const struct exchange *exchange, const char *name) {
+    struct slice text = api_asked(exchange, name)->text;
+    return text.size > 0 ? slice_dup(text) : NULL;
 }
 
 static bool import_keys(struct exchange *exchange) {
+    static const struct importer_callbacks callbacks = {
+        .read = read_body, .admit = admit_entry, .refuse = report_refusal};
+    bool is_dry = api_asked(exchange, "dry_run")->number == 1;
+    struct session_runner runner = {.base = session_methods, .exchange = exchange};
     struct import import = {.exchange = exchange,
-                            .keyv = {.project = ""},
-                            .replaces = api_asked(exchange, "strategy")->number == 1,
-                            .is_dry = api_asked(exchange, "dry_run")->number == 1};
-    bool is_good = choose_source(exchange, &import) && api_enter(exchange) &&
-                   http_begin_body(exchange) && run_import(&import);
-    import_check_free(&import.check);
-    entries_free(&import.entries);
-    text_input_free(&import.text);
-    keyv_free(&import.keyv);
-    buffer_free(&import.table);
-    buffer_free(&import.format);
-    buffer_free(&import.encoding);
+                            .target = {.name_size = api_asked(exchange, "project")->text.size}};
+    import.importer = (struct importer){.runner = &runner.base,
+                                        .callbacks = &callbacks,
+                                        .data = &import,
+                                        .keyv = {.project = ""},
+                                        .is_dry = is_dry,
+                                        .replaces = api_asked(exchange, "strategy")->number == 1,
+                                        .queue_rows_max = is_dry ? DRY_RUN_ROWS : IMPORT_BATCH_ROWS,
+                                        .queue_bytes_max = IMPORT_BATCH_BYTES,
+                                        .transaction_bytes_max =
+                                            exchange->http->max_value + IMPORT_TRANSACTION_BYTES,
+                                        .seen_bytes_max = SEEN_KEYS_BYTES};
+    char *format = copy_parameter(exchange, "format"); /* the route has validated it */
+    char *encoding = copy_parameter(exchange, "encoding");
+    char *table = copy_parameter(exchange, "table");
+    bool is_good =
+        importer_open(&import.importer, NULL, format, encoding, table) == IMPORT_OPENED
+            ? api_enter(exchange) && http_begin_body(exchange) && run_import(&import)
+            : api_fail(exchange, 400, "ERR",
+                       "unknown character encoding in the parameter encoding; use a name such as "
+                       "utf-8 or windows-1252");
+    importer_free(&import.importer);
+    buffer_free(&import.refused);
+    buffer_free(&import.summary);
+    mem_free(format);
+    mem_free(encoding);
+    mem_free(table);
     return is_good;
 }
 
@@ -488,7 +436,7 @@ static const struct api_route routes[] = {
                          .choices = "merge replace"),
                {.name = "format",
                 .type = API_CHOICE,
-                .choices = "auto object lines csv copy sql mysql wrangler", /* as import_forms */
+                .choices = "auto object lines csv copy sql mysql wrangler",
                 .help = "file format; auto: detect it"},
                API_FIELD("table", TEXT, "the table to read from an SQL dump"),
                API_FIELD("encoding", TEXT, "character encoding, such as latin1"),

@@ -10,12 +10,6 @@ void key_reading_add(struct key_reading *reading, struct slice key, uint64_t siz
     buffer_put_u64(&reading->keys, size);
 }
 
-void key_reading_clear(struct key_reading *reading) {
-    reading->keys.size = 0;
-    reading->at = 0;
-    reading->goes_singly = false;
-}
-
 void key_reading_free(struct key_reading *reading) {
     buffer_free(&reading->keys);
 }

@@ -73,6 +73,4 @@ struct key_read {
 void key_reading_add(struct key_reading *reading, struct slice key, uint64_t size);
 /* The next one, valid until the next call. False at the end, or when it has failed. */
 bool key_reading_next(struct key_reading *reading, struct key_read *read);
-/* Forgets the keys, so that others can be added. */
-void key_reading_clear(struct key_reading *reading);
 void key_reading_free(struct key_reading *reading);

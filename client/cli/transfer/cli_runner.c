@@ -1,0 +1,76 @@
+#include "client/cli/transfer/cli_runner.h"
+
+/* A batch may have to wait for a new leader, or carry a value of many MiB. */
+enum { IMPORT_TIMEOUT_MS = 60000 };
+
+static void add_command(struct runner *base, size_t argc, const struct slice *argv) {
+    struct cli_runner *runner = (struct cli_runner *)base;
+    if (runner->n_commands++ == 0) {
+        runner->transaction = ikv_transaction_new(runner->project);
+        runner->error = runner->transaction != NULL ? IKV_OK : IKV_ERR_NOMEM;
+    }
+    if (runner->error == IKV_OK) {
+        ikv_bytes *arguments = mem_alloc(argc * sizeof *arguments);
+        for (size_t i = 0; i < argc; i++) {
+            arguments[i] = ikv_bytes_of(argv[i].data, argv[i].size);
+        }
+        runner->error = ikv_transaction_add(runner->transaction, argc, arguments);
+        mem_free(arguments);
+    }
+}
+
+static int exec_transaction(struct runner *base) {
+    struct cli_runner *runner = (struct cli_runner *)base;
+    size_t n_commands = runner->n_commands;
+    int error = runner->error;
+    ikv_reply_free(runner->reply);
+    runner->reply = NULL;
+    if (error == IKV_OK) {
+        if (runner->is_export) {
+            ikv_transaction_allow_stale(runner->transaction);
+        }
+        error = ikv_transaction_run(runner->transaction, runner->timeout_ms, &runner->reply);
+    }
+    ikv_transaction_free(runner->transaction);
+    runner->n_commands = 0;
+    runner->n_results = 0;
+    if (error != IKV_OK) {
+        return error == IKV_ERR_TOO_BIG && runner->returns_too_big
+                   ? CLI_RUNNER_TOO_BIG
+                   : cli_fail_reply(runner->cli, error, runner->reply, runner->context);
+    }
+    const ikv_value *value = ikv_reply_value(runner->reply);
+    if (value->type == IKV_ARRAY && value->size == n_commands) {
+        return EXIT_OK;
+    }
+    return cli_fail(runner->cli, EXIT_UNREACHABLE,
+                    runner->is_export
+                        ? "export failed: the server sent an unexpected reply while reading keys"
+                        : "unexpected reply to a transaction");
+}
+
+static struct runner_result next_result(struct runner *base) {
+    struct cli_runner *runner = (struct cli_runner *)base;
+    const ikv_value *value = &ikv_reply_value(runner->reply)->elements[runner->n_results++];
+    return (struct runner_result){.type = value->type == IKV_NIL       ? RUNNER_NIL
+                                          : value->type == IKV_INTEGER ? RUNNER_INTEGER
+                                          : value->type == IKV_STRING  ? RUNNER_STRING
+                                          : value->type == IKV_ERROR   ? RUNNER_ERROR
+                                                                       : RUNNER_OTHER,
+                                  .integer = value->type == IKV_INTEGER ? value->integer : 0,
+                                  .text = cli_slice(value)};
+}
+
+void cli_runner_init(struct cli_runner *runner, struct cli *cli, bool is_export) {
+    uint32_t timeout_ms = (uint32_t)cli->connection.timeout_ms;
+    *runner = (struct cli_runner){
+        .base = {add_command, exec_transaction, next_result},
+        .cli = cli,
+        .project = cli->project,
+        .timeout_ms = is_export || timeout_ms > IMPORT_TIMEOUT_MS ? timeout_ms : IMPORT_TIMEOUT_MS,
+        .is_export = is_export};
+}
+
+void cli_runner_free(struct cli_runner *runner) {
+    ikv_reply_free(runner->reply);
+}

@@ -1,0 +1,109 @@
+/* Imports a file in any supported format and encoding. Results are described in runner.h.
+ *
+ * A merge queues rows and writes them in batches. Its dry run forms the same batches and checks
+ * them against the quota. A replacement queues the whole file for importer_replace(). The caller
+ * supplies the limits and words the errors. */
+#pragma once
+
+#include "formats/input/text_input.h"
+#include "formats/keyv.h"
+#include "formats/transfer/runner.h"
+
+enum {
+    IMPORT_BATCH_ROWS = 1000,
+    IMPORT_BATCH_BYTES = 1024 * 1024,
+    /* A transaction holds max_value + 512 KiB, so this size fits with any max_value. */
+    IMPORT_TRANSACTION_BYTES = 500 * 1024,
+    IMPORT_REPLACE_ARGUMENTS = 65000 /* below LIMIT_RESP_ARGS, which also limits a transaction */
+};
+
+/* A project that receives rows. Only a dry run needs its usage, to which it adds accepted rows. */
+struct import_target {
+    uint64_t id;
+    size_t name_size;
+    bool has_keys;
+    uint64_t used_bytes;
+    uint64_t quota_bytes; /* UINT64_MAX if unknown */
+};
+
+struct import_row {
+    struct import_target *target;
+    uint8_t *bytes; /* the key and, except in a dry run, the value */
+    size_t key_size;
+    size_t value_size;
+    int64_t ttl_ms;
+    uint64_t queued_ns;
+    uint64_t line;
+    uint64_t sequence;
+};
+
+enum import_refusal {
+    IMPORT_SYNTAX,   /* the message is the parser's; see entries.window.resume */
+    IMPORT_NOT_KEYV, /* has no message */
+    IMPORT_QUOTA,    /* predicted by a dry run; has no message */
+    IMPORT_REPLY     /* the message is the server's error reply */
+};
+
+struct importer_callbacks {
+    window_read read;
+    /* Checks a converted entry and sets *target, or leaves it NULL to skip the entry. */
+    int (*admit)(void *data, const struct entry *entry, struct import_target **target);
+    /* Reports a row that cannot be imported. The import continues if the result is 0. */
+    int (*refuse)(void *data, enum import_refusal cause, uint64_t line, struct slice message);
+    /* Optional. Sets keyv.project before an entry is converted, or clears *is_valid to skip it. */
+    int (*select_namespace)(void *data, const struct entry *entry, bool *is_valid);
+    /* Optional. These surround each batch of a merge, whose rows all have the same target. */
+    int (*before_batch)(void *data, const struct import_row *rows, size_t count);
+    int (*after_batch)(void *data);
+};
+
+struct importer {
+    /* The caller sets these members and zeroes the others. */
+    struct runner *runner;
+    const struct importer_callbacks *callbacks;
+    void *data;
+    struct keyv keyv;
+    bool is_dry;
+    bool replaces;
+    size_t queue_rows_max;
+    size_t queue_bytes_max;
+    size_t transaction_bytes_max; /* a larger row is sent alone */
+    size_t seen_bytes_max;        /* beyond it, a dry run may charge a repeated key twice */
+
+    struct text_input text;
+    struct entries entries;
+    bool is_done;
+    uint64_t n_keys;    /* written, or accepted by a dry run */
+    uint64_t bytes;     /* of their names and values */
+    uint64_t n_expired; /* entries skipped because they had expired */
+    uint64_t n_foreign; /* entries skipped because they belong to another Keyv namespace */
+    uint64_t n_admitted;
+    struct import_row *rows; /* the queue */
+    size_t n_rows;
+    size_t capacity;
+    uint64_t queued_bytes;
+    bool has_unique_keys;
+    struct key_set seen;
+};
+
+enum import_open { IMPORT_OPENED, IMPORT_UNKNOWN_FORMAT, IMPORT_UNKNOWN_ENCODING };
+
+/* Each string may be NULL, and must outlive the importer. Without a format, the extension of `path`
+ * or else the content decides. `table` selects a table of an SQL dump. */
+enum import_open importer_open(struct importer *importer, const char *path, const char *format,
+                               const char *encoding, const char *table);
+void importer_free(struct importer *importer);
+
+/* Processes one entry. At the end of the file, it flushes the queue and sets is_done. */
+int importer_step(struct importer *importer);
+/* Writes or checks the queued rows of a merge. It does nothing for a replacement. */
+int importer_flush(struct importer *importer);
+/* Keeps only the last queued row of each key, so that queued_bytes is the project's future usage.
+ */
+void importer_drop_duplicates(struct importer *importer);
+/* Replaces the project's keys with the queue in one transaction. Check the quota and max_value
+ * first, because the old keys are deleted even if the server refuses a row. */
+int importer_replace(struct importer *importer);
+
+/* Adds the command that stores an entry to the runner's transaction. */
+void import_add_entry(struct runner *runner, const struct entry *entry);
