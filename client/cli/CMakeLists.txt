@@ -7,7 +7,8 @@ add_library(ikv_cli OBJECT ${CLI_SOURCES})
 target_link_libraries(ikv_cli PUBLIC ikv_flags)
 
 add_executable(invoke-kv main/main.c $<TARGET_OBJECTS:ikv_version>)
-target_link_libraries(invoke-kv PRIVATE ikv_cli formats backup base invokekv_static)
+# The library's archive hides the TLS and URL functions that the import from Redis uses.
+target_link_libraries(invoke-kv PRIVATE ikv_cli formats backup base ikv_client ikv_client_base)
 # Debian 13 lacks the soname of Debian 12's hiredis. With a static copy, one package fits both releases.
 if(HIREDIS_VERSION VERSION_LESS 1)
   find_library(HIREDIS_ARCHIVE libhiredis.a HINTS ${HIREDIS_LIBRARY_DIRS})

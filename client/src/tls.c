@@ -98,6 +98,7 @@ struct tls {
     BIO *input;  /* bytes from the socket; owned by `ssl` */
     BIO *output; /* bytes for the socket; owned by `ssl` */
     char error[256];
+    struct tls_cause cause;
 };
 
 /* Formats the first OpenSSL error, and clears the thread's error queue because the application may
@@ -318,9 +319,10 @@ static enum tls_status status_of(struct tls *tls, int result, const char *what) 
     long verified = SSL_get_verify_result(tls->ssl);
     if (verified != X509_V_OK) {
         ERR_clear_error();
-        snprintf(tls->error, sizeof tls->error, "certificate refused: %s",
-                 X509_verify_cert_error_string(verified));
+        tls->cause = (struct tls_cause){X509_verify_cert_error_string(verified), true};
+        snprintf(tls->error, sizeof tls->error, "certificate refused: %s", tls->cause.text);
     } else {
+        tls->cause = (struct tls_cause){ERR_reason_error_string(ERR_peek_last_error()), false};
         take_error(tls->error, sizeof tls->error, what);
     }
     return TLS_FAILED;
@@ -401,4 +403,8 @@ size_t tls_output(struct tls *tls, void *data, size_t size) {
 
 const char *tls_error(const struct tls *tls) {
     return tls->error;
+}
+
+struct tls_cause tls_cause(const struct tls *tls) {
+    return tls->cause;
 }

@@ -37,3 +37,10 @@ bool tls_feed(struct tls *tls, const void *data, size_t size);
 /* Fetches up to `size` encrypted bytes to send, and returns their number. */
 size_t tls_output(struct tls *tls, void *data, size_t size);
 const char *tls_error(const struct tls *tls);
+
+/* The cause of the last failure, for callers that word their own message. */
+struct tls_cause {
+    const char *text; /* a static string from OpenSSL, or NULL */
+    bool is_certificate;
+};
+struct tls_cause tls_cause(const struct tls *tls);

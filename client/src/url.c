@@ -21,9 +21,9 @@ __attribute__((format(printf, 3, 4))) static bool report_error(char *message, si
     return false;
 }
 
-static bool parse_port(const char *text, size_t size, uint16_t *port) {
+static bool parse_port(struct slice text, uint16_t *port) {
     int64_t number;
-    if (!number_parse_integer(slice_make(text, size), &number) || number < 1 || number > 65535) {
+    if (!number_parse_integer(text, &number) || number < 1 || number > 65535) {
         return false;
     }
     *port = (uint16_t)number;
@@ -48,31 +48,30 @@ static bool copy_host(const char *text, size_t size, struct url_seed *seed) {
     return true;
 }
 
-static bool parse_bracketed(const char *text, size_t size, struct url_seed *seed) {
-    const char *end = memchr(text, ']', size);
-    if (end == NULL || !copy_host(text + 1, (size_t)(end - text) - 1, seed)) {
-        return false;
+bool url_split_address(struct slice text, struct slice *host, uint16_t *port) {
+    *host = text;
+    if (!slice_has_prefix(text, "[")) {
+        return !slice_try_cut(&text, ':', host) || parse_port(text, port);
     }
-    size_t rest = size - (size_t)(end + 1 - text);
-    return rest == 0 || (end[1] == ':' && parse_port(end + 2, rest - 1, &seed->port));
+    (void)slice_cut(&text, '[');
+    return slice_try_cut(&text, ']', host) &&
+           (text.size == 0 || (slice_cut(&text, ':').size == 0 && parse_port(text, port)));
 }
 
-/* Reads HOST, HOST:PORT, [IPV6] or [IPV6]:PORT. */
 static bool parse_address(const char *text, size_t size, struct url_seed *seed) {
+    struct slice host = slice_make(text, size);
+    struct slice rest = host;
+    (void)slice_cut(&rest, ':');
+    bool is_bare_ipv6 = !slice_has_prefix(host, "[") && slice_contains(rest, ":");
     seed->port = URL_DEFAULT_PORT;
-    if (size > 0 && text[0] == '[') {
-        return parse_bracketed(text, size, seed);
-    }
-    const char *colon = memchr(text, ':', size);
-    if (colon == NULL) {
-        return copy_host(text, size, seed);
-    }
-    size_t host_size = (size_t)(colon - text);
-    size_t rest = size - host_size - 1;
-    if (memchr(colon + 1, ':', rest) != NULL) {
-        return copy_host(text, size, seed); /* a bare IPv6 address */
-    }
-    return copy_host(text, host_size, seed) && parse_port(colon + 1, rest, &seed->port);
+    return (is_bare_ipv6 || url_split_address(host, &host, &seed->port)) &&
+           copy_host((const char *)host.data, host.size, seed);
+}
+
+bool url_decode_login(struct slice text, char *user, size_t user_size, char *password,
+                      size_t password_size) {
+    return percent_decode(slice_cut(&text, ':'), user, user_size) &&
+           percent_decode(text, password, password_size);
 }
 
 struct credentials {
@@ -83,17 +82,13 @@ struct credentials {
 
 /* Parses USER, USER:TOKEN or :TOKEN. An empty user means the project `default`. */
 static bool parse_credentials(const char *text, size_t size, struct credentials *credentials) {
-    const char *colon = memchr(text, ':', size);
-    size_t user_size = colon != NULL ? (size_t)(colon - text) : size;
-    credentials->has_user = true;
-    if (!percent_decode(slice_make(text, user_size), credentials->user, sizeof credentials->user)) {
-        return false;
-    }
-    if (user_size == 0) {
+    credentials->has_user =
+        url_decode_login(slice_make(text, size), credentials->user, sizeof credentials->user,
+                         credentials->token, sizeof credentials->token);
+    if (credentials->user[0] == '\0') {
         memcpy(credentials->user, "default", sizeof "default");
     }
-    return colon == NULL || percent_decode(slice_make(colon + 1, size - user_size - 1),
-                                           credentials->token, sizeof credentials->token);
+    return credentials->has_user;
 }
 
 static bool path_is_empty(const char *text, size_t size) {

@@ -5,6 +5,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/bytes.h"
+
 enum {
     URL_SEEDS = 32,      /* maximum number of seeds */
     URL_HOST_SIZE = 254, /* includes the terminating NUL */
@@ -30,6 +32,12 @@ struct url_seeds {
 /* Parses a seed list as described at ikv_open(). On failure, fills `message` and returns false. All
  * URLs must agree on TLS, user and token, and plain HOST:PORT seeds inherit these settings. */
 bool url_parse_seeds(const char *text, struct url_seeds *seeds, char *message, size_t message_size);
+
+/* Splits HOST, HOST:PORT, [IPV6] or [IPV6]:PORT. Leaves *port unchanged if there is none. */
+bool url_split_address(struct slice text, struct slice *host, uint16_t *port);
+/* Percent-decodes [USER][:PASSWORD]. Returns false if a part is malformed or too long. */
+bool url_decode_login(struct slice text, char *user, size_t user_size, char *password,
+                      size_t password_size);
 
 /* Returns true for a valid project name: 1-128 UTF-8 characters without control characters. */
 bool url_is_project_name(const char *name);

@@ -16,7 +16,7 @@ foreach(bug ${BUGS})
       add_executable(bug_${bug}_cli EXCLUDE_FROM_ALL ${cli} $<TARGET_OBJECTS:ikv_cli>)
     endif()
     target_link_libraries(bug_${bug}_server PRIVATE sandbox node)
-    target_link_libraries(bug_${bug}_cli PRIVATE ikv_flags formats backup base invokekv_static)
+    target_link_libraries(bug_${bug}_cli PRIVATE ikv_flags formats backup base ikv_client ikv_client_base)
     set_target_properties(bug_${bug}_server PROPERTIES OUTPUT_NAME invoke-kvd
                                                        RUNTIME_OUTPUT_DIRECTORY ${to}/node)
     set_target_properties(bug_${bug}_cli PROPERTIES OUTPUT_NAME invoke-kv

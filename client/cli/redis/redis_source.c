@@ -22,12 +22,12 @@ enum error_code redis_source_open(struct redis_source *source, const struct redi
                                   const char *pattern, struct error *error) {
     *source = (struct redis_source){.pattern = slice_of(pattern != NULL ? pattern : "")};
     buffer_append(&source->cursor, "0", 1);
-    return redis_link_open(&source->data, url, error);
+    return redis_client_open(&source->data, url, error);
 }
 
 void redis_source_close(struct redis_source *source) {
-    redis_link_close(&source->data);
-    redis_link_close(&source->feed);
+    redis_client_close(&source->data);
+    redis_client_close(&source->feed);
     buffer_free(&source->cursor);
     key_set_free(&source->changed);
 }
@@ -35,7 +35,7 @@ void redis_source_close(struct redis_source *source) {
 enum error_code redis_source_count(struct redis_source *source, uint64_t *count,
                                    struct error *error) {
     redisReply *reply;
-    enum error_code code = redis_link_call(&source->data, "DBSIZE", &reply, error);
+    enum error_code code = redis_client_call(&source->data, "DBSIZE", &reply, error);
     if (code == ERROR_NONE) {
         *count = reply->integer > 0 ? (uint64_t)reply->integer : 0;
         freeReplyObject(reply);
@@ -46,7 +46,7 @@ enum error_code redis_source_count(struct redis_source *source, uint64_t *count,
 /* Whether an INFO section contains the line. Returns false if the command fails. */
 static bool info_says(struct redis_source *source, const char *section, const char *line) {
     redisReply *reply;
-    if (redis_link_call(&source->data, section, &reply, NULL) != ERROR_NONE) {
+    if (redis_client_call(&source->data, section, &reply, NULL) != ERROR_NONE) {
         return false;
     }
     bool found = reply->type == REDIS_REPLY_STRING && strstr(reply->str, line) != NULL;
@@ -70,18 +70,18 @@ const char *redis_source_warning(struct redis_source *source) {
 static enum error_code start_feed(struct redis_source *source, struct error *error) {
     redisReply *reply;
     char words[96];
-    enum error_code code = redis_link_call(&source->feed, "CLIENT ID", &reply, error);
+    enum error_code code = redis_client_call(&source->feed, "CLIENT ID", &reply, error);
     if (code != ERROR_NONE) {
         return code;
     }
     snprintf(words, sizeof words, "CLIENT TRACKING ON REDIRECT %lld BCAST", reply->integer);
     freeReplyObject(reply);
-    code = redis_link_call(&source->feed, "SUBSCRIBE __redis__:invalidate", &reply, error);
+    code = redis_client_call(&source->feed, "SUBSCRIBE __redis__:invalidate", &reply, error);
     if (code != ERROR_NONE) {
         return code;
     }
     freeReplyObject(reply);
-    code = redis_link_call(&source->data, words, &reply, error);
+    code = redis_client_call(&source->data, words, &reply, error);
     if (code == ERROR_NONE) {
         freeReplyObject(reply);
     }
@@ -90,10 +90,10 @@ static enum error_code start_feed(struct redis_source *source, struct error *err
 
 enum error_code redis_source_follow(struct redis_source *source, const struct redis_url *url,
                                     struct error *error) {
-    enum error_code code = redis_link_open(&source->feed, url, error);
+    enum error_code code = redis_client_open(&source->feed, url, error);
     code = code == ERROR_NONE ? start_feed(source, error) : code;
     if (code != ERROR_NONE) {
-        redis_link_close(&source->feed);
+        redis_client_close(&source->feed);
     }
     return code;
 }
@@ -127,7 +127,7 @@ static void take_message(struct redis_source *source, const redisReply *message)
 enum error_code redis_source_listen(struct redis_source *source, int wait_ms, struct error *error) {
     for (;;) {
         redisReply *message;
-        enum error_code code = redis_link_poll(&source->feed, wait_ms, &message, error);
+        enum error_code code = redis_client_poll(&source->feed, wait_ms, &message, error);
         if (code != ERROR_NONE || message == NULL) {
             return code;
         }
@@ -139,7 +139,7 @@ enum error_code redis_source_listen(struct redis_source *source, int wait_ms, st
 
 enum error_code redis_source_ping(struct redis_source *source, struct error *error) {
     redisReply *reply;
-    enum error_code code = redis_link_call(&source->data, "PING", &reply, error);
+    enum error_code code = redis_client_call(&source->data, "PING", &reply, error);
     if (code == ERROR_NONE) {
         freeReplyObject(reply);
     }
@@ -149,10 +149,10 @@ enum error_code redis_source_ping(struct redis_source *source, struct error *err
 enum error_code redis_source_settle(struct redis_source *source, struct error *error) {
     uint64_t before = source->n_pongs;
     enum error_code code = ERROR_NONE;
-    redis_link_add_text(&source->feed, "PING");
+    redis_client_add_text(&source->feed, "PING");
     while (code == ERROR_NONE && source->n_pongs == before) {
         redisReply *message;
-        code = redis_link_reply(&source->feed, &message, error);
+        code = redis_client_reply(&source->feed, &message, error);
         if (code == ERROR_NONE) {
             take_message(source, message);
             freeReplyObject(message);
@@ -175,8 +175,8 @@ enum error_code redis_source_scan(struct redis_source *source, redisReply **keys
                             slice_of("COUNT"), slice_of("1000"),
                             slice_of("MATCH"), source->pattern};
     redisReply *reply;
-    redis_link_add(&source->data, source->pattern.size > 0 ? 6 : 4, words);
-    enum error_code code = redis_link_reply(&source->data, &reply, error);
+    redis_client_add(&source->data, source->pattern.size > 0 ? 6 : 4, words);
+    enum error_code code = redis_client_reply(&source->data, &reply, error);
     if (code != ERROR_NONE) {
         return code;
     }
@@ -197,7 +197,7 @@ enum error_code redis_source_scan(struct redis_source *source, redisReply **keys
 
 static void ask(struct redis_source *source, const char *command, struct slice key) {
     struct slice words[] = {slice_of(command), key};
-    redis_link_add(&source->data, 2, words);
+    redis_client_add(&source->data, 2, words);
 }
 
 static bool has_prefix(const redisReply *reply, const char *prefix) {
@@ -259,7 +259,7 @@ static enum error_code ask_all(struct redis_source *source, const char *command,
         if (items[i].kind != kind) {
             continue;
         }
-        code = redis_link_reply(&source->data, &reply, error);
+        code = redis_client_reply(&source->data, &reply, error);
         if (code == ERROR_NONE) {
             code = take(&items[i], reply, error);
             freeReplyObject(reply);
@@ -282,8 +282,8 @@ enum error_code redis_source_measure(struct redis_source *source, struct redis_i
 static enum error_code take_value(struct redis_source *source, struct redis_item *item,
                                   struct error *error) {
     redisReply *left = NULL;
-    enum error_code code = redis_link_reply(&source->data, &item->reply, error);
-    code = code == ERROR_NONE ? redis_link_reply(&source->data, &left, error) : code;
+    enum error_code code = redis_client_reply(&source->data, &item->reply, error);
+    code = code == ERROR_NONE ? redis_client_reply(&source->data, &left, error) : code;
     if (code != ERROR_NONE) {
         return code;
     }

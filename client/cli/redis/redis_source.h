@@ -10,18 +10,18 @@
 #include <stdint.h>
 
 #include "base/key_set.h"
-#include "client/cli/redis/redis_link.h"
+#include "client/cli/redis/redis_client.h"
 #include "formats/entries.h"
 
 enum { SOURCE_PORTION = 1000 };
 
 struct redis_source {
-    struct redis_link data;
-    struct redis_link feed; /* open while changes are tracked */
-    struct slice pattern;   /* selects keys; empty selects all */
-    struct buffer cursor;   /* of the scan */
-    struct key_set changed; /* reported keys that the caller has not taken yet */
-    bool was_emptied;       /* by FLUSHALL or FLUSHDB, which report no key names */
+    struct redis_client data;
+    struct redis_client feed; /* open while changes are tracked */
+    struct slice pattern;     /* selects keys; empty selects all */
+    struct buffer cursor;     /* of the scan */
+    struct key_set changed;   /* reported keys that the caller has not taken yet */
+    bool was_emptied;         /* by FLUSHALL or FLUSHDB, which report no key names */
     uint64_t n_pongs;
 };
 

@@ -6,8 +6,9 @@
 
 #include "base/bytes.h"
 #include "base/number.h"
+#include "client/src/url.h"
 
-enum { LAST_DB = 1000000 };
+enum { LAST_DB = 1000000, DEFAULT_PORT = 6379 };
 
 static const char *const schemes[] = {"redis://", "rediss://", "unix://"};
 enum scheme { REDIS, REDISS, UNIX, SCHEMES };
@@ -35,13 +36,6 @@ static struct slice login_of(struct slice rest) {
     return slice_make(rest.data, size);
 }
 
-/* [USER][:PASSWORD] */
-static bool read_login(struct slice login, struct redis_url *url) {
-    struct slice user = slice_cut(&login, ':');
-    return percent_decode(user, url->user, REDIS_URL_TEXT) &&
-           percent_decode(login, url->password, REDIS_URL_TEXT);
-}
-
 static bool read_db(struct slice text, struct redis_url *url) {
     int64_t number = 0;
     if (text.size > 0 && (!number_parse_integer(text, &number) || number < 0 || number > LAST_DB)) {
@@ -51,37 +45,11 @@ static bool read_db(struct slice text, struct redis_url *url) {
     return true;
 }
 
-static bool read_port(struct slice text, struct redis_url *url) {
-    int64_t number;
-    if (!number_parse_integer(text, &number) || number < 1 || number > 65535) {
-        return false;
-    }
-    snprintf(url->port, sizeof url->port, "%" PRId64, number);
-    return true;
-}
-
-/* HOST, HOST:PORT, [IPV6] or [IPV6]:PORT. */
-static bool read_address(struct slice text, struct redis_url *url) {
-    struct slice host = text;
-    bool has_port;
-    memcpy(url->port, "6379", sizeof "6379");
-    if (slice_has_prefix(text, "[")) {
-        text = slice_make(text.data + 1, text.size - 1);
-        if (!slice_try_cut(&text, ']', &host) || (text.size > 0 && text.data[0] != ':')) {
-            return false;
-        }
-        has_port = text.size > 0;
-        (void)slice_cut(&text, ':');
-    } else {
-        has_port = slice_try_cut(&text, ':', &host);
-    }
-    return host.size > 0 && percent_decode(host, url->host, REDIS_URL_TEXT) &&
-           (!has_port || read_port(text, url));
-}
-
 static bool read_server(struct slice text, struct redis_url *url) {
-    struct slice address = slice_cut(&text, '/');
-    return read_address(address, url) && read_db(text, url);
+    struct slice host;
+    url->port = DEFAULT_PORT;
+    return url_split_address(slice_cut(&text, '/'), &host, &url->port) && host.size > 0 &&
+           percent_decode(host, url->host, REDIS_URL_TEXT) && read_db(text, url);
 }
 
 static bool read_socket(struct slice path, struct redis_url *url) {
@@ -108,15 +76,18 @@ enum error_code redis_url_parse(const char *text, struct redis_url *url, struct 
     struct slice login = login_of(rest);
     bool good = scheme != SCHEMES;
     if (good && login.size > 0) {
-        good = read_login(slice_make(login.data, login.size - 1), url);
+        good = url_decode_login(slice_make(login.data, login.size - 1), url->user, sizeof url->user,
+                                url->password, sizeof url->password);
         rest = slice_make(rest.data + login.size, rest.size - login.size);
     }
     bool is_unknown = false;
     struct slice place = slice_cut(&rest, '?');
     good = good && (scheme == UNIX ? read_socket(place, url) : read_server(place, url)) &&
            read_query(rest, url, &is_unknown);
-    snprintf(url->label, sizeof url->label, "%s%s%s/%" PRIu32, url->host, url->is_socket ? "" : ":",
-             url->port, url->db);
+    char port[8];
+    snprintf(port, sizeof port, ":%u", url->port);
+    snprintf(url->label, sizeof url->label, "%s%s/%" PRIu32, url->host, url->is_socket ? "" : port,
+             url->db);
     if (is_unknown) {
         return error_set(error, ERROR_INVALID,
                          "the only query parameter that a Redis URL supports is db=DB");

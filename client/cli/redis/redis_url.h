@@ -12,7 +12,7 @@ struct redis_url {
     bool has_tls;
     bool is_socket;            /* `host` is the path of a unix socket */
     char host[REDIS_URL_TEXT]; /* a name, or an address without brackets */
-    char port[8];
+    uint16_t port;
     char user[REDIS_URL_TEXT];     /* empty: none */
     char password[REDIS_URL_TEXT]; /* empty: none */
     uint32_t db;

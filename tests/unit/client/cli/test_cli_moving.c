@@ -16,9 +16,11 @@ static const char *read_url(const char *text, char *out, size_t size) {
     struct error error = {0};
     out[0] = '\0';
     if (redis_url_parse(text, &url, &error) == ERROR_NONE) {
+        char port[8];
+        snprintf(port, sizeof port, "%u", url.port);
         snprintf(out, size, "%s%s|%s|%s|%s|%u|%s", url.has_tls ? "tls " : "",
-                 url.is_socket ? "unix" : url.port, url.host, url.user, url.password,
-                 (unsigned)url.db, url.label);
+                 url.is_socket ? "unix" : port, url.host, url.user, url.password, (unsigned)url.db,
+                 url.label);
     } else {
         assert_null(strstr(error.message, "secret"));
     }
