@@ -11,8 +11,8 @@
 
 /* --- errors ----------------------------------------------------------------------------------- */
 
-/* An EventSource gives up for good at any status but 200. What holds for a moment only ends its
- * stream before the first event instead, and it asks again, for the same place. */
+/* An EventSource never reconnects after a status other than 200. A transient error therefore
+ * becomes an empty stream, which makes it retry from the same position. */
 static bool put_off(struct exchange *exchange, unsigned status) {
     if (exchange->request->last_event_id.size == 0 || (status != 429 && status != 503)) {
         return false;
@@ -118,7 +118,7 @@ static unsigned status_of(const char *code) {
     return 400;
 }
 
-/* The first word, and what follows it. */
+/* Copies the error code of a RESP error to `code`, and returns the message. */
 static struct slice split_error(struct slice text, char code[32]) {
     slice_to_text(slice_cut(&text, ' '), code, 32);
     return text;
@@ -154,7 +154,7 @@ bool api_fail_link(struct exchange *exchange) {
     return api_fail(exchange, 503, exchange->is_rest ? "UNCERTAIN" : "BUSY", API_INTERRUPTED);
 }
 
-/* --- who asks --------------------------------------------------------------------------------- */
+/* --- authentication --------------------------------------------------------------------------- */
 
 void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]) {
     if (http->key_generation != atomic_load(&http->generation)) {
@@ -167,7 +167,7 @@ void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]) {
     memcpy(key, http->key, PASS_KEY_SIZE);
 }
 
-/* *may_learn: what this node does not know yet, others may tell it. */
+/* Sets *may_learn if peers may still report sign-outs that this node does not know. */
 static enum sign_out_state ask_sign_outs(struct http *http, const struct pass *pass,
                                          bool *may_learn) {
     pthread_mutex_lock(&http->mutex);
@@ -262,13 +262,13 @@ bool api_ask(struct exchange *exchange, unsigned argc, const struct slice *argv,
 bool api_exec(struct exchange *exchange, unsigned n, struct slice *reply) {
     bool is_good = true;
     link_say(&exchange->link, "EXEC");
-    for (unsigned i = 0; i < n + 2 && is_good; i++) { /* MULTI and EXEC answer as well */
+    for (unsigned i = 0; i < n + 2 && is_good; i++) { /* MULTI and EXEC have replies too */
         is_good = api_take(exchange, reply);
     }
     return is_good;
 }
 
-/* Out of what CLIENT INFO says after a good AUTH. */
+/* Derives the caller's identity from the CLIENT INFO reply after a successful AUTH. */
 static void learn_role(struct exchange *exchange, struct slice line, struct slice user,
                        struct slice secret) {
     static const char field[] = " access=";
@@ -288,7 +288,7 @@ static void learn_role(struct exchange *exchange, struct slice line, struct slic
     who->may_write = slice_equal(access, slice_of("writer"));
     who->token = who->role == ROLE_TOKEN ? token_text_id(secret) : credential_text_id(secret);
     who->project_size = (uint16_t)user.size;
-    if (user.size > 0) { /* names are shorter than the field, or AUTH had refused it */
+    if (user.size > 0) { /* AUTH has refused any name that would not fit */
         memcpy(who->project, user.data, user.size);
     }
 }
@@ -399,7 +399,7 @@ bool api_enter(struct exchange *exchange) {
 
 /* --- JSON ------------------------------------------------------------------------------------- */
 
-/* Of an answer that is no error. */
+/* Sets the route's success status. */
 static void begin_answer(struct exchange *exchange) {
     unsigned status = exchange->route->status;
     exchange->reply.status = status > 0 ? status : 200;
@@ -409,7 +409,7 @@ void api_put_time_left(struct buffer *out, int64_t left_ms) {
     json_put_optional(out, "ttl_ms", left_ms >= 0, (uint64_t)left_ms);
 }
 
-/* Places are bytes; in a query they stand as digits. */
+/* A cursor is binary, so it is encoded as hexadecimal for use in a query. */
 void api_put_next(struct buffer *out, const struct reply *place) {
     if (place->kind == REPLY_NIL) {
         json_put_null(out, "next");
@@ -496,7 +496,7 @@ static const struct api_route *find_route(struct exchange *exchange) {
     return NULL;
 }
 
-/* Other nodes' pages may ask: browsers want to be told. */
+/* Adds the CORS headers that let the console of another node call this one. */
 static void allow_origin(struct exchange *exchange) {
     struct slice origin = exchange->request->origin;
     struct buffer *out = &exchange->reply.headers;

@@ -1,10 +1,10 @@
-/* What the files of the API share: api.c (who may ask what, errors), api_asked.c (what a request
- * says), and those that answer, each with a table of its routes at the end. docs/api.md is the
- * manual.
+/* Declarations shared by the HTTP API. api.c routes and authenticates requests, and api_params.c
+ * validates their parameters. The other files contain handlers, and each ends with its route table.
+ * docs/api.md describes the API.
  *
- * Each handler gives commands to a session of its own and writes what that answers as JSON, so that
- * rights and limits are those of the commands. A handler that returns false has failed: the reply
- * says why. */
+ * Each handler runs commands in its own session and converts the replies to JSON, so the
+ * permissions and limits of those commands apply. A function that returns false has already written
+ * the error response. */
 #pragma once
 
 #include "base/json.h"
@@ -21,69 +21,69 @@ enum { API_SMALL_BODY = 64 * 1024, API_NAME_SHOWN = 64 };
 /* --- routes --- */
 
 enum api_type {
-    API_TEXT,   /* in JSON a string, or as NAME_base64 any bytes */
-    API_NUMBER, /* whole */
-    API_CHOICE, /* a word */
-    API_FLAG,   /* in the query, and there is neither 0 nor false nor no */
-    API_PLACE,  /* what `next` of a page said: bytes as hexadecimal digits */
+    API_TEXT,   /* a JSON string, or arbitrary bytes as NAME_base64 */
+    API_NUMBER, /* an integer */
+    API_CHOICE, /* one of the field's choices */
+    API_FLAG,   /* in a query, true unless it is absent, 0, false or no */
+    API_PLACE,  /* a page's `next` value: bytes in hexadecimal */
     API_OBJECT,
-    API_LIST,    /* of objects with .members, or of texts; in the body also as NAME_base64 */
-    API_DECIMAL, /* in answers alone, as what follows */
-    API_NUMBERS, /* a list of them */
-    API_POINTS   /* the same, with fractions, and null where nothing is known */
+    API_LIST,    /* objects with .members, or strings, which a body may send as NAME_base64 */
+    API_DECIMAL, /* this type and the following ones occur only in responses */
+    API_NUMBERS, /* an array of integers */
+    API_POINTS   /* an array of decimals, with null for unknown values */
 };
 
-/* A parameter of the query, or a member of the object in the body or in the answer. */
+/* Describes a query parameter, or a member of a JSON request or response. */
 struct api_field {
-    const char *name; /* of an answer's member also "": all others */
+    const char *name; /* in a response, "" stands for all other members */
     enum api_type type;
     const char *help;
     bool is_needed;
     bool may_be_null;
-    bool may_be_negative;            /* a number of 64 bits: `least` and `most` say nothing then */
-    uint64_t least;                  /* of a number; of a text that is needed: bytes */
-    uint64_t most;                   /* of a number; of a list in the body: elements */
-    uint64_t initial;                /* number when it is left out */
-    const char *choices;             /* with blanks between them; left out: the first */
-    const struct api_field *members; /* of an object; one without a name ends them */
-    const char *missing;             /* what to say then, NULL: that NAME is missing */
+    bool may_be_negative; /* accepts any 64-bit integer, ignoring `min` and `max` */
+    uint64_t least;       /* a number's value, a list's length or a required string's size */
+    uint64_t most;        /* a number's value or a list's length */
+    uint64_t initial;     /* for an omitted number */
+    const char *choices;  /* space-separated; the first is the default */
+    const struct api_field *members; /* an object's fields, terminated by a NULL name */
+    const char *missing;             /* replaces the error "NAME is missing" unless NULL */
 };
 
-/* Who may ask; the commands behind a route see to it. Each may what those before it may. */
+/* The role that a route needs, which its commands enforce. Each role includes the previous ones. */
 enum api_role {
     API_ANYBODY,
     API_READER,
     API_WRITER,
     API_SERVICE,
     API_PLATFORM,
-    API_MONITOR,      /* outside that order: every credential, but no token */
-    API_AUTHENTICATED /* every credential and token */
+    API_MONITOR,      /* outside that order: any credential, but no token */
+    API_AUTHENTICATED /* any credential or token */
 };
 
-enum { API_FIELDS = 10 /* of a route's query or body, with one without a name at their end */ };
+enum { API_FIELDS = 10 /* per query or body, including the terminator */ };
 
 typedef bool (*api_handler)(struct exchange *exchange);
 
-/* A request is checked before its handler is called. What it names beyond these fields is refused:
- * who sends it counts on its effect. */
+/* A request is validated before its handler runs. Unknown fields are refused, because the client
+ * expects them to have an effect. */
 struct api_route {
     const char *method;
-    const char *path; /* behind /api/v1 */
+    const char *path; /* relative to /api/v1 */
     api_handler handle;
     enum api_role role;
-    const char *help; /* what it tells or changes */
+    const char *help; /* the summary in the OpenAPI description */
     struct api_field query[API_FIELDS];
     struct api_field members[API_FIELDS];
-    uint64_t body_max;  /* bytes of JSON, 0: API_SMALL_BODY */
-    bool takes_bytes;   /* the body is no JSON: the handler receives it */
-    bool takes_secrets; /* the body is not looked at while auth = off, and wiped afterwards */
-    bool knows_tags;    /* If-Match or If-None-Match say something here */
+    uint64_t body_max;  /* in bytes; 0 means API_SMALL_BODY */
+    bool takes_bytes;   /* the body is not JSON, and the handler reads it */
+    bool takes_secrets; /* the body is ignored while auth = off, and wiped after use */
+    bool knows_tags;    /* the route evaluates If-Match and If-None-Match */
     /* The route always runs an operation on a few keys. It uses the login cache, and is exempt from
      * the limit on bulk requests. */
     bool is_data_path;
-    unsigned status;                /* of a good answer, 0: 200 */
-    const struct api_field *answer; /* members of its JSON; NULL: it is none */
-    const char *answer_type;        /* then; NULL: it is empty */
+    unsigned status;                /* on success; 0 means 200 */
+    const struct api_field *answer; /* the response's members, or NULL if it is not JSON */
+    const char *answer_type;        /* the content type otherwise, or NULL for no body */
 };
 
 struct api_theme {
@@ -93,15 +93,15 @@ struct api_theme {
 #define API_THEME(routes)                                                                          \
     { (routes), sizeof(routes) / sizeof(routes)[0] }
 
-/* The i-th of all routes, NULL: there are no more. */
+/* Returns the route with this index, or NULL after the last one. */
 const struct api_route *api_route_at(size_t i);
-/* "reader" and so on. */
+/* Returns the documented name of the role, such as "reader". */
 const char *api_role_name(enum api_role role);
 
-/* A field: name, type, help, and what else there is to say of it. */
+/* Declares a field from its name, type, help text and any further initializers. */
 #define API_FIELD(name_, type_, ...)                                                               \
     { .name = (name_), .type = API_##type_, .help = __VA_ARGS__ }
-/* Members that each answer has. */
+/* These declare members that are present in every response. */
 #define API_ALWAYS(name_, type_)                                                                   \
     { .name = (name_), .type = (type_), .is_needed = true }
 #define API_OR_NULL(name_, type_)                                                                  \
@@ -116,50 +116,50 @@ extern const struct api_theme api_sessions, api_description, api_cluster, api_pr
               "apply only if the key has this version; 0: only if it does not exist",              \
               .most = INT64_MAX)
 
-/* --- what is asked: api_asked.c --- */
+/* --- request parameters: api_params.c --- */
 
-/* What a request says for a field of its route. */
+/* The value that a request supplies for a field of its route. */
 struct api_value {
     const struct api_field *field;
     bool is_given;
     bool is_null;
-    bool is_base64;    /* of a list of texts: each of them */
-    uint64_t number;   /* also 1 of a flag, and a word's place among the choices */
-    struct slice text; /* decoded; empty: left out */
+    bool is_base64;    /* each string of the list is base64-encoded */
+    uint64_t number;   /* also 1 for a set flag, or the index of a choice */
+    struct slice text; /* decoded; empty if omitted */
     struct buffer bytes;
 };
 
-/* Reads all that the route knows. */
+/* Parses and validates all fields of the request's route. */
 bool api_take_asked(struct exchange *exchange);
 void api_forget_asked(struct exchange *exchange);
-/* The value of a field of the route; a name that it does not have is a mistake of the handler. */
+/* Returns the value of a field. The route must declare the name. */
 const struct api_value *api_asked(const struct exchange *exchange, const char *name);
 
-/* The elements of a list in the body. */
+/* Iterates over an array in the request body. */
 struct api_list {
     struct exchange *exchange;
     const struct api_value *list;
     struct json_cursor cursor;
-    bool is_bad; /* an element is, and the reply says which, and why */
+    bool is_bad; /* an element is invalid, and the error response is written */
     struct api_value values[API_FIELDS];
 };
 void api_list_begin(struct api_list *list, struct exchange *exchange, const char *name);
-/* The next one; false at the end, or when it is bad. */
+/* Advances to the next element. Returns false at the end or if the element is invalid. */
 bool api_list_next(struct api_list *list);
-/* A member of the present element; NULL: the element itself, which is a text. */
+/* Returns a member of the current element, or for a NULL name the string element itself. */
 const struct api_value *api_list_value(const struct api_list *list, const char *name);
 void api_list_end(struct api_list *list);
 
 /* --- errors --- */
 
-/* Always false. */
+/* Writes an error response and returns false. */
 bool api_fail(struct exchange *exchange, unsigned status, const char *code, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
-/* The same with an error in RESP, "NOPERM ...". */
+/* Like api_fail(), for a RESP error such as "NOPERM ...". */
 bool api_fail_reply(struct exchange *exchange, struct slice text);
-/* The same after link_receive() has failed. */
+/* Like api_fail(), after link_receive() has failed. */
 bool api_fail_link(struct exchange *exchange);
-/* One of several outcomes, as the member `error`. */
+/* Appends a RESP error as the member `error`, for responses with several outcomes. */
 void api_put_error(struct buffer *out, struct slice text);
 
 /* Adds the caller's identity and writes the record, for events that no command records. */
@@ -167,15 +167,15 @@ void api_audit(const struct exchange *exchange, struct audit_record *record);
 
 /* --- commands --- */
 
-/* The key that signs sessions; made when it is first needed. */
+/* Returns the key that signs session tokens, which is derived on demand. */
 void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]);
 
-/* Whether the pass that was shown has ended since: then streams end as well. */
+/* Returns true if the request's session has expired or signed out, which also ends its streams. */
 bool api_is_over(const struct exchange *exchange);
 
-/* Opens the session, in the project that `project` names. */
+/* Opens the command session and selects the project in the `project` parameter. */
 bool api_enter(struct exchange *exchange);
-/* The session without a project. */
+/* Opens the command session without selecting a project. */
 bool api_connect(struct exchange *exchange);
 bool api_use_project(struct exchange *exchange, struct slice name);
 /* Verifies the secret before the node accepts a large body. */
@@ -187,26 +187,26 @@ void api_recheck_login(struct exchange *exchange);
 void api_forget_login(struct exchange *exchange);
 /* Charges the request to its token's project, or to `project` if it has another credential. */
 bool api_join_share(struct exchange *exchange, struct slice project);
-/* Takes the next reply, whole. False, with the reply written: it is an error. */
+/* Receives the next complete reply. An error reply fails the request. */
 bool api_take(struct exchange *exchange, struct slice *reply);
-/* A number as a word of a command. */
+/* Storage for a number that is formatted as a command argument. */
 struct api_word {
     char text[24];
 };
 struct slice api_number(struct api_word *word, uint64_t number);
-/* A command and its reply. */
+/* Sends a command, and receives its reply as api_receive() does. */
 bool api_ask(struct exchange *exchange, unsigned argc, const struct slice *argv,
              struct slice *reply);
-/* Ends the transaction that MULTI and `n` commands have begun; *reply is what EXEC answers. */
+/* Sends EXEC after MULTI and `n` commands, and receives its reply. */
 bool api_exec(struct exchange *exchange, unsigned n, struct slice *reply);
 
 /* --- JSON --- */
 
-/* Milliseconds that a key has left; negative: it stays. */
+/* Appends the member `ttl_ms`. A negative TTL means no expiry and becomes null. */
 void api_put_time_left(struct buffer *out, int64_t left_ms);
-/* Of a page: where the next one begins, or null; REPLY_NIL: this was the last one. */
+/* Appends the member `next`: the cursor of the next page, or null for REPLY_NIL. */
 void api_put_next(struct buffer *out, const struct reply *place);
-/* Where the answer is written, as JSON. */
+/* Starts a successful JSON response and returns its empty body. */
 struct buffer *api_json(struct exchange *exchange);
 
 /* The implementation of struct http_api. */

@@ -1,4 +1,4 @@
-/* What a request says in its query and in the object of its body, checked by the route's fields. */
+/* Parses a request's query and JSON body, and validates them against the route's fields. */
 #include <inttypes.h>
 #include <openssl/crypto.h>
 #include <stdio.h>
@@ -9,7 +9,6 @@
 #include "base/number.h"
 #include "node/http/api/api.h"
 
-/* Of the body. */
 static bool lists_texts(const struct api_field *field) {
     return field->type == API_LIST && field->members == NULL;
 }
@@ -18,7 +17,7 @@ static bool lists_texts(const struct api_field *field) {
 
 /* --- names ------------------------------------------------------------------------------------ */
 
-/* Cuts the next of the words off that have blanks between them; size 0 at the end. */
+/* Consumes the next space-separated word. Returns an empty slice at the end. */
 static struct slice next_word(const char **words) {
     struct slice word = slice_make(*words, strcspn(*words, " "));
     *words += word.size;
@@ -26,7 +25,7 @@ static struct slice next_word(const char **words) {
     return word;
 }
 
-/* All names that the fields may have, with blanks between them: those of members also for bytes. */
+/* The accepted field names, separated by spaces. For a body they include the NAME_base64 forms. */
 struct names {
     char text[512];
 };
@@ -56,8 +55,7 @@ static bool is_among(struct slice name, const struct names *names) {
     return false;
 }
 
-/* A parameter or member that the route does not know there: perhaps it belongs to the other place.
- */
+/* Refuses an unknown name, with a hint if it is misspelled or in the wrong part of the request. */
 static bool check_name(struct exchange *exchange, bool is_member, struct slice name,
                        const struct api_field *fields) {
     for (const struct api_field *field = fields; field->name != NULL; field++) {
@@ -104,7 +102,7 @@ static bool check_parameters(struct exchange *exchange) {
     return is_good;
 }
 
-/* The next member of an object that is known to be one; *name is decoded. */
+/* Reads the next member of a validated JSON object, and decodes its name. */
 static bool next_member(struct json_cursor *cursor, struct buffer *name, struct slice *value) {
     struct slice raw;
     name->size = 0;
@@ -127,7 +125,7 @@ static bool check_members(struct exchange *exchange, struct slice object,
 
 /* --- values ----------------------------------------------------------------------------------- */
 
-/* Of a member: then capitals make no difference. */
+/* A choice is case-insensitive in the body, but not in the query. */
 static bool take_choice(struct exchange *exchange, struct api_value *value, bool is_member) {
     const char *quote = is_member ? "\"" : "";
     const char *rest = value->field->choices;
@@ -160,7 +158,7 @@ static bool take_place(struct exchange *exchange, struct api_value *value) {
     for (size_t i = 0; i + 1 < value->text.size && is_good; i += 2) {
         uint64_t byte;
         is_good = number_parse_hex(slice_make(bytes + i, 2), &byte);
-        bytes[i / 2] = (uint8_t)byte; /* of no meaning in a bad one */
+        bytes[i / 2] = (uint8_t)byte; /* unused if the digits are invalid */
     }
     value->text.size /= 2;
     return is_good ||
@@ -201,7 +199,7 @@ static bool take_parameter(struct exchange *exchange, struct api_value *value) {
             take_choice(exchange, value, false));
 }
 
-/* The member's value as it stands in the object, the last one as for other readers. */
+/* Finds a member's raw value. The last duplicate wins, as in other JSON parsers. */
 static bool find_member(struct slice object, const char *name, struct slice *raw) {
     struct json_cursor cursor = json_cursor_make(object, true);
     struct buffer key = {0};
@@ -217,7 +215,7 @@ static bool find_member(struct slice object, const char *name, struct slice *raw
     return found;
 }
 
-/* NAME with text, or NAME_base64 with bytes. */
+/* Reads a string from NAME, or bytes from NAME_base64. */
 static bool take_text(struct exchange *exchange, struct slice object, struct api_value *value) {
     const char *name = value->field->name;
     struct buffer text = {0};
@@ -264,7 +262,7 @@ static bool take_raw(struct exchange *exchange, struct slice raw, struct api_val
            refuse(exchange, "%s must be at least %" PRIu64, field->name, field->least);
 }
 
-/* Its elements are looked at one by one: api_list_next(). */
+/* Checks only the array's length. api_list_next() validates each element. */
 static bool take_list(struct exchange *exchange, struct slice object, struct api_value *value) {
     const struct api_field *field = value->field;
     char other[64];
@@ -317,7 +315,7 @@ static bool take_member(struct exchange *exchange, struct slice object, struct a
                                    : refuse(exchange, "%s is missing", field->name));
 }
 
-/* --- all -------------------------------------------------------------------------------------- */
+/* --- the fields of a route -------------------------------------------------------------------- */
 
 static struct api_value *find_value(const struct exchange *exchange, const char *name) {
     for (unsigned i = 0; i < exchange->n_asked; i++) {
@@ -431,7 +429,8 @@ void api_list_end(struct api_list *list) {
     }
 }
 
-/* Clients send {} where nothing is asked for; whoever names something there counts on it. */
+/* Some clients send {} to routes without a body. Any member is refused, because the client would
+ * expect it to have an effect. */
 static bool take_idle_body(struct exchange *exchange) {
     return !http_request_has_body(exchange->request) ||
            (http_take_body(exchange, API_SMALL_BODY) &&
@@ -452,14 +451,15 @@ static bool take_object(struct exchange *exchange) {
            take_members(exchange, exchange->body, route->members);
 }
 
-/* curl -F and forms of pages put files into an envelope, which nobody means to store. */
+/* curl -F and HTML forms wrap a file in a multipart envelope, which the user does not mean to
+ * store. */
 static bool is_form(struct slice type) {
     static const char form[] = "multipart/";
     return type.size >= sizeof form - 1 &&
            slice_equal_nocase(slice_make(type.data, sizeof form - 1), form);
 }
 
-/* Who counts on them must not change anything else. */
+/* A route must refuse a conditional write if it cannot evaluate the condition. */
 static bool has_condition(const struct http_request *request) {
     bool is_read = http_request_is(request, "GET") || http_request_is(request, "HEAD");
     return !is_read && (request->if_match.size > 0 || request->if_none_match.size > 0);

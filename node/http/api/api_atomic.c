@@ -1,14 +1,14 @@
-/* /atomic: checks and writes of several keys, all of them or none. */
+/* POST /atomic checks and writes several keys as one atomic operation. */
 #include <stdio.h>
 
 #include "base/mem.h"
 #include "node/http/api/keys.h"
 
-/* The words of ATOMIC, as u32+ each. */
+/* The arguments of ATOMIC, each with a u32 length prefix. */
 struct atomic_words {
     struct buffer bytes;
     unsigned n;
-    unsigned n_checks; /* which are the first parts */
+    unsigned n_checks; /* the checks precede the writes */
 };
 
 static void add(struct atomic_words *words, struct slice word) {
@@ -42,11 +42,11 @@ static bool add_check(struct exchange *exchange, const struct api_list *list,
 
 /* --- writes ----------------------------------------------------------------------------------- */
 
-/* In the order of their choices. */
+/* The order must match WRITE_TYPES. */
 enum write_type { WRITE_SET, WRITE_SUM, WRITE_DELETE, WRITE_EXPIRE };
 #define WRITE_TYPES "set sum delete expire"
 
-/* What belongs to the type is there, and nothing else: who sends it counts on its effect. */
+/* Requires the members that the type needs, and refuses those that would have no effect. */
 static bool check_write(struct exchange *exchange, const struct api_list *list,
                         enum write_type type) {
     static const struct {
@@ -102,7 +102,7 @@ static bool add_write(struct exchange *exchange, const struct api_list *list,
     return true;
 }
 
-/* --- all -------------------------------------------------------------------------------------- */
+/* --- the request ------------------------------------------------------------------------------ */
 
 typedef bool (*add_element)(struct exchange *exchange, const struct api_list *list,
                             struct atomic_words *words);
@@ -119,7 +119,8 @@ static bool add_list(struct exchange *exchange, const char *name, add_element ad
     return is_good && !list.is_bad;
 }
 
-/* "QUOTA part 3: ..." becomes "QUOTA write 1: ..." behind two checks. */
+/* Numbers checks and writes separately. After two checks, "QUOTA part 3: ..." becomes "QUOTA write
+ * 1: ...". */
 static bool refuse(struct exchange *exchange, struct slice error, unsigned n_checks) {
     static const char name[] = " part ";
     const uint8_t *blank = memchr(error.data, ' ', error.size);

@@ -1,5 +1,5 @@
-/* /changes: what happens to the keys of a project, as a stream of events (text/event-stream) that
- * WATCHKEYS tells. docs/guarantees.md explains indexes, and how to go on elsewhere. */
+/* GET /changes streams the events of WATCHKEYS as server-sent events. docs/guarantees.md explains
+ * the indexes and how to resume on another node. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -8,10 +8,10 @@
 #include "node/http/api/api.h"
 #include "os/clock.h"
 
-enum { SILENCE_MS = 15000 /* a watch tells its progress every few seconds */ };
+enum { SILENCE_MS = 15000 /* a healthy watch reports progress every few seconds */ };
 
-/* Where an EventSource was when its connection broke. That index may have been cut off, so all of
- * it comes again. */
+/* Finds the index from which a reconnecting EventSource resumes. The client may have received only
+ * some events of its last index, so that index is sent again. */
 static bool take_last(struct exchange *exchange, uint64_t *index) {
     int64_t last = 0;
     if (!number_parse_integer(exchange->request->last_event_id, &last) || last < 0) {
@@ -21,8 +21,8 @@ static bool take_last(struct exchange *exchange, uint64_t *index) {
     return true;
 }
 
-/* An EventSource that is refused gives up for good: where the history does not reach back to the
- * place it was at, it hears so (*is_gone) and goes on from here. */
+/* An EventSource never reconnects after an error status. If the history no longer reaches its
+ * position, the watch starts at the present instead, and *is_gone is set. */
 static bool begin(struct exchange *exchange, struct slice *reply, bool *is_gone) {
     char from[24];
     uint64_t index = api_asked(exchange, "from")->number;
@@ -52,7 +52,7 @@ static void put_event(struct buffer *out, int64_t index, struct slice kind, stru
     buffer_put_u8(out, '\n');
 }
 
-/* The watch has ended: the words say why. */
+/* Appends the event that says why a watch has ended. */
 static void put_end(struct buffer *out, struct slice text) {
     bool is_gone = text.size > 4 && memcmp(text.data, "GONE", 4) == 0;
     buffer_printf(out, "event: %s\ndata: ", is_gone ? "gone" : "end");
@@ -62,7 +62,7 @@ static void put_end(struct buffer *out, struct slice text) {
     buffer_put_u8(out, '\n');
 }
 
-/* False at the end. */
+/* Returns false when the stream has ended. */
 static bool tell(struct exchange *exchange, struct slice reply, struct buffer *out) {
     struct reply first = reply_next(&reply);
     out->size = 0;

@@ -1,4 +1,4 @@
-/* /cluster: all nodes, shards and events, out of what CLUSTER HEALTH answers. */
+/* GET /cluster describes all nodes, shards and events, based on CLUSTER HEALTH. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -11,22 +11,22 @@
 #include "protocol/health/cluster_health.h"
 
 enum {
-    REPORT_OLD_MS = 3000, /* nodes tell each other every second */
+    REPORT_OLD_MS = 3000, /* nodes exchange reports every second */
     EVENTS_SHOWN = 64
 };
 
 struct member {
-    int64_t heard_ms; /* -1: never */
+    int64_t heard_ms; /* age of the last report, or -1 if there is none */
     struct slice report;
 };
 
 struct view {
-    bool has_figures; /* all of them are wanted */
+    bool has_figures; /* the request asks for all metrics */
     struct cluster_info cluster;
     struct member members[INFO_NODES];
 };
 
-/* --- what CLUSTER HEALTH answers -------------------------------------------------------------- */
+/* --- parsing CLUSTER HEALTH ------------------------------------------------------------------- */
 
 static void take_node(struct view *view, struct slice *reply) {
     struct member *member = &view->members[view->cluster.n_nodes];
@@ -267,8 +267,8 @@ static void put_shard(struct buffer *out, const struct cluster_info *cluster, un
 struct event {
     uint64_t at_ms;
     uint64_t node;
-    unsigned number;   /* of one node: in the order in which they happened */
-    struct slice text; /* level=info event="leads no more" shard=3 ... */
+    unsigned number;   /* orders the events of one node that have the same time */
+    struct slice text; /* a log line: level=info event="..." shard=3 */
 };
 
 static int compare_events(const void *a, const void *b) {
@@ -280,7 +280,7 @@ static int compare_events(const void *a, const void *b) {
     return first->at_ms < second->at_ms ? 1 : -1;
 }
 
-/* Passes "NAME=", and what it says, without quotes. */
+/* Consumes NAME=VALUE, and returns the value without quotes. */
 static struct slice take_field(struct slice *text, const char *name) {
     size_t size = strlen(name) + 1;
     if (text->size <= size) {
@@ -339,7 +339,7 @@ static void put_events(struct buffer *out, const struct view *view) {
     mem_free(events);
 }
 
-/* --- all -------------------------------------------------------------------------------------- */
+/* --- the response ----------------------------------------------------------------------------- */
 
 static void put_view(struct buffer *out, struct http *http, const struct view *view) {
     json_open(out, NULL, '{');

@@ -1,4 +1,4 @@
-/* /openapi.json: the table of routes as OpenAPI 3.1 has it, for programs that make clients. */
+/* GET /openapi.json describes the route tables in OpenAPI 3.1, for client generators. */
 #include <ctype.h>
 #include <stdio.h>
 
@@ -92,7 +92,7 @@ static void put_base64(struct buffer *out, const char *name) {
     json_close(out, '}');
 }
 
-/* What may stand as NAME_base64: texts, and lists of them in a body. */
+/* Strings, and lists of strings in a request body, have a NAME_base64 form. */
 static bool may_be_bytes(const struct api_field *field) {
     return field->type == API_TEXT ||
            (field->type == API_LIST && field->members == NULL && field->most > 0);
@@ -160,7 +160,7 @@ static void put_required(struct buffer *out, const struct api_field *fields) {
     buffer_free(&choices);
 }
 
-/* Of an object. Texts that are no UTF-8 stand as NAME_base64. */
+/* Writes an object's properties, including the NAME_base64 forms for data that is not UTF-8. */
 static void put_members(struct buffer *out, const struct api_field *fields) {
     const struct api_field *others = NULL;
     char other[64];
@@ -183,7 +183,7 @@ static void put_members(struct buffer *out, const struct api_field *fields) {
     put_required(out, fields);
 }
 
-/* Opens what holds `type`; the schema follows. */
+/* Opens the schema object for a content type. close_content() ends it. */
 static void open_content(struct buffer *out, const char *type) {
     json_open(out, "content", '{');
     json_open(out, type, '{');
@@ -214,7 +214,7 @@ static void put_reference(struct buffer *out, const char *name, const char *plac
 
 /* --- routes ----------------------------------------------------------------------------------- */
 
-/* Such as "get_session": a method in small letters, and the path. */
+/* Derives an operation ID such as "get_session" from the method and the path. */
 static void put_id(struct buffer *out, const struct api_route *route) {
     char id[64];
     snprintf(id, sizeof id, "%s%s", route->method, route->path);
@@ -318,7 +318,7 @@ static void put_route(struct buffer *out, const struct api_route *route) {
     json_close(out, '}');
 }
 
-/* Routes of one path stand behind each other. */
+/* Routes with the same path must be adjacent in their table. */
 static void put_paths(struct buffer *out) {
     const struct api_route *route;
     const char *path = "";
@@ -337,7 +337,7 @@ static void put_paths(struct buffer *out) {
     json_close(out, '}');
 }
 
-/* --- all -------------------------------------------------------------------------------------- */
+/* --- the document ----------------------------------------------------------------------------- */
 
 static void put_scheme(struct buffer *out, const char *name, const char *help) {
     json_open(out, name, '{');

@@ -312,7 +312,8 @@ static bool learn_quota(struct import *import) {
     return true;
 }
 
-/* Nothing at all is what an export that failed leaves, and no reason to delete every key. */
+/* A failed export leaves an empty file, which must not delete every key. The quota is checked in
+ * advance, because the transaction deletes the old keys even if it refuses new ones. */
 static bool check_replacement(struct import *import) {
     if (import->importer.queued_bytes == 0 && !import->importer.entries.is_whole) {
         return api_fail(import->exchange, 400, "ERR",
@@ -326,7 +327,7 @@ static bool check_replacement(struct import *import) {
                     import->importer.queued_bytes, import->target.quota_bytes);
 }
 
-/* Columns of a table that were left out. */
+/* Lists the table columns that the import ignored. */
 static void put_left_out(const struct key_set *names, struct buffer *out) {
     struct slice name;
     if (names->count > 0) {
@@ -425,7 +426,7 @@ static const struct api_route routes[] = {
      .query = {API_PROJECT,
                {.name = "format",
                 .type = API_CHOICE,
-                .choices = "lines object csv", /* as export_forms */
+                .choices = "lines object csv", /* in the order of export_formats */
                 .help = "file format"},
                API_FIELD("prefix", TEXT, "key prefix")}},
     {"POST", "/import", import_keys, API_WRITER,

@@ -1,11 +1,11 @@
-/* What is looked at when something is slow: /history, how the nodes were in the last days;
- * /slowlog; /hotkeys and /bigkeys of a project. */
+/* Routes for diagnosing performance: /history (node metrics of the last few days), /slowlog,
+ * /hotkeys and /bigkeys. */
 
 #include "base/json.h"
 #include "node/http/api/api.h"
 #include "os/clock.h"
 
-/* Name and value, as long as `fields` are left. */
+/* Reads the next name of a map with *fields remaining elements. The caller reads the value. */
 static bool next_field(struct slice *reply, int64_t *fields, struct slice *name) {
     if (*fields < 2) {
         return false;
@@ -15,7 +15,7 @@ static bool next_field(struct slice *reply, int64_t *fields, struct slice *name)
     return true;
 }
 
-/* Figures come as numbers with commas between them. */
+/* Each metric arrives as comma-separated numbers, which are valid inside a JSON array. */
 static void put_node(struct buffer *out, struct slice *reply) {
     struct slice name;
     char member[64];
@@ -140,7 +140,7 @@ static void put_operation(struct buffer *out, struct slice *reply) {
     json_close(out, '}');
 }
 
-/* Whoever may see all projects need not name one. */
+/* A caller with access to all projects may omit the project. */
 static bool get_slowlog(struct exchange *exchange) {
     struct api_word count;
     bool is_named = api_asked(exchange, "project")->text.size > 0;
@@ -219,7 +219,7 @@ static bool get_hot_keys(struct exchange *exchange) {
 enum {
     BIG_MAX = 100,
     BIG_PAGE = 1000,
-    BIG_LOOK_MS = 500 /* a request looks at keys for so long */
+    BIG_LOOK_MS = 500 /* how long one request scans */
 };
 
 struct big_key {
@@ -232,12 +232,12 @@ struct big_key {
 struct big_keys {
     size_t n, most;
     uint64_t seen;
-    struct big_key keys[BIG_MAX]; /* the largest first */
-    struct buffer next;           /* where to go on */
+    struct big_key keys[BIG_MAX]; /* sorted by descending size */
+    struct buffer next;           /* the cursor of the next page */
     bool is_done;
 };
 
-/* The name is copied only of one that is among the largest so far. */
+/* Keeps the key, with a copy of its name, only if it is among the largest so far. */
 static void note_key(struct big_keys *big, struct slice name, const struct big_key *found) {
     size_t at = big->n;
     while (at > 0 && big->keys[at - 1].size < found->size) {

@@ -1,4 +1,4 @@
-/* /key and /value: reading and changing one key of a project. */
+/* The routes /key and /value read and change one key. */
 #include <inttypes.h>
 
 #include "node/http/api/keys.h"
@@ -8,7 +8,7 @@ static bool refuse_missing(struct exchange *exchange) {
     return api_fail(exchange, 404, "NOKEY", "there is no such key");
 }
 
-/* The condition of a change does not hold. */
+/* Reports that the precondition of a write has failed. */
 static bool refuse_changed(struct exchange *exchange, const struct key_change *change) {
     return api_fail(exchange, change->has_tags ? 412 : 409, "CHANGED",
                     change->must_exist ? "there is no such key"
@@ -32,7 +32,7 @@ bool key_look_at(struct exchange *exchange, struct slice key, struct key_facts *
         return true;
     }
     (void)reply_next(&reply);
-    if (slice_equal(reply_next(&reply).text, key)) { /* else it is the first behind that place */
+    if (slice_equal(reply_next(&reply).text, key)) { /* BROWSE may return a longer key */
         facts->size = reply_next(&reply).integer;
         facts->left_ms = reply_next(&reply).integer;
         facts->version = reply_next(&reply).integer;
@@ -40,12 +40,12 @@ bool key_look_at(struct exchange *exchange, struct slice key, struct key_facts *
     return true;
 }
 
-/* The same for a key that must be there. */
+/* Like key_read_metadata(), but responds with 404 if the key does not exist. */
 static bool look_at(struct exchange *exchange, struct slice key, struct key_facts *facts) {
     return key_look_at(exchange, key, facts) && (facts->version > 0 || refuse_missing(exchange));
 }
 
-/* Whether the client has this version already: then it hears no more. */
+/* Responds with 304 and returns true if the client already has this version. */
 static bool is_known(struct exchange *exchange, const struct key_facts *facts) {
     struct slice tags = exchange->request->if_none_match;
     exchange->reply.version = (uint64_t)facts->version;
@@ -57,7 +57,7 @@ static bool is_known(struct exchange *exchange, const struct key_facts *facts) {
     return true;
 }
 
-/* Value, version and time to live of one instant. */
+/* Reads the value, version and TTL atomically. */
 static bool read_key(struct exchange *exchange, struct slice key, struct slice *value,
                      struct key_facts *facts) {
     const struct slice getver[] = {slice_of("GETVER"), key};
@@ -133,7 +133,7 @@ static bool tell_value(struct exchange *exchange, struct slice key, struct key_f
     return true;
 }
 
-/* `tell` brings the facts up to the moment of what it answers. */
+/* `respond` updates the metadata to match the value that it returns. */
 static bool get(struct exchange *exchange, bool (*tell)(struct exchange *exchange, struct slice key,
                                                         struct key_facts *facts)) {
     struct slice key = api_asked(exchange, "key")->text;
@@ -158,10 +158,10 @@ static bool get_value(struct exchange *exchange) {
     return get(exchange, tell_value);
 }
 
-/* --- changing --------------------------------------------------------------------------------- */
+/* --- writing ---------------------------------------------------------------------------------- */
 
-/* The version that a write made, as long as the value is still the one written: whoever goes on
- * from there overwrites nobody's change unseen. */
+/* Returns the new version only if the key still has the written value. A client that uses it as a
+ * precondition then cannot overwrite a change that it has not seen. */
 static bool answer_version(struct exchange *exchange, const struct key_change *change) {
     struct slice reply;
     int64_t version = 0;
@@ -200,8 +200,8 @@ unsigned key_set_words(const struct key_change *change, struct slice words[KEY_S
     return n;
 }
 
-/* A condition of HTTP instead of if_version. Of several tags one can be the present version's,
- * which must then stay until the change. */
+/* Converts If-Match or If-None-Match to a condition of the write. If one of several tags matches
+ * the current version, the write requires that version. */
 static bool take_tags(struct exchange *exchange, struct key_change *change) {
     struct slice match = exchange->request->if_match;
     struct slice none_match = exchange->request->if_none_match;
@@ -255,7 +255,7 @@ static bool set_key(struct exchange *exchange, struct key_change *change) {
                                                 : answer_version(exchange, change);
 }
 
-/* "ttl_ms": null takes the time to live away. */
+/* "ttl_ms": null removes the expiry. */
 static struct key_change change_of(const struct exchange *exchange) {
     const struct api_value *ttl = api_asked(exchange, "ttl_ms");
     const struct api_value *version = api_asked(exchange, "if_version");
@@ -281,7 +281,7 @@ static bool put_value(struct exchange *exchange) {
     return set_key(exchange, &change);
 }
 
-/* Within a transaction, so that it happens only while the version is the one that was read. */
+/* The transaction applies the change only if the key still has the expected version. */
 static bool set_ttl(struct exchange *exchange, const struct key_change *change) {
     struct api_word number, version;
     const struct slice watch[] = {slice_of("WATCHVER"), change->key,

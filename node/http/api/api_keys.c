@@ -1,14 +1,14 @@
-/* /keys and what is below it: many keys in one request. */
+/* The routes under /keys list, read and change many keys in one request. */
 #include <stdio.h>
 
 #include "node/http/api/keys.h"
 
 enum {
-    PAGE_MAX = 1000,                /* keys of a request */
-    ANSWER_BYTES = 4 * 1024 * 1024, /* of JSON with values, and the one that is put last */
-    NAMES_BYTES = 512 * 1024,       /* of a body with names alone */
-    BATCH_KEYS = 200,               /* written as one step ... */
-    BATCH_BYTES = 256 * 1024        /* ... with a single larger value */
+    PAGE_MAX = 1000,                /* keys per request */
+    ANSWER_BYTES = 4 * 1024 * 1024, /* the last value may exceed this limit */
+    NAMES_BYTES = 512 * 1024,       /* limits a body that contains only key names */
+    BATCH_KEYS = 200,               /* per transaction */
+    BATCH_BYTES = 256 * 1024        /* a larger value is written alone */
 };
 
 static bool check_writer(struct exchange *exchange) {
@@ -57,8 +57,8 @@ static bool browse(struct exchange *exchange, struct slice delimiter, bool has_k
     struct slice pattern = api_asked(exchange, "match")->text;
     uint64_t limit = api_asked(exchange, "limit")->number;
     bool has_pattern = pattern.size > 0;
-    struct slice others = has_keys ? slice_of("*") : slice_of("[]"); /* which no key matches */
-    /* A folder does not tell whether a key in it matches. */
+    struct slice others = has_keys ? slice_of("*") : slice_of("[]"); /* [] matches no key */
+    /* A pattern disables folders, because a folder does not show whether its keys match. */
     const struct slice argv[] = {slice_of("BROWSE"),    api_asked(exchange, "prefix")->text,
                                  slice_of("DELIMITER"), has_pattern ? slice_of("") : delimiter,
                                  slice_of("MATCH"),     has_pattern ? pattern : others,
@@ -80,12 +80,12 @@ static bool list_keys(struct exchange *exchange) {
     return true;
 }
 
-/* --- changes of the keys of a page ------------------------------------------------------------ */
+/* --- changing a page of keys ------------------------------------------------------------------ */
 
-/* The keys of a page, which stays valid while other commands are given. */
+/* A copy of a page of keys, which stays valid while other commands run. */
 struct page {
     struct buffer bytes;
-    struct reply place; /* of the next one */
+    struct reply place; /* points to the next page */
     struct slice keys[PAGE_MAX];
     unsigned n;
 };
@@ -93,7 +93,7 @@ struct page {
 static bool take_page(struct exchange *exchange, struct page *page) {
     struct slice reply;
     if (!browse(exchange, slice_of(""), true, false, &reply) || !check_writer(exchange)) {
-        return false; /* who only reads is refused also when there is nothing to change */
+        return false; /* a read-only token is refused even if the page is empty */
     }
     buffer_append_slice(&page->bytes, reply);
     reply = buffer_slice(&page->bytes);
@@ -103,14 +103,14 @@ static bool take_page(struct exchange *exchange, struct page *page) {
     for (unsigned i = 0; i < page->n; i++) {
         (void)reply_next(&reply);
         page->keys[i] = reply_next(&reply).text;
-        for (unsigned k = 0; k < 3; k++) { /* size, time left, version */
+        for (unsigned k = 0; k < 3; k++) { /* size, TTL, version */
             (void)reply_next(&reply);
         }
     }
     return true;
 }
 
-/* One command deletes them, so that each of the keys goes or none does. */
+/* A single DEL makes the deletion atomic. */
 static bool delete_all(struct exchange *exchange, const struct slice *keys, unsigned n,
                        int64_t *deleted) {
     struct slice argv[1 + PAGE_MAX] = {slice_of("DEL")};
@@ -170,7 +170,7 @@ static bool delete_keys(struct exchange *exchange) {
     return change_page(exchange, "project.delete-keys", "deleted", delete_all);
 }
 
-/* As one step: within a transaction. */
+/* Changes the TTLs of all keys in one transaction. */
 static bool set_times(struct exchange *exchange, const struct slice *keys, unsigned n_keys,
                       int64_t *changed) {
     const struct api_value *ttl = api_asked(exchange, "ttl_ms");
@@ -203,9 +203,9 @@ static bool patch_keys(struct exchange *exchange) {
     return change_page(exchange, "project.expire-keys", "changed", set_times);
 }
 
-/* --- keys by their names ---------------------------------------------------------------------- */
+/* --- named keys ------------------------------------------------------------------------------- */
 
-/* The names in the body, as u32+ each. */
+/* Appends each key name of the body with a u32 length prefix. */
 static bool take_names(struct exchange *exchange, struct buffer *names) {
     struct api_list list;
     api_list_begin(&list, exchange, "keys");
@@ -223,7 +223,7 @@ static bool take_names(struct exchange *exchange, struct buffer *names) {
     return !list.is_bad;
 }
 
-/* How large the values are, so that none are read for which there is no room. */
+/* Reads the sizes first, so that values that are too large for the response are never fetched. */
 static bool ask_sizes(struct key_reading *reading, struct slice names) {
     struct exchange *exchange = reading->exchange;
     for (struct reader rest = reader_make(names); !reader_done(&rest);) {
@@ -252,7 +252,7 @@ static void put_read(struct buffer *out, const struct key_read *read) {
     json_close(out, '}');
 }
 
-/* Keys whose values find no room are left, for another request. */
+/* Stops when the response is full. The client requests the remaining keys again. */
 static bool answer_read(struct key_reading *reading, uint64_t n) {
     struct buffer *out = api_json(reading->exchange);
     struct key_read read;
@@ -315,25 +315,24 @@ static bool delete_named(struct exchange *exchange) {
 
 struct writing {
     struct exchange *exchange;
-    struct buffer bytes; /* of all changes */
+    struct buffer bytes; /* holds the keys and values of all changes */
     struct key_change changes[PAGE_MAX];
     unsigned n;
-    unsigned at;          /* of the next change */
-    unsigned n_stored;    /* keys */
-    struct buffer failed; /* JSON of those that are not */
-    struct buffer error;  /* of a step that was refused as a whole, as RESP has it */
-    bool has_begun;       /* a step was carried out */
+    unsigned at; /* index of the next change */
+    unsigned n_stored;
+    struct buffer failed; /* JSON array elements for the keys that were not stored */
+    struct buffer error;  /* the RESP error of a transaction that failed as a whole */
+    bool has_begun;       /* at least one transaction has run */
 };
 
 static struct slice keep(struct buffer *bytes, struct slice text) {
-    /* There is room: slices stay where they are. */
+    /* The capacity was reserved, so earlier slices stay valid. */
     ASSERT(bytes->capacity - bytes->size >= text.size);
     buffer_append_slice(bytes, text);
     return slice_make(bytes->data + bytes->size - text.size, text.size);
 }
 
-/* All of them are read before the first is carried out, so that a mistake leaves nothing half done.
- */
+/* Parses all changes before the first is applied, so that an invalid request changes nothing. */
 static bool take_changes(struct writing *writing) {
     struct api_list list;
     buffer_reserve(&writing->bytes, writing->exchange->body.size);
@@ -353,7 +352,7 @@ static bool take_changes(struct writing *writing) {
     return !list.is_bad;
 }
 
-/* `error` as in RESP: "QUOTA project shop: ...". */
+/* `error` is a RESP error, such as "QUOTA project shop: ...". */
 static void fail_change(struct writing *writing, const struct key_change *change,
                         struct slice error) {
     struct buffer *out = &writing->failed;
@@ -363,7 +362,7 @@ static void fail_change(struct writing *writing, const struct key_change *change
     json_close(out, '}');
 }
 
-/* Whether a change may stand in a step with others, which it would else take with it. */
+/* Refuses an oversized change in advance, because it would abort its whole transaction. */
 static bool check_size(struct writing *writing, const struct key_change *change) {
     uint64_t value_max = writing->exchange->http->max_value;
     char error[192];
@@ -379,7 +378,7 @@ static bool check_size(struct writing *writing, const struct key_change *change)
     return false;
 }
 
-/* Queues the next changes, and tells how many. */
+/* Queues the next batch of changes and returns their number. */
 static unsigned queue(struct writing *writing, const struct key_change **queued) {
     struct link *link = &writing->exchange->link;
     uint64_t bytes = 0;
@@ -403,7 +402,8 @@ static unsigned queue(struct writing *writing, const struct key_change **queued)
     return n;
 }
 
-/* The answers up to that of EXEC, also when a command was refused. False: that is in ->error. */
+/* Receives all replies up to that of EXEC, even after an error. On failure, writing->error holds
+ * the first error. */
 static bool carry_out(struct writing *writing, unsigned n, struct slice *reply) {
     struct link *link = &writing->exchange->link;
     link_say(link, "EXEC");
@@ -422,7 +422,7 @@ static bool carry_out(struct writing *writing, unsigned n, struct slice *reply) 
     return writing->error.size == 0;
 }
 
-/* Each change is carried out or refused by itself. */
+/* Each change succeeds or fails independently. */
 static void take_outcomes(struct writing *writing, const struct key_change **queued, unsigned n,
                           struct slice reply) {
     (void)reply_next(&reply);
@@ -440,7 +440,7 @@ static void take_outcomes(struct writing *writing, const struct key_change **que
     }
 }
 
-/* False: a step was refused as a whole, and what follows it is left. */
+/* Returns false if the transaction failed as a whole. Later changes are then not attempted. */
 static bool write_step(struct writing *writing) {
     const struct key_change *queued[BATCH_KEYS] = {NULL};
     struct slice reply = {0};

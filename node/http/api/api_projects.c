@@ -1,4 +1,4 @@
-/* /projects, /project and /tokens. */
+/* The routes /projects, /project and /tokens manage projects and their tokens. */
 #include <stdio.h>
 
 #include "base/json.h"
@@ -6,11 +6,11 @@
 #include "base/shard_set.h"
 #include "node/http/api/api.h"
 
-enum { PAGE_MAX = 200, LISTED = 1000 /* names that one PROJECT LIST answers */ };
+enum { PAGE_MAX = 200, LISTED = 1000 /* names per PROJECT LIST */ };
 
 /* --- one project ------------------------------------------------------------------------------ */
 
-/* Out of what PROJECT INFO answers. */
+/* Converts a PROJECT INFO reply to a JSON object. */
 static void put_project(struct buffer *out, struct slice reply) {
     int64_t fields = reply_next(&reply).integer / 2;
     json_open(out, NULL, '{');
@@ -53,13 +53,13 @@ static bool answer_project(struct exchange *exchange, struct slice name) {
 
 /* --- all projects ----------------------------------------------------------------------------- */
 
-/* The first names behind `after`, of all that are walked through in any order. */
+/* Collects the smallest matching names that follow `after`, from an unordered listing. */
 struct search {
     struct slice part;
     struct slice after;
     uint64_t limit;
-    uint64_t found;       /* also before `after` */
-    struct buffer *names; /* limit + 1, the smallest first */
+    uint64_t found;       /* counts all matches, including those before `after` */
+    struct buffer *names; /* up to limit + 1 names in ascending order */
     uint64_t n_names;
     bool is_partial;
     struct shard_set skipped;
@@ -126,7 +126,8 @@ static bool walk_all(struct exchange *exchange, struct search *search) {
     return true;
 }
 
-/* However many pages are open, clients' commands find one short walk before them at most. */
+/* Limits concurrent searches, so that client commands wait for at most one short listing, however
+ * many consoles are open. */
 static bool walk(struct exchange *exchange, struct search *search) {
     if (!semaphore_acquire(&exchange->http->searches, LINK_WAIT_MS)) {
         return api_fail(exchange, 429, "BUSY", "too many concurrent project searches; try again");
@@ -136,7 +137,7 @@ static bool walk(struct exchange *exchange, struct search *search) {
     return is_good;
 }
 
-/* Projects that were deleted since are left out. */
+/* Skips projects that were deleted after the search. */
 static bool put_found(struct exchange *exchange, const struct search *search) {
     uint64_t n = search->n_names < search->limit ? search->n_names : search->limit;
     struct buffer *out = api_json(exchange);
@@ -172,7 +173,7 @@ static bool put_found(struct exchange *exchange, const struct search *search) {
     return true;
 }
 
-/* Who holds a token sees its project alone. */
+/* A token sees only its own project. */
 static bool list_own(struct exchange *exchange) {
     struct slice reply;
     send_info(exchange, slice_make(NULL, 0));
@@ -240,7 +241,7 @@ static bool get_project(struct exchange *exchange) {
 
 /* --- tokens in requests ----------------------------------------------------------------------- */
 
-/* READWRITE or READONLY, and EXPIRES; returns their number. */
+/* Fills in READWRITE or READONLY and the optional EXPIRES. Returns the number of arguments. */
 static unsigned write_wish(const struct exchange *exchange, struct api_word *number,
                            struct slice *argv) {
     const struct api_value *expires = api_asked(exchange, "expires_ms");
@@ -257,7 +258,7 @@ static void put_new_token(struct buffer *out, struct slice text) {
     json_put_bytes(out, "token", text);
 }
 
-/* --- making and changing projects ------------------------------------------------------------- */
+/* --- creating and changing projects ----------------------------------------------------------- */
 
 static bool create_project(struct exchange *exchange) {
     const struct api_value *quota = api_asked(exchange, "quota_bytes");

@@ -1,4 +1,4 @@
-/* /session: signing in and out, and who asks. */
+/* The routes under /session sign in, sign out and describe the caller. */
 #include <openssl/rand.h>
 #include <stdio.h>
 
@@ -10,9 +10,9 @@
 #include "node/sessions/verb.h"
 #include "os/clock.h"
 
-/* --- who it is -------------------------------------------------------------------------------- */
+/* --- the caller's identity -------------------------------------------------------------------- */
 
-/* The same as permission_of() says of the commands behind each. */
+/* Each flag mirrors the permission of the commands that implement the action. */
 static void put_rights(struct buffer *out, const struct identity *who) {
     bool is_platform = permission_of(who->role, VERB_ADMIN | VERB_PLATFORM) == PERMISSION_GIVEN;
     bool is_service = permission_of(who->role, VERB_SERVICE) == PERMISSION_GIVEN;
@@ -28,7 +28,7 @@ static void put_rights(struct buffer *out, const struct identity *who) {
     json_close(out, '}');
 }
 
-/* Where a page can go on when this node dies. */
+/* Lists the URLs to which the console can fail over. */
 static void put_nodes(struct buffer *out, struct http *http) {
     json_open(out, "nodes", '[');
     pthread_mutex_lock(&http->mutex);
@@ -95,7 +95,7 @@ static bool begin_session(struct exchange *exchange) {
     }
     struct slice user = api_asked(exchange, "user")->text;
     exchange->pass = (struct pass){.who = {.role = ROLE_NONE}};
-    exchange->login.size = 0; /* what a header says counts for other requests */
+    exchange->login.size = 0; /* sign-in ignores the Authorization header */
     exchange->user_size = user.size;
     buffer_append_slice(&exchange->login, user);
     buffer_put_u8(&exchange->login, ':');
@@ -103,7 +103,7 @@ static bool begin_session(struct exchange *exchange) {
     return api_connect(exchange) && begin(exchange) && answer(exchange, true);
 }
 
-/* --- an open session -------------------------------------------------------------------------- */
+/* --- existing sessions ------------------------------------------------------------------------ */
 
 /* A token or named credential may have been revoked since the sign-in. */
 static bool is_valid(struct exchange *exchange) {

@@ -1,8 +1,8 @@
 #include "node/http/api/keys.h"
 
 enum {
-    READ_KEYS = 200,         /* of a transaction, as long as they are small */
-    READ_BYTES = 1024 * 1024 /* of their values */
+    READ_KEYS = 200,         /* maximum keys per transaction */
+    READ_BYTES = 1024 * 1024 /* maximum size of their values */
 };
 
 void key_reading_add(struct key_reading *reading, struct slice key, uint64_t size) {
@@ -19,7 +19,7 @@ static struct reader rest_of(const struct key_reading *reading) {
     return reader_make(slice_make(keys.data + reading->at, keys.size - reading->at));
 }
 
-/* Asks for the next keys in one transaction, as many as are answered in little memory. */
+/* Queues one transaction for as many keys as fit in a small reply, and returns their number. */
 static unsigned ask(struct key_reading *reading) {
     struct link *link = &reading->exchange->link;
     struct reader keys = rest_of(reading);
@@ -31,7 +31,7 @@ static unsigned ask(struct key_reading *reading) {
         uint64_t size = reader_u64(&keys);
         const struct slice getver[] = {slice_of("GETVER"), key};
         const struct slice pttl[] = {slice_of("PTTL"), key};
-        /* The request has half a MiB for names, each of which stands there twice. */
+        /* A request always has 512 KiB for keys, and this one contains each key twice. */
         bytes += size + 4 * key.size;
         if (n > 0 && (bytes > READ_BYTES || size > reading->value_max)) {
             break;
@@ -53,7 +53,7 @@ static bool take_answers(struct key_reading *reading) {
     return !reading->has_failed;
 }
 
-/* False: this answer is an error, since others had taken its room. */
+/* Returns false for an error, which usually means that other values have filled the reply. */
 static bool take_answer(struct key_reading *reading, struct key_read *read) {
     struct reply first = reply_next(&reading->answers);
     bool is_single = reading->n_answers == 1 && reading->goes_singly;

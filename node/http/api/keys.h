@@ -1,41 +1,41 @@
-/* What requests about one key (api_key.c), about many (api_keys.c) and about files share. */
+/* Declarations shared by the routes that read and write keys. */
 #pragma once
 
 #include "node/http/api/api.h"
 
 enum {
-    KEYS_SHOWN_MAX = 1024 * 1024,      /* bytes of a value that JSON holds; others have /value */
-    KEYS_OBJECT_MAX = 8 * 1024 * 1024, /* bytes of JSON with values */
+    KEYS_SHOWN_MAX = 1024 * 1024,      /* a larger value is available only from /value */
+    KEYS_OBJECT_MAX = 8 * 1024 * 1024, /* limits a JSON body that contains values */
 };
 
 #define KEYS_TTL(...) API_FIELD("ttl_ms", NUMBER, __VA_ARGS__, .most = UINT64_C(1) << 53)
 
-/* Of an answer. */
+/* The response fields for a key's metadata. */
 #define KEYS_FACTS                                                                                 \
     API_FIELD("size", NUMBER, "size of the value in bytes"), API_FIELD("version", NUMBER, NULL),   \
         API_FIELD("ttl_ms", NUMBER, NULL, .may_be_null = true)
 
-/* --- what is known of a key --- */
+/* --- key metadata --- */
 
 struct key_facts {
     int64_t size;
-    int64_t left_ms; /* negative: for ever */
-    int64_t version; /* 0: there is no such key */
+    int64_t left_ms; /* negative if the key does not expire */
+    int64_t version; /* 0 if the key does not exist */
 };
 
-/* Without its value. False, with the reply written: not even whether it is there. */
+/* Reads the metadata without the value. A missing key is not a failure. */
 bool key_look_at(struct exchange *exchange, struct slice key, struct key_facts *facts);
-/* An object with it, without its end; `value` NULL: left out. */
+/* Opens a JSON object for the key, which the caller closes. A NULL `value` is omitted. */
 void key_put(struct buffer *out, struct slice key, const struct slice *value,
              const struct key_facts *facts);
 
-/* --- a change of a key --- */
+/* --- writing a key --- */
 
 struct key_change {
     struct slice key;
     struct slice value;
-    bool has_ttl;    /* else the key keeps what it has */
-    uint64_t ttl_ms; /* 0: for ever */
+    bool has_ttl;    /* otherwise the key keeps its expiry */
+    uint64_t ttl_ms; /* 0 means no expiry */
     bool has_version;
     uint64_t version;
     bool must_exist;
@@ -43,34 +43,35 @@ struct key_change {
 };
 
 enum { KEY_SET_WORDS = 9 };
-/* The words of a SET, and how many; those that are numbers stand in `numbers`. */
+/* Builds a SET command and returns its argument count. `numbers` stores the numeric arguments. */
 unsigned key_set_words(const struct key_change *change, struct slice words[KEY_SET_WORDS],
                        struct api_word numbers[2]);
 
-/* --- many keys --- */
+/* --- reading many keys --- */
 
-/* Reads keys one after the other, and asks for many at a time: a round trip for each would cost
- * more than all else. */
+/* Returns keys one at a time, but fetches them in batches, because a round trip for each key would
+ * dominate the cost. */
 struct key_reading {
     struct exchange *exchange;
-    struct buffer keys; /* key_reading_add() */
-    size_t at;          /* of the next one */
-    uint64_t value_max; /* larger values are left out */
-    unsigned n_answers; /* that have come and are not told */
+    struct buffer keys; /* the names and sizes from key_reader_add() */
+    size_t at;          /* offset of the next key */
+    uint64_t value_max; /* larger values are omitted */
+    unsigned n_answers; /* received but not yet returned */
     struct slice answers;
-    bool goes_singly; /* a value has grown, and left no room for others */
-    bool has_failed;  /* the reply says why */
+    bool goes_singly; /* set after a value has grown and filled a reply */
+    bool has_failed;  /* the error response is written */
 };
 
 struct key_read {
     struct slice key;
     bool has_value;
     struct slice value;
-    struct key_facts facts; /* of the same moment as the value */
+    struct key_facts facts; /* read atomically with the value */
 };
 
-/* `size`: bytes that its value has had lately. */
+/* `size` is the last known size of the key's value. */
 void key_reading_add(struct key_reading *reading, struct slice key, uint64_t size);
-/* The next one, valid until the next call. False at the end, or when it has failed. */
+/* Reads the next key, which is valid until the next call. Returns false at the end or on
+ * failure. */
 bool key_reading_next(struct key_reading *reading, struct key_read *read);
 void key_reading_free(struct key_reading *reading);

@@ -14,7 +14,7 @@ static void skip_any(struct slice *rest, const char *bytes) {
     }
 }
 
-/* Cuts the next one off. False: *rest is empty, which is the end, or no tag follows. */
+/* Consumes the next tag. Returns false at the end, where *rest is empty, or for invalid syntax. */
 static bool next_tag(struct slice *rest, struct slice *tag) {
     skip_any(rest, " \t,");
     struct slice text = *rest;
