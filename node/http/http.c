@@ -9,7 +9,7 @@
 static struct http *http_new(const struct http_options *options) {
     const struct config *config = options->config;
     struct http *http = mem_zalloc(1, sizeof *http);
-    http->api = (struct http_api){.answer = api_answer,
+    http->api = (struct http_api){.answer = api_handle_request,
                                   .is_rest = rest_claims,
                                   .answer_rest = rest_answer,
                                   .may_monitor = api_may_monitor,

@@ -70,7 +70,8 @@ static void try_headers(struct http_request *request) {
     try_query(request->query);
     check_policy(request);
     (void)http_accepts_gzip(request->accept_encoding);
-    expect(tags_read(request->if_none_match) != TAGS_ANY || !tags_name(request->if_none_match, 1));
+    expect(tags_parse(request->if_none_match) != TAGS_ANY ||
+           !tags_match(request->if_none_match, 1));
 }
 
 static void try_gunzip(struct slice body) {

@@ -13,7 +13,7 @@
 
 /* An EventSource never reconnects after a status other than 200. A transient error therefore
  * becomes an empty stream, which makes it retry from the same position. */
-static bool put_off(struct exchange *exchange, unsigned status) {
+static bool defer_event_stream(struct exchange *exchange, unsigned status) {
     if (exchange->request->last_event_id.size == 0 || (status != 429 && status != 503)) {
         return false;
     }
@@ -23,10 +23,10 @@ static bool put_off(struct exchange *exchange, unsigned status) {
     return true;
 }
 
-static void put_error(struct buffer *out, const char *code, struct slice words) {
+static void put_error(struct buffer *out, const char *code, struct slice message) {
     json_open(out, "error", '{');
     json_put_text(out, "code", code);
-    json_put_words(out, "message", words);
+    json_put_words(out, "message", message);
     json_close(out, '}');
 }
 
@@ -62,12 +62,12 @@ static void audit_refusal(const struct exchange *exchange, const char *code) {
     api_audit(exchange, &record);
 }
 
-void api_refuse(struct exchange *exchange, unsigned status, const char *code, const char *words) {
+void api_refuse(struct exchange *exchange, unsigned status, const char *code, const char *message) {
     struct buffer *out = &exchange->reply.body;
     if ((status == 401 || status == 403) && !exchange->is_command_error) {
         audit_refusal(exchange, code);
     }
-    if (put_off(exchange, status)) {
+    if (defer_event_stream(exchange, status)) {
         return;
     }
     exchange->reply.status = status;
@@ -75,12 +75,12 @@ void api_refuse(struct exchange *exchange, unsigned status, const char *code, co
     out->size = 0;
     if (exchange->is_rest) {
         struct buffer text = {0};
-        buffer_printf(&text, "%s %s", code, words);
+        buffer_printf(&text, "%s %s", code, message);
         rest_put_error(out, buffer_slice(&text));
         buffer_free(&text);
     } else {
         json_open(out, NULL, '{');
-        put_error(out, code, slice_of(words));
+        put_error(out, code, slice_of(message));
         json_end_line(out);
     }
     if (status == 429) {
@@ -90,16 +90,16 @@ void api_refuse(struct exchange *exchange, unsigned status, const char *code, co
 
 bool api_fail(struct exchange *exchange, unsigned status, const char *code, const char *format,
               ...) {
-    char words[1024] = "";
+    char message[1024] = "";
     size_t used = 0;
     va_list arguments;
     if (exchange->element > 0) {
-        used = (size_t)snprintf(words, sizeof words, "element %u: ", exchange->element);
+        used = (size_t)snprintf(message, sizeof message, "element %u: ", exchange->element);
     }
     va_start(arguments, format);
-    vsnprintf(words + used, sizeof words - used, format, arguments);
+    vsnprintf(message + used, sizeof message - used, format, arguments);
     va_end(arguments);
-    api_refuse(exchange, status, code, words);
+    api_refuse(exchange, status, code, message);
     return false;
 }
 
@@ -126,13 +126,13 @@ static struct slice split_error(struct slice text, char code[32]) {
 
 void api_put_error(struct buffer *out, struct slice text) {
     char code[32];
-    struct slice words = split_error(text, code);
-    put_error(out, code, words);
+    struct slice message = split_error(text, code);
+    put_error(out, code, message);
 }
 
 bool api_fail_reply(struct exchange *exchange, struct slice text) {
     char code[32];
-    struct slice words = split_error(text, code);
+    struct slice message = split_error(text, code);
     char line[1024];
     exchange->is_command_error = true;
     slice_to_text(text, line, sizeof line);
@@ -142,8 +142,8 @@ bool api_fail_reply(struct exchange *exchange, struct slice text) {
     if (slice_has_prefix(text, "ERR max number of clients reached")) { /* Redis defines this text */
         snprintf(code, sizeof code, "BUSY");
     }
-    return api_fail(exchange, status_of(code), code, "%.*s", (int)words.size,
-                    words.size > 0 ? (const char *)words.data : "");
+    return api_fail(exchange, status_of(code), code, "%.*s", (int)message.size,
+                    message.size > 0 ? (const char *)message.data : "");
 }
 
 bool api_fail_link(struct exchange *exchange) {
@@ -168,24 +168,24 @@ void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]) {
 }
 
 /* Sets *may_learn if peers may still report sign-outs that this node does not know. */
-static enum sign_out_state ask_sign_outs(struct http *http, const struct pass *pass,
-                                         bool *may_learn) {
+static enum sign_out_state check_sign_outs(struct http *http, const struct pass *pass,
+                                           bool *may_learn) {
     pthread_mutex_lock(&http->mutex);
-    enum sign_out_state answer = sign_outs_check(&http->sign_outs, pass);
+    enum sign_out_state state = sign_outs_check(&http->sign_outs, pass);
     *may_learn = !http->sign_outs.has_heard && http->policy.n_nodes != 1;
     pthread_mutex_unlock(&http->mutex);
-    return answer;
+    return state;
 }
 
-bool api_is_over(const struct exchange *exchange) {
+bool api_session_has_ended(const struct exchange *exchange) {
     const struct pass *pass = &exchange->pass;
     bool may_learn;
     return pass->until_s > 0 &&
            (clock_wall_ms() / 1000 >= pass->until_s ||
-            ask_sign_outs(exchange->http, pass, &may_learn) != SESSION_IS_VALID);
+            check_sign_outs(exchange->http, pass, &may_learn) != SESSION_IS_VALID);
 }
 
-static bool take_basic(struct exchange *exchange, struct slice text) {
+static bool parse_basic_auth(struct exchange *exchange, struct slice text) {
     struct buffer *login = &exchange->login;
     const uint8_t *colon = base64_decode(text, login) && login->size > 0
                                ? memchr(login->data, ':', login->size)
@@ -202,21 +202,21 @@ static bool take_basic(struct exchange *exchange, struct slice text) {
     return true;
 }
 
-static bool take_pass(struct exchange *exchange, struct slice text) {
+static bool parse_session_token(struct exchange *exchange, struct slice text) {
     struct http *http = exchange->http;
     struct pass *pass = &exchange->pass;
     bool may_learn = false;
-    enum sign_out_state say = SESSION_HAS_ENDED;
+    enum sign_out_state state = SESSION_HAS_ENDED;
     uint8_t key[PASS_KEY_SIZE];
     api_pass_key(http, key);
     if (pass_read(key, text, clock_wall_ms() / 1000, pass)) {
-        say = ask_sign_outs(http, pass, &may_learn);
+        state = check_sign_outs(http, pass, &may_learn);
     }
-    if (say == SESSION_IS_VALID) {
+    if (state == SESSION_IS_VALID) {
         return true;
     }
     *pass = (struct pass){.who = {.role = ROLE_NONE}};
-    if (say == SESSION_IS_UNKNOWN && may_learn) {
+    if (state == SESSION_IS_UNKNOWN && may_learn) {
         return api_fail(exchange, 503, "STALE",
                         "this node started after the session was created, and cannot yet confirm "
                         "with its peers that it is still valid");
@@ -224,7 +224,7 @@ static bool take_pass(struct exchange *exchange, struct slice text) {
     return api_fail(exchange, 401, "NOAUTH", "the session has ended: sign in again");
 }
 
-static bool know(struct exchange *exchange) {
+static bool parse_authorization(struct exchange *exchange) {
     struct http *http = exchange->http;
     struct slice authorization = exchange->request->authorization;
     struct slice text;
@@ -233,16 +233,16 @@ static bool know(struct exchange *exchange) {
         return true;
     }
     if (http_request_credential(exchange->request, "Basic", &text)) {
-        return take_basic(exchange, text);
+        return parse_basic_auth(exchange, text);
     }
-    return take_pass(exchange, http_request_credential(exchange->request, "Bearer", &text)
-                                   ? text
-                                   : slice_of(""));
+    return parse_session_token(exchange, http_request_credential(exchange->request, "Bearer", &text)
+                                             ? text
+                                             : slice_of(""));
 }
 
 /* --- commands --------------------------------------------------------------------------------- */
 
-bool api_take(struct exchange *exchange, struct slice *reply) {
+bool api_receive(struct exchange *exchange, struct slice *reply) {
     if (!link_receive(&exchange->link, LINK_WAIT_MS, reply)) {
         return api_fail_link(exchange);
     }
@@ -253,24 +253,24 @@ bool api_take(struct exchange *exchange, struct slice *reply) {
     return true;
 }
 
-bool api_ask(struct exchange *exchange, unsigned argc, const struct slice *argv,
-             struct slice *reply) {
+bool api_call(struct exchange *exchange, unsigned argc, const struct slice *argv,
+              struct slice *reply) {
     link_send(&exchange->link, argc, argv);
-    return api_take(exchange, reply);
+    return api_receive(exchange, reply);
 }
 
 bool api_exec(struct exchange *exchange, unsigned n, struct slice *reply) {
-    bool is_good = true;
+    bool ok = true;
     link_say(&exchange->link, "EXEC");
-    for (unsigned i = 0; i < n + 2 && is_good; i++) { /* MULTI and EXEC have replies too */
-        is_good = api_take(exchange, reply);
+    for (unsigned i = 0; i < n + 2 && ok; i++) { /* MULTI and EXEC have replies too */
+        ok = api_receive(exchange, reply);
     }
-    return is_good;
+    return ok;
 }
 
 /* Derives the caller's identity from the CLIENT INFO reply after a successful AUTH. */
-static void learn_role(struct exchange *exchange, struct slice line, struct slice user,
-                       struct slice secret) {
+static void parse_identity(struct exchange *exchange, struct slice line, struct slice user,
+                           struct slice secret) {
     static const char field[] = " access=";
     struct identity *who = &exchange->pass.who;
     const uint8_t *at = memmem(line.data, line.size, field, sizeof field - 1);
@@ -307,14 +307,14 @@ static struct login_attempt attempt_of(const struct exchange *exchange) {
 static bool authenticate(struct exchange *exchange, const struct login_attempt *attempt) {
     const struct slice argv[] = {slice_of("AUTH"), attempt->user, attempt->secret};
     struct slice reply;
-    if (!api_ask(exchange, 3, argv, &reply)) {
+    if (!api_call(exchange, 3, argv, &reply)) {
         return false;
     }
     link_say(&exchange->link, "CLIENT", "INFO");
-    if (!api_take(exchange, &reply)) {
+    if (!api_receive(exchange, &reply)) {
         return false;
     }
-    learn_role(exchange, reply_next(&reply).text, attempt->user, attempt->secret);
+    parse_identity(exchange, reply_next(&reply).text, attempt->user, attempt->secret);
     login_cache_add(exchange->http->logins, attempt, &exchange->pass.who);
     return true;
 }
@@ -382,11 +382,11 @@ bool api_use_project(struct exchange *exchange, struct slice name) {
     struct slice reply;
     bool is_current =
         who->role == ROLE_TOKEN && slice_equal(name, slice_make(who->project, who->project_size));
-    return is_current || api_ask(exchange, 3, argv, &reply);
+    return is_current || api_call(exchange, 3, argv, &reply);
 }
 
-bool api_enter(struct exchange *exchange) {
-    struct slice name = api_asked(exchange, "project")->text;
+bool api_open_project(struct exchange *exchange) {
+    struct slice name = api_param(exchange, "project")->text;
     if (!api_connect(exchange)) {
         return false;
     }
@@ -400,31 +400,31 @@ bool api_enter(struct exchange *exchange) {
 /* --- JSON ------------------------------------------------------------------------------------- */
 
 /* Sets the route's success status. */
-static void begin_answer(struct exchange *exchange) {
+static void set_success_status(struct exchange *exchange) {
     unsigned status = exchange->route->status;
     exchange->reply.status = status > 0 ? status : 200;
 }
 
-void api_put_time_left(struct buffer *out, int64_t left_ms) {
-    json_put_optional(out, "ttl_ms", left_ms >= 0, (uint64_t)left_ms);
+void api_put_ttl(struct buffer *out, int64_t ttl_ms) {
+    json_put_optional(out, "ttl_ms", ttl_ms >= 0, (uint64_t)ttl_ms);
 }
 
 /* A cursor is binary, so it is encoded as hexadecimal for use in a query. */
-void api_put_next(struct buffer *out, const struct reply *place) {
-    if (place->kind == REPLY_NIL) {
+void api_put_next(struct buffer *out, const struct reply *cursor) {
+    if (cursor->kind == REPLY_NIL) {
         json_put_null(out, "next");
         return;
     }
     json_put_name(out, "next");
     buffer_put_u8(out, '"');
-    for (size_t i = 0; i < place->text.size; i++) {
-        buffer_printf(out, "%02x", place->text.data[i]);
+    for (size_t i = 0; i < cursor->text.size; i++) {
+        buffer_printf(out, "%02x", cursor->text.data[i]);
     }
     buffer_put_u8(out, '"');
 }
 
 struct buffer *api_json(struct exchange *exchange) {
-    begin_answer(exchange);
+    set_success_status(exchange);
     exchange->reply.type = "application/json";
     exchange->reply.body.size = 0;
     return &exchange->reply.body;
@@ -432,16 +432,16 @@ struct buffer *api_json(struct exchange *exchange) {
 
 /* --- routes ----------------------------------------------------------------------------------- */
 
-static const struct api_theme *const themes[] = {
+static const struct api_route_table *const route_tables[] = {
     &api_sessions, &api_description, &api_cluster, &api_projects, &api_keys,
     &api_key,      &api_atomic,      &api_changes, &api_files,    &api_history};
 
 const struct api_route *api_route_at(size_t i) {
-    for (size_t k = 0; k < sizeof themes / sizeof themes[0]; k++) {
-        if (i < themes[k]->n) {
-            return &themes[k]->routes[i];
+    for (size_t k = 0; k < sizeof route_tables / sizeof route_tables[0]; k++) {
+        if (i < route_tables[k]->n) {
+            return &route_tables[k]->routes[i];
         }
-        i -= themes[k]->n;
+        i -= route_tables[k]->n;
     }
     return NULL;
 }
@@ -452,7 +452,7 @@ const char *api_role_name(enum api_role role) {
     return names[role];
 }
 
-static bool is_at(const struct http_request *request, const char *path) {
+static bool matches_path(const struct http_request *request, const char *path) {
     static const char base[] = "/api/v1";
     size_t size = sizeof base - 1;
     return request->path.size > size && memcmp(request->path.data, base, size) == 0 &&
@@ -462,12 +462,12 @@ static bool is_at(const struct http_request *request, const char *path) {
 
 static void put_methods(struct exchange *exchange) {
     struct buffer *out = &exchange->reply.headers;
-    const char *between = "Allow: ";
+    const char *separator = "Allow: ";
     const struct api_route *route;
     for (size_t i = 0; (route = api_route_at(i)) != NULL; i++) {
-        if (is_at(exchange->request, route->path)) {
-            buffer_printf(out, "%s%s", between, route->method);
-            between = ", ";
+        if (matches_path(exchange->request, route->path)) {
+            buffer_printf(out, "%s%s", separator, route->method);
+            separator = ", ";
         }
     }
     buffer_append(out, "\r\n", 2);
@@ -478,16 +478,16 @@ static const struct api_route *find_route(struct exchange *exchange) {
     const struct http_request *request = exchange->request;
     struct slice method = http_request_is(request, "HEAD") ? slice_of("GET") : request->method;
     const struct api_route *route;
-    bool is_there = false;
+    bool has_path = false;
     for (size_t i = 0; (route = api_route_at(i)) != NULL; i++) {
-        if (is_at(request, route->path)) {
-            is_there = true;
+        if (matches_path(request, route->path)) {
+            has_path = true;
             if (slice_equal(method, slice_of(route->method))) {
                 return route;
             }
         }
     }
-    if (is_there) {
+    if (has_path) {
         put_methods(exchange);
         (void)api_fail(exchange, 405, "METHOD", "this method is not allowed for this path");
     } else {
@@ -506,7 +506,7 @@ static void allow_origin(struct exchange *exchange) {
                                       "Retry-After, Content-Disposition\r\n"));
 }
 
-static void answer_preflight(struct exchange *exchange) {
+static void respond_to_preflight(struct exchange *exchange) {
     exchange->reply.status = 204;
     buffer_append_slice(
         &exchange->reply.headers,
@@ -516,50 +516,53 @@ static void answer_preflight(struct exchange *exchange) {
                  "Access-Control-Max-Age: 600\r\n"));
 }
 
-struct slice api_number(struct api_word *word, uint64_t number) {
-    int size = snprintf(word->text, sizeof word->text, "%" PRIu64, number);
-    return slice_make(word->text, (size_t)size);
+struct slice api_number(struct api_number_text *storage, uint64_t number) {
+    int size = snprintf(storage->text, sizeof storage->text, "%" PRIu64, number);
+    return slice_make(storage->text, (size_t)size);
 }
 
 /* CLUSTER SPLITS needs the same role as metrics, is cheap, and works without a quorum. */
 bool api_may_monitor(struct exchange *exchange) {
     const struct slice argv[] = {slice_of("CLUSTER"), slice_of("SPLITS")};
     struct slice reply;
-    bool may = know(exchange) &&
-               (exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
-                api_fail(exchange, 401, "NOAUTH",
-                         "metrics require a credential, such as one with the monitor role")) &&
-               api_connect(exchange) && api_ask(exchange, 2, argv, &reply);
+    bool is_allowed =
+        parse_authorization(exchange) &&
+        (exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
+         api_fail(exchange, 401, "NOAUTH",
+                  "metrics require a credential, such as one with the monitor role")) &&
+        api_connect(exchange) && api_call(exchange, 2, argv, &reply);
     http_close_link(exchange);
-    return may;
+    return is_allowed;
 }
 
-void api_answer(struct exchange *exchange) {
+void api_handle_request(struct exchange *exchange) {
     buffer_put_text(&exchange->reply.headers, API_HEADERS);
     if (http_is_cross_origin(exchange->request)) {
         allow_origin(exchange);
     }
     if (http_request_is(exchange->request, "OPTIONS")) {
-        answer_preflight(exchange);
+        respond_to_preflight(exchange);
         return;
     }
     const struct api_route *route = find_route(exchange);
     exchange->route = route;
     bool is_open = route != NULL && route->role == API_ANYBODY;
-    if (route != NULL && (know(exchange) || (is_open && exchange->reply.status == 401))) {
+    if (route != NULL &&
+        (parse_authorization(exchange) || (is_open && exchange->reply.status == 401))) {
         struct api_value values[2 * API_FIELDS];
-        exchange->asked = values;
-        bool may =
+        exchange->params = values;
+        bool is_allowed =
             is_open || exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||
             api_fail(exchange, 401, "NOAUTH",
                      "authentication required: sign in first, or send an Authorization header");
         exchange->may_cache_login = route->is_data_path;
-        if (may && api_check_login_early(exchange) && join_share_of_query(exchange) &&
-            api_take_asked(exchange) && (route->is_data_path || http_take_bulk_permit(exchange))) {
-            begin_answer(exchange);
+        if (is_allowed && api_check_login_early(exchange) && join_share_of_query(exchange) &&
+            api_parse_params(exchange) &&
+            (route->is_data_path || http_take_bulk_permit(exchange))) {
+            set_success_status(exchange);
             (void)route->handle(exchange);
         }
-        api_forget_asked(exchange);
+        api_free_params(exchange);
     }
     api_recheck_login(exchange);
 }

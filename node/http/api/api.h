@@ -25,7 +25,7 @@ enum api_type {
     API_NUMBER, /* an integer */
     API_CHOICE, /* one of the field's choices */
     API_FLAG,   /* in a query, true unless it is absent, 0, false or no */
-    API_PLACE,  /* a page's `next` value: bytes in hexadecimal */
+    API_CURSOR, /* a page's `next` value: bytes in hexadecimal */
     API_OBJECT,
     API_LIST,    /* objects with .members, or strings, which a body may send as NAME_base64 */
     API_DECIMAL, /* this type and the following ones occur only in responses */
@@ -38,15 +38,15 @@ struct api_field {
     const char *name; /* in a response, "" stands for all other members */
     enum api_type type;
     const char *help;
-    bool is_needed;
+    bool is_required;
     bool may_be_null;
-    bool may_be_negative; /* accepts any 64-bit integer, ignoring `min` and `max` */
-    uint64_t least;       /* a number's value, a list's length or a required string's size */
-    uint64_t most;        /* a number's value or a list's length */
-    uint64_t initial;     /* for an omitted number */
-    const char *choices;  /* space-separated; the first is the default */
+    bool may_be_negative;   /* accepts any 64-bit integer, ignoring `min` and `max` */
+    uint64_t min;           /* a number's value, a list's length or a required string's size */
+    uint64_t max;           /* a number's value or a list's length */
+    uint64_t default_value; /* for an omitted number */
+    const char *choices;    /* space-separated; the first is the default */
     const struct api_field *members; /* an object's fields, terminated by a NULL name */
-    const char *missing;             /* replaces the error "NAME is missing" unless NULL */
+    const char *missing_message;     /* replaces the error "NAME is missing" unless NULL */
 };
 
 /* The role that a route needs, which its commands enforce. Each role includes the previous ones. */
@@ -74,23 +74,23 @@ struct api_route {
     const char *help; /* the summary in the OpenAPI description */
     struct api_field query[API_FIELDS];
     struct api_field members[API_FIELDS];
-    uint64_t body_max;  /* in bytes; 0 means API_SMALL_BODY */
-    bool takes_bytes;   /* the body is not JSON, and the handler reads it */
-    bool takes_secrets; /* the body is ignored while auth = off, and wiped after use */
-    bool knows_tags;    /* the route evaluates If-Match and If-None-Match */
+    uint64_t body_max;   /* in bytes; 0 means API_SMALL_BODY */
+    bool has_raw_body;   /* the body is not JSON, and the handler reads it */
+    bool has_secrets;    /* the body is ignored while auth = off, and wiped after use */
+    bool supports_etags; /* the route evaluates If-Match and If-None-Match */
     /* The route always runs an operation on a few keys. It uses the login cache, and is exempt from
      * the limit on bulk requests. */
     bool is_data_path;
-    unsigned status;                /* on success; 0 means 200 */
-    const struct api_field *answer; /* the response's members, or NULL if it is not JSON */
-    const char *answer_type;        /* the content type otherwise, or NULL for no body */
+    unsigned status;                  /* on success; 0 means 200 */
+    const struct api_field *response; /* the response's members, or NULL if it is not JSON */
+    const char *response_type;        /* the content type otherwise, or NULL for no body */
 };
 
-struct api_theme {
+struct api_route_table {
     const struct api_route *routes;
     size_t n;
 };
-#define API_THEME(routes)                                                                          \
+#define API_ROUTE_TABLE(routes)                                                                    \
     { (routes), sizeof(routes) / sizeof(routes)[0] }
 
 /* Returns the route with this index, or NULL after the last one. */
@@ -103,18 +103,18 @@ const char *api_role_name(enum api_role role);
     { .name = (name_), .type = API_##type_, .help = __VA_ARGS__ }
 /* These declare members that are present in every response. */
 #define API_ALWAYS(name_, type_)                                                                   \
-    { .name = (name_), .type = (type_), .is_needed = true }
+    { .name = (name_), .type = (type_), .is_required = true }
 #define API_OR_NULL(name_, type_)                                                                  \
-    { .name = (name_), .type = (type_), .is_needed = true, .may_be_null = true }
+    { .name = (name_), .type = (type_), .is_required = true, .may_be_null = true }
 
-extern const struct api_theme api_sessions, api_description, api_cluster, api_projects, api_keys,
-    api_key, api_atomic, api_changes, api_files, api_history;
+extern const struct api_route_table api_sessions, api_description, api_cluster, api_projects,
+    api_keys, api_key, api_atomic, api_changes, api_files, api_history;
 
 #define API_PROJECT API_FIELD("project", TEXT, "project name; optional with a project token")
 #define API_IF_VERSION                                                                             \
     API_FIELD("if_version", NUMBER,                                                                \
               "apply only if the key has this version; 0: only if it does not exist",              \
-              .most = INT64_MAX)
+              .max = INT64_MAX)
 
 /* --- request parameters: api_params.c --- */
 
@@ -130,17 +130,17 @@ struct api_value {
 };
 
 /* Parses and validates all fields of the request's route. */
-bool api_take_asked(struct exchange *exchange);
-void api_forget_asked(struct exchange *exchange);
+bool api_parse_params(struct exchange *exchange);
+void api_free_params(struct exchange *exchange);
 /* Returns the value of a field. The route must declare the name. */
-const struct api_value *api_asked(const struct exchange *exchange, const char *name);
+const struct api_value *api_param(const struct exchange *exchange, const char *name);
 
 /* Iterates over an array in the request body. */
 struct api_list {
     struct exchange *exchange;
     const struct api_value *list;
     struct json_cursor cursor;
-    bool is_bad; /* an element is invalid, and the error response is written */
+    bool is_invalid; /* an element is invalid, and the error response is written */
     struct api_value values[API_FIELDS];
 };
 void api_list_begin(struct api_list *list, struct exchange *exchange, const char *name);
@@ -171,10 +171,10 @@ void api_audit(const struct exchange *exchange, struct audit_record *record);
 void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]);
 
 /* Returns true if the request's session has expired or signed out, which also ends its streams. */
-bool api_is_over(const struct exchange *exchange);
+bool api_session_has_ended(const struct exchange *exchange);
 
 /* Opens the command session and selects the project in the `project` parameter. */
-bool api_enter(struct exchange *exchange);
+bool api_open_project(struct exchange *exchange);
 /* Opens the command session without selecting a project. */
 bool api_connect(struct exchange *exchange);
 bool api_use_project(struct exchange *exchange, struct slice name);
@@ -188,28 +188,28 @@ void api_forget_login(struct exchange *exchange);
 /* Charges the request to its token's project, or to `project` if it has another credential. */
 bool api_join_share(struct exchange *exchange, struct slice project);
 /* Receives the next complete reply. An error reply fails the request. */
-bool api_take(struct exchange *exchange, struct slice *reply);
+bool api_receive(struct exchange *exchange, struct slice *reply);
 /* Storage for a number that is formatted as a command argument. */
-struct api_word {
+struct api_number_text {
     char text[24];
 };
-struct slice api_number(struct api_word *word, uint64_t number);
+struct slice api_number(struct api_number_text *storage, uint64_t number);
 /* Sends a command, and receives its reply as api_receive() does. */
-bool api_ask(struct exchange *exchange, unsigned argc, const struct slice *argv,
-             struct slice *reply);
+bool api_call(struct exchange *exchange, unsigned argc, const struct slice *argv,
+              struct slice *reply);
 /* Sends EXEC after MULTI and `n` commands, and receives its reply. */
 bool api_exec(struct exchange *exchange, unsigned n, struct slice *reply);
 
 /* --- JSON --- */
 
 /* Appends the member `ttl_ms`. A negative TTL means no expiry and becomes null. */
-void api_put_time_left(struct buffer *out, int64_t left_ms);
+void api_put_ttl(struct buffer *out, int64_t ttl_ms);
 /* Appends the member `next`: the cursor of the next page, or null for REPLY_NIL. */
-void api_put_next(struct buffer *out, const struct reply *place);
+void api_put_next(struct buffer *out, const struct reply *cursor);
 /* Starts a successful JSON response and returns its empty body. */
 struct buffer *api_json(struct exchange *exchange);
 
 /* The implementation of struct http_api. */
-void api_answer(struct exchange *exchange);
+void api_handle_request(struct exchange *exchange);
 bool api_may_monitor(struct exchange *exchange);
-void api_refuse(struct exchange *exchange, unsigned status, const char *code, const char *words);
+void api_refuse(struct exchange *exchange, unsigned status, const char *code, const char *message);

@@ -5,38 +5,38 @@
 #include "node/http/api/keys.h"
 
 /* The arguments of ATOMIC, each with a u32 length prefix. */
-struct atomic_words {
+struct atomic_arguments {
     struct buffer bytes;
     unsigned n;
     unsigned n_checks; /* the checks precede the writes */
 };
 
-static void add(struct atomic_words *words, struct slice word) {
-    buffer_put_bytes(&words->bytes, word);
-    words->n++;
+static void add_argument(struct atomic_arguments *arguments, struct slice argument) {
+    buffer_put_bytes(&arguments->bytes, argument);
+    arguments->n++;
 }
 
-static void add_number(struct atomic_words *words, int64_t number) {
+static void add_number(struct atomic_arguments *arguments, int64_t number) {
     char text[24];
     int size = snprintf(text, sizeof text, "%lld", (long long)number);
-    add(words, slice_make(text, (size_t)size));
+    add_argument(arguments, slice_make(text, (size_t)size));
 }
 
 static bool add_check(struct exchange *exchange, const struct api_list *list,
-                      struct atomic_words *words) {
+                      struct atomic_arguments *arguments) {
     const struct api_value *version = api_list_value(list, "version");
     const struct api_value *value = api_list_value(list, "value");
     if (version->is_given == value->is_given) {
         return api_fail(exchange, 400, "ERR", "a check requires either a version or a value");
     }
-    add(words, slice_of(version->is_given ? "CHECK" : "EQUAL"));
-    add(words, api_list_value(list, "key")->text);
+    add_argument(arguments, slice_of(version->is_given ? "CHECK" : "EQUAL"));
+    add_argument(arguments, api_list_value(list, "key")->text);
     if (version->is_given) {
-        add_number(words, (int64_t)version->number);
+        add_number(arguments, (int64_t)version->number);
     } else {
-        add(words, value->text);
+        add_argument(arguments, value->text);
     }
-    words->n_checks++;
+    arguments->n_checks++;
     return true;
 }
 
@@ -51,17 +51,17 @@ static bool check_write(struct exchange *exchange, const struct api_list *list,
                         enum write_type type) {
     static const struct {
         const char *name;
-        unsigned needed_by; /* bits of enum write_type */
-        unsigned taken_by;
+        unsigned required_by; /* bits of enum write_type */
+        unsigned accepted_by;
     } members[] = {{"value", 1 << WRITE_SET, 1 << WRITE_SET},
                    {"number", 1 << WRITE_SUM, 1 << WRITE_SUM},
                    {"ttl_ms", 1 << WRITE_EXPIRE, 1 << WRITE_SET | 1 << WRITE_EXPIRE}};
     for (size_t i = 0; i < sizeof members / sizeof members[0]; i++) {
         bool is_given = api_list_value(list, members[i].name)->is_given;
-        if (!is_given && (members[i].needed_by >> type & 1) != 0) {
+        if (!is_given && (members[i].required_by >> type & 1) != 0) {
             return api_fail(exchange, 400, "ERR", "%s is missing", members[i].name);
         }
-        if (is_given && (members[i].taken_by >> type & 1) == 0) {
+        if (is_given && (members[i].accepted_by >> type & 1) == 0) {
             return api_fail(exchange, 400, "ERR", "this type of write does not accept %s",
                             members[i].name);
         }
@@ -69,35 +69,35 @@ static bool check_write(struct exchange *exchange, const struct api_list *list,
     return true;
 }
 
-static void add_expiry(struct atomic_words *words, const struct api_value *ttl) {
+static void add_expiry(struct atomic_arguments *arguments, const struct api_value *ttl) {
     if (ttl->is_given && !ttl->is_null) {
-        add(words, slice_of("PX"));
-        add_number(words, (int64_t)ttl->number);
+        add_argument(arguments, slice_of("PX"));
+        add_number(arguments, (int64_t)ttl->number);
     } else if (!ttl->is_given) {
-        add(words, slice_of("KEEPTTL"));
+        add_argument(arguments, slice_of("KEEPTTL"));
     }
 }
 
 static bool add_write(struct exchange *exchange, const struct api_list *list,
-                      struct atomic_words *words) {
+                      struct atomic_arguments *arguments) {
     enum write_type type = (enum write_type)api_list_value(list, "type")->number;
     const struct api_value *ttl = api_list_value(list, "ttl_ms");
     if (!check_write(exchange, list, type)) {
         return false;
     }
-    add(words, slice_of(type == WRITE_SET      ? "SET"
-                        : type == WRITE_SUM    ? "SUM"
-                        : type == WRITE_DELETE ? "DEL"
-                        : ttl->is_null         ? "PERSIST"
-                                               : "EXPIRE"));
-    add(words, api_list_value(list, "key")->text);
+    add_argument(arguments, slice_of(type == WRITE_SET      ? "SET"
+                                     : type == WRITE_SUM    ? "SUM"
+                                     : type == WRITE_DELETE ? "DEL"
+                                     : ttl->is_null         ? "PERSIST"
+                                                            : "EXPIRE"));
+    add_argument(arguments, api_list_value(list, "key")->text);
     if (type == WRITE_SUM) {
-        add_number(words, (int64_t)api_list_value(list, "number")->number);
+        add_number(arguments, (int64_t)api_list_value(list, "number")->number);
     } else if (type == WRITE_SET) {
-        add(words, api_list_value(list, "value")->text);
+        add_argument(arguments, api_list_value(list, "value")->text);
     }
     if (type == WRITE_SET || type == WRITE_EXPIRE) {
-        add_expiry(words, ttl);
+        add_expiry(arguments, ttl);
     }
     return true;
 }
@@ -105,28 +105,28 @@ static bool add_write(struct exchange *exchange, const struct api_list *list,
 /* --- the request ------------------------------------------------------------------------------ */
 
 typedef bool (*add_element)(struct exchange *exchange, const struct api_list *list,
-                            struct atomic_words *words);
+                            struct atomic_arguments *arguments);
 
 static bool add_list(struct exchange *exchange, const char *name, add_element add_one,
-                     struct atomic_words *words) {
+                     struct atomic_arguments *arguments) {
     struct api_list list;
-    bool is_good = true;
+    bool ok = true;
     api_list_begin(&list, exchange, name);
-    while (is_good && api_list_next(&list)) {
-        is_good = add_one(exchange, &list, words);
+    while (ok && api_list_next(&list)) {
+        ok = add_one(exchange, &list, arguments);
     }
     api_list_end(&list);
-    return is_good && !list.is_bad;
+    return ok && !list.is_invalid;
 }
 
 /* Numbers checks and writes separately. After two checks, "QUOTA part 3: ..." becomes "QUOTA write
  * 1: ...". */
 static bool refuse(struct exchange *exchange, struct slice error, unsigned n_checks) {
     static const char name[] = " part ";
-    const uint8_t *blank = memchr(error.data, ' ', error.size);
-    size_t code_size = blank != NULL ? (size_t)(blank - error.data) : error.size;
+    const uint8_t *space = memchr(error.data, ' ', error.size);
+    size_t code_size = space != NULL ? (size_t)(space - error.data) : error.size;
     size_t at = code_size + sizeof name - 1;
-    if (blank == NULL || at >= error.size || memcmp(blank, name, sizeof name - 1) != 0) {
+    if (space == NULL || at >= error.size || memcmp(space, name, sizeof name - 1) != 0) {
         return api_fail_reply(exchange, error);
     }
     struct buffer text = {0};
@@ -143,7 +143,7 @@ static bool refuse(struct exchange *exchange, struct slice error, unsigned n_che
     return false;
 }
 
-static bool answer(struct exchange *exchange, struct slice reply) {
+static bool respond_with_versions(struct exchange *exchange, struct slice reply) {
     struct reply first = reply_next(&reply);
     if (first.kind != REPLY_ARRAY) {
         return api_fail(exchange, 409, "CHANGED",
@@ -161,14 +161,14 @@ static bool answer(struct exchange *exchange, struct slice reply) {
     return true;
 }
 
-static bool carry_out(struct exchange *exchange, const struct atomic_words *words) {
-    struct slice *argv = mem_zalloc(words->n, sizeof *argv);
-    struct reader rest = reader_make(buffer_slice(&words->bytes));
+static bool run_atomic(struct exchange *exchange, const struct atomic_arguments *arguments) {
+    struct slice *argv = mem_zalloc(arguments->n, sizeof *argv);
+    struct reader rest = reader_make(buffer_slice(&arguments->bytes));
     struct slice reply;
-    for (unsigned i = 0; i < words->n; i++) {
+    for (unsigned i = 0; i < arguments->n; i++) {
         argv[i] = reader_bytes(&rest);
     }
-    link_send(&exchange->link, words->n, argv);
+    link_send(&exchange->link, arguments->n, argv);
     mem_free(argv);
     if (!link_receive(&exchange->link, LINK_WAIT_MS, &reply)) {
         return api_fail(exchange, 503, "UNCERTAIN",
@@ -176,54 +176,54 @@ static bool carry_out(struct exchange *exchange, const struct atomic_words *word
                         "may not have been applied");
     }
     if (reply.data[0] == '-') {
-        return refuse(exchange, reply_next(&reply).text, words->n_checks);
+        return refuse(exchange, reply_next(&reply).text, arguments->n_checks);
     }
-    return answer(exchange, reply);
+    return respond_with_versions(exchange, reply);
 }
 
 static bool write_atomic(struct exchange *exchange) {
-    struct atomic_words words = {.n = 0};
-    add(&words, slice_of("ATOMIC"));
-    bool is_good = add_list(exchange, "checks", add_check, &words) &&
-                   add_list(exchange, "writes", add_write, &words) && api_enter(exchange) &&
-                   carry_out(exchange, &words);
-    buffer_free(&words.bytes);
-    return is_good;
+    struct atomic_arguments arguments = {.n = 0};
+    add_argument(&arguments, slice_of("ATOMIC"));
+    bool ok = add_list(exchange, "checks", add_check, &arguments) &&
+              add_list(exchange, "writes", add_write, &arguments) && api_open_project(exchange) &&
+              run_atomic(exchange, &arguments);
+    buffer_free(&arguments.bytes);
+    return ok;
 }
 
 /* --- routes ----------------------------------------------------------------------------------- */
 
 static const struct api_field check[] = {
-    API_FIELD("key", TEXT, "the key", .is_needed = true),
-    API_FIELD("version", NUMBER, "expected version; 0: the key must not exist", .most = INT64_MAX),
+    API_FIELD("key", TEXT, "the key", .is_required = true),
+    API_FIELD("version", NUMBER, "expected version; 0: the key must not exist", .max = INT64_MAX),
     API_FIELD("value", TEXT, "expected value, instead of a version"),
     {.name = NULL}};
 static const struct api_field write_entry[] = {
-    API_FIELD("key", TEXT, "the key", .is_needed = true),
+    API_FIELD("key", TEXT, "the key", .is_required = true),
     API_FIELD("type", CHOICE, "the kind of write", .choices = WRITE_TYPES),
     API_FIELD("value", TEXT, "for set: the new value"),
     API_FIELD("number", NUMBER, "for sum: the increment, which may be negative",
               .may_be_negative = true),
     KEYS_TTL(
         "for set and expire: time to live; null: no expiry; omitted: set keeps the current expiry",
-        .least = 1, .may_be_null = true),
+        .min = 1, .may_be_null = true),
     {.name = NULL}};
-static const struct api_field atomic_answer[] = {
+static const struct api_field atomic_response[] = {
     API_FIELD("versions", NUMBERS,
               "the key's new version for each write; 0: the key no longer exists",
-              .is_needed = true),
+              .is_required = true),
     {.name = NULL}};
 
 static const struct api_route routes[] = {
     {"POST", "/atomic", write_atomic, API_WRITER,
-     .help = "Checks and writes several keys atomically", .answer = atomic_answer,
+     .help = "Checks and writes several keys atomically", .response = atomic_response,
      .query = {API_PROJECT}, .is_data_path = true,
      .members = {API_FIELD("checks", LIST, "conditions that must all be met", .members = check,
-                           .most = LIMIT_ATOMIC_PARTS),
+                           .max = LIMIT_ATOMIC_PARTS),
                  API_FIELD("writes", LIST, "writes to apply if the checks pass",
-                           .members = write_entry, .is_needed = true, .least = 1,
-                           .most = LIMIT_ATOMIC_PARTS)},
-     .body_max = KEYS_OBJECT_MAX},
+                           .members = write_entry, .is_required = true, .min = 1,
+                           .max = LIMIT_ATOMIC_PARTS)},
+     .body_max = KEYS_BODY_MAX},
 };
 
-const struct api_theme api_atomic = API_THEME(routes);
+const struct api_route_table api_atomic = API_ROUTE_TABLE(routes);

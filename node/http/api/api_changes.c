@@ -8,11 +8,11 @@
 #include "node/http/api/api.h"
 #include "os/clock.h"
 
-enum { SILENCE_MS = 15000 /* a healthy watch reports progress every few seconds */ };
+enum { IDLE_TIMEOUT_MS = 15000 /* a healthy watch reports progress every few seconds */ };
 
 /* Finds the index from which a reconnecting EventSource resumes. The client may have received only
  * some events of its last index, so that index is sent again. */
-static bool take_last(struct exchange *exchange, uint64_t *index) {
+static bool parse_last_event_id(struct exchange *exchange, uint64_t *index) {
     int64_t last = 0;
     if (!number_parse_integer(exchange->request->last_event_id, &last) || last < 0) {
         return api_fail(exchange, 400, "ERR", "Last-Event-ID is not a valid event ID");
@@ -23,22 +23,22 @@ static bool take_last(struct exchange *exchange, uint64_t *index) {
 
 /* An EventSource never reconnects after an error status. If the history no longer reaches its
  * position, the watch starts at the present instead, and *is_gone is set. */
-static bool begin(struct exchange *exchange, struct slice *reply, bool *is_gone) {
+static bool start_watch(struct exchange *exchange, struct slice *reply, bool *is_gone) {
     char from[24];
-    uint64_t index = api_asked(exchange, "from")->number;
-    bool goes_on = exchange->request->last_event_id.size > 0;
-    bool has_from = goes_on || api_asked(exchange, "from")->is_given;
-    if ((goes_on && !take_last(exchange, &index)) || !api_enter(exchange)) {
+    uint64_t index = api_param(exchange, "from")->number;
+    bool continues = exchange->request->last_event_id.size > 0;
+    bool has_from = continues || api_param(exchange, "from")->is_given;
+    if ((continues && !parse_last_event_id(exchange, &index)) || !api_open_project(exchange)) {
         return false;
     }
     int size = snprintf(from, sizeof from, "%" PRIu64, index);
-    const struct slice argv[] = {slice_of("WATCHKEYS"), api_asked(exchange, "prefix")->text,
+    const struct slice argv[] = {slice_of("WATCHKEYS"), api_param(exchange, "prefix")->text,
                                  slice_of("FROM"), slice_make(from, (size_t)size)};
-    if (api_ask(exchange, has_from ? 4 : 2, argv, reply)) {
+    if (api_call(exchange, has_from ? 4 : 2, argv, reply)) {
         return true;
     }
-    *is_gone = goes_on && exchange->reply.status == 410;
-    return *is_gone && api_ask(exchange, 2, argv, reply);
+    *is_gone = continues && exchange->reply.status == 410;
+    return *is_gone && api_call(exchange, 2, argv, reply);
 }
 
 static void put_event(struct buffer *out, int64_t index, struct slice kind, struct slice key) {
@@ -63,7 +63,7 @@ static void put_end(struct buffer *out, struct slice text) {
 }
 
 /* Returns false when the stream has ended. */
-static bool tell(struct exchange *exchange, struct slice reply, struct buffer *out) {
+static bool stream_event(struct exchange *exchange, struct slice reply, struct buffer *out) {
     struct reply first = reply_next(&reply);
     out->size = 0;
     if (first.kind == REPLY_ERROR) {
@@ -81,7 +81,7 @@ static bool follow_changes(struct exchange *exchange) {
     struct buffer out = {0};
     struct slice reply;
     bool is_gone = false;
-    if (!begin(exchange, &reply, &is_gone) || !http_begin_events(exchange)) {
+    if (!start_watch(exchange, &reply, &is_gone) || !http_begin_events(exchange)) {
         return false;
     }
     (void)reply_next(&reply);
@@ -91,10 +91,10 @@ static bool follow_changes(struct exchange *exchange) {
     if (is_gone) {
         put_end(&out, slice_of("GONE some changes were missed: reload the keys"));
     }
-    bool goes_on = http_stream(exchange, buffer_slice(&out));
-    while (goes_on) {
-        goes_on = http_await_event(exchange, clock_coarse_ms() + SILENCE_MS, &reply) &&
-                  !api_is_over(exchange) && tell(exchange, reply, &out);
+    bool continues = http_stream(exchange, buffer_slice(&out));
+    while (continues) {
+        continues = http_await_event(exchange, clock_coarse_ms() + IDLE_TIMEOUT_MS, &reply) &&
+                    !api_session_has_ended(exchange) && stream_event(exchange, reply, &out);
     }
     buffer_free(&out);
     return true;
@@ -102,12 +102,12 @@ static bool follow_changes(struct exchange *exchange) {
 
 static const struct api_route routes[] = {
     {"GET", "/changes", follow_changes, API_READER,
-     .help = "Streams key changes as server-sent events", .answer_type = "text/event-stream",
+     .help = "Streams key changes as server-sent events", .response_type = "text/event-stream",
      .query = {API_PROJECT, API_FIELD("prefix", TEXT, "key prefix"),
                API_FIELD("from", NUMBER,
                          "log index to resume from; if omitted, only new changes are sent",
-                         .most = INT64_MAX),
+                         .max = INT64_MAX),
                API_FIELD("lastEventId", TEXT, "alternative to the Last-Event-ID header")}},
 };
 
-const struct api_theme api_changes = API_THEME(routes);
+const struct api_route_table api_changes = API_ROUTE_TABLE(routes);

@@ -11,24 +11,24 @@
 #include "protocol/health/cluster_health.h"
 
 enum {
-    REPORT_OLD_MS = 3000, /* nodes exchange reports every second */
+    REPORT_MAX_AGE_MS = 3000, /* nodes exchange reports every second */
     EVENTS_SHOWN = 64
 };
 
 struct member {
-    int64_t heard_ms; /* age of the last report, or -1 if there is none */
+    int64_t report_age_ms; /* age of the last report, or -1 if there is none */
     struct slice report;
 };
 
 struct view {
-    bool has_figures; /* the request asks for all metrics */
+    bool includes_metrics; /* the request asks for all metrics */
     struct cluster_info cluster;
     struct member members[INFO_NODES];
 };
 
 /* --- parsing CLUSTER HEALTH ------------------------------------------------------------------- */
 
-static void take_node(struct view *view, struct slice *reply) {
+static void parse_node(struct view *view, struct slice *reply) {
     struct member *member = &view->members[view->cluster.n_nodes];
     struct node_info *node = &view->cluster.nodes[view->cluster.n_nodes++];
     uint64_t id = 0;
@@ -39,19 +39,19 @@ static void take_node(struct view *view, struct slice *reply) {
         if (slice_equal(name, slice_of("id"))) {
             id = (uint64_t)value.integer;
         } else if (slice_equal(name, slice_of("age_ms"))) {
-            member->heard_ms = value.integer;
+            member->report_age_ms = value.integer;
         } else if (slice_equal(name, slice_of("report"))) {
             member->report = value.text;
         }
     }
     node_info_parse(node, member->report);
     node->id = id;
-    node->is_up = member->heard_ms >= 0 && member->heard_ms <= REPORT_OLD_MS;
+    node->is_up = member->report_age_ms >= 0 && member->report_age_ms <= REPORT_MAX_AGE_MS;
     node->is_reached = node->is_up;
     snprintf(node->reason, sizeof node->reason, "no recent heartbeat");
 }
 
-static void take_health(struct view *view, struct slice reply) {
+static void parse_health(struct view *view, struct slice reply) {
     int64_t fields = reply_next(&reply).integer / 2;
     for (; fields > 0; fields--) {
         struct slice name = reply_next(&reply).text;
@@ -63,17 +63,17 @@ static void take_health(struct view *view, struct slice reply) {
         n = n < INFO_NODES ? n : INFO_NODES;
         view->cluster.nodes = mem_zalloc((size_t)n, sizeof view->cluster.nodes[0]);
         for (int64_t i = 0; i < n; i++) {
-            take_node(view, &reply);
+            parse_node(view, &reply);
         }
     }
-    unsigned n_founded = 0;
+    unsigned n_initial_shards = 0;
     for (unsigned i = 0; i < view->cluster.n_nodes; i++) {
         const struct node_info *node = &view->cluster.nodes[i];
         if (node->n_shards > node->splits && node->n_shards <= INFO_SHARDS) {
-            n_founded = (unsigned)(node->n_shards - node->splits);
+            n_initial_shards = (unsigned)(node->n_shards - node->splits);
         }
     }
-    cluster_count_shards(&view->cluster, n_founded);
+    cluster_count_shards(&view->cluster, n_initial_shards);
 }
 
 /* --- problems --------------------------------------------------------------------------------- */
@@ -142,8 +142,8 @@ static void put_certificate(struct buffer *out, const char *use, uint64_t until_
     }
 }
 
-static void put_leads(struct buffer *out, const struct cluster_info *cluster,
-                      const struct node_info *node) {
+static void put_led_shards(struct buffer *out, const struct cluster_info *cluster,
+                           const struct node_info *node) {
     json_open(out, "leads", '[');
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         if (cluster_leader(cluster, i) == node) {
@@ -199,7 +199,7 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
     if (cluster_is_draining(&view->cluster, node->id)) {
         json_put_bool(out, "draining", true);
     }
-    json_put_optional(out, "heard_ms", member->heard_ms >= 0, (uint64_t)member->heard_ms);
+    json_put_optional(out, "heard_ms", member->report_age_ms >= 0, (uint64_t)member->report_age_ms);
     json_put_bool(out, "ready", cluster_node_is_ready(&view->cluster, node));
     put_reasons(out, member->report, false);
     put_reasons(out, member->report, true);
@@ -212,8 +212,8 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
     put_certificate(out, "clients", node->clients_certificate_s);
     put_certificate(out, "nodes", node->peers_certificate_s);
     json_close(out, ']');
-    put_leads(out, &view->cluster, node);
-    if (view->has_figures) {
+    put_led_shards(out, &view->cluster, node);
+    if (view->includes_metrics) {
         node_info_put_all_figures(node, out);
     }
     json_close(out, '}');
@@ -281,7 +281,7 @@ static int compare_events(const void *a, const void *b) {
 }
 
 /* Consumes NAME=VALUE, and returns the value without quotes. */
-static struct slice take_field(struct slice *text, const char *name) {
+static struct slice parse_field(struct slice *text, const char *name) {
     size_t size = strlen(name) + 1;
     if (text->size <= size) {
         return slice_make(text->data, 0);
@@ -291,9 +291,9 @@ static struct slice take_field(struct slice *text, const char *name) {
     size_t left = text->size - size - is_quoted;
     const uint8_t *end = left > 0 ? memchr(begin, is_quoted ? '"' : ' ', left) : NULL;
     struct slice value = slice_make(begin, end != NULL ? (size_t)(end - begin) : left);
-    size_t passed = size + value.size + 2 * (size_t)is_quoted + 1;
-    passed = passed < text->size ? passed : text->size;
-    *text = slice_make(text->data + passed, text->size - passed);
+    size_t consumed = size + value.size + 2 * (size_t)is_quoted + 1;
+    consumed = consumed < text->size ? consumed : text->size;
+    *text = slice_make(text->data + consumed, text->size - consumed);
     return value;
 }
 
@@ -302,8 +302,8 @@ static void put_event(struct buffer *out, const struct event *event) {
     json_open(out, NULL, '{');
     json_put_unsigned(out, "at_ms", event->at_ms);
     json_put_unsigned(out, "node", event->node);
-    json_put_words(out, "level", take_field(&text, "level"));
-    json_put_words(out, "event", take_field(&text, "event"));
+    json_put_words(out, "level", parse_field(&text, "level"));
+    json_put_words(out, "event", parse_field(&text, "event"));
     json_put_words(out, "text", text);
     json_close(out, '}');
 }
@@ -316,16 +316,16 @@ static void put_events(struct buffer *out, const struct view *view) {
         struct slice report = view->members[i].report;
         struct slice name, value;
         while (n < EVENTS && node_info_line(&report, &name, &value)) {
-            const uint8_t *blank = memchr(value.data, ' ', value.size);
+            const uint8_t *space = memchr(value.data, ' ', value.size);
             int64_t at_ms;
-            if (slice_equal(name, slice_of("event")) && blank != NULL &&
-                number_parse_integer(slice_make(value.data, (size_t)(blank - value.data)),
+            if (slice_equal(name, slice_of("event")) && space != NULL &&
+                number_parse_integer(slice_make(value.data, (size_t)(space - value.data)),
                                      &at_ms)) {
-                size_t rest = value.size - (size_t)(blank + 1 - value.data);
+                size_t rest = value.size - (size_t)(space + 1 - value.data);
                 events[n] = (struct event){.at_ms = (uint64_t)at_ms,
                                            .number = n,
                                            .node = view->cluster.nodes[i].id,
-                                           .text = slice_make(blank + 1, rest)};
+                                           .text = slice_make(space + 1, rest)};
                 n++;
             }
         }
@@ -368,12 +368,12 @@ static void put_view(struct buffer *out, struct http *http, const struct view *v
 static bool get_cluster(struct exchange *exchange) {
     const struct slice argv[] = {slice_of("CLUSTER"), slice_of("HEALTH")};
     struct view view = {.cluster = {.now_s = clock_wall_ms() / 1000},
-                        .has_figures = api_asked(exchange, "figures")->number != 0};
+                        .includes_metrics = api_param(exchange, "figures")->number != 0};
     struct slice reply;
-    if (!api_connect(exchange) || !api_ask(exchange, 2, argv, &reply)) {
+    if (!api_connect(exchange) || !api_call(exchange, 2, argv, &reply)) {
         return false;
     }
-    take_health(&view, reply);
+    parse_health(&view, reply);
     put_view(api_json(exchange), exchange->http, &view);
     cluster_free(&view.cluster);
     return true;
@@ -381,100 +381,101 @@ static bool get_cluster(struct exchange *exchange) {
 
 /* --- routes ----------------------------------------------------------------------------------- */
 
-static const struct api_field of_parameters[] = {
+static const struct api_field parameter_fields[] = {
     API_FIELD("name", TEXT, NULL),     API_FIELD("detail", TEXT, NULL),
     API_FIELD("nodes", NUMBERS, NULL), API_FIELD("shards", NUMBERS, NULL),
     API_FIELD("", NUMBER, NULL),       {.name = NULL}};
-static const struct api_field of_problem[] = {
-    API_FIELD("code", TEXT, "the reason code", .is_needed = true),
+static const struct api_field problem_fields[] = {
+    API_FIELD("code", TEXT, "the reason code", .is_required = true),
     API_FIELD("cause", TEXT, "the code of the underlying reason"),
-    API_FIELD("parameters", OBJECT, NULL, .members = of_parameters, .is_needed = true),
-    API_FIELD("severity", CHOICE, NULL, .choices = "critical warning", .is_needed = true),
+    API_FIELD("parameters", OBJECT, NULL, .members = parameter_fields, .is_required = true),
+    API_FIELD("severity", CHOICE, NULL, .choices = "critical warning", .is_required = true),
     API_ALWAYS("text", API_TEXT),
     API_ALWAYS("cure", API_TEXT),
     {.name = NULL}};
-static const struct api_field of_certificate[] = {
-    API_FIELD("use", CHOICE, NULL, .choices = "clients nodes", .is_needed = true),
+static const struct api_field certificate_fields[] = {
+    API_FIELD("use", CHOICE, NULL, .choices = "clients nodes", .is_required = true),
     API_ALWAYS("expires_at_ms", API_NUMBER),
     {.name = NULL}};
-static const struct api_field of_figures[] = {API_FIELD("", NUMBER, NULL, .may_be_negative = true),
-                                              {.name = NULL}};
-static const struct api_field of_node[] = {
+static const struct api_field metric_fields[] = {
+    API_FIELD("", NUMBER, NULL, .may_be_negative = true), {.name = NULL}};
+static const struct api_field node_fields[] = {
     API_ALWAYS("id", API_NUMBER),
-    API_FIELD("role", CHOICE, NULL, .choices = "voter reader", .is_needed = true),
+    API_FIELD("role", CHOICE, NULL, .choices = "voter reader", .is_required = true),
     API_FIELD("zone", TEXT, "the node's availability zone, if one is configured",
-              .is_needed = false),
+              .is_required = false),
     API_ALWAYS("address", API_TEXT),
     API_OR_NULL("url", API_TEXT),
     API_ALWAYS("up", API_FLAG),
     API_FIELD("draining", FLAG, "true if the node is drained or being removed"),
     API_OR_NULL("heard_ms", API_NUMBER),
     API_ALWAYS("ready", API_FLAG),
-    API_FIELD("reasons", LIST, "why the node is not ready", .is_needed = true),
-    API_FIELD("reason_codes", LIST, "the code of each reason", .is_needed = true),
+    API_FIELD("reasons", LIST, "why the node is not ready", .is_required = true),
+    API_FIELD("reason_codes", LIST, "the code of each reason", .is_required = true),
     API_ALWAYS("version", API_TEXT),
     API_OR_NULL("requests_per_second", API_DECIMAL),
-    API_FIELD("errors_per_second", DECIMAL, "requests that returned an error", .is_needed = true,
+    API_FIELD("errors_per_second", DECIMAL, "requests that returned an error", .is_required = true,
               .may_be_null = true),
     API_FIELD("unserved_per_second", DECIMAL, "requests that failed because of the cluster",
-              .is_needed = true, .may_be_null = true),
-    API_FIELD("certificates", LIST, NULL, .members = of_certificate, .is_needed = true),
-    API_FIELD("leads", NUMBERS, "the shards that the node leads", .is_needed = true),
+              .is_required = true, .may_be_null = true),
+    API_FIELD("certificates", LIST, NULL, .members = certificate_fields, .is_required = true),
+    API_FIELD("leads", NUMBERS, "the shards that the node leads", .is_required = true),
     API_FIELD("figures", OBJECT, "the node's metrics, if the request sets `figures`",
-              .members = of_figures),
+              .members = metric_fields),
     API_FIELD("", NUMBER, "the value of a metric, or null if it is unknown", .may_be_null = true),
     {.name = NULL}};
-static const struct api_field of_replica[] = {
+static const struct api_field replica_fields[] = {
     API_ALWAYS("node", API_NUMBER),
     API_ALWAYS("role", API_TEXT),
     API_ALWAYS("votes", API_FLAG),
-    API_FIELD("copy", FLAG, "a permanent non-voting replica of shard 0", .is_needed = false),
+    API_FIELD("copy", FLAG, "a permanent non-voting replica of shard 0", .is_required = false),
     API_OR_NULL("lag", API_NUMBER),
     {.name = NULL}};
-static const struct api_field of_shard[] = {
+static const struct api_field shard_fields[] = {
     API_ALWAYS("id", API_NUMBER),
-    API_FIELD("leader", NUMBER, "node ID of the leader, or 0 if there is none", .is_needed = true),
+    API_FIELD("leader", NUMBER, "node ID of the leader, or 0 if there is none",
+              .is_required = true),
     API_ALWAYS("term", API_NUMBER),
     API_ALWAYS("keys", API_NUMBER),
     API_ALWAYS("used_bytes", API_NUMBER),
     API_FIELD("size_unknown", FLAG,
               "true if `keys` and `used_bytes` are unknown because no replica reports them"),
-    API_FIELD("replicas", LIST, "the nodes that store the shard", .members = of_replica,
-              .is_needed = true),
+    API_FIELD("replicas", LIST, "the nodes that store the shard", .members = replica_fields,
+              .is_required = true),
     {.name = NULL}};
-static const struct api_field of_event[] = {
+static const struct api_field event_fields[] = {
     API_ALWAYS("at_ms", API_NUMBER), API_ALWAYS("node", API_NUMBER), API_ALWAYS("level", API_TEXT),
     API_ALWAYS("event", API_TEXT),   API_ALWAYS("text", API_TEXT),   {.name = NULL}};
-static const struct api_field of_backups[] = {
-    API_FIELD("wanted", FLAG, "whether backups are scheduled", .is_needed = true),
+static const struct api_field backups_fields[] = {
+    API_FIELD("wanted", FLAG, "whether backups are scheduled", .is_required = true),
     API_FIELD("newest_ms", NUMBER, "start time of the newest backup, verified or not",
-              .is_needed = true, .may_be_null = true),
-    API_FIELD("proved_ms", NUMBER, "start time of the newest verified backup", .is_needed = true,
+              .is_required = true, .may_be_null = true),
+    API_FIELD("proved_ms", NUMBER, "start time of the newest verified backup", .is_required = true,
               .may_be_null = true),
-    API_FIELD("next_ms", NUMBER, "when the next backup is due", .is_needed = true,
+    API_FIELD("next_ms", NUMBER, "when the next backup is due", .is_required = true,
               .may_be_null = true),
     API_FIELD("archive_behind_ms", NUMBER, "null if log archiving is not enabled",
-              .is_needed = true, .may_be_null = true),
+              .is_required = true, .may_be_null = true),
     {.name = NULL}};
-static const struct api_field answer[] = {
+static const struct api_field response[] = {
     API_ALWAYS("name", API_TEXT),
     API_ALWAYS("node", API_NUMBER),
     API_ALWAYS("time_ms", API_NUMBER),
     API_FIELD("replicas", NUMBER, "number of voters per shard, if replica placement is enabled",
-              .is_needed = false),
-    API_FIELD("problems", LIST, NULL, .members = of_problem, .is_needed = true),
-    API_FIELD("state", CHOICE, NULL, .choices = "good degraded down", .is_needed = true),
-    API_FIELD("backups", OBJECT, NULL, .members = of_backups, .is_needed = true),
-    API_FIELD("nodes", LIST, NULL, .members = of_node, .is_needed = true),
-    API_FIELD("shards", LIST, NULL, .members = of_shard, .is_needed = true),
-    API_FIELD("events", LIST, NULL, .members = of_event, .is_needed = true),
+              .is_required = false),
+    API_FIELD("problems", LIST, NULL, .members = problem_fields, .is_required = true),
+    API_FIELD("state", CHOICE, NULL, .choices = "good degraded down", .is_required = true),
+    API_FIELD("backups", OBJECT, NULL, .members = backups_fields, .is_required = true),
+    API_FIELD("nodes", LIST, NULL, .members = node_fields, .is_required = true),
+    API_FIELD("shards", LIST, NULL, .members = shard_fields, .is_required = true),
+    API_FIELD("events", LIST, NULL, .members = event_fields, .is_required = true),
     {.name = NULL}};
 
 static const struct api_route routes[] = {
     {"GET", "/cluster", get_cluster, API_MONITOR,
      .help = "Returns nodes, shards, recent events, and problems with their remedies",
      .query = {API_FIELD("figures", FLAG, "include each node's metrics under their INFO names")},
-     .answer = answer},
+     .response = response},
 };
 
-const struct api_theme api_cluster = API_THEME(routes);
+const struct api_route_table api_cluster = API_ROUTE_TABLE(routes);

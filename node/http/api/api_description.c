@@ -11,7 +11,7 @@
 static void put_type(struct buffer *out, const struct api_field *field) {
     static const char *const types[] = {
         [API_TEXT] = "string",    [API_NUMBER] = "integer", [API_CHOICE] = "string",
-        [API_FLAG] = "boolean",   [API_PLACE] = "string",   [API_OBJECT] = "object",
+        [API_FLAG] = "boolean",   [API_CURSOR] = "string",  [API_OBJECT] = "object",
         [API_DECIMAL] = "number", [API_LIST] = "array",     [API_NUMBERS] = "array",
         [API_POINTS] = "array"};
     if (!field->may_be_null) {
@@ -40,22 +40,22 @@ static void put_schema(struct buffer *out, const char *name, const struct api_fi
     json_open(out, name, '{');
     put_type(out, field);
     if (field->type == API_NUMBER && !field->may_be_negative) {
-        json_put_unsigned(out, "minimum", field->least);
+        json_put_unsigned(out, "minimum", field->min);
     }
     bool is_list = field->type == API_LIST || field->type == API_NUMBERS;
-    if (is_list && field->least > 0) {
-        json_put_unsigned(out, "minItems", field->least);
+    if (is_list && field->min > 0) {
+        json_put_unsigned(out, "minItems", field->min);
     }
-    if (field->most > 0) {
-        json_put_unsigned(out, is_list ? "maxItems" : "maximum", field->most);
+    if (field->max > 0) {
+        json_put_unsigned(out, is_list ? "maxItems" : "maximum", field->max);
     }
-    if (field->initial > 0) {
-        json_put_unsigned(out, "default", field->initial);
+    if (field->default_value > 0) {
+        json_put_unsigned(out, "default", field->default_value);
     }
     if (field->choices != NULL) {
         put_choices(out, field->choices);
     }
-    if (field->type == API_PLACE) {
+    if (field->type == API_CURSOR) {
         json_put_text(out, "pattern", "^([0-9a-f]{2})*$");
     }
     if (field->help != NULL) {
@@ -95,7 +95,7 @@ static void put_base64(struct buffer *out, const char *name) {
 /* Strings, and lists of strings in a request body, have a NAME_base64 form. */
 static bool may_be_bytes(const struct api_field *field) {
     return field->type == API_TEXT ||
-           (field->type == API_LIST && field->members == NULL && field->most > 0);
+           (field->type == API_LIST && field->members == NULL && field->max > 0);
 }
 
 static void put_bytes_schema(struct buffer *out, const char *name, const struct api_field *field) {
@@ -105,7 +105,7 @@ static void put_bytes_schema(struct buffer *out, const char *name, const struct 
     }
     json_open(out, name, '{');
     json_put_text(out, "type", "array");
-    json_put_unsigned(out, "maxItems", field->most);
+    json_put_unsigned(out, "maxItems", field->max);
     put_base64(out, "items");
     json_close(out, '}');
 }
@@ -140,14 +140,14 @@ static void put_required(struct buffer *out, const struct api_field *fields) {
     struct buffer choices = {0};
     json_open(out, "required", '[');
     for (const struct api_field *field = fields; field->name != NULL; field++) {
-        if (field->is_needed && has_alternative(field)) {
+        if (field->is_required && has_alternative(field)) {
             json_open(&choices, NULL, '{');
             json_open(&choices, "anyOf", '[');
             put_alternative(&choices, field, false);
             put_alternative(&choices, field, true);
             json_close(&choices, ']');
             json_close(&choices, '}');
-        } else if (field->is_needed) {
+        } else if (field->is_required) {
             json_put_text(out, NULL, field->name);
         }
     }
@@ -206,9 +206,9 @@ static void put_json_content(struct buffer *out, const struct api_field *fields,
     close_content(out);
 }
 
-static void put_reference(struct buffer *out, const char *name, const char *place) {
+static void put_reference(struct buffer *out, const char *name, const char *location) {
     json_open(out, name, '{');
-    json_put_text(out, "$ref", place);
+    json_put_text(out, "$ref", location);
     json_close(out, '}');
 }
 
@@ -224,18 +224,19 @@ static void put_id(struct buffer *out, const struct api_route *route) {
     json_put_text(out, "operationId", id);
 }
 
-static void put_parameter(struct buffer *out, const struct api_field *field, const char *place) {
+static void put_parameter(struct buffer *out, const struct api_field *field, const char *location) {
     json_open(out, NULL, '{');
     json_put_text(out, "name", field->name);
-    json_put_text(out, "in", place);
-    json_put_bool(out, "required", field->is_needed);
+    json_put_text(out, "in", location);
+    json_put_bool(out, "required", field->is_required);
     put_schema(out, "schema", field);
     json_close(out, '}');
 }
 
 static void put_parameters(struct buffer *out, const struct api_route *route) {
-    static const struct api_field mark = API_FIELD(
-        "X-Invoke-KV", TEXT, "any value; protects against cross-site requests", .is_needed = true);
+    static const struct api_field csrf_header =
+        API_FIELD("X-Invoke-KV", TEXT, "any value; protects against cross-site requests",
+                  .is_required = true);
     json_open(out, "parameters", '[');
     static const struct api_field match =
         API_FIELD("If-Match", TEXT,
@@ -248,25 +249,25 @@ static void put_parameters(struct buffer *out, const struct api_route *route) {
     for (const struct api_field *field = route->query; field->name != NULL; field++) {
         put_parameter(out, field, "query");
     }
-    if (route->knows_tags) {
+    if (route->supports_etags) {
         put_parameter(out, &none_match, "header");
     }
-    if (route->knows_tags && !is_read) {
+    if (route->supports_etags && !is_read) {
         put_parameter(out, &match, "header");
     }
     if (!is_read) {
-        put_parameter(out, &mark, "header");
+        put_parameter(out, &csrf_header, "header");
     }
     json_close(out, ']');
 }
 
 static void put_body(struct buffer *out, const struct api_route *route) {
-    if (!route->takes_bytes && route->members[0].name == NULL) {
+    if (!route->has_raw_body && route->members[0].name == NULL) {
         return;
     }
     json_open(out, "requestBody", '{');
     json_put_bool(out, "required", true);
-    if (route->takes_bytes) {
+    if (route->has_raw_body) {
         open_content(out, "application/octet-stream");
         close_content(out);
     } else {
@@ -275,20 +276,20 @@ static void put_body(struct buffer *out, const struct api_route *route) {
     json_close(out, '}');
 }
 
-static void put_answers(struct buffer *out, const struct api_route *route) {
+static void put_responses(struct buffer *out, const struct api_route *route) {
     char status[16];
     snprintf(status, sizeof status, "%u", route->status > 0 ? route->status : 200);
     json_open(out, "responses", '{');
     json_open(out, status, '{');
     json_put_text(out, "description", route->help);
-    if (route->answer != NULL) {
-        put_json_content(out, route->answer, false);
-    } else if (route->answer_type != NULL) {
-        open_content(out, route->answer_type);
+    if (route->response != NULL) {
+        put_json_content(out, route->response, false);
+    } else if (route->response_type != NULL) {
+        open_content(out, route->response_type);
         close_content(out);
     }
     json_close(out, '}');
-    if (route->knows_tags && strcmp(route->method, "GET") == 0) {
+    if (route->supports_etags && strcmp(route->method, "GET") == 0) {
         json_open(out, "304", '{');
         json_put_text(out, "description", "The key's version matches If-None-Match");
         json_close(out, '}');
@@ -314,7 +315,7 @@ static void put_route(struct buffer *out, const struct api_route *route) {
     }
     put_parameters(out, route);
     put_body(out, route);
-    put_answers(out, route);
+    put_responses(out, route);
     json_close(out, '}');
 }
 
@@ -348,17 +349,18 @@ static void put_scheme(struct buffer *out, const char *name, const char *help) {
 }
 
 static void put_components(struct buffer *out) {
-    static const struct api_field of_error[] = {API_FIELD("code", TEXT, NULL, .is_needed = true),
-                                                API_FIELD("message", TEXT, NULL, .is_needed = true),
-                                                {.name = NULL}};
-    static const struct api_field of_row[] = {API_ALWAYS("line", API_NUMBER),
-                                              API_ALWAYS("code", API_TEXT),
-                                              API_ALWAYS("message", API_TEXT),
-                                              {.name = NULL}};
+    static const struct api_field error_fields[] = {
+        API_FIELD("code", TEXT, NULL, .is_required = true),
+        API_FIELD("message", TEXT, NULL, .is_required = true),
+        {.name = NULL}};
+    static const struct api_field row_fields[] = {API_ALWAYS("line", API_NUMBER),
+                                                  API_ALWAYS("code", API_TEXT),
+                                                  API_ALWAYS("message", API_TEXT),
+                                                  {.name = NULL}};
     static const struct api_field error[] = {
-        API_FIELD("error", OBJECT, NULL, .is_needed = true, .members = of_error),
+        API_FIELD("error", OBJECT, NULL, .is_required = true, .members = error_fields),
         API_FIELD("refused", LIST, "in a dry run, the rows that the import would refuse",
-                  .members = of_row),
+                  .members = row_fields),
         API_FIELD("complete", FLAG, "whether the dry run checked the whole file"),
         {.name = NULL}};
     json_open(out, "components", '{');
@@ -411,7 +413,8 @@ static bool describe(struct exchange *exchange) {
 
 static const struct api_route routes[] = {
     {"GET", "/openapi.json", describe, API_ANYBODY,
-     .help = "Returns the OpenAPI 3.1 description of this API", .answer_type = "application/json"},
+     .help = "Returns the OpenAPI 3.1 description of this API",
+     .response_type = "application/json"},
 };
 
-const struct api_theme api_description = API_THEME(routes);
+const struct api_route_table api_description = API_ROUTE_TABLE(routes);

@@ -16,8 +16,8 @@ enum {
 };
 
 /* Converts a handler's result to that of an engine callback. */
-static int to_code(bool is_good) {
-    return is_good ? 0 : 1;
+static int to_code(bool ok) {
+    return ok ? 0 : 1;
 }
 
 /* --- running commands ------------------------------------------------------------------------- */
@@ -40,12 +40,12 @@ static void add_command(struct runner *base, size_t argc, const struct slice *ar
 
 static int exec_transaction(struct runner *base) {
     struct session_runner *runner = (struct session_runner *)base;
-    bool is_good = api_exec(runner->exchange, runner->n_commands, &runner->results);
+    bool ok = api_exec(runner->exchange, runner->n_commands, &runner->results);
     runner->n_commands = 0;
-    if (is_good) {
+    if (ok) {
         (void)reply_next(&runner->results); /* the array header */
     }
-    return to_code(is_good);
+    return to_code(ok);
 }
 
 static struct runner_result next_result(struct runner *base) {
@@ -73,7 +73,7 @@ static const struct export_form {
                     {"csv", ENTRIES_TABLE, "text/csv; charset=utf-8", "csv"}};
 
 static const struct export_form *requested_form(const struct exchange *exchange) {
-    return &export_forms[api_asked(exchange, "format")->number];
+    return &export_forms[api_param(exchange, "format")->number];
 }
 
 /* The response begins with the first part of the file, so a failure in a small project, or in the
@@ -101,11 +101,11 @@ static int fail_export(void *exchange, bool is_reply, struct slice message) {
  * the exporter's commands invalidate the reply. */
 static bool export_page(struct exchange *exchange, struct exporter *exporter, struct buffer *page,
                         struct reply *cursor) {
-    const struct slice argv[] = {slice_of("BROWSE"), api_asked(exchange, "prefix")->text,
+    const struct slice argv[] = {slice_of("BROWSE"), api_param(exchange, "prefix")->text,
                                  slice_of("FROM"),   cursor->text,
                                  slice_of("COUNT"),  slice_of("1000")};
     struct slice reply;
-    if (!api_ask(exchange, 6, argv, &reply)) {
+    if (!api_call(exchange, 6, argv, &reply)) {
         return false;
     }
     buffer_assign(page, reply);
@@ -128,7 +128,7 @@ static bool export_keys(struct exchange *exchange) {
                                                         .fail = fail_export};
     const struct slice begin[] = {slice_of("PROJECT"), slice_of("BEGIN-EXPORT")};
     struct slice reply;
-    if (!api_enter(exchange) || !api_ask(exchange, 2, begin, &reply)) {
+    if (!api_open_project(exchange) || !api_call(exchange, 2, begin, &reply)) {
         return false;
     }
     struct session_runner runner = {.base = session_methods, .exchange = exchange};
@@ -138,16 +138,16 @@ static bool export_keys(struct exchange *exchange) {
                                 .form = requested_form(exchange)->form};
     struct buffer page = {0};
     struct reply cursor = {.kind = REPLY_BULK};
-    bool is_good = true;
+    bool ok = true;
     exporter_begin(&exporter);
-    while (is_good && cursor.kind != REPLY_NIL) {
-        is_good = export_page(exchange, &exporter, &page, &cursor);
+    while (ok && cursor.kind != REPLY_NIL) {
+        ok = export_page(exchange, &exporter, &page, &cursor);
     }
-    is_good = is_good && exporter_finish(&exporter) == 0;
-    exchange->is_cut = !is_good;
+    ok = ok && exporter_finish(&exporter) == 0;
+    exchange->is_cut = !ok;
     buffer_free(&page);
     exporter_free(&exporter);
-    return is_good;
+    return ok;
 }
 
 /* --- import ----------------------------------------------------------------------------------- */
@@ -287,7 +287,7 @@ static int admit_entry(void *data, const struct entry *entry, struct import_targ
     return 0;
 }
 
-static bool learn_quota(struct import *import) {
+static bool read_usage(struct import *import) {
     struct slice reply;
     import->target.quota_bytes = UINT64_MAX;
     link_say(&import->exchange->link, "PROJECT", "INFO");
@@ -328,7 +328,7 @@ static bool check_replacement(struct import *import) {
 }
 
 /* Lists the table columns that the import ignored. */
-static void put_left_out(const struct key_set *names, struct buffer *out) {
+static void put_skipped_columns(const struct key_set *names, struct buffer *out) {
     struct slice name;
     if (names->count > 0) {
         json_open(out, "left_out_columns", '[');
@@ -344,7 +344,7 @@ static void put_totals(const struct importer *importer, struct buffer *out) {
     json_put_unsigned(out, "keys", importer->n_keys);
     json_put_unsigned(out, "bytes", importer->bytes);
     json_put_bool(out, "stored", !importer->is_dry);
-    put_left_out(&importer->entries.table.columns.others, out);
+    put_skipped_columns(&importer->entries.table.columns.others, out);
     if (importer->entries.n_converted > 0) {
         json_put_unsigned(out, "converted", importer->entries.n_converted);
     }
@@ -355,39 +355,38 @@ static bool run_import(struct import *import) {
     struct importer *importer = &import->importer;
     importer->entries.window.text_max = ESCAPED_MAX * import->exchange->http->max_value + MIB;
     importer->entries.window.yield = fiber_yield_if_due;
-    bool is_good = !(importer->is_dry || importer->replaces) || learn_quota(import);
-    while (is_good && !importer->is_done) {
+    bool ok = !(importer->is_dry || importer->replaces) || read_usage(import);
+    while (ok && !importer->is_done) {
         fiber_yield_if_due();
-        is_good = importer_step(importer) == 0;
+        ok = importer_step(importer) == 0;
     }
-    is_good =
-        is_good && (import->n_refused == 0 || fail_dry_run(import, true)) &&
-        (!importer->replaces || (check_replacement(import) && importer_replace(importer) == 0));
-    if (is_good) {
+    ok = ok && (import->n_refused == 0 || fail_dry_run(import, true)) &&
+         (!importer->replaces || (check_replacement(import) && importer_replace(importer) == 0));
+    if (ok) {
         put_totals(importer, api_json(import->exchange));
     }
-    return is_good;
+    return ok;
 }
 
 /* Returns a copy for mem_free(), or NULL if the parameter is absent or empty. */
 static char *copy_parameter(const struct exchange *exchange, const char *name) {
-    struct slice text = api_asked(exchange, name)->text;
+    struct slice text = api_param(exchange, name)->text;
     return text.size > 0 ? slice_dup(text) : NULL;
 }
 
 static bool import_keys(struct exchange *exchange) {
     static const struct importer_callbacks callbacks = {
         .read = read_body, .admit = admit_entry, .refuse = report_refusal};
-    bool is_dry = api_asked(exchange, "dry_run")->number == 1;
+    bool is_dry = api_param(exchange, "dry_run")->number == 1;
     struct session_runner runner = {.base = session_methods, .exchange = exchange};
     struct import import = {.exchange = exchange,
-                            .target = {.name_size = api_asked(exchange, "project")->text.size}};
+                            .target = {.name_size = api_param(exchange, "project")->text.size}};
     import.importer = (struct importer){.runner = &runner.base,
                                         .callbacks = &callbacks,
                                         .data = &import,
                                         .keyv = {.project = ""},
                                         .is_dry = is_dry,
-                                        .replaces = api_asked(exchange, "strategy")->number == 1,
+                                        .replaces = api_param(exchange, "strategy")->number == 1,
                                         .queue_rows_max = is_dry ? DRY_RUN_ROWS : IMPORT_BATCH_ROWS,
                                         .queue_bytes_max = IMPORT_BATCH_BYTES,
                                         .transaction_bytes_max =
@@ -396,9 +395,9 @@ static bool import_keys(struct exchange *exchange) {
     char *format = copy_parameter(exchange, "format"); /* the route has validated it */
     char *encoding = copy_parameter(exchange, "encoding");
     char *table = copy_parameter(exchange, "table");
-    bool is_good =
+    bool ok =
         importer_open(&import.importer, NULL, format, encoding, table) == IMPORT_OPENED
-            ? api_enter(exchange) && http_begin_body(exchange) && run_import(&import)
+            ? api_open_project(exchange) && http_begin_body(exchange) && run_import(&import)
             : api_fail(exchange, 400, "ERR",
                        "unknown character encoding in the parameter encoding; use a name such as "
                        "utf-8 or windows-1252");
@@ -408,10 +407,10 @@ static bool import_keys(struct exchange *exchange) {
     mem_free(format);
     mem_free(encoding);
     mem_free(table);
-    return is_good;
+    return ok;
 }
 
-static const struct api_field import_answer[] = {
+static const struct api_field import_response[] = {
     API_ALWAYS("keys", API_NUMBER),
     API_ALWAYS("bytes", API_NUMBER),
     API_ALWAYS("stored", API_FLAG),
@@ -422,7 +421,7 @@ static const struct api_field import_answer[] = {
 
 static const struct api_route routes[] = {
     {"GET", "/export", export_keys, API_READER, .help = "Exports a project's keys as a file",
-     .answer_type = "*/*",
+     .response_type = "*/*",
      .query = {API_PROJECT,
                {.name = "format",
                 .type = API_CHOICE,
@@ -430,7 +429,7 @@ static const struct api_route routes[] = {
                 .help = "file format"},
                API_FIELD("prefix", TEXT, "key prefix")}},
     {"POST", "/import", import_keys, API_WRITER,
-     .help = "Imports keys from the file in the request body", .answer = import_answer,
+     .help = "Imports keys from the file in the request body", .response = import_response,
      .query = {API_PROJECT,
                API_FIELD("strategy", CHOICE,
                          "merge keeps existing keys that are not in the file; replace deletes them",
@@ -442,7 +441,7 @@ static const struct api_route routes[] = {
                API_FIELD("table", TEXT, "the table to read from an SQL dump"),
                API_FIELD("encoding", TEXT, "character encoding, such as latin1"),
                API_FIELD("dry_run", FLAG, "validate the file without changing anything")},
-     .takes_bytes = true},
+     .has_raw_body = true},
 };
 
-const struct api_theme api_files = API_THEME(routes);
+const struct api_route_table api_files = API_ROUTE_TABLE(routes);

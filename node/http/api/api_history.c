@@ -34,7 +34,7 @@ static void put_node(struct buffer *out, struct slice *reply) {
     json_close(out, '}');
 }
 
-static void put_mark(struct buffer *out, struct slice *reply) {
+static void put_event(struct buffer *out, struct slice *reply) {
     uint64_t shards = 0;
     struct slice name, kind = {0};
     json_open(out, NULL, '{');
@@ -79,7 +79,7 @@ static void put_history(struct buffer *out, struct slice reply) {
         if (slice_equal(name, slice_of("nodes"))) {
             put_list(out, "nodes", &reply, put_node);
         } else if (slice_equal(name, slice_of("marks"))) {
-            put_list(out, "marks", &reply, put_mark);
+            put_list(out, "marks", &reply, put_event);
         } else if (slice_equal(name, slice_of("from_ms"))) {
             json_put_integer(out, "from_ms", reply_next(&reply).integer);
         } else if (slice_equal(name, slice_of("step_ms"))) {
@@ -96,15 +96,15 @@ static bool get_history(struct exchange *exchange) {
         const char *parameter, *word;
     } options[] = {{"node", "NODE"}, {"from", "FROM"}, {"to", "TO"}, {"step", "STEP"}};
     enum { OPTIONS = sizeof options / sizeof options[0] };
-    struct api_word numbers[OPTIONS];
+    struct api_number_text numbers[OPTIONS];
     struct slice argv[2 + 2 * OPTIONS] = {slice_of("CLUSTER"), slice_of("HISTORY")};
     struct slice reply;
     for (unsigned i = 0; i < OPTIONS; i++) {
         argv[2 + 2 * i] = slice_of(options[i].word);
         argv[3 + 2 * i] =
-            api_number(&numbers[i], api_asked(exchange, options[i].parameter)->number);
+            api_number(&numbers[i], api_param(exchange, options[i].parameter)->number);
     }
-    if (!api_connect(exchange) || !api_ask(exchange, 2 + 2 * OPTIONS, argv, &reply)) {
+    if (!api_connect(exchange) || !api_call(exchange, 2 + 2 * OPTIONS, argv, &reply)) {
         return false;
     }
     put_history(api_json(exchange), reply);
@@ -113,7 +113,7 @@ static bool get_history(struct exchange *exchange) {
 
 /* --- /slowlog --------------------------------------------------------------------------------- */
 
-static void put_word(struct buffer *out, struct slice *reply) {
+static void put_argument(struct buffer *out, struct slice *reply) {
     struct slice word = reply_next(reply).text;
     json_put_words(out, NULL, word);
 }
@@ -125,7 +125,7 @@ static void put_operation(struct buffer *out, struct slice *reply) {
     for (int64_t left = reply_next(reply).integer; next_field(reply, &left, &name);) {
         slice_to_text(name, member, sizeof member);
         if (slice_equal(name, slice_of("words"))) {
-            put_list(out, "words", reply, put_word);
+            put_list(out, "words", reply, put_argument);
             continue;
         }
         struct reply value = reply_next(reply);
@@ -142,17 +142,17 @@ static void put_operation(struct buffer *out, struct slice *reply) {
 
 /* A caller with access to all projects may omit the project. */
 static bool get_slowlog(struct exchange *exchange) {
-    struct api_word count;
-    bool is_named = api_asked(exchange, "project")->text.size > 0;
-    if (!(is_named ? api_enter(exchange) : api_connect(exchange))) {
+    struct api_number_text count;
+    bool is_named = api_param(exchange, "project")->text.size > 0;
+    if (!(is_named ? api_open_project(exchange) : api_connect(exchange))) {
         return false;
     }
-    bool is_about_all = !is_named && exchange->pass.who.role != ROLE_TOKEN;
-    const struct slice argv[] = {slice_of(is_about_all ? "CLUSTER" : "PROJECT"),
+    bool covers_all_projects = !is_named && exchange->pass.who.role != ROLE_TOKEN;
+    const struct slice argv[] = {slice_of(covers_all_projects ? "CLUSTER" : "PROJECT"),
                                  slice_of("SLOWLOG"),
-                                 api_number(&count, api_asked(exchange, "limit")->number)};
+                                 api_number(&count, api_param(exchange, "limit")->number)};
     struct slice reply;
-    if (!api_ask(exchange, 3, argv, &reply)) {
+    if (!api_call(exchange, 3, argv, &reply)) {
         return false;
     }
     struct buffer *out = api_json(exchange);
@@ -165,7 +165,7 @@ static bool get_slowlog(struct exchange *exchange) {
 static bool reset_slowlog(struct exchange *exchange) {
     const struct slice argv[] = {slice_of("SLOWLOG"), slice_of("RESET")};
     struct slice reply;
-    return api_enter(exchange) && api_ask(exchange, 2, argv, &reply);
+    return api_open_project(exchange) && api_call(exchange, 2, argv, &reply);
 }
 
 /* --- /hotkeys --------------------------------------------------------------------------------- */
@@ -194,11 +194,11 @@ static void put_hot_key(struct buffer *out, struct slice *reply) {
 }
 
 static bool get_hot_keys(struct exchange *exchange) {
-    struct api_word count;
+    struct api_number_text count;
     const struct slice argv[] = {slice_of("PROJECT"), slice_of("HOTKEYS"),
-                                 api_number(&count, api_asked(exchange, "limit")->number)};
+                                 api_number(&count, api_param(exchange, "limit")->number)};
     struct slice reply, name;
-    if (!api_enter(exchange) || !api_ask(exchange, 3, argv, &reply)) {
+    if (!api_open_project(exchange) || !api_call(exchange, 3, argv, &reply)) {
         return false;
     }
     struct buffer *out = api_json(exchange);
@@ -219,18 +219,18 @@ static bool get_hot_keys(struct exchange *exchange) {
 enum {
     BIG_MAX = 100,
     BIG_PAGE = 1000,
-    BIG_LOOK_MS = 500 /* how long one request scans */
+    BIG_SCAN_MS = 500 /* how long one request scans */
 };
 
 struct big_key {
     struct buffer key;
     int64_t size;
-    int64_t left_ms;
+    int64_t ttl_ms;
     int64_t version;
 };
 
 struct big_keys {
-    size_t n, most;
+    size_t n, max;
     uint64_t seen;
     struct big_key keys[BIG_MAX]; /* sorted by descending size */
     struct buffer next;           /* the cursor of the next page */
@@ -238,15 +238,15 @@ struct big_keys {
 };
 
 /* Keeps the key, with a copy of its name, only if it is among the largest so far. */
-static void note_key(struct big_keys *big, struct slice name, const struct big_key *found) {
+static void rank_key(struct big_keys *big, struct slice name, const struct big_key *found) {
     size_t at = big->n;
     while (at > 0 && big->keys[at - 1].size < found->size) {
         at--;
     }
-    if (at == big->most) {
+    if (at == big->max) {
         return;
     }
-    if (big->n == big->most) {
+    if (big->n == big->max) {
         buffer_free(&big->keys[--big->n].key);
     }
     memmove(&big->keys[at + 1], &big->keys[at], (big->n - at) * sizeof big->keys[0]);
@@ -255,27 +255,27 @@ static void note_key(struct big_keys *big, struct slice name, const struct big_k
     big->n++;
 }
 
-static bool look_at_page(struct exchange *exchange, struct big_keys *big) {
-    struct api_word count;
-    const struct slice argv[] = {slice_of("BROWSE"), api_asked(exchange, "prefix")->text,
+static bool scan_page(struct exchange *exchange, struct big_keys *big) {
+    struct api_number_text count;
+    const struct slice argv[] = {slice_of("BROWSE"), api_param(exchange, "prefix")->text,
                                  slice_of("FROM"),   buffer_slice(&big->next),
                                  slice_of("COUNT"),  api_number(&count, BIG_PAGE)};
     struct slice reply;
-    if (!api_ask(exchange, 6, argv, &reply)) {
+    if (!api_call(exchange, 6, argv, &reply)) {
         return false;
     }
     (void)reply_next(&reply);
-    struct reply place = reply_next(&reply);
+    struct reply cursor = reply_next(&reply);
     big->next.size = 0;
-    big->is_done = place.kind == REPLY_NIL;
-    buffer_append_slice(&big->next, place.text);
+    big->is_done = cursor.kind == REPLY_NIL;
+    buffer_append_slice(&big->next, cursor.text);
     for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
         (void)reply_next(&reply);
         struct slice name = reply_next(&reply).text;
         struct big_key found = {.size = reply_next(&reply).integer};
-        found.left_ms = reply_next(&reply).integer;
+        found.ttl_ms = reply_next(&reply).integer;
         found.version = reply_next(&reply).integer;
-        note_key(big, name, &found);
+        rank_key(big, name, &found);
         big->seen++;
     }
     return true;
@@ -291,7 +291,7 @@ static void put_big_keys(struct buffer *out, const struct big_keys *big) {
         json_open(out, NULL, '{');
         json_put_bytes(out, "key", buffer_slice(&key->key));
         json_put_integer(out, "size", key->size);
-        api_put_time_left(out, key->left_ms);
+        api_put_ttl(out, key->ttl_ms);
         json_put_integer(out, "version", key->version);
         json_close(out, '}');
     }
@@ -303,15 +303,15 @@ static void put_big_keys(struct buffer *out, const struct big_keys *big) {
 
 static bool get_big_keys(struct exchange *exchange) {
     struct big_keys *big = mem_zalloc(1, sizeof *big);
-    uint64_t until_ms = clock_wall_ms() + BIG_LOOK_MS;
-    uint64_t limit = api_asked(exchange, "limit")->number;
-    big->most = limit > 0 ? limit : 1;
-    buffer_append_slice(&big->next, api_asked(exchange, "after")->text);
-    bool is_good = api_enter(exchange);
+    uint64_t until_ms = clock_wall_ms() + BIG_SCAN_MS;
+    uint64_t limit = api_param(exchange, "limit")->number;
+    big->max = limit > 0 ? limit : 1;
+    buffer_append_slice(&big->next, api_param(exchange, "after")->text);
+    bool ok = api_open_project(exchange);
     do {
-        is_good = is_good && look_at_page(exchange, big);
-    } while (is_good && !big->is_done && clock_wall_ms() < until_ms);
-    if (is_good) {
+        ok = ok && scan_page(exchange, big);
+    } while (ok && !big->is_done && clock_wall_ms() < until_ms);
+    if (ok) {
         put_big_keys(api_json(exchange), big);
     }
     for (size_t i = 0; i < big->n; i++) {
@@ -319,75 +319,75 @@ static bool get_big_keys(struct exchange *exchange) {
     }
     buffer_free(&big->next);
     mem_free(big);
-    return is_good;
+    return ok;
 }
 
 /* --- routes ----------------------------------------------------------------------------------- */
 
-static const struct api_field of_node[] = {API_ALWAYS("id", API_NUMBER),
-#define KEPT(number, name, fold, value, help) API_FIELD(name, POINTS, help, .is_needed = true),
+static const struct api_field node_fields[] = {API_ALWAYS("id", API_NUMBER),
+#define KEPT(number, name, fold, value, help) API_FIELD(name, POINTS, help, .is_required = true),
 #include "node/history/kept.def"
-                                           {.name = NULL}};
-static const struct api_field of_mark[] = {
+                                               {.name = NULL}};
+static const struct api_field event_fields[] = {
     API_ALWAYS("at_ms", API_NUMBER),
     API_ALWAYS("node", API_NUMBER),
     API_FIELD("kind", CHOICE, NULL,
               .choices = "started down up leads disk_full disk_has_room backup_failed "
                          "archive_failed level",
-              .is_needed = true),
+              .is_required = true),
     API_FIELD("text", TEXT,
               "details of the event, such as the release that the node started with, or why a "
               "backup failed",
-              .is_needed = true),
+              .is_required = true),
     API_FIELD(
         "shards", NUMBERS,
         "for a `leads` event: the shards that the node began to lead; above 64 shards, `text` has "
         "their count",
-        .is_needed = true),
+        .is_required = true),
     {.name = NULL}};
-static const struct api_field answer[] = {
-    API_FIELD("from_ms", NUMBER, "time of the first data point", .is_needed = true),
-    API_FIELD("step_ms", NUMBER, "interval between data points", .is_needed = true),
-    API_FIELD("nodes", LIST, NULL, .members = of_node, .is_needed = true),
-    API_FIELD("marks", LIST, NULL, .members = of_mark, .is_needed = true),
+static const struct api_field response[] = {
+    API_FIELD("from_ms", NUMBER, "time of the first data point", .is_required = true),
+    API_FIELD("step_ms", NUMBER, "interval between data points", .is_required = true),
+    API_FIELD("nodes", LIST, NULL, .members = node_fields, .is_required = true),
+    API_FIELD("marks", LIST, NULL, .members = event_fields, .is_required = true),
     {.name = NULL}};
 
-static const struct api_field of_operation[] = {
-    API_FIELD("id", NUMBER, "ID in the node's slow log", .is_needed = true),
+static const struct api_field operation_fields[] = {
+    API_FIELD("id", NUMBER, "ID in the node's slow log", .is_required = true),
     API_ALWAYS("at_ms", API_NUMBER),
-    API_FIELD("node", NUMBER, "the node that the client was connected to", .is_needed = true),
+    API_FIELD("node", NUMBER, "the node that the client was connected to", .is_required = true),
     API_ALWAYS("project", API_TEXT),
     API_ALWAYS("duration_us", API_NUMBER),
-    API_FIELD("failed", FLAG, "whether the reply was an error", .is_needed = true),
-    API_FIELD("client", TEXT, "the client's address", .is_needed = true),
-    API_FIELD("name", TEXT, "the name that the client set", .is_needed = true),
-    API_FIELD("words", LIST, "the command, truncated if long", .is_needed = true),
+    API_FIELD("failed", FLAG, "whether the reply was an error", .is_required = true),
+    API_FIELD("client", TEXT, "the client's address", .is_required = true),
+    API_FIELD("name", TEXT, "the name that the client set", .is_required = true),
+    API_FIELD("words", LIST, "the command, truncated if long", .is_required = true),
     {.name = NULL}};
-static const struct api_field slowlog_answer[] = {
-    API_FIELD("operations", LIST, "sorted from newest to oldest", .members = of_operation,
-              .is_needed = true),
+static const struct api_field slowlog_response[] = {
+    API_FIELD("operations", LIST, "sorted from newest to oldest", .members = operation_fields,
+              .is_required = true),
     {.name = NULL}};
-static const struct api_field of_hot_key[] = {
+static const struct api_field hot_key_fields[] = {
     API_ALWAYS("key", API_TEXT),
-    API_FIELD("is_cut", FLAG, "whether the key was truncated", .is_needed = true),
+    API_FIELD("is_cut", FLAG, "whether the key was truncated", .is_required = true),
     API_ALWAYS("requests_per_second", API_DECIMAL),
     {.name = NULL}};
-static const struct api_field hot_keys_answer[] = {
+static const struct api_field hot_keys_response[] = {
     API_FIELD("requests_per_second", DECIMAL, "total request rate of all keys in the project",
-              .is_needed = true),
-    API_FIELD("keys", LIST, "sorted by activity, highest first", .members = of_hot_key,
-              .is_needed = true),
+              .is_required = true),
+    API_FIELD("keys", LIST, "sorted by activity, highest first", .members = hot_key_fields,
+              .is_required = true),
     {.name = NULL}};
-static const struct api_field of_big_key[] = {API_ALWAYS("key", API_TEXT),
-                                              API_ALWAYS("size", API_NUMBER),
-                                              API_OR_NULL("ttl_ms", API_NUMBER),
-                                              API_ALWAYS("version", API_NUMBER),
-                                              {.name = NULL}};
-static const struct api_field big_keys_answer[] = {
-    API_FIELD("keys", LIST, "sorted by size, largest first", .members = of_big_key,
-              .is_needed = true),
-    API_FIELD("seen", NUMBER, "number of keys examined", .is_needed = true),
-    API_OR_NULL("next", API_PLACE),
+static const struct api_field big_key_fields[] = {API_ALWAYS("key", API_TEXT),
+                                                  API_ALWAYS("size", API_NUMBER),
+                                                  API_OR_NULL("ttl_ms", API_NUMBER),
+                                                  API_ALWAYS("version", API_NUMBER),
+                                                  {.name = NULL}};
+static const struct api_field big_keys_response[] = {
+    API_FIELD("keys", LIST, "sorted by size, largest first", .members = big_key_fields,
+              .is_required = true),
+    API_FIELD("seen", NUMBER, "number of keys examined", .is_required = true),
+    API_OR_NULL("next", API_CURSOR),
     {.name = NULL}};
 
 static const struct api_route routes[] = {
@@ -396,23 +396,23 @@ static const struct api_route routes[] = {
      .handle = get_history,
      .role = API_MONITOR,
      .help = "Returns metrics and events of the last few days",
-     .query = {API_FIELD("node", NUMBER, "node ID, or 0 for all nodes", .most = UINT32_MAX),
+     .query = {API_FIELD("node", NUMBER, "node ID, or 0 for all nodes", .max = UINT32_MAX),
                API_FIELD("from", NUMBER,
                          "start of the range as Unix time in ms; 0 means an hour before `to`",
-                         .most = INT64_MAX),
+                         .max = INT64_MAX),
                API_FIELD("to", NUMBER, "end of the range as Unix time in ms; 0 means now",
-                         .most = INT64_MAX),
+                         .max = INT64_MAX),
                API_FIELD("step", NUMBER, "minimum interval between points, in ms",
-                         .most = INT64_MAX)},
-     .answer = answer},
+                         .max = INT64_MAX)},
+     .response = response},
     {.method = "GET",
      .path = "/slowlog",
      .handle = get_slowlog,
      .role = API_READER,
      .help = "Lists recent slow operations of one or all projects",
-     .query = {API_PROJECT, API_FIELD("limit", NUMBER, "maximum number of operations", .most = 1000,
-                                      .initial = 50)},
-     .answer = slowlog_answer},
+     .query = {API_PROJECT, API_FIELD("limit", NUMBER, "maximum number of operations", .max = 1000,
+                                      .default_value = 50)},
+     .response = slowlog_response},
     {.method = "DELETE",
      .path = "/slowlog",
      .handle = reset_slowlog,
@@ -425,17 +425,17 @@ static const struct api_route routes[] = {
      .handle = get_hot_keys,
      .role = API_READER,
      .help = "Lists a project's most requested keys, sampled over the last minute",
-     .query = {API_PROJECT,
-               API_FIELD("limit", NUMBER, "maximum number of keys", .most = 32, .initial = 20)},
-     .answer = hot_keys_answer},
+     .query = {API_PROJECT, API_FIELD("limit", NUMBER, "maximum number of keys", .max = 32,
+                                      .default_value = 20)},
+     .response = hot_keys_response},
     {.method = "GET",
      .path = "/bigkeys",
      .handle = get_big_keys,
      .role = API_READER,
      .help = "Scans a project for up to half a second and lists the largest keys found",
-     .query = {API_PROJECT, API_FIELD("prefix", TEXT, "key prefix", .most = LIMIT_KEY_SIZE),
-               API_FIELD("after", PLACE, "`next` from the previous page"),
-               API_FIELD("limit", NUMBER, "maximum number of keys", .most = BIG_MAX,
-                         .initial = 20)},
-     .answer = big_keys_answer}};
-const struct api_theme api_history = API_THEME(routes);
+     .query = {API_PROJECT, API_FIELD("prefix", TEXT, "key prefix", .max = LIMIT_KEY_SIZE),
+               API_FIELD("after", CURSOR, "`next` from the previous page"),
+               API_FIELD("limit", NUMBER, "maximum number of keys", .max = BIG_MAX,
+                         .default_value = 20)},
+     .response = big_keys_response}};
+const struct api_route_table api_history = API_ROUTE_TABLE(routes);

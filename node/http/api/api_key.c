@@ -19,13 +19,13 @@ static bool refuse_changed(struct exchange *exchange, const struct key_change *c
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
-bool key_look_at(struct exchange *exchange, struct slice key, struct key_facts *facts) {
+bool key_read_metadata(struct exchange *exchange, struct slice key, struct key_metadata *metadata) {
     const struct slice argv[] = {slice_of("BROWSE"), key, slice_of("COUNT"), slice_of("1")};
     struct slice reply;
-    if (!api_ask(exchange, 4, argv, &reply)) {
+    if (!api_call(exchange, 4, argv, &reply)) {
         return false;
     }
-    *facts = (struct key_facts){.left_ms = -1};
+    *metadata = (struct key_metadata){.ttl_ms = -1};
     (void)reply_next(&reply);
     reply_skip(&reply);
     if (reply_next(&reply).integer == 0) {
@@ -33,24 +33,26 @@ bool key_look_at(struct exchange *exchange, struct slice key, struct key_facts *
     }
     (void)reply_next(&reply);
     if (slice_equal(reply_next(&reply).text, key)) { /* BROWSE may return a longer key */
-        facts->size = reply_next(&reply).integer;
-        facts->left_ms = reply_next(&reply).integer;
-        facts->version = reply_next(&reply).integer;
+        metadata->size = reply_next(&reply).integer;
+        metadata->ttl_ms = reply_next(&reply).integer;
+        metadata->version = reply_next(&reply).integer;
     }
     return true;
 }
 
 /* Like key_read_metadata(), but responds with 404 if the key does not exist. */
-static bool look_at(struct exchange *exchange, struct slice key, struct key_facts *facts) {
-    return key_look_at(exchange, key, facts) && (facts->version > 0 || refuse_missing(exchange));
+static bool read_existing_metadata(struct exchange *exchange, struct slice key,
+                                   struct key_metadata *metadata) {
+    return key_read_metadata(exchange, key, metadata) &&
+           (metadata->version > 0 || refuse_missing(exchange));
 }
 
 /* Responds with 304 and returns true if the client already has this version. */
-static bool is_known(struct exchange *exchange, const struct key_facts *facts) {
+static bool respond_if_unmodified(struct exchange *exchange, const struct key_metadata *metadata) {
     struct slice tags = exchange->request->if_none_match;
-    exchange->reply.version = (uint64_t)facts->version;
+    exchange->reply.version = (uint64_t)metadata->version;
     if (tags.size == 0 ||
-        (tags_read(tags) != TAGS_ANY && !tags_name(tags, (uint64_t)facts->version))) {
+        (tags_parse(tags) != TAGS_ANY && !tags_match(tags, (uint64_t)metadata->version))) {
         return false;
     }
     exchange->reply.status = 304;
@@ -59,7 +61,7 @@ static bool is_known(struct exchange *exchange, const struct key_facts *facts) {
 
 /* Reads the value, version and TTL atomically. */
 static bool read_key(struct exchange *exchange, struct slice key, struct slice *value,
-                     struct key_facts *facts) {
+                     struct key_metadata *metadata) {
     const struct slice getver[] = {slice_of("GETVER"), key};
     const struct slice pttl[] = {slice_of("PTTL"), key};
     struct slice reply;
@@ -78,95 +80,99 @@ static bool read_key(struct exchange *exchange, struct slice key, struct slice *
         return refuse_missing(exchange);
     }
     *value = reply_next(&reply).text;
-    facts->size = (int64_t)value->size;
-    facts->version = reply_next(&reply).integer;
-    facts->left_ms = reply_next(&reply).integer;
+    metadata->size = (int64_t)value->size;
+    metadata->version = reply_next(&reply).integer;
+    metadata->ttl_ms = reply_next(&reply).integer;
     return true;
 }
 
 void key_put(struct buffer *out, struct slice key, const struct slice *value,
-             const struct key_facts *facts) {
+             const struct key_metadata *metadata) {
     json_open(out, NULL, '{');
     json_put_bytes(out, "key", key);
     if (value != NULL) {
         json_put_bytes(out, "value", *value);
     }
-    json_put_integer(out, "size", facts->size);
-    json_put_integer(out, "version", facts->version);
-    api_put_time_left(out, facts->left_ms);
+    json_put_integer(out, "size", metadata->size);
+    json_put_integer(out, "version", metadata->version);
+    api_put_ttl(out, metadata->ttl_ms);
 }
 
-static void answer_key(struct exchange *exchange, struct slice key, const struct slice *value,
-                       const struct key_facts *facts) {
+static void write_key_response(struct exchange *exchange, struct slice key,
+                               const struct slice *value, const struct key_metadata *metadata) {
     struct buffer *out = api_json(exchange);
-    key_put(out, key, value, facts);
+    key_put(out, key, value, metadata);
     json_end_line(out);
 }
 
-static bool tell_key(struct exchange *exchange, struct slice key, struct key_facts *facts) {
+static bool respond_with_key(struct exchange *exchange, struct slice key,
+                             struct key_metadata *metadata) {
     struct slice value = {0};
-    if (!read_key(exchange, key, &value, facts)) {
+    if (!read_key(exchange, key, &value, metadata)) {
         return false;
     }
-    bool is_shown = facts->size <= KEYS_SHOWN_MAX;
-    answer_key(exchange, key, is_shown ? &value : NULL, facts);
+    bool is_shown = metadata->size <= KEYS_INLINE_VALUE_MAX;
+    write_key_response(exchange, key, is_shown ? &value : NULL, metadata);
     return true;
 }
 
-static bool tell_value(struct exchange *exchange, struct slice key, struct key_facts *facts) {
+static bool respond_with_value(struct exchange *exchange, struct slice key,
+                               struct key_metadata *metadata) {
     const struct slice argv[] = {slice_of("GETVER"), key};
     struct slice reply;
-    if (!api_ask(exchange, 2, argv, &reply)) {
+    if (!api_call(exchange, 2, argv, &reply)) {
         return false;
     }
     if (reply_next(&reply).kind != REPLY_ARRAY) {
         return refuse_missing(exchange);
     }
     struct slice value = reply_next(&reply).text;
-    facts->version = reply_next(&reply).integer;
+    metadata->version = reply_next(&reply).integer;
     struct buffer *headers = &exchange->reply.headers;
     buffer_append_slice(api_json(exchange), value);
     exchange->reply.type = "application/octet-stream";
-    buffer_printf(headers, "X-Version: %" PRId64 "\r\n", facts->version);
+    buffer_printf(headers, "X-Version: %" PRId64 "\r\n", metadata->version);
     buffer_append_slice(headers, slice_of("Content-Disposition: attachment; filename=value\r\n"
                                           "Content-Security-Policy: sandbox\r\n"));
     return true;
 }
 
 /* `respond` updates the metadata to match the value that it returns. */
-static bool get(struct exchange *exchange, bool (*tell)(struct exchange *exchange, struct slice key,
-                                                        struct key_facts *facts)) {
-    struct slice key = api_asked(exchange, "key")->text;
-    struct key_facts facts = {0};
+static bool handle_read(struct exchange *exchange,
+                        bool (*respond)(struct exchange *exchange, struct slice key,
+                                        struct key_metadata *metadata)) {
+    struct slice key = api_param(exchange, "key")->text;
+    struct key_metadata metadata = {0};
     bool is_conditional = exchange->request->if_none_match.size > 0;
-    if (!api_enter(exchange) || (is_conditional && !look_at(exchange, key, &facts))) {
+    if (!api_open_project(exchange) ||
+        (is_conditional && !read_existing_metadata(exchange, key, &metadata))) {
         return false;
     }
-    if (is_known(exchange, &facts)) {
+    if (respond_if_unmodified(exchange, &metadata)) {
         return true;
     }
-    bool is_good = tell(exchange, key, &facts);
-    exchange->reply.version = (uint64_t)facts.version;
-    return is_good;
+    bool ok = respond(exchange, key, &metadata);
+    exchange->reply.version = (uint64_t)metadata.version;
+    return ok;
 }
 
 static bool get_key(struct exchange *exchange) {
-    return get(exchange, tell_key);
+    return handle_read(exchange, respond_with_key);
 }
 
 static bool get_value(struct exchange *exchange) {
-    return get(exchange, tell_value);
+    return handle_read(exchange, respond_with_value);
 }
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
 /* Returns the new version only if the key still has the written value. A client that uses it as a
  * precondition then cannot overwrite a change that it has not seen. */
-static bool answer_version(struct exchange *exchange, const struct key_change *change) {
+static bool respond_with_version(struct exchange *exchange, const struct key_change *change) {
     struct slice reply;
     int64_t version = 0;
     /* The write has succeeded, so a failed read only leaves the version unknown. */
-    if (change->value.size <= KEYS_SHOWN_MAX &&
+    if (change->value.size <= KEYS_INLINE_VALUE_MAX &&
         link_receive(&exchange->link, LINK_WAIT_MS, &reply) &&
         reply_next(&reply).kind == REPLY_ARRAY &&
         slice_equal(reply_next(&reply).text, change->value)) {
@@ -179,33 +185,33 @@ static bool answer_version(struct exchange *exchange, const struct key_change *c
     return true;
 }
 
-unsigned key_set_words(const struct key_change *change, struct slice words[KEY_SET_WORDS],
-                       struct api_word numbers[2]) {
+unsigned key_set_arguments(const struct key_change *change, struct slice argv[KEY_SET_ARGUMENTS],
+                           struct api_number_text numbers[2]) {
     unsigned n = 0;
-    words[n++] = slice_of("SET");
-    words[n++] = change->key;
-    words[n++] = change->value;
+    argv[n++] = slice_of("SET");
+    argv[n++] = change->key;
+    argv[n++] = change->value;
     if (!change->has_ttl) {
-        words[n++] = slice_of("KEEPTTL");
+        argv[n++] = slice_of("KEEPTTL");
     } else if (change->ttl_ms > 0) {
-        words[n++] = slice_of("PX");
-        words[n++] = api_number(&numbers[0], change->ttl_ms);
+        argv[n++] = slice_of("PX");
+        argv[n++] = api_number(&numbers[0], change->ttl_ms);
     }
     if (change->has_version) {
-        words[n++] = slice_of("IFVER");
-        words[n++] = api_number(&numbers[1], change->version);
+        argv[n++] = slice_of("IFVER");
+        argv[n++] = api_number(&numbers[1], change->version);
     } else if (change->must_exist) {
-        words[n++] = slice_of("XX");
+        argv[n++] = slice_of("XX");
     }
     return n;
 }
 
 /* Converts If-Match or If-None-Match to a condition of the write. If one of several tags matches
  * the current version, the write requires that version. */
-static bool take_tags(struct exchange *exchange, struct key_change *change) {
+static bool apply_preconditions(struct exchange *exchange, struct key_change *change) {
     struct slice match = exchange->request->if_match;
     struct slice none_match = exchange->request->if_none_match;
-    struct key_facts facts;
+    struct key_metadata metadata;
     change->has_tags = match.size > 0 || none_match.size > 0;
     if (!change->has_tags) {
         return true;
@@ -216,50 +222,50 @@ static bool take_tags(struct exchange *exchange, struct key_change *change) {
     }
     if (none_match.size > 0) {
         change->has_version = true;
-        return tags_read(none_match) == TAGS_ANY ||
+        return tags_parse(none_match) == TAGS_ANY ||
                api_fail(
                    exchange, 400, "ERR",
                    "a write accepts only If-None-Match: *, which requires the key not to exist");
     }
-    enum tags tags = tags_read(match);
+    enum tags tags = tags_parse(match);
     change->must_exist = tags == TAGS_ANY;
     if (tags != TAGS_LIST) {
         return tags == TAGS_ANY ||
                api_fail(exchange, 400, "ERR",
                         "If-Match must be an ETag value, including its quotes, or *");
     }
-    if (!key_look_at(exchange, change->key, &facts)) {
+    if (!key_read_metadata(exchange, change->key, &metadata)) {
         return false;
     }
     change->has_version = true;
-    change->version = (uint64_t)facts.version;
-    return (facts.version > 0 && tags_name(match, change->version)) ||
+    change->version = (uint64_t)metadata.version;
+    return (metadata.version > 0 && tags_match(match, change->version)) ||
            api_fail(exchange, 412, "CHANGED", "the key's version does not match the precondition");
 }
 
 static bool set_key(struct exchange *exchange, struct key_change *change) {
-    struct slice words[KEY_SET_WORDS];
-    struct api_word numbers[2];
+    struct slice argv[KEY_SET_ARGUMENTS];
+    struct api_number_text numbers[2];
     struct slice reply;
-    if (!api_enter(exchange) || !take_tags(exchange, change)) {
+    if (!api_open_project(exchange) || !apply_preconditions(exchange, change)) {
         return false;
     }
-    link_send(&exchange->link, key_set_words(change, words, numbers), words);
-    if (change->value.size <= KEYS_SHOWN_MAX) {
+    link_send(&exchange->link, key_set_arguments(change, argv, numbers), argv);
+    if (change->value.size <= KEYS_INLINE_VALUE_MAX) {
         link_send(&exchange->link, 2, (const struct slice[]){slice_of("GETVER"), change->key});
     }
-    if (!api_take(exchange, &reply)) {
+    if (!api_receive(exchange, &reply)) {
         return false;
     }
     return reply_next(&reply).kind == REPLY_NIL ? refuse_changed(exchange, change)
-                                                : answer_version(exchange, change);
+                                                : respond_with_version(exchange, change);
 }
 
 /* "ttl_ms": null removes the expiry. */
 static struct key_change change_of(const struct exchange *exchange) {
-    const struct api_value *ttl = api_asked(exchange, "ttl_ms");
-    const struct api_value *version = api_asked(exchange, "if_version");
-    return (struct key_change){.key = api_asked(exchange, "key")->text,
+    const struct api_value *ttl = api_param(exchange, "ttl_ms");
+    const struct api_value *version = api_param(exchange, "if_version");
+    return (struct key_change){.key = api_param(exchange, "key")->text,
                                .has_ttl = ttl->is_given,
                                .ttl_ms = ttl->number,
                                .has_version = version->is_given,
@@ -268,7 +274,7 @@ static struct key_change change_of(const struct exchange *exchange) {
 
 static bool put_key_object(struct exchange *exchange) {
     struct key_change change = change_of(exchange);
-    change.value = api_asked(exchange, "value")->text;
+    change.value = api_param(exchange, "value")->text;
     return set_key(exchange, &change);
 }
 
@@ -283,7 +289,7 @@ static bool put_value(struct exchange *exchange) {
 
 /* The transaction applies the change only if the key still has the expected version. */
 static bool set_ttl(struct exchange *exchange, const struct key_change *change) {
-    struct api_word number, version;
+    struct api_number_text number, version;
     const struct slice watch[] = {slice_of("WATCHVER"), change->key,
                                   api_number(&version, change->version)};
     const struct slice expire[] = {slice_of("PEXPIRE"), change->key,
@@ -303,39 +309,39 @@ static bool set_ttl(struct exchange *exchange, const struct key_change *change) 
     if (reply_next(&reply).kind == REPLY_NIL) {
         return refuse_changed(exchange, change);
     }
-    bool is_there = reply_next(&reply).integer > 0;
+    bool key_exists = reply_next(&reply).integer > 0;
     struct reply second = reply_next(&reply);
     if (second.kind == REPLY_ERROR) {
         return api_fail_reply(exchange, second.text);
     }
-    return is_there ||
+    return key_exists ||
            (change->must_exist ? refuse_changed(exchange, change) : refuse_missing(exchange));
 }
 
 static bool patch_key(struct exchange *exchange) {
     struct key_change change = change_of(exchange);
-    struct key_facts facts = {0};
-    if (!api_enter(exchange) || !take_tags(exchange, &change) || !set_ttl(exchange, &change) ||
-        !look_at(exchange, change.key, &facts)) {
+    struct key_metadata metadata = {0};
+    if (!api_open_project(exchange) || !apply_preconditions(exchange, &change) ||
+        !set_ttl(exchange, &change) || !read_existing_metadata(exchange, change.key, &metadata)) {
         return false;
     }
-    answer_key(exchange, change.key, NULL, &facts);
+    write_key_response(exchange, change.key, NULL, &metadata);
     return true;
 }
 
 static bool delete_key(struct exchange *exchange) {
-    const struct api_value *version = api_asked(exchange, "if_version");
-    struct key_change change = {.key = api_asked(exchange, "key")->text,
+    const struct api_value *version = api_param(exchange, "if_version");
+    struct key_change change = {.key = api_param(exchange, "key")->text,
                                 .has_version = version->is_given,
                                 .version = version->number};
-    struct api_word number;
+    struct api_number_text number;
     struct slice reply;
-    if (!api_enter(exchange) || !take_tags(exchange, &change)) {
+    if (!api_open_project(exchange) || !apply_preconditions(exchange, &change)) {
         return false;
     }
     const struct slice argv[] = {slice_of("DELEX"), change.key, slice_of("IFVER"),
                                  api_number(&number, change.version)};
-    if (!api_ask(exchange, change.has_version ? 4 : 2, argv, &reply)) {
+    if (!api_call(exchange, change.has_version ? 4 : 2, argv, &reply)) {
         return false;
     }
     return reply_next(&reply).integer > 0 ||
@@ -345,40 +351,41 @@ static bool delete_key(struct exchange *exchange) {
 
 /* --- routes ----------------------------------------------------------------------------------- */
 
-#define KEY API_FIELD("key", TEXT, "the key", .is_needed = true)
-static const struct api_field key_answer[] = {
-    API_ALWAYS("key", API_TEXT), API_FIELD("value", TEXT, NULL), KEYS_FACTS, {.name = NULL}};
-static const struct api_field version_answer[] = {API_OR_NULL("version", API_NUMBER),
-                                                  {.name = NULL}};
+#define KEY API_FIELD("key", TEXT, "the key", .is_required = true)
+static const struct api_field key_response[] = {
+    API_ALWAYS("key", API_TEXT), API_FIELD("value", TEXT, NULL), KEYS_METADATA, {.name = NULL}};
+static const struct api_field version_response[] = {API_OR_NULL("version", API_NUMBER),
+                                                    {.name = NULL}};
 
 static const struct api_route routes[] = {
     {"GET", "/key", get_key, API_READER,
      .help = "Returns a key's value, size, version and time to live; omits values over 1 MiB",
-     .answer = key_answer, .query = {API_PROJECT, KEY}, .knows_tags = true, .is_data_path = true},
+     .response = key_response, .query = {API_PROJECT, KEY}, .supports_etags = true,
+     .is_data_path = true},
     {"PUT", "/key", put_key_object, API_WRITER, .help = "Sets a key's value",
-     .answer = version_answer, .query = {API_PROJECT, KEY},
-     .members = {API_FIELD("value", TEXT, "the new value", .is_needed = true),
+     .response = version_response, .query = {API_PROJECT, KEY},
+     .members = {API_FIELD("value", TEXT, "the new value", .is_required = true),
                  KEYS_TTL("time to live; omitted: keep the current expiry; null: no expiry",
-                          .least = 1, .may_be_null = true),
+                          .min = 1, .may_be_null = true),
                  API_IF_VERSION},
-     .knows_tags = true, .is_data_path = true, .body_max = KEYS_OBJECT_MAX},
+     .supports_etags = true, .is_data_path = true, .body_max = KEYS_BODY_MAX},
     {"PATCH", "/key", patch_key, API_WRITER, .help = "Changes a key's time to live",
-     .answer = key_answer, .query = {API_PROJECT, KEY},
-     .members = {KEYS_TTL("time to live; null: no expiry", .least = 1, .is_needed = true,
+     .response = key_response, .query = {API_PROJECT, KEY},
+     .members = {KEYS_TTL("time to live; null: no expiry", .min = 1, .is_required = true,
                           .may_be_null = true),
                  API_IF_VERSION},
-     .knows_tags = true, .is_data_path = true},
+     .supports_etags = true, .is_data_path = true},
     {"DELETE", "/key", delete_key, API_WRITER, .help = "Deletes a key", .status = 204,
-     .query = {API_PROJECT, KEY, API_IF_VERSION}, .knows_tags = true, .is_data_path = true},
+     .query = {API_PROJECT, KEY, API_IF_VERSION}, .supports_etags = true, .is_data_path = true},
     {"GET", "/value", get_value, API_READER, .help = "Returns a key's raw value",
-     .answer_type = "application/octet-stream", .query = {API_PROJECT, KEY}, .knows_tags = true,
-     .is_data_path = true},
+     .response_type = "application/octet-stream", .query = {API_PROJECT, KEY},
+     .supports_etags = true, .is_data_path = true},
     {"PUT", "/value", put_value, API_WRITER, .help = "Sets a key's value to the bytes of the body",
-     .answer = version_answer,
+     .response = version_response,
      .query = {API_PROJECT, KEY,
                KEYS_TTL("time to live; omitted: keep the current expiry; 0: no expiry"),
                API_IF_VERSION},
-     .knows_tags = true, .is_data_path = true, .takes_bytes = true},
+     .supports_etags = true, .is_data_path = true, .has_raw_body = true},
 };
 
-const struct api_theme api_key = API_THEME(routes);
+const struct api_route_table api_key = API_ROUTE_TABLE(routes);

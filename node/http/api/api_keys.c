@@ -4,11 +4,11 @@
 #include "node/http/api/keys.h"
 
 enum {
-    PAGE_MAX = 1000,                /* keys per request */
-    ANSWER_BYTES = 4 * 1024 * 1024, /* the last value may exceed this limit */
-    NAMES_BYTES = 512 * 1024,       /* limits a body that contains only key names */
-    BATCH_KEYS = 200,               /* per transaction */
-    BATCH_BYTES = 256 * 1024        /* a larger value is written alone */
+    PAGE_MAX = 1000,                  /* keys per request */
+    RESPONSE_BYTES = 4 * 1024 * 1024, /* the last value may exceed this limit */
+    NAMES_BYTES = 512 * 1024,         /* limits a body that contains only key names */
+    BATCH_KEYS = 200,                 /* per transaction */
+    BATCH_BYTES = 256 * 1024          /* a larger value is written alone */
 };
 
 static bool check_writer(struct exchange *exchange) {
@@ -28,17 +28,17 @@ static void put_entry(struct buffer *out, struct slice *reply) {
         json_close(out, '}');
         return;
     }
-    struct key_facts facts = {.size = reply_next(reply).integer};
-    facts.left_ms = reply_next(reply).integer;
-    facts.version = reply_next(reply).integer;
+    struct key_metadata metadata = {.size = reply_next(reply).integer};
+    metadata.ttl_ms = reply_next(reply).integer;
+    metadata.version = reply_next(reply).integer;
     struct slice value = n > 4 ? reply_next(reply).text : slice_of("");
-    key_put(out, name, n > 4 && value.size <= KEYS_SHOWN_MAX ? &value : NULL, &facts);
+    key_put(out, name, n > 4 && value.size <= KEYS_INLINE_VALUE_MAX ? &value : NULL, &metadata);
     json_close(out, '}');
 }
 
 static void put_page(struct buffer *out, struct slice reply) {
     (void)reply_next(&reply);
-    struct reply place = reply_next(&reply);
+    struct reply cursor = reply_next(&reply);
     int64_t n = reply_next(&reply).integer;
     json_open(out, NULL, '{');
     json_open(out, "entries", '[');
@@ -46,33 +46,33 @@ static void put_page(struct buffer *out, struct slice reply) {
         put_entry(out, &reply);
     }
     json_close(out, ']');
-    api_put_next(out, &place);
+    api_put_next(out, &cursor);
     json_end_line(out);
 }
 
 /* `delimiter` may be empty. */
 static bool browse(struct exchange *exchange, struct slice delimiter, bool has_keys,
                    bool has_values, struct slice *reply) {
-    struct api_word count;
-    struct slice pattern = api_asked(exchange, "match")->text;
-    uint64_t limit = api_asked(exchange, "limit")->number;
+    struct api_number_text count;
+    struct slice pattern = api_param(exchange, "match")->text;
+    uint64_t limit = api_param(exchange, "limit")->number;
     bool has_pattern = pattern.size > 0;
     struct slice others = has_keys ? slice_of("*") : slice_of("[]"); /* [] matches no key */
     /* A pattern disables folders, because a folder does not show whether its keys match. */
-    const struct slice argv[] = {slice_of("BROWSE"),    api_asked(exchange, "prefix")->text,
+    const struct slice argv[] = {slice_of("BROWSE"),    api_param(exchange, "prefix")->text,
                                  slice_of("DELIMITER"), has_pattern ? slice_of("") : delimiter,
                                  slice_of("MATCH"),     has_pattern ? pattern : others,
-                                 slice_of("FROM"),      api_asked(exchange, "after")->text,
+                                 slice_of("FROM"),      api_param(exchange, "after")->text,
                                  slice_of("COUNT"),     api_number(&count, limit > 0 ? limit : 1),
                                  slice_of("VALUES")};
-    return api_enter(exchange) && api_ask(exchange, has_values ? 11 : 10, argv, reply);
+    return api_open_project(exchange) && api_call(exchange, has_values ? 11 : 10, argv, reply);
 }
 
 static bool list_keys(struct exchange *exchange) {
     struct slice reply;
-    struct slice delimiter = api_asked(exchange, "delimiter")->text;
-    bool has_keys = api_asked(exchange, "folders_only")->number == 0;
-    bool has_values = api_asked(exchange, "values")->number == 1;
+    struct slice delimiter = api_param(exchange, "delimiter")->text;
+    bool has_keys = api_param(exchange, "folders_only")->number == 0;
+    bool has_values = api_param(exchange, "values")->number == 1;
     if (!browse(exchange, delimiter, has_keys, has_values, &reply)) {
         return false;
     }
@@ -85,12 +85,12 @@ static bool list_keys(struct exchange *exchange) {
 /* A copy of a page of keys, which stays valid while other commands run. */
 struct page {
     struct buffer bytes;
-    struct reply place; /* points to the next page */
+    struct reply cursor; /* points to the next page */
     struct slice keys[PAGE_MAX];
     unsigned n;
 };
 
-static bool take_page(struct exchange *exchange, struct page *page) {
+static bool fetch_page(struct exchange *exchange, struct page *page) {
     struct slice reply;
     if (!browse(exchange, slice_of(""), true, false, &reply) || !check_writer(exchange)) {
         return false; /* a read-only token is refused even if the page is empty */
@@ -98,7 +98,7 @@ static bool take_page(struct exchange *exchange, struct page *page) {
     buffer_append_slice(&page->bytes, reply);
     reply = buffer_slice(&page->bytes);
     (void)reply_next(&reply);
-    page->place = reply_next(&reply);
+    page->cursor = reply_next(&reply);
     page->n = (unsigned)reply_next(&reply).integer;
     for (unsigned i = 0; i < page->n; i++) {
         (void)reply_next(&reply);
@@ -120,7 +120,7 @@ static bool delete_all(struct exchange *exchange, const struct slice *keys, unsi
         return true;
     }
     memcpy(argv + 1, keys, n * sizeof *keys);
-    if (!api_ask(exchange, 1 + n, argv, &reply)) {
+    if (!api_call(exchange, 1 + n, argv, &reply)) {
         return false;
     }
     *deleted = reply_next(&reply).integer;
@@ -131,7 +131,7 @@ static bool delete_all(struct exchange *exchange, const struct slice *keys, unsi
 static void audit_page(struct exchange *exchange, const char *action, bool is_done, int64_t count) {
     const struct identity *who = &exchange->pass.who;
     struct audit_record record = {.id = 0};
-    struct slice name = api_asked(exchange, "project")->text;
+    struct slice name = api_param(exchange, "project")->text;
     name = name.size > 0 ? name : slice_make(who->project, who->project_size);
     snprintf(record.action, sizeof record.action, "%s", action);
     if (is_done) {
@@ -150,20 +150,20 @@ static bool change_page(struct exchange *exchange, const char *action, const cha
                                        int64_t *)) {
     struct page page = {.n = 0};
     int64_t count = 0;
-    bool is_good = take_page(exchange, &page);
-    if (is_good) {
-        is_good = change(exchange, page.keys, page.n, &count);
-        audit_page(exchange, action, is_good, count);
+    bool ok = fetch_page(exchange, &page);
+    if (ok) {
+        ok = change(exchange, page.keys, page.n, &count);
+        audit_page(exchange, action, ok, count);
     }
-    if (is_good) {
+    if (ok) {
         struct buffer *out = api_json(exchange);
         json_open(out, NULL, '{');
         json_put_integer(out, name, count);
-        api_put_next(out, &page.place);
+        api_put_next(out, &page.cursor);
         json_end_line(out);
     }
     buffer_free(&page.bytes);
-    return is_good;
+    return ok;
 }
 
 static bool delete_keys(struct exchange *exchange) {
@@ -171,10 +171,10 @@ static bool delete_keys(struct exchange *exchange) {
 }
 
 /* Changes the TTLs of all keys in one transaction. */
-static bool set_times(struct exchange *exchange, const struct slice *keys, unsigned n_keys,
-                      int64_t *changed) {
-    const struct api_value *ttl = api_asked(exchange, "ttl_ms");
-    struct api_word number;
+static bool set_ttls(struct exchange *exchange, const struct slice *keys, unsigned n_keys,
+                     int64_t *changed) {
+    const struct api_value *ttl = api_param(exchange, "ttl_ms");
+    struct api_number_text number;
     struct slice reply;
     *changed = 0;
     if (n_keys == 0) {
@@ -200,19 +200,19 @@ static bool set_times(struct exchange *exchange, const struct slice *keys, unsig
 }
 
 static bool patch_keys(struct exchange *exchange) {
-    return change_page(exchange, "project.expire-keys", "changed", set_times);
+    return change_page(exchange, "project.expire-keys", "changed", set_ttls);
 }
 
 /* --- named keys ------------------------------------------------------------------------------- */
 
 /* Appends each key name of the body with a u32 length prefix. */
-static bool take_names(struct exchange *exchange, struct buffer *names) {
+static bool parse_names(struct exchange *exchange, struct buffer *names) {
     struct api_list list;
     api_list_begin(&list, exchange, "keys");
     while (api_list_next(&list)) {
         struct slice name = api_list_value(&list, NULL)->text;
         if (name.size == 0 || name.size > LIMIT_KEY_SIZE) {
-            list.is_bad =
+            list.is_invalid =
                 !api_fail(exchange, 413, "TOOBIG", "a key must have 1 to %d bytes, not %zu",
                           LIMIT_KEY_SIZE, name.size);
             break;
@@ -220,11 +220,11 @@ static bool take_names(struct exchange *exchange, struct buffer *names) {
         buffer_put_bytes(names, name);
     }
     api_list_end(&list);
-    return !list.is_bad;
+    return !list.is_invalid;
 }
 
 /* Reads the sizes first, so that values that are too large for the response are never fetched. */
-static bool ask_sizes(struct key_reading *reading, struct slice names) {
+static bool read_sizes(struct key_reader *reading, struct slice names) {
     struct exchange *exchange = reading->exchange;
     for (struct reader rest = reader_make(names); !reader_done(&rest);) {
         const struct slice strlen_of[] = {slice_of("STRLEN"), reader_bytes(&rest)};
@@ -232,18 +232,18 @@ static bool ask_sizes(struct key_reading *reading, struct slice names) {
     }
     for (struct reader rest = reader_make(names); !reader_done(&rest);) {
         struct slice reply;
-        if (!api_take(exchange, &reply)) {
+        if (!api_receive(exchange, &reply)) {
             return false;
         }
         uint64_t size = (uint64_t)reply_next(&reply).integer;
-        key_reading_add(reading, reader_bytes(&rest), size);
+        key_reader_add(reading, reader_bytes(&rest), size);
     }
     return true;
 }
 
 static void put_read(struct buffer *out, const struct key_read *read) {
-    if (read->facts.version > 0) {
-        key_put(out, read->key, read->has_value ? &read->value : NULL, &read->facts);
+    if (read->metadata.version > 0) {
+        key_put(out, read->key, read->has_value ? &read->value : NULL, &read->metadata);
     } else {
         json_open(out, NULL, '{');
         json_put_bytes(out, "key", read->key);
@@ -253,12 +253,12 @@ static void put_read(struct buffer *out, const struct key_read *read) {
 }
 
 /* Stops when the response is full. The client requests the remaining keys again. */
-static bool answer_read(struct key_reading *reading, uint64_t n) {
+static bool respond_with_values(struct key_reader *reading, uint64_t n) {
     struct buffer *out = api_json(reading->exchange);
     struct key_read read;
     json_open(out, NULL, '{');
     json_open(out, "entries", '[');
-    while (out->size < ANSWER_BYTES && key_reading_next(reading, &read)) {
+    while (out->size < RESPONSE_BYTES && key_reader_next(reading, &read)) {
         put_read(out, &read);
         n--;
     }
@@ -280,15 +280,15 @@ static uint64_t count_names(struct slice names) {
 }
 
 static bool read_keys(struct exchange *exchange) {
-    struct key_reading reading = {.exchange = exchange, .value_max = KEYS_SHOWN_MAX};
+    struct key_reader reading = {.exchange = exchange, .value_max = KEYS_INLINE_VALUE_MAX};
     struct buffer names = {0};
-    bool is_good = take_names(exchange, &names) && api_enter(exchange) &&
-                   ask_sizes(&reading, buffer_slice(&names)) &&
+    bool ok = parse_names(exchange, &names) && api_open_project(exchange) &&
+              read_sizes(&reading, buffer_slice(&names)) &&
 
-                   answer_read(&reading, count_names(buffer_slice(&names)));
-    key_reading_free(&reading);
+              respond_with_values(&reading, count_names(buffer_slice(&names)));
+    key_reader_free(&reading);
     buffer_free(&names);
-    return is_good;
+    return ok;
 }
 
 static bool delete_named(struct exchange *exchange) {
@@ -296,19 +296,19 @@ static bool delete_named(struct exchange *exchange) {
     struct slice keys[PAGE_MAX];
     unsigned n = 0;
     int64_t deleted;
-    bool is_good = take_names(exchange, &names) && api_enter(exchange);
+    bool ok = parse_names(exchange, &names) && api_open_project(exchange);
     for (struct reader rest = reader_make(buffer_slice(&names)); !reader_done(&rest);) {
         keys[n++] = reader_bytes(&rest);
     }
-    is_good = is_good && delete_all(exchange, keys, n, &deleted);
-    if (is_good) {
+    ok = ok && delete_all(exchange, keys, n, &deleted);
+    if (ok) {
         struct buffer *out = api_json(exchange);
         json_open(out, NULL, '{');
         json_put_integer(out, "deleted", deleted);
         json_end_line(out);
     }
     buffer_free(&names);
-    return is_good;
+    return ok;
 }
 
 /* --- writing ---------------------------------------------------------------------------------- */
@@ -325,7 +325,7 @@ struct writing {
     bool has_begun;       /* at least one transaction has run */
 };
 
-static struct slice keep(struct buffer *bytes, struct slice text) {
+static struct slice copy_bytes(struct buffer *bytes, struct slice text) {
     /* The capacity was reserved, so earlier slices stay valid. */
     ASSERT(bytes->capacity - bytes->size >= text.size);
     buffer_append_slice(bytes, text);
@@ -333,7 +333,7 @@ static struct slice keep(struct buffer *bytes, struct slice text) {
 }
 
 /* Parses all changes before the first is applied, so that an invalid request changes nothing. */
-static bool take_changes(struct writing *writing) {
+static bool parse_changes(struct writing *writing) {
     struct api_list list;
     buffer_reserve(&writing->bytes, writing->exchange->body.size);
     api_list_begin(&list, writing->exchange, "entries");
@@ -341,15 +341,15 @@ static bool take_changes(struct writing *writing) {
         const struct api_value *ttl = api_list_value(&list, "ttl_ms");
         const struct api_value *version = api_list_value(&list, "if_version");
         writing->changes[writing->n++] = (struct key_change){
-            .key = keep(&writing->bytes, api_list_value(&list, "key")->text),
-            .value = keep(&writing->bytes, api_list_value(&list, "value")->text),
+            .key = copy_bytes(&writing->bytes, api_list_value(&list, "key")->text),
+            .value = copy_bytes(&writing->bytes, api_list_value(&list, "value")->text),
             .has_ttl = ttl->is_given,
             .ttl_ms = ttl->number,
             .has_version = version->is_given,
             .version = version->number};
     }
     api_list_end(&list);
-    return !list.is_bad;
+    return !list.is_invalid;
 }
 
 /* `error` is a RESP error, such as "QUOTA project shop: ...". */
@@ -379,14 +379,14 @@ static bool check_size(struct writing *writing, const struct key_change *change)
 }
 
 /* Queues the next batch of changes and returns their number. */
-static unsigned queue(struct writing *writing, const struct key_change **queued) {
+static unsigned queue_batch(struct writing *writing, const struct key_change **queued) {
     struct link *link = &writing->exchange->link;
     uint64_t bytes = 0;
     unsigned n = 0;
     for (; writing->at < writing->n && n < BATCH_KEYS; writing->at++) {
         const struct key_change *change = &writing->changes[writing->at];
-        struct slice words[KEY_SET_WORDS];
-        struct api_word numbers[2];
+        struct slice argv[KEY_SET_ARGUMENTS];
+        struct api_number_text numbers[2];
         bytes += change->key.size + change->value.size;
         if (n > 0 && bytes > BATCH_BYTES) {
             break;
@@ -395,7 +395,7 @@ static unsigned queue(struct writing *writing, const struct key_change **queued)
             if (n == 0) {
                 link_say(link, "MULTI");
             }
-            link_send(link, key_set_words(change, words, numbers), words);
+            link_send(link, key_set_arguments(change, argv, numbers), argv);
             queued[n++] = change;
         }
     }
@@ -404,7 +404,7 @@ static unsigned queue(struct writing *writing, const struct key_change **queued)
 
 /* Receives all replies up to that of EXEC, even after an error. On failure, writing->error holds
  * the first error. */
-static bool carry_out(struct writing *writing, unsigned n, struct slice *reply) {
+static bool exec_batch(struct writing *writing, unsigned n, struct slice *reply) {
     struct link *link = &writing->exchange->link;
     link_say(link, "EXEC");
     writing->error.size = 0;
@@ -423,8 +423,8 @@ static bool carry_out(struct writing *writing, unsigned n, struct slice *reply) 
 }
 
 /* Each change succeeds or fails independently. */
-static void take_outcomes(struct writing *writing, const struct key_change **queued, unsigned n,
-                          struct slice reply) {
+static void record_outcomes(struct writing *writing, const struct key_change **queued, unsigned n,
+                            struct slice reply) {
     (void)reply_next(&reply);
     for (unsigned i = 0; i < n; i++) {
         struct reply result = reply_next(&reply);
@@ -441,15 +441,15 @@ static void take_outcomes(struct writing *writing, const struct key_change **que
 }
 
 /* Returns false if the transaction failed as a whole. Later changes are then not attempted. */
-static bool write_step(struct writing *writing) {
+static bool write_batch(struct writing *writing) {
     const struct key_change *queued[BATCH_KEYS] = {NULL};
     struct slice reply = {0};
-    unsigned n = queue(writing, queued);
+    unsigned n = queue_batch(writing, queued);
     if (n == 0) {
         return true;
     }
-    if (carry_out(writing, n, &reply)) {
-        take_outcomes(writing, queued, n, reply);
+    if (exec_batch(writing, n, &reply)) {
+        record_outcomes(writing, queued, n, reply);
         writing->has_begun = true;
         return true;
     }
@@ -460,11 +460,11 @@ static bool write_step(struct writing *writing) {
 }
 
 static bool write_all(struct writing *writing) {
-    bool goes_on = true;
-    while (goes_on && writing->at < writing->n) {
-        goes_on = write_step(writing);
+    bool continues = true;
+    while (continues && writing->at < writing->n) {
+        continues = write_batch(writing);
     }
-    if (!goes_on && !writing->has_begun) {
+    if (!continues && !writing->has_begun) {
         return api_fail_reply(writing->exchange, buffer_slice(&writing->error));
     }
     struct buffer *out = api_json(writing->exchange);
@@ -481,73 +481,74 @@ static bool write_all(struct writing *writing) {
 static bool write_keys(struct exchange *exchange) {
     struct writing *writing = mem_zalloc(1, sizeof *writing);
     writing->exchange = exchange;
-    bool is_good = take_changes(writing) && api_enter(exchange) && check_writer(exchange) &&
-                   write_all(writing);
+    bool ok = parse_changes(writing) && api_open_project(exchange) && check_writer(exchange) &&
+              write_all(writing);
     buffer_free(&writing->bytes);
     buffer_free(&writing->failed);
     buffer_free(&writing->error);
     mem_free(writing);
-    return is_good;
+    return ok;
 }
 
 /* --- routes ----------------------------------------------------------------------------------- */
 
-#define OF_PAGE(limit_help)                                                                        \
+#define PAGE_FIELDS(limit_help)                                                                    \
     API_PROJECT, API_FIELD("prefix", TEXT, "key prefix"),                                          \
-        API_FIELD("match", TEXT, "glob pattern with * and ?", .is_needed = true, .least = 1),      \
-        API_FIELD("after", PLACE, "`next` from the previous response"),                            \
-        API_FIELD("limit", NUMBER, limit_help, .most = PAGE_MAX, .initial = PAGE_MAX)
-#define NAMES API_FIELD("keys", LIST, "key names", .is_needed = true, .least = 1, .most = PAGE_MAX)
-#define NEXT API_FIELD("next", PLACE, NULL, .is_needed = true, .may_be_null = true)
+        API_FIELD("match", TEXT, "glob pattern with * and ?", .is_required = true, .min = 1),      \
+        API_FIELD("after", CURSOR, "`next` from the previous response"),                           \
+        API_FIELD("limit", NUMBER, limit_help, .max = PAGE_MAX, .default_value = PAGE_MAX)
+#define NAMES API_FIELD("keys", LIST, "key names", .is_required = true, .min = 1, .max = PAGE_MAX)
+#define NEXT API_FIELD("next", CURSOR, NULL, .is_required = true, .may_be_null = true)
 
-static const struct api_field entry_answer[] = {
+static const struct api_field entry_response[] = {
     API_FIELD("prefix", TEXT, "the common prefix of a group of keys, if this entry is a folder"),
     API_FIELD("key", TEXT, NULL),
     API_FIELD("value", TEXT, "the key's value, if the request sets `values`"),
-    KEYS_FACTS,
+    KEYS_METADATA,
     {.name = NULL}};
-static const struct api_field keys_answer[] = {
-    API_FIELD("entries", LIST, NULL, .members = entry_answer, .is_needed = true),
+static const struct api_field keys_response[] = {
+    API_FIELD("entries", LIST, NULL, .members = entry_response, .is_required = true),
     NEXT,
     {.name = NULL}};
-static const struct api_field deleted_answer[] = {
+static const struct api_field deleted_response[] = {
     API_ALWAYS("deleted", API_NUMBER), NEXT, {.name = NULL}};
-static const struct api_field changed_answer[] = {
+static const struct api_field changed_response[] = {
     API_ALWAYS("changed", API_NUMBER), NEXT, {.name = NULL}};
-static const struct api_field named_answer[] = {API_ALWAYS("deleted", API_NUMBER), {.name = NULL}};
+static const struct api_field named_response[] = {API_ALWAYS("deleted", API_NUMBER),
+                                                  {.name = NULL}};
 
 static const struct api_field read_entry[] = {
-    API_FIELD("key", TEXT, NULL, .is_needed = true),
+    API_FIELD("key", TEXT, NULL, .is_required = true),
     API_FIELD("value", TEXT, "the key's value; omitted if it is larger than 1 MiB"),
     API_FIELD("version", NUMBER, "the key's version, or 0 if the key does not exist",
-              .is_needed = true),
+              .is_required = true),
     API_FIELD("size", NUMBER, "size of the value in bytes"),
     API_FIELD("ttl_ms", NUMBER, NULL, .may_be_null = true),
     {.name = NULL}};
-static const struct api_field read_answer[] = {
-    API_FIELD("entries", LIST, NULL, .members = read_entry, .is_needed = true),
+static const struct api_field read_response[] = {
+    API_FIELD("entries", LIST, NULL, .members = read_entry, .is_required = true),
     API_FIELD("left", NUMBER,
               "number of trailing keys that did not fit in the response; request them again",
-              .is_needed = true),
+              .is_required = true),
     {.name = NULL}};
 
 static const struct api_field failed_error[] = {
     API_ALWAYS("code", API_TEXT), API_ALWAYS("message", API_TEXT), {.name = NULL}};
 static const struct api_field failed_entry[] = {
-    API_FIELD("key", TEXT, NULL, .is_needed = true),
-    API_FIELD("error", OBJECT, NULL, .is_needed = true, .members = failed_error),
+    API_FIELD("key", TEXT, NULL, .is_required = true),
+    API_FIELD("error", OBJECT, NULL, .is_required = true, .members = failed_error),
     {.name = NULL}};
-static const struct api_field written_answer[] = {
+static const struct api_field written_response[] = {
     API_ALWAYS("stored", API_NUMBER),
     API_FIELD("failed", LIST, "keys that could not be stored, each with the reason",
-              .members = failed_entry, .is_needed = true),
+              .members = failed_entry, .is_required = true),
     API_FIELD("left", NUMBER, "number of trailing entries that were not attempted; send them again",
-              .is_needed = true),
+              .is_required = true),
     {.name = NULL}};
 static const struct api_field written_entry[] = {
-    API_FIELD("key", TEXT, "the key", .is_needed = true),
-    API_FIELD("value", TEXT, "the new value", .is_needed = true),
-    KEYS_TTL("time to live; omitted: keep the current expiry; null: no expiry", .least = 1,
+    API_FIELD("key", TEXT, "the key", .is_required = true),
+    API_FIELD("value", TEXT, "the new value", .is_required = true),
+    KEYS_TTL("time to live; omitted: keep the current expiry; null: no expiry", .min = 1,
              .may_be_null = true),
     API_IF_VERSION,
     {.name = NULL}};
@@ -555,36 +556,37 @@ static const struct api_field written_entry[] = {
 static const struct api_route routes[] = {
     {"GET", "/keys", list_keys, API_READER,
      .help = "Lists a page of keys in order, grouped into folders if a delimiter is given",
-     .answer = keys_answer,
+     .response = keys_response,
      .query = {API_PROJECT, API_FIELD("prefix", TEXT, "key prefix"),
                API_FIELD("delimiter", TEXT, "folder separator, such as :"),
                API_FIELD("match", TEXT,
                          "glob pattern with * and ?; disables grouping into folders"),
                API_FIELD("folders_only", FLAG, "omit keys that are not in a folder"),
-               API_FIELD("after", PLACE, "`next` from the previous page"),
-               API_FIELD("limit", NUMBER, "maximum entries per page", .most = PAGE_MAX,
-                         .initial = 100),
+               API_FIELD("after", CURSOR, "`next` from the previous page"),
+               API_FIELD("limit", NUMBER, "maximum entries per page", .max = PAGE_MAX,
+                         .default_value = 100),
                API_FIELD("values", FLAG, "include values of up to 1 MiB")}},
     {"PATCH", "/keys", patch_keys, API_WRITER,
      .help = "Changes the time to live of a batch of matching keys; repeat until `next` is null",
-     .answer = changed_answer, .query = {OF_PAGE("maximum keys to change per request")},
-     .members = {KEYS_TTL("time to live; null: no expiry", .least = 1, .is_needed = true,
+     .response = changed_response, .query = {PAGE_FIELDS("maximum keys to change per request")},
+     .members = {KEYS_TTL("time to live; null: no expiry", .min = 1, .is_required = true,
                           .may_be_null = true)}},
     {"DELETE", "/keys", delete_keys, API_WRITER,
      .help = "Deletes a batch of matching keys; repeat until `next` is null",
-     .answer = deleted_answer, .query = {OF_PAGE("maximum keys to delete per request")}},
+     .response = deleted_response, .query = {PAGE_FIELDS("maximum keys to delete per request")}},
     {"POST", "/keys/read", read_keys, API_READER,
      .help = "Returns values, versions and times to live of up to 1,000 keys",
-     .answer = read_answer, .query = {API_PROJECT}, .members = {NAMES}, .body_max = NAMES_BYTES},
+     .response = read_response, .query = {API_PROJECT}, .members = {NAMES},
+     .body_max = NAMES_BYTES},
     {"POST", "/keys/write", write_keys, API_WRITER,
      .help = "Sets up to 1,000 keys; each write succeeds or fails independently",
-     .answer = written_answer, .query = {API_PROJECT},
+     .response = written_response, .query = {API_PROJECT},
      .members = {API_FIELD("entries", LIST, "keys with their values", .members = written_entry,
-                           .is_needed = true, .least = 1, .most = PAGE_MAX)},
-     .body_max = KEYS_OBJECT_MAX},
+                           .is_required = true, .min = 1, .max = PAGE_MAX)},
+     .body_max = KEYS_BODY_MAX},
     {"POST", "/keys/delete", delete_named, API_WRITER,
-     .help = "Deletes up to 1,000 keys atomically", .answer = named_answer, .query = {API_PROJECT},
-     .members = {NAMES}, .body_max = NAMES_BYTES},
+     .help = "Deletes up to 1,000 keys atomically", .response = named_response,
+     .query = {API_PROJECT}, .members = {NAMES}, .body_max = NAMES_BYTES},
 };
 
-const struct api_theme api_keys = API_THEME(routes);
+const struct api_route_table api_keys = API_ROUTE_TABLE(routes);

@@ -6,7 +6,7 @@
 #include "base/shard_set.h"
 #include "node/http/api/api.h"
 
-enum { PAGE_MAX = 200, LISTED = 1000 /* names per PROJECT LIST */ };
+enum { PAGE_MAX = 200, LIST_COUNT = 1000 /* names per PROJECT LIST */ };
 
 /* --- one project ------------------------------------------------------------------------------ */
 
@@ -39,10 +39,10 @@ static void send_info(struct exchange *exchange, struct slice name) {
     link_send(&exchange->link, argv[2].size > 0 ? 4 : 2, argv);
 }
 
-static bool answer_project(struct exchange *exchange, struct slice name) {
+static bool respond_with_project(struct exchange *exchange, struct slice name) {
     struct slice reply;
     send_info(exchange, name);
-    if (!api_take(exchange, &reply)) {
+    if (!api_receive(exchange, &reply)) {
         return false;
     }
     struct buffer *out = api_json(exchange);
@@ -55,7 +55,7 @@ static bool answer_project(struct exchange *exchange, struct slice name) {
 
 /* Collects the smallest matching names that follow `after`, from an unordered listing. */
 struct search {
-    struct slice part;
+    struct slice substring;
     struct slice after;
     uint64_t limit;
     uint64_t found;       /* counts all matches, including those before `after` */
@@ -65,21 +65,22 @@ struct search {
     struct shard_set skipped;
 };
 
-static bool matches(struct slice name, struct slice part) {
-    for (size_t i = 0; i + part.size <= name.size; i++) {
+static bool matches(struct slice name, struct slice substring) {
+    for (size_t i = 0; i + substring.size <= name.size; i++) {
         size_t k = 0;
-        while (k < part.size && ascii_lower(name.data[i + k]) == ascii_lower(part.data[k])) {
+        while (k < substring.size &&
+               ascii_lower(name.data[i + k]) == ascii_lower(substring.data[k])) {
             k++;
         }
-        if (k == part.size) {
+        if (k == substring.size) {
             return true;
         }
     }
     return false;
 }
 
-static void keep(struct search *search, struct slice name) {
-    if (!matches(name, search->part)) {
+static void collect_name(struct search *search, struct slice name) {
+    if (!matches(name, search->substring)) {
         return;
     }
     search->found++;
@@ -101,23 +102,23 @@ static void keep(struct search *search, struct slice name) {
     search->names[at] = last;
 }
 
-static bool walk_all(struct exchange *exchange, struct search *search) {
+static bool scan_projects(struct exchange *exchange, struct search *search) {
     char cursor[24] = "0";
     char count[24];
-    snprintf(count, sizeof count, "%d", LISTED);
+    snprintf(count, sizeof count, "%d", LIST_COUNT);
     do {
         struct slice reply;
         const struct slice argv[] = {slice_of("PROJECT"), slice_of("LIST"),  slice_of("CURSOR"),
                                      slice_of(cursor),    slice_of("COUNT"), slice_of(count),
                                      slice_of("PARTIAL")};
-        if (!api_ask(exchange, search->is_partial ? 7 : 6, argv, &reply)) {
+        if (!api_call(exchange, search->is_partial ? 7 : 6, argv, &reply)) {
             return false;
         }
         (void)reply_next(&reply);
         struct slice next = reply_next(&reply).text;
         slice_to_text(next, cursor, sizeof cursor);
         for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
-            keep(search, reply_next(&reply).text);
+            collect_name(search, reply_next(&reply).text);
         }
         for (int64_t n = search->is_partial ? reply_next(&reply).integer : 0; n > 0; n--) {
             shard_set_add(&search->skipped, (unsigned)reply_next(&reply).integer);
@@ -128,13 +129,13 @@ static bool walk_all(struct exchange *exchange, struct search *search) {
 
 /* Limits concurrent searches, so that client commands wait for at most one short listing, however
  * many consoles are open. */
-static bool walk(struct exchange *exchange, struct search *search) {
+static bool search_projects(struct exchange *exchange, struct search *search) {
     if (!semaphore_acquire(&exchange->http->searches, LINK_WAIT_MS)) {
         return api_fail(exchange, 429, "BUSY", "too many concurrent project searches; try again");
     }
-    bool is_good = walk_all(exchange, search);
+    bool ok = scan_projects(exchange, search);
     semaphore_release(&exchange->http->searches);
-    return is_good;
+    return ok;
 }
 
 /* Skips projects that were deleted after the search. */
@@ -177,7 +178,7 @@ static bool put_found(struct exchange *exchange, const struct search *search) {
 static bool list_own(struct exchange *exchange) {
     struct slice reply;
     send_info(exchange, slice_make(NULL, 0));
-    if (!api_take(exchange, &reply)) {
+    if (!api_receive(exchange, &reply)) {
         return false;
     }
     struct buffer *out = api_json(exchange);
@@ -192,10 +193,10 @@ static bool list_own(struct exchange *exchange) {
 }
 
 static bool list_projects(struct exchange *exchange) {
-    struct search search = {.part = api_asked(exchange, "search")->text,
-                            .after = api_asked(exchange, "after")->text,
-                            .limit = api_asked(exchange, "limit")->number,
-                            .is_partial = api_asked(exchange, "partial")->number != 0};
+    struct search search = {.substring = api_param(exchange, "search")->text,
+                            .after = api_param(exchange, "after")->text,
+                            .limit = api_param(exchange, "limit")->number,
+                            .is_partial = api_param(exchange, "partial")->number != 0};
     if (!api_connect(exchange)) {
         return false;
     }
@@ -204,22 +205,22 @@ static bool list_projects(struct exchange *exchange) {
     }
     search.limit += search.limit == 0;
     search.names = mem_zalloc(search.limit + 1, sizeof search.names[0]);
-    bool is_good = walk(exchange, &search) && put_found(exchange, &search);
+    bool ok = search_projects(exchange, &search) && put_found(exchange, &search);
     for (uint64_t i = 0; i <= search.limit; i++) {
         buffer_free(&search.names[i]);
     }
     mem_free(search.names);
-    return is_good;
+    return ok;
 }
 
 static bool list_shard(struct exchange *exchange) {
-    struct api_word shard, limit;
+    struct api_number_text shard, limit;
     struct slice reply;
     const struct slice argv[] = {
         slice_of("PROJECT"), slice_of("LIST"),
-        slice_of("SHARD"),   api_number(&shard, api_asked(exchange, "shard")->number),
-        slice_of("COUNT"),   api_number(&limit, api_asked(exchange, "limit")->number)};
-    if (!api_connect(exchange) || !api_ask(exchange, 6, argv, &reply)) {
+        slice_of("SHARD"),   api_number(&shard, api_param(exchange, "shard")->number),
+        slice_of("COUNT"),   api_number(&limit, api_param(exchange, "limit")->number)};
+    if (!api_connect(exchange) || !api_call(exchange, 6, argv, &reply)) {
         return false;
     }
     struct buffer *out = api_json(exchange);
@@ -236,16 +237,17 @@ static bool list_shard(struct exchange *exchange) {
 }
 
 static bool get_project(struct exchange *exchange) {
-    return api_connect(exchange) && answer_project(exchange, api_asked(exchange, "name")->text);
+    return api_connect(exchange) &&
+           respond_with_project(exchange, api_param(exchange, "name")->text);
 }
 
 /* --- tokens in requests ----------------------------------------------------------------------- */
 
 /* Fills in READWRITE or READONLY and the optional EXPIRES. Returns the number of arguments. */
-static unsigned write_wish(const struct exchange *exchange, struct api_word *number,
-                           struct slice *argv) {
-    const struct api_value *expires = api_asked(exchange, "expires_ms");
-    argv[0] = api_asked(exchange, "access")->text;
+static unsigned add_token_arguments(const struct exchange *exchange, struct api_number_text *number,
+                                    struct slice *argv) {
+    const struct api_value *expires = api_param(exchange, "expires_ms");
+    argv[0] = api_param(exchange, "access")->text;
     argv[1] = slice_of("EXPIRES");
     argv[2] = api_number(number, expires->number);
     return expires->is_given && !expires->is_null ? 3 : 1;
@@ -261,12 +263,12 @@ static void put_new_token(struct buffer *out, struct slice text) {
 /* --- creating and changing projects ----------------------------------------------------------- */
 
 static bool create_project(struct exchange *exchange) {
-    const struct api_value *quota = api_asked(exchange, "quota_bytes");
-    const struct api_value *token = api_asked(exchange, "token");
+    const struct api_value *quota = api_param(exchange, "quota_bytes");
+    const struct api_value *token = api_param(exchange, "token");
     bool has_token = token->is_given && !token->is_null;
-    struct api_word number, expires;
+    struct api_number_text number, expires;
     struct slice argv[9] = {slice_of("PROJECT"), slice_of("CREATE"),
-                            api_asked(exchange, "name")->text};
+                            api_param(exchange, "name")->text};
     struct slice reply;
     unsigned argc = 3;
     if (quota->is_given) {
@@ -275,9 +277,9 @@ static bool create_project(struct exchange *exchange) {
     }
     if (has_token) {
         argv[argc++] = slice_of("TOKEN");
-        argc += write_wish(exchange, &expires, &argv[argc]);
+        argc += add_token_arguments(exchange, &expires, &argv[argc]);
     }
-    if (!api_connect(exchange) || !api_ask(exchange, argc, argv, &reply)) {
+    if (!api_connect(exchange) || !api_call(exchange, argc, argv, &reply)) {
         return false;
     }
     struct buffer *out = api_json(exchange);
@@ -291,20 +293,20 @@ static bool create_project(struct exchange *exchange) {
 }
 
 static bool patch_project(struct exchange *exchange) {
-    struct api_word quota;
+    struct api_number_text quota;
     struct slice reply;
-    struct slice name = api_asked(exchange, "name")->text;
+    struct slice name = api_param(exchange, "name")->text;
     const struct slice argv[] = {slice_of("PROJECT"), slice_of("SET-QUOTA"), name,
-                                 api_number(&quota, api_asked(exchange, "quota_bytes")->number)};
-    return api_connect(exchange) && api_ask(exchange, 4, argv, &reply) &&
-           answer_project(exchange, name);
+                                 api_number(&quota, api_param(exchange, "quota_bytes")->number)};
+    return api_connect(exchange) && api_call(exchange, 4, argv, &reply) &&
+           respond_with_project(exchange, name);
 }
 
 static bool delete_project(struct exchange *exchange) {
     const struct slice argv[] = {slice_of("PROJECT"), slice_of("DELETE"),
-                                 api_asked(exchange, "name")->text};
+                                 api_param(exchange, "name")->text};
     struct slice reply;
-    if (!api_connect(exchange) || !api_ask(exchange, 3, argv, &reply)) {
+    if (!api_connect(exchange) || !api_call(exchange, 3, argv, &reply)) {
         return false;
     }
     return reply_next(&reply).integer > 0 ||
@@ -319,15 +321,15 @@ static void put_token(struct buffer *out, struct slice *reply) {
     for (; fields > 0; fields--) {
         struct slice name = reply_next(reply).text;
         struct reply value = reply_next(reply);
-        bool is_end = slice_equal(name, slice_of("expires_ms"));
+        bool is_expiry = slice_equal(name, slice_of("expires_ms"));
         if (slice_equal(name, slice_of("id"))) {
             json_put_bytes(out, "id", value.text);
         } else if (slice_equal(name, slice_of("access"))) {
             bool is_reader = slice_equal(value.text, slice_of("READONLY"));
             json_put_text(out, "access", is_reader ? "readonly" : "readwrite");
         } else if (value.integer > 0) {
-            json_put_integer(out, is_end ? "expires_at_ms" : "created_at_ms", value.integer);
-        } else if (is_end) {
+            json_put_integer(out, is_expiry ? "expires_at_ms" : "created_at_ms", value.integer);
+        } else if (is_expiry) {
             json_put_null(out, "expires_at_ms");
         }
     }
@@ -336,9 +338,9 @@ static void put_token(struct buffer *out, struct slice *reply) {
 
 static bool list_tokens(struct exchange *exchange) {
     const struct slice argv[] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("LIST"),
-                                 api_asked(exchange, "project")->text};
+                                 api_param(exchange, "project")->text};
     struct slice reply;
-    if (!api_connect(exchange) || !api_ask(exchange, 4, argv, &reply)) {
+    if (!api_connect(exchange) || !api_call(exchange, 4, argv, &reply)) {
         return false;
     }
     struct buffer *out = api_json(exchange);
@@ -354,11 +356,11 @@ static bool list_tokens(struct exchange *exchange) {
 
 static bool add_token(struct exchange *exchange) {
     struct slice argv[7] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("ADD"),
-                            api_asked(exchange, "project")->text};
-    struct api_word expires;
+                            api_param(exchange, "project")->text};
+    struct api_number_text expires;
     struct slice reply;
-    unsigned argc = 4 + write_wish(exchange, &expires, &argv[4]);
-    if (!api_connect(exchange) || !api_ask(exchange, argc, argv, &reply)) {
+    unsigned argc = 4 + add_token_arguments(exchange, &expires, &argv[4]);
+    if (!api_connect(exchange) || !api_call(exchange, argc, argv, &reply)) {
         return false;
     }
     struct buffer *out = api_json(exchange);
@@ -371,10 +373,10 @@ static bool add_token(struct exchange *exchange) {
 
 static bool revoke_token(struct exchange *exchange) {
     const struct slice argv[] = {slice_of("PROJECT"), slice_of("TOKEN"), slice_of("REVOKE"),
-                                 api_asked(exchange, "project")->text,
-                                 api_asked(exchange, "id")->text};
+                                 api_param(exchange, "project")->text,
+                                 api_param(exchange, "id")->text};
     struct slice reply;
-    if (!api_connect(exchange) || !api_ask(exchange, 5, argv, &reply)) {
+    if (!api_connect(exchange) || !api_call(exchange, 5, argv, &reply)) {
         return false;
     }
     return reply_next(&reply).integer > 0 ||
@@ -383,94 +385,97 @@ static bool revoke_token(struct exchange *exchange) {
 
 /* --- routes ----------------------------------------------------------------------------------- */
 
-#define OF_TOKEN                                                                                   \
+#define TOKEN_FIELDS                                                                               \
     API_FIELD("access", CHOICE, "what the token allows", .choices = "readwrite readonly",          \
-              .is_needed = true),                                                                  \
+              .is_required = true),                                                                \
         API_FIELD("expires_ms", NUMBER, "token lifetime; null: until it is revoked",               \
-                  .most = INT64_MAX, .may_be_null = true)
+                  .max = INT64_MAX, .may_be_null = true)
 
-static const struct api_field of_token[] = {OF_TOKEN, {.name = NULL}};
+static const struct api_field token_fields[] = {TOKEN_FIELDS, {.name = NULL}};
 
-#define QUOTA(...) API_FIELD("quota_bytes", NUMBER, __VA_ARGS__, .most = INT64_MAX)
-#define NEEDED_NAME(parameter) API_FIELD(parameter, TEXT, "name of the project", .is_needed = true)
+#define QUOTA(...) API_FIELD("quota_bytes", NUMBER, __VA_ARGS__, .max = INT64_MAX)
+#define REQUIRED_NAME(parameter)                                                                   \
+    API_FIELD(parameter, TEXT, "name of the project", .is_required = true)
 
-static const struct api_field project_answer[] = {API_ALWAYS("name", API_TEXT),
-                                                  API_ALWAYS("keys", API_NUMBER),
-                                                  API_ALWAYS("used_bytes", API_NUMBER),
-                                                  API_ALWAYS("quota_bytes", API_NUMBER),
-                                                  API_ALWAYS("shard", API_NUMBER),
-                                                  API_ALWAYS("leader", API_NUMBER),
-                                                  API_FIELD("requests_per_second", DECIMAL, NULL),
-                                                  {.name = NULL}};
-static const struct api_field projects_answer[] = {
-    API_FIELD("projects", LIST, NULL, .members = project_answer, .is_needed = true),
+static const struct api_field project_response[] = {API_ALWAYS("name", API_TEXT),
+                                                    API_ALWAYS("keys", API_NUMBER),
+                                                    API_ALWAYS("used_bytes", API_NUMBER),
+                                                    API_ALWAYS("quota_bytes", API_NUMBER),
+                                                    API_ALWAYS("shard", API_NUMBER),
+                                                    API_ALWAYS("leader", API_NUMBER),
+                                                    API_FIELD("requests_per_second", DECIMAL, NULL),
+                                                    {.name = NULL}};
+static const struct api_field projects_response[] = {
+    API_FIELD("projects", LIST, NULL, .members = project_response, .is_required = true),
     API_ALWAYS("found", API_NUMBER),
     API_FIELD("unavailable_shards", NUMBERS,
               "the unavailable shards that were skipped because the request sets `partial`"),
     API_OR_NULL("next", API_TEXT),
     {.name = NULL}};
-static const struct api_field shard_answer[] = {
-    API_FIELD("names", LIST, "project names", .is_needed = true),
-    API_FIELD("more", FLAG, "whether `limit` cut the list short", .is_needed = true),
+static const struct api_field shard_response[] = {
+    API_FIELD("names", LIST, "project names", .is_required = true),
+    API_FIELD("more", FLAG, "whether `limit` cut the list short", .is_required = true),
     {.name = NULL}};
-static const struct api_field created_answer[] = {API_ALWAYS("name", API_TEXT),
-                                                  API_FIELD("id", TEXT, "token ID"),
-                                                  API_FIELD("token", TEXT, NULL),
-                                                  {.name = NULL}};
-static const struct api_field token_answer[] = {
+static const struct api_field created_response[] = {API_ALWAYS("name", API_TEXT),
+                                                    API_FIELD("id", TEXT, "token ID"),
+                                                    API_FIELD("token", TEXT, NULL),
+                                                    {.name = NULL}};
+static const struct api_field token_response[] = {
     API_ALWAYS("id", API_TEXT),
-    API_FIELD("access", CHOICE, NULL, .choices = "readwrite readonly", .is_needed = true),
+    API_FIELD("access", CHOICE, NULL, .choices = "readwrite readonly", .is_required = true),
     API_FIELD("created_at_ms", NUMBER, NULL),
     API_OR_NULL("expires_at_ms", API_NUMBER),
     {.name = NULL}};
-static const struct api_field tokens_answer[] = {
-    API_FIELD("tokens", LIST, NULL, .members = token_answer, .is_needed = true), {.name = NULL}};
-static const struct api_field added_answer[] = {API_ALWAYS("project", API_TEXT),
-                                                API_ALWAYS("id", API_TEXT),
-                                                API_ALWAYS("token", API_TEXT),
-                                                {.name = NULL}};
+static const struct api_field tokens_response[] = {
+    API_FIELD("tokens", LIST, NULL, .members = token_response, .is_required = true),
+    {.name = NULL}};
+static const struct api_field added_response[] = {API_ALWAYS("project", API_TEXT),
+                                                  API_ALWAYS("id", API_TEXT),
+                                                  API_ALWAYS("token", API_TEXT),
+                                                  {.name = NULL}};
 
 static const struct api_route routes[] = {
     {"GET", "/projects", list_projects, API_READER,
-     .help = "Lists projects by name; a token sees only its own project", .answer = projects_answer,
+     .help = "Lists projects by name; a token sees only its own project",
+     .response = projects_response,
      .query = {API_FIELD("search", TEXT, "case-insensitive substring of the name"),
                API_FIELD("after", TEXT, "`next` from the previous page"),
-               API_FIELD("limit", NUMBER, "maximum projects per page", .most = PAGE_MAX,
-                         .initial = 100),
+               API_FIELD("limit", NUMBER, "maximum projects per page", .max = PAGE_MAX,
+                         .default_value = 100),
                API_FIELD("partial", FLAG, "skip shards that have no leader instead of failing")}},
     {"POST", "/projects", create_project, API_SERVICE,
      .help = "Creates a project; its token is shown only once", .status = 201,
-     .answer = created_answer,
-     .members = {API_FIELD("name", TEXT, "project name", .is_needed = true, .least = 1),
+     .response = created_response,
+     .members = {API_FIELD("name", TEXT, "project name", .is_required = true, .min = 1),
                  QUOTA("maximum total size of the project's keys and values, in bytes; default: "
                        "default_quota"),
                  API_FIELD("token", OBJECT, "also create a token", .may_be_null = true,
-                           .members = of_token)}},
+                           .members = token_fields)}},
     {"GET", "/projects/names", list_shard, API_SERVICE,
      .help = "Lists the project names of one shard from any replica, even without a quorum",
-     .answer = shard_answer,
-     .query = {API_FIELD("shard", NUMBER, "shard number", .most = LIMIT_SHARDS - 1),
-               API_FIELD("limit", NUMBER, "maximum number of names", .least = 1, .most = LISTED,
-                         .initial = 100)}},
+     .response = shard_response,
+     .query = {API_FIELD("shard", NUMBER, "shard number", .max = LIMIT_SHARDS - 1),
+               API_FIELD("limit", NUMBER, "maximum number of names", .min = 1, .max = LIST_COUNT,
+                         .default_value = 100)}},
     {"GET", "/project", get_project, API_READER,
-     .help = "Returns a project's size, quota and request rate", .answer = project_answer,
+     .help = "Returns a project's size, quota and request rate", .response = project_response,
      .query = {API_FIELD("name", TEXT, "project name; optional with a project token")}},
     {"PATCH", "/project", patch_project, API_PLATFORM, .help = "Changes a project's quota",
-     .answer = project_answer, .query = {NEEDED_NAME("name")},
+     .response = project_response, .query = {REQUIRED_NAME("name")},
      .members = {QUOTA("maximum total size of the project's keys and values, in bytes",
-                       .is_needed = true)}},
+                       .is_required = true)}},
     {"DELETE", "/project", delete_project, API_PLATFORM,
      .help = "Deletes a project with all its keys and tokens", .status = 204,
-     .query = {NEEDED_NAME("name")}},
+     .query = {REQUIRED_NAME("name")}},
     {"GET", "/tokens", list_tokens, API_PLATFORM,
-     .help = "Lists a project's tokens without their secrets", .answer = tokens_answer,
-     .query = {NEEDED_NAME("project")}},
+     .help = "Lists a project's tokens without their secrets", .response = tokens_response,
+     .query = {REQUIRED_NAME("project")}},
     {"POST", "/tokens", add_token, API_PLATFORM,
-     .help = "Creates a token, which is shown only once", .status = 201, .answer = added_answer,
-     .query = {NEEDED_NAME("project")}, .members = {OF_TOKEN}},
+     .help = "Creates a token, which is shown only once", .status = 201, .response = added_response,
+     .query = {REQUIRED_NAME("project")}, .members = {TOKEN_FIELDS}},
     {"DELETE", "/tokens", revoke_token, API_PLATFORM, .help = "Revokes a token", .status = 204,
-     .query = {NEEDED_NAME("project"),
-               API_FIELD("id", TEXT, "token ID from the token list", .is_needed = true)}},
+     .query = {REQUIRED_NAME("project"),
+               API_FIELD("id", TEXT, "token ID from the token list", .is_required = true)}},
 };
 
-const struct api_theme api_projects = API_THEME(routes);
+const struct api_route_table api_projects = API_ROUTE_TABLE(routes);

@@ -13,7 +13,7 @@
 /* --- the caller's identity -------------------------------------------------------------------- */
 
 /* Each flag mirrors the permission of the commands that implement the action. */
-static void put_rights(struct buffer *out, const struct identity *who) {
+static void put_permissions(struct buffer *out, const struct identity *who) {
     bool is_platform = permission_of(who->role, VERB_ADMIN | VERB_PLATFORM) == PERMISSION_GIVEN;
     bool is_service = permission_of(who->role, VERB_SERVICE) == PERMISSION_GIVEN;
     json_open(out, "may", '{');
@@ -48,7 +48,7 @@ static void put_public_url(struct buffer *out, const struct config_url *url) {
     }
 }
 
-static bool answer(struct exchange *exchange, bool with_session) {
+static bool respond_with_identity(struct exchange *exchange, bool with_session) {
     const struct http *http = exchange->http;
     const struct pass *pass = &exchange->pass;
     struct buffer *out = api_json(exchange);
@@ -64,7 +64,7 @@ static bool answer(struct exchange *exchange, bool with_session) {
     json_put_unsigned(out, "node", http->node_id);
     json_put_text(out, "cluster", http->cluster);
     json_put_text(out, "version", release_name());
-    put_rights(out, &pass->who);
+    put_permissions(out, &pass->who);
     put_nodes(out, exchange->http);
     put_public_url(out, &http->policy.public_url);
     if (with_session) {
@@ -81,7 +81,7 @@ static bool answer(struct exchange *exchange, bool with_session) {
 
 /* --- signing in ------------------------------------------------------------------------------- */
 
-static bool begin(struct exchange *exchange) {
+static bool init_session_token(struct exchange *exchange) {
     struct pass *pass = &exchange->pass;
     pass->since_s = clock_wall_ms() / 1000;
     pass->until_s = pass->since_s + PASS_LIFETIME_S;
@@ -91,16 +91,17 @@ static bool begin(struct exchange *exchange) {
 
 static bool begin_session(struct exchange *exchange) {
     if (!exchange->http->policy.has_auth) {
-        return answer(exchange, false);
+        return respond_with_identity(exchange, false);
     }
-    struct slice user = api_asked(exchange, "user")->text;
+    struct slice user = api_param(exchange, "user")->text;
     exchange->pass = (struct pass){.who = {.role = ROLE_NONE}};
     exchange->login.size = 0; /* sign-in ignores the Authorization header */
     exchange->user_size = user.size;
     buffer_append_slice(&exchange->login, user);
     buffer_put_u8(&exchange->login, ':');
-    buffer_append_slice(&exchange->login, api_asked(exchange, "secret")->text);
-    return api_connect(exchange) && begin(exchange) && answer(exchange, true);
+    buffer_append_slice(&exchange->login, api_param(exchange, "secret")->text);
+    return api_connect(exchange) && init_session_token(exchange) &&
+           respond_with_identity(exchange, true);
 }
 
 /* --- existing sessions ------------------------------------------------------------------------ */
@@ -111,12 +112,12 @@ static bool is_valid(struct exchange *exchange) {
     const struct slice argv[] = {slice_of(who->role == ROLE_TOKEN ? "PROJECT" : "CLIENT"),
                                  slice_of("INFO")};
     struct slice reply;
-    return who->token == 0 || (api_connect(exchange) && api_ask(exchange, 2, argv, &reply));
+    return who->token == 0 || (api_connect(exchange) && api_call(exchange, 2, argv, &reply));
 }
 
 static bool get_session(struct exchange *exchange) {
     if (exchange->login.size > 0) {
-        return api_connect(exchange) && answer(exchange, false);
+        return api_connect(exchange) && respond_with_identity(exchange, false);
     }
     if (!is_valid(exchange)) {
         if (exchange->reply.status != 401 && exchange->reply.status != 404) {
@@ -124,7 +125,7 @@ static bool get_session(struct exchange *exchange) {
         }
         exchange->pass = (struct pass){.who = {.role = ROLE_NONE}};
     }
-    return answer(exchange, false);
+    return respond_with_identity(exchange, false);
 }
 
 static bool renew_session(struct exchange *exchange) {
@@ -142,7 +143,7 @@ static bool renew_session(struct exchange *exchange) {
         return false;
     }
     pass->until_s = now_s + PASS_LIFETIME_S;
-    return answer(exchange, true);
+    return respond_with_identity(exchange, true);
 }
 
 static bool end_session(struct exchange *exchange) {
@@ -159,23 +160,23 @@ static bool end_session(struct exchange *exchange) {
 static const char login_missing[] =
     "signing in requires \"user\" (a credential or a project) and \"secret\"";
 
-static const struct api_field rights[] = {
+static const struct api_field permission_fields[] = {
     API_ALWAYS("cluster", API_FLAG), API_ALWAYS("projects", API_FLAG),
     API_ALWAYS("create", API_FLAG),  API_ALWAYS("delete", API_FLAG),
     API_ALWAYS("quota", API_FLAG),   API_ALWAYS("tokens", API_FLAG),
     API_ALWAYS("write", API_FLAG),   {.name = NULL}};
 
-static const struct api_field session_answer[] = {
-    API_FIELD("auth", CHOICE, NULL, .choices = "off required", .is_needed = true),
+static const struct api_field session_response[] = {
+    API_FIELD("auth", CHOICE, NULL, .choices = "off required", .is_required = true),
     API_FIELD("role", CHOICE, NULL,
               .choices = "none open reader writer service admin platform backup monitor",
-              .is_needed = true),
+              .is_required = true),
     API_OR_NULL("project", API_TEXT),
     API_OR_NULL("expires_at_ms", API_NUMBER),
     API_ALWAYS("node", API_NUMBER),
     API_ALWAYS("cluster", API_TEXT),
     API_ALWAYS("version", API_TEXT),
-    API_FIELD("may", OBJECT, NULL, .members = rights, .is_needed = true),
+    API_FIELD("may", OBJECT, NULL, .members = permission_fields, .is_required = true),
     API_ALWAYS("nodes", API_LIST),
     API_FIELD("public_url", TEXT, "the node's http_public_url, if it is set"),
     API_FIELD("session", TEXT, "session token for Authorization: Bearer, returned on sign-in"),
@@ -184,19 +185,19 @@ static const struct api_field session_answer[] = {
 static const struct api_route routes[] = {
     {"GET", "/session", get_session, API_ANYBODY,
      .help = "Returns the caller's identity and role, and the API addresses of the other nodes",
-     .answer = session_answer},
+     .response = session_response},
     {"POST", "/session", begin_session, API_ANYBODY,
      .help = "Signs in and returns a session that every node accepts for ten minutes",
      .members = {API_FIELD("user", TEXT, "admin, service, a named credential or a project",
-                           .is_needed = true, .least = 1, .missing = login_missing),
+                           .is_required = true, .min = 1, .missing_message = login_missing),
                  API_FIELD("secret", TEXT, "the user's secret, or a token of the project",
-                           .is_needed = true, .missing = login_missing)},
-     .takes_secrets = true, .answer = session_answer},
+                           .is_required = true, .missing_message = login_missing)},
+     .has_secrets = true, .response = session_response},
     {"DELETE", "/session", end_session, API_AUTHENTICATED,
      .help = "Ends the session immediately on this node, and within a second on the others",
      .status = 204},
     {"POST", "/session/renew", renew_session, API_AUTHENTICATED,
-     .help = "Renews the session, for up to 12 hours after sign-in", .answer = session_answer},
+     .help = "Renews the session, for up to 12 hours after sign-in", .response = session_response},
 };
 
-const struct api_theme api_sessions = API_THEME(routes);
+const struct api_route_table api_sessions = API_ROUTE_TABLE(routes);

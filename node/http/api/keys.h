@@ -4,30 +4,30 @@
 #include "node/http/api/api.h"
 
 enum {
-    KEYS_SHOWN_MAX = 1024 * 1024,      /* a larger value is available only from /value */
-    KEYS_OBJECT_MAX = 8 * 1024 * 1024, /* limits a JSON body that contains values */
+    KEYS_INLINE_VALUE_MAX = 1024 * 1024, /* a larger value is available only from /value */
+    KEYS_BODY_MAX = 8 * 1024 * 1024,     /* limits a JSON body that contains values */
 };
 
-#define KEYS_TTL(...) API_FIELD("ttl_ms", NUMBER, __VA_ARGS__, .most = UINT64_C(1) << 53)
+#define KEYS_TTL(...) API_FIELD("ttl_ms", NUMBER, __VA_ARGS__, .max = UINT64_C(1) << 53)
 
 /* The response fields for a key's metadata. */
-#define KEYS_FACTS                                                                                 \
+#define KEYS_METADATA                                                                              \
     API_FIELD("size", NUMBER, "size of the value in bytes"), API_FIELD("version", NUMBER, NULL),   \
         API_FIELD("ttl_ms", NUMBER, NULL, .may_be_null = true)
 
 /* --- key metadata --- */
 
-struct key_facts {
+struct key_metadata {
     int64_t size;
-    int64_t left_ms; /* negative if the key does not expire */
+    int64_t ttl_ms;  /* negative if the key does not expire */
     int64_t version; /* 0 if the key does not exist */
 };
 
 /* Reads the metadata without the value. A missing key is not a failure. */
-bool key_look_at(struct exchange *exchange, struct slice key, struct key_facts *facts);
+bool key_read_metadata(struct exchange *exchange, struct slice key, struct key_metadata *metadata);
 /* Opens a JSON object for the key, which the caller closes. A NULL `value` is omitted. */
 void key_put(struct buffer *out, struct slice key, const struct slice *value,
-             const struct key_facts *facts);
+             const struct key_metadata *metadata);
 
 /* --- writing a key --- */
 
@@ -42,36 +42,36 @@ struct key_change {
     bool has_tags; /* the condition came as If-Match or If-None-Match */
 };
 
-enum { KEY_SET_WORDS = 9 };
+enum { KEY_SET_ARGUMENTS = 9 };
 /* Builds a SET command and returns its argument count. `numbers` stores the numeric arguments. */
-unsigned key_set_words(const struct key_change *change, struct slice words[KEY_SET_WORDS],
-                       struct api_word numbers[2]);
+unsigned key_set_arguments(const struct key_change *change, struct slice argv[KEY_SET_ARGUMENTS],
+                           struct api_number_text numbers[2]);
 
 /* --- reading many keys --- */
 
 /* Returns keys one at a time, but fetches them in batches, because a round trip for each key would
  * dominate the cost. */
-struct key_reading {
+struct key_reader {
     struct exchange *exchange;
     struct buffer keys; /* the names and sizes from key_reader_add() */
     size_t at;          /* offset of the next key */
     uint64_t value_max; /* larger values are omitted */
-    unsigned n_answers; /* received but not yet returned */
-    struct slice answers;
-    bool goes_singly; /* set after a value has grown and filled a reply */
-    bool has_failed;  /* the error response is written */
+    unsigned n_results; /* received but not yet returned */
+    struct slice results;
+    bool reads_one_by_one; /* set after a value has grown and filled a reply */
+    bool has_failed;       /* the error response is written */
 };
 
 struct key_read {
     struct slice key;
     bool has_value;
     struct slice value;
-    struct key_facts facts; /* read atomically with the value */
+    struct key_metadata metadata; /* read atomically with the value */
 };
 
 /* `size` is the last known size of the key's value. */
-void key_reading_add(struct key_reading *reading, struct slice key, uint64_t size);
+void key_reader_add(struct key_reader *reading, struct slice key, uint64_t size);
 /* Reads the next key, which is valid until the next call. Returns false at the end or on
  * failure. */
-bool key_reading_next(struct key_reading *reading, struct key_read *read);
-void key_reading_free(struct key_reading *reading);
+bool key_reader_next(struct key_reader *reading, struct key_read *read);
+void key_reader_free(struct key_reader *reading);

@@ -122,8 +122,8 @@ struct exchange {
     struct semaphore *session_permit;
 
     const struct api_route *route; /* NULL outside /api/ */
-    struct api_value *asked;       /* the values of the route's fields */
-    unsigned n_asked;
+    struct api_value *params;      /* the values of the route's fields */
+    unsigned n_params;
     unsigned element; /* the list element that is being read, from 1, for error messages */
 
     struct buffer received; /* the decoded body, or its current part */

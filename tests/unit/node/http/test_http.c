@@ -234,17 +234,17 @@ TEST(tags_name_versions) {
                  {"12", false}};
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct slice list = slice_of(cases[i].list);
-        assert_int_equal(tags_name(list, 12), cases[i].matches);
+        assert_int_equal(tags_match(list, 12), cases[i].matches);
     }
 }
 
 TEST(lists_of_tags_are_checked) {
     static const char *const bad[] = {"",       "12",       "\"12", "'12'",     "\"1\" \"2\"",
                                       "\"1\"2", "w/\"12\"", ",",    "\"1\", *", "W/"};
-    assert_int_equal(tags_read(slice_of("*")), TAGS_ANY);
-    assert_int_equal(tags_read(slice_of("\"1\", W/\"2\" , \"\"")), TAGS_LIST);
+    assert_int_equal(tags_parse(slice_of("*")), TAGS_ANY);
+    assert_int_equal(tags_parse(slice_of("\"1\", W/\"2\" , \"\"")), TAGS_LIST);
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
-        if (tags_read(slice_of(bad[i])) != TAGS_BAD) {
+        if (tags_parse(slice_of(bad[i])) != TAGS_BAD) {
             fail_msg("'%s' was taken", bad[i]);
         }
     }
@@ -614,7 +614,7 @@ TEST(replies_are_measured_and_read) {
 static void put_members(struct buffer *out, const struct api_field *field) {
     const char *between = "{";
     for (; field->name != NULL; field++) {
-        buffer_printf(out, "%s\"%s\"%s", between, field->name, field->is_needed ? "" : "?");
+        buffer_printf(out, "%s\"%s\"%s", between, field->name, field->is_required ? "" : "?");
         bool is_list = field->type == API_LIST;
         if (is_list || field->members != NULL) {
             buffer_append_slice(out, slice_of(is_list ? ": [" : ": "));

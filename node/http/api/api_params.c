@@ -9,7 +9,7 @@
 #include "base/number.h"
 #include "node/http/api/api.h"
 
-static bool lists_texts(const struct api_field *field) {
+static bool is_string_list(const struct api_field *field) {
     return field->type == API_LIST && field->members == NULL;
 }
 
@@ -35,7 +35,7 @@ static struct names names_of(const struct api_field *fields, bool are_members) {
     size_t used = 0;
     for (; fields->name != NULL && used < sizeof names.text; fields++) {
         bool may_be_bytes = are_members && (fields->type == API_TEXT ||
-                                            fields->type == API_CHOICE || lists_texts(fields));
+                                            fields->type == API_CHOICE || is_string_list(fields));
         used += (size_t)snprintf(names.text + used, sizeof names.text - used, "%s%s%s%s%s",
                                  used > 0 ? " " : "", fields->name, may_be_bytes ? " " : "",
                                  may_be_bytes ? fields->name : "", may_be_bytes ? "_base64" : "");
@@ -44,7 +44,7 @@ static struct names names_of(const struct api_field *fields, bool are_members) {
     return names;
 }
 
-static bool is_among(struct slice name, const struct names *names) {
+static bool contains_name(struct slice name, const struct names *names) {
     const char *rest = names->text;
     struct slice known;
     while ((known = next_word(&rest)).size > 0) {
@@ -67,10 +67,10 @@ static bool check_name(struct exchange *exchange, bool is_member, struct slice n
     const struct names names = names_of(fields, is_member);
     const struct names others = names_of(is_member ? route->query : route->members, !is_member);
     const char *what = is_member ? "member" : "parameter";
-    if (is_among(name, &names)) {
+    if (contains_name(name, &names)) {
         return true;
     }
-    if (is_among(name, &others)) {
+    if (contains_name(name, &others)) {
         return refuse(exchange, "'%.*s' belongs in the %s of this request, not in the %s",
                       (int)name.size, (const char *)name.data, is_member ? "query" : "body",
                       is_member ? "body" : "query");
@@ -94,12 +94,12 @@ static bool check_name(struct exchange *exchange, bool is_member, struct slice n
 static bool check_parameters(struct exchange *exchange) {
     struct slice rest = exchange->request->query;
     struct slice name, value;
-    bool is_good = true;
-    while (is_good && http_query_next(&rest, &name, &value)) {
-        bool is_against_caches = slice_equal(name, slice_of("_"));
-        is_good = is_against_caches || check_name(exchange, false, name, exchange->route->query);
+    bool ok = true;
+    while (ok && http_query_next(&rest, &name, &value)) {
+        bool is_cache_buster = slice_equal(name, slice_of("_"));
+        ok = is_cache_buster || check_name(exchange, false, name, exchange->route->query);
     }
-    return is_good;
+    return ok;
 }
 
 /* Reads the next member of a validated JSON object, and decodes its name. */
@@ -115,88 +115,86 @@ static bool check_members(struct exchange *exchange, struct slice object,
     struct json_cursor cursor = json_cursor_make(object, true);
     struct buffer name = {0};
     struct slice value;
-    bool is_good = true;
-    while (is_good && next_member(&cursor, &name, &value)) {
-        is_good = check_name(exchange, true, buffer_slice(&name), fields);
+    bool ok = true;
+    while (ok && next_member(&cursor, &name, &value)) {
+        ok = check_name(exchange, true, buffer_slice(&name), fields);
     }
     buffer_free(&name);
-    return is_good;
+    return ok;
 }
 
 /* --- values ----------------------------------------------------------------------------------- */
 
 /* A choice is case-insensitive in the body, but not in the query. */
-static bool take_choice(struct exchange *exchange, struct api_value *value, bool is_member) {
+static bool parse_choice(struct exchange *exchange, struct api_value *value, bool is_member) {
     const char *quote = is_member ? "\"" : "";
     const char *rest = value->field->choices;
     char list[256];
     size_t used = 0;
     struct slice word;
-    for (uint64_t place = 0; (word = next_word(&rest)).size > 0; place++) {
+    for (uint64_t index = 0; (word = next_word(&rest)).size > 0; index++) {
         char known[32];
         slice_to_text(word, known, sizeof known);
         if (is_member ? slice_equal_nocase(value->text, known) : slice_equal(value->text, word)) {
-            value->number = place;
+            value->number = index;
             return true;
         }
-        const char *between = place == 0 ? "" : *rest != '\0' ? ", " : " or ";
-        used += (size_t)snprintf(list + used, sizeof list - used, "%s%s%s%s", between, quote, known,
-                                 quote);
+        const char *separator = index == 0 ? "" : *rest != '\0' ? ", " : " or ";
+        used += (size_t)snprintf(list + used, sizeof list - used, "%s%s%s%s", separator, quote,
+                                 known, quote);
         ASSERT(used < sizeof list);
     }
     return refuse(exchange, "%s is %s", value->field->name, list);
 }
 
-static bool is_no(struct slice text) {
+static bool is_false(struct slice text) {
     return slice_equal_nocase(text, "0") || slice_equal_nocase(text, "false") ||
            slice_equal_nocase(text, "no");
 }
 
-static bool take_place(struct exchange *exchange, struct api_value *value) {
+static bool parse_cursor(struct exchange *exchange, struct api_value *value) {
     uint8_t *bytes = value->bytes.data;
-    bool is_good = value->text.size % 2 == 0;
-    for (size_t i = 0; i + 1 < value->text.size && is_good; i += 2) {
+    bool ok = value->text.size % 2 == 0;
+    for (size_t i = 0; i + 1 < value->text.size && ok; i += 2) {
         uint64_t byte;
-        is_good = number_parse_hex(slice_make(bytes + i, 2), &byte);
+        ok = number_parse_hex(slice_make(bytes + i, 2), &byte);
         bytes[i / 2] = (uint8_t)byte; /* unused if the digits are invalid */
     }
     value->text.size /= 2;
-    return is_good ||
-           refuse(exchange, "the parameter %s must be the `next` value of the previous page",
-                  value->field->name);
+    return ok || refuse(exchange, "the parameter %s must be the `next` value of the previous page",
+                        value->field->name);
 }
 
-static bool take_number(const struct api_field *field, bool is_number, int64_t number,
+static bool check_range(const struct api_field *field, bool is_number, int64_t number,
                         uint64_t *to) {
     *to = (uint64_t)number;
-    return is_number &&
-           (field->may_be_negative || (number >= 0 && (uint64_t)number <= field->most));
+    return is_number && (field->may_be_negative || (number >= 0 && (uint64_t)number <= field->max));
 }
 
-static bool take_parameter(struct exchange *exchange, struct api_value *value) {
+static bool parse_parameter(struct exchange *exchange, struct api_value *value) {
     const struct api_field *field = value->field;
     struct slice query = exchange->request->query;
     int64_t number = -1;
     value->is_given = http_query_has(query, field->name);
-    bool is_sound = !value->is_given || http_query_get(query, field->name, &value->bytes);
+    bool is_decoded = !value->is_given || http_query_get(query, field->name, &value->bytes);
     value->text = buffer_slice(&value->bytes);
     if (field->type == API_NUMBER && value->is_given) {
-        bool is_number = is_sound && number_parse_integer(value->text, &number);
-        return take_number(field, is_number, number, &value->number) ||
+        bool is_number = is_decoded && number_parse_integer(value->text, &number);
+        return check_range(field, is_number, number, &value->number) ||
                refuse(exchange, "the parameter %s is not an integer from 0 to %" PRIu64,
-                      field->name, field->most);
+                      field->name, field->max);
     }
-    if (!is_sound) {
+    if (!is_decoded) {
         return refuse(exchange, "the parameter %s has an invalid percent escape", field->name);
     }
-    if (field->is_needed && value->text.size == 0) {
+    if (field->is_required && value->text.size == 0) {
         return refuse(exchange, "the parameter %s is missing or empty", field->name);
     }
     value->number =
-        field->type == API_FLAG ? value->is_given && !is_no(value->text) : value->number;
-    return (field->type != API_PLACE || take_place(exchange, value)) &&
+        field->type == API_FLAG ? value->is_given && !is_false(value->text) : value->number;
+    return (field->type != API_CURSOR || parse_cursor(exchange, value)) &&
            (field->type != API_CHOICE || value->text.size == 0 ||
-            take_choice(exchange, value, false));
+            parse_choice(exchange, value, false));
 }
 
 /* Finds a member's raw value. The last duplicate wins, as in other JSON parsers. */
@@ -216,7 +214,7 @@ static bool find_member(struct slice object, const char *name, struct slice *raw
 }
 
 /* Reads a string from NAME, or bytes from NAME_base64. */
-static bool take_text(struct exchange *exchange, struct slice object, struct api_value *value) {
+static bool parse_text(struct exchange *exchange, struct slice object, struct api_value *value) {
     const char *name = value->field->name;
     struct buffer text = {0};
     struct slice raw;
@@ -231,16 +229,16 @@ static bool take_text(struct exchange *exchange, struct slice object, struct api
     if (!value->is_given) {
         return true;
     }
-    bool is_good = raw.data[0] == '"' && json_decode_string(raw, &text) &&
-                   base64_decode(buffer_slice(&text), &value->bytes);
+    bool ok = raw.data[0] == '"' && json_decode_string(raw, &text) &&
+              base64_decode(buffer_slice(&text), &value->bytes);
     buffer_free(&text);
-    return is_good || refuse(exchange, "%s is not valid base64", other);
+    return ok || refuse(exchange, "%s is not valid base64", other);
 }
 
-static bool take_members(struct exchange *exchange, struct slice object,
-                         const struct api_field *fields);
+static bool parse_members(struct exchange *exchange, struct slice object,
+                          const struct api_field *fields);
 
-static bool take_raw(struct exchange *exchange, struct slice raw, struct api_value *value) {
+static bool parse_raw(struct exchange *exchange, struct slice raw, struct api_value *value) {
     const struct api_field *field = value->field;
     int64_t number = -1;
     value->is_null = field->may_be_null && slice_equal(raw, slice_of("null"));
@@ -249,32 +247,32 @@ static bool take_raw(struct exchange *exchange, struct slice raw, struct api_val
     }
     if (field->type == API_OBJECT) {
         return raw.data[0] == '{' ? check_members(exchange, raw, field->members) &&
-                                        take_members(exchange, raw, field->members)
+                                        parse_members(exchange, raw, field->members)
                                   : refuse(exchange, "%s is not an object", field->name);
     }
     bool is_number = number_parse_integer(raw, &number);
-    if (!take_number(field, is_number, number, &value->number)) {
+    if (!check_range(field, is_number, number, &value->number)) {
         return field->may_be_negative ? refuse(exchange, "%s is not a 64-bit integer", field->name)
                                       : refuse(exchange, "%s is not an integer from 0 to %" PRIu64,
-                                               field->name, field->most);
+                                               field->name, field->max);
     }
-    return value->number >= field->least ||
-           refuse(exchange, "%s must be at least %" PRIu64, field->name, field->least);
+    return value->number >= field->min ||
+           refuse(exchange, "%s must be at least %" PRIu64, field->name, field->min);
 }
 
 /* Checks only the array's length. api_list_next() validates each element. */
-static bool take_list(struct exchange *exchange, struct slice object, struct api_value *value) {
+static bool parse_list(struct exchange *exchange, struct slice object, struct api_value *value) {
     const struct api_field *field = value->field;
     char other[64];
     struct slice element;
     uint64_t n = 0;
     value->is_given = find_member(object, field->name, &value->text);
-    if (!value->is_given && lists_texts(field)) {
+    if (!value->is_given && is_string_list(field)) {
         snprintf(other, sizeof other, "%s_base64", field->name);
         value->is_base64 = value->is_given = find_member(object, other, &value->text);
     }
     if (!value->is_given) {
-        return !field->is_needed || refuse(exchange, "%s is missing", field->name);
+        return !field->is_required || refuse(exchange, "%s is missing", field->name);
     }
     if (value->text.data[0] != '[') {
         return refuse(exchange, "%s is not an array", field->name);
@@ -283,50 +281,50 @@ static bool take_list(struct exchange *exchange, struct slice object, struct api
     while (json_next_element(&cursor, &element)) {
         n++;
     }
-    return (n >= field->least && n <= field->most) ||
+    return (n >= field->min && n <= field->max) ||
            refuse(exchange, "%s must have %" PRIu64 " to %" PRIu64 " elements, not %" PRIu64,
-                  field->name, field->least, field->most, n);
+                  field->name, field->min, field->max, n);
 }
 
-static bool take_member(struct exchange *exchange, struct slice object, struct api_value *value) {
+static bool parse_member(struct exchange *exchange, struct slice object, struct api_value *value) {
     const struct api_field *field = value->field;
     bool is_text = field->type == API_TEXT || field->type == API_CHOICE;
     struct slice raw;
     if (field->type == API_LIST) {
-        return take_list(exchange, object, value);
+        return parse_list(exchange, object, value);
     }
     if (is_text) {
-        if (!take_text(exchange, object, value)) {
+        if (!parse_text(exchange, object, value)) {
             return false;
         }
         value->text = buffer_slice(&value->bytes);
     } else {
         value->is_given = find_member(object, field->name, &raw);
-        if (value->is_given && !take_raw(exchange, raw, value)) {
+        if (value->is_given && !parse_raw(exchange, raw, value)) {
             return false;
         }
     }
-    if (field->type == API_CHOICE && (value->is_given || field->is_needed)) {
-        return take_choice(exchange, value, true);
+    if (field->type == API_CHOICE && (value->is_given || field->is_required)) {
+        return parse_choice(exchange, value, true);
     }
-    bool is_there = value->is_given && (!is_text || value->text.size >= field->least);
-    return !field->is_needed || is_there ||
-           (field->missing != NULL ? refuse(exchange, "%s", field->missing)
-                                   : refuse(exchange, "%s is missing", field->name));
+    bool is_present = value->is_given && (!is_text || value->text.size >= field->min);
+    return !field->is_required || is_present ||
+           (field->missing_message != NULL ? refuse(exchange, "%s", field->missing_message)
+                                           : refuse(exchange, "%s is missing", field->name));
 }
 
 /* --- the fields of a route -------------------------------------------------------------------- */
 
 static struct api_value *find_value(const struct exchange *exchange, const char *name) {
-    for (unsigned i = 0; i < exchange->n_asked; i++) {
-        if (strcmp(exchange->asked[i].field->name, name) == 0) {
-            return &exchange->asked[i];
+    for (unsigned i = 0; i < exchange->n_params; i++) {
+        if (strcmp(exchange->params[i].field->name, name) == 0) {
+            return &exchange->params[i];
         }
     }
     return NULL;
 }
 
-const struct api_value *api_asked(const struct exchange *exchange, const char *name) {
+const struct api_value *api_param(const struct exchange *exchange, const char *name) {
     const struct api_value *value = find_value(exchange, name);
     ASSERT(value != NULL);
     return value;
@@ -334,71 +332,71 @@ const struct api_value *api_asked(const struct exchange *exchange, const char *n
 
 static void add_values(struct exchange *exchange, const struct api_field *fields) {
     for (; fields->name != NULL; fields++) {
-        ASSERT(exchange->n_asked < 2 * API_FIELDS);
-        exchange->asked[exchange->n_asked++] =
-            (struct api_value){.field = fields, .number = fields->initial};
+        ASSERT(exchange->n_params < 2 * API_FIELDS);
+        exchange->params[exchange->n_params++] =
+            (struct api_value){.field = fields, .number = fields->default_value};
         if (fields->type == API_OBJECT) {
             add_values(exchange, fields->members);
         }
     }
 }
 
-static bool take_members(struct exchange *exchange, struct slice object,
-                         const struct api_field *fields) {
-    bool is_good = true;
-    for (; fields->name != NULL && is_good; fields++) {
-        is_good = take_member(exchange, object, find_value(exchange, fields->name));
+static bool parse_members(struct exchange *exchange, struct slice object,
+                          const struct api_field *fields) {
+    bool ok = true;
+    for (; fields->name != NULL && ok; fields++) {
+        ok = parse_member(exchange, object, find_value(exchange, fields->name));
     }
-    return is_good;
+    return ok;
 }
 
-static bool take_query(struct exchange *exchange, const struct api_field *fields) {
-    bool is_good = true;
-    for (; fields->name != NULL && is_good; fields++) {
-        is_good = take_parameter(exchange, find_value(exchange, fields->name));
+static bool parse_query(struct exchange *exchange, const struct api_field *fields) {
+    bool ok = true;
+    for (; fields->name != NULL && ok; fields++) {
+        ok = parse_parameter(exchange, find_value(exchange, fields->name));
     }
-    return is_good;
+    return ok;
 }
 
 /* --- lists ------------------------------------------------------------------------------------ */
 
 void api_list_begin(struct api_list *list, struct exchange *exchange, const char *name) {
-    *list = (struct api_list){.exchange = exchange, .list = api_asked(exchange, name)};
+    *list = (struct api_list){.exchange = exchange, .list = api_param(exchange, name)};
     list->cursor = json_cursor_make(list->list->text, true);
 }
 
-static void forget_element(struct api_list *list) {
+static void reset_element(struct api_list *list) {
     for (unsigned i = 0; i < API_FIELDS; i++) {
         list->values[i].bytes.size = 0;
         list->values[i] = (struct api_value){.bytes = list->values[i].bytes};
     }
 }
 
-static bool take_text_element(struct api_list *list, struct slice raw) {
+static bool parse_text_element(struct api_list *list, struct slice raw) {
     struct api_value *value = &list->values[0];
     struct buffer text = {0};
-    bool is_good = raw.data[0] == '"' && json_decode_string(raw, &text);
-    if (is_good && list->list->is_base64) {
-        is_good = base64_decode(buffer_slice(&text), &value->bytes);
+    bool ok = raw.data[0] == '"' && json_decode_string(raw, &text);
+    if (ok && list->list->is_base64) {
+        ok = base64_decode(buffer_slice(&text), &value->bytes);
     } else {
         buffer_append_slice(&value->bytes, buffer_slice(&text));
     }
     buffer_free(&text);
     value->text = buffer_slice(&value->bytes);
-    return is_good || refuse(list->exchange, "expected a valid %s",
-                             list->list->is_base64 ? "base64 string" : "string");
+    return ok || refuse(list->exchange, "expected a valid %s",
+                        list->list->is_base64 ? "base64 string" : "string");
 }
 
-static bool take_object_element(struct api_list *list, struct slice raw) {
+static bool parse_object_element(struct api_list *list, struct slice raw) {
     const struct api_field *fields = list->list->field->members;
-    bool is_good = raw.data[0] == '{' ? check_members(list->exchange, raw, fields)
-                                      : refuse(list->exchange, "expected a JSON object");
-    for (unsigned i = 0; is_good && fields[i].name != NULL; i++) {
+    bool ok = raw.data[0] == '{' ? check_members(list->exchange, raw, fields)
+                                 : refuse(list->exchange, "expected a JSON object");
+    for (unsigned i = 0; ok && fields[i].name != NULL; i++) {
         list->values[i].field = &fields[i];
-        list->values[i].number = fields[i].initial;
-        is_good = take_member(list->exchange, raw, &list->values[i]);
+        list->values[i].number = fields[i].default_value;
+        ok = parse_member(list->exchange, raw, &list->values[i]);
     }
-    return is_good;
+    return ok;
 }
 
 bool api_list_next(struct api_list *list) {
@@ -407,10 +405,10 @@ bool api_list_next(struct api_list *list) {
         return false;
     }
     list->exchange->element++;
-    forget_element(list);
-    list->is_bad = list->list->field->members != NULL ? !take_object_element(list, raw)
-                                                      : !take_text_element(list, raw);
-    return !list->is_bad;
+    reset_element(list);
+    list->is_invalid = list->list->field->members != NULL ? !parse_object_element(list, raw)
+                                                          : !parse_text_element(list, raw);
+    return !list->is_invalid;
 }
 
 const struct api_value *api_list_value(const struct api_list *list, const char *name) {
@@ -431,14 +429,14 @@ void api_list_end(struct api_list *list) {
 
 /* Some clients send {} to routes without a body. Any member is refused, because the client would
  * expect it to have an effect. */
-static bool take_idle_body(struct exchange *exchange) {
+static bool check_unused_body(struct exchange *exchange) {
     return !http_request_has_body(exchange->request) ||
            (http_take_body(exchange, API_SMALL_BODY) &&
             (!json_is_value(exchange->body) ||
              check_members(exchange, exchange->body, exchange->route->members)));
 }
 
-static bool take_object(struct exchange *exchange) {
+static bool parse_object(struct exchange *exchange) {
     const struct api_route *route = exchange->route;
     if (!http_take_body(exchange, route->body_max > 0 ? route->body_max : API_SMALL_BODY)) {
         return false;
@@ -448,7 +446,7 @@ static bool take_object(struct exchange *exchange) {
     return ((json_peek(&cursor) == '{' && json_is_value(exchange->body)) ||
             refuse(exchange, "the body is not a JSON object")) &&
            check_members(exchange, exchange->body, route->members) &&
-           take_members(exchange, exchange->body, route->members);
+           parse_members(exchange, exchange->body, route->members);
 }
 
 /* curl -F and HTML forms wrap a file in a multipart envelope, which the user does not mean to
@@ -465,11 +463,11 @@ static bool has_condition(const struct http_request *request) {
     return !is_read && (request->if_match.size > 0 || request->if_none_match.size > 0);
 }
 
-bool api_take_asked(struct exchange *exchange) {
+bool api_parse_params(struct exchange *exchange) {
     const struct api_route *route = exchange->route;
     add_values(exchange, route->query);
     add_values(exchange, route->members);
-    if (has_condition(exchange->request) && !route->knows_tags) {
+    if (has_condition(exchange->request) && !route->supports_etags) {
         return refuse(exchange,
                       "If-Match and If-None-Match are supported only for changes to a single key");
     }
@@ -480,11 +478,11 @@ bool api_take_asked(struct exchange *exchange) {
     if (!check_parameters(exchange)) {
         return false;
     }
-    bool is_idle = !route->takes_bytes && route->members[0].name == NULL;
-    bool has_object = !route->takes_bytes && !is_idle &&
-                      (!route->takes_secrets || exchange->http->policy.has_auth);
-    return (!is_idle || take_idle_body(exchange)) && take_query(exchange, route->query) &&
-           (!has_object || take_object(exchange));
+    bool expects_no_body = !route->has_raw_body && route->members[0].name == NULL;
+    bool has_object = !route->has_raw_body && !expects_no_body &&
+                      (!route->has_secrets || exchange->http->policy.has_auth);
+    return (!expects_no_body || check_unused_body(exchange)) &&
+           parse_query(exchange, route->query) && (!has_object || parse_object(exchange));
 }
 
 static void wipe(struct slice bytes) {
@@ -493,17 +491,17 @@ static void wipe(struct slice bytes) {
     }
 }
 
-void api_forget_asked(struct exchange *exchange) {
-    bool has_secrets = exchange->route != NULL && exchange->route->takes_secrets;
+void api_free_params(struct exchange *exchange) {
+    bool has_secrets = exchange->route != NULL && exchange->route->has_secrets;
     if (has_secrets && exchange->has_body) {
         wipe(exchange->body);
     }
-    for (unsigned i = 0; i < exchange->n_asked; i++) {
-        struct buffer *bytes = &exchange->asked[i].bytes;
+    for (unsigned i = 0; i < exchange->n_params; i++) {
+        struct buffer *bytes = &exchange->params[i].bytes;
         if (has_secrets) {
             wipe(buffer_slice(bytes));
         }
         buffer_free(bytes);
     }
-    exchange->n_asked = 0;
+    exchange->n_params = 0;
 }
