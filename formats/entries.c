@@ -12,8 +12,9 @@
 
 enum { DETECT_BYTES = 64 * 1024 };
 
-void entries_init(struct entries *entries, enum entries_form form, window_read read, void *data) {
-    *entries = (struct entries){.form = form};
+void entries_init(struct entries *entries, enum entries_format format, window_read read,
+                  void *data) {
+    *entries = (struct entries){.format = format};
     entries->table.sql.table = "keyv";
     window_init(&entries->window, ENTRIES_TEXT_MAX, read, data);
 }
@@ -26,7 +27,7 @@ void entries_free(struct entries *entries) {
     buffer_free(&entries->inner);
 }
 
-bool entry_settle(struct entry *entry, int64_t now_ms) {
+bool entry_resolve_expiry(struct entry *entry, int64_t now_ms) {
     if (entry->expires_ms == 0) {
         return true;
     }
@@ -35,7 +36,7 @@ bool entry_settle(struct entry *entry, int64_t now_ms) {
     return entry->ttl_ms > 0; /* a TTL of 0 would mean no expiry */
 }
 
-uint64_t entries_passed(const struct entries *entries) {
+uint64_t entries_consumed(const struct entries *entries) {
     return entries->window.passed + entries->window.at;
 }
 
@@ -48,7 +49,7 @@ static enum error_code refuse(const struct entries *entries, const char *reason,
 static enum error_code refuse_entry(struct entries *entries, size_t size, const char *reason,
                                     struct error *error) {
     enum error_code code = refuse(entries, reason, error);
-    window_pass(&entries->window, size);
+    window_consume(&entries->window, size);
     entries->window.resume = RESUME_NEXT_ENTRY;
     return code;
 }
@@ -60,11 +61,11 @@ static enum error_code skip_space(struct entries *entries, int *c, struct error 
             json_cursor_make(window_rest(&entries->window), entries->window.ended);
         json_skip_space(&cursor);
         *c = json_peek(&cursor);
-        window_pass(&entries->window, cursor.at);
+        window_consume(&entries->window, cursor.at);
         if (*c >= 0 || entries->window.ended) {
             return ERROR_NONE;
         }
-        enum error_code code = window_more(&entries->window, error);
+        enum error_code code = window_fill(&entries->window, error);
         if (code != ERROR_NONE) {
             return code;
         }
@@ -126,14 +127,14 @@ static enum error_code read_member(struct entries *entries, struct entry *entry,
         enum json_status status = scan_member(entries, &cursor, entry);
         if (status == JSON_OK) {
             enum error_code code = finish_entry(entries, entry, found, error);
-            window_pass(&entries->window, cursor.at);
+            window_consume(&entries->window, cursor.at);
             return code;
         }
         if (status == JSON_BAD) {
-            window_pass(&entries->window, cursor.at);
+            window_consume(&entries->window, cursor.at);
             return refuse(entries, cursor.reason, error);
         }
-        enum error_code code = window_more(&entries->window, error);
+        enum error_code code = window_fill(&entries->window, error);
         if (code != ERROR_NONE) {
             return code;
         }
@@ -157,19 +158,19 @@ static enum error_code find_line(struct entries *entries, struct slice *text, bo
             break;
         }
         scanned = left.size;
-        code = window_more(&entries->window, error);
+        code = window_fill(&entries->window, error);
     }
     return code;
 }
 
 /* Skips lines of prose, such as those around wrangler's JSON. *c is the next byte. */
-static enum error_code skip_words(struct entries *entries, int *c, struct error *error) {
+static enum error_code skip_trailer_text(struct entries *entries, int *c, struct error *error) {
     enum error_code code = skip_space(entries, c, error);
     while (code == ERROR_NONE && *c >= 0 && *c != '{' && *c != '[') {
         struct slice line;
         bool found;
         code = find_line(entries, &line, &found, error);
-        window_pass(&entries->window, found ? line.size : 0);
+        window_consume(&entries->window, found ? line.size : 0);
         code = code == ERROR_NONE ? skip_space(entries, c, error) : code;
     }
     return code;
@@ -177,10 +178,10 @@ static enum error_code skip_words(struct entries *entries, int *c, struct error 
 
 static enum error_code end_object(struct entries *entries, struct error *error) {
     int c;
-    window_pass(&entries->window, 1);
-    bool has_words = entries->form == ENTRIES_WRANGLER;
+    window_consume(&entries->window, 1);
+    bool may_have_trailer = entries->format == ENTRIES_WRANGLER;
     enum error_code code =
-        has_words ? skip_words(entries, &c, error) : skip_space(entries, &c, error);
+        may_have_trailer ? skip_trailer_text(entries, &c, error) : skip_space(entries, &c, error);
     if (code == ERROR_NONE && c == 'S' && wrangler_has_trailer(window_rest(&entries->window))) {
         return refuse(entries, "this is output of wrangler; import it with --format wrangler",
                       error);
@@ -188,7 +189,7 @@ static enum error_code end_object(struct entries *entries, struct error *error) 
     if (code == ERROR_NONE && c >= 0) {
         return refuse(
             entries,
-            has_words
+            may_have_trailer
                 ? "more JSON follows the first object; import the output of each wrangler command "
                   "separately"
                 : "unexpected data after the object; for one object per line use --format lines",
@@ -215,7 +216,7 @@ static enum error_code next_member(struct entries *entries, struct entry *entry,
                           error);
         }
         entries->is_open = true;
-        window_pass(&entries->window, 1);
+        window_consume(&entries->window, 1);
         code = skip_space(entries, &c, error);
         if (code != ERROR_NONE) {
             return code;
@@ -231,7 +232,7 @@ static enum error_code next_member(struct entries *entries, struct entry *entry,
                                 : "expected a comma or the end of the object",
                           error);
         }
-        window_pass(&entries->window, 1);
+        window_consume(&entries->window, 1);
         code = skip_space(entries, &c, error);
     }
     return code == ERROR_NONE ? read_member(entries, entry, found, error) : code;
@@ -260,7 +261,7 @@ static bool is_name(struct slice raw, const char *name) {
 }
 
 /* Decodes a string member into `out`. Returns NULL or an error message. */
-static const char *take_text(struct slice raw, bool is_base64, struct buffer *out) {
+static const char *parse_text(struct slice raw, bool is_base64, struct buffer *out) {
     out->size = 0;
     /* sqlite3 -json writes the cells of a numeric column without quotes. */
     if (!is_base64 && (raw.data[0] == '-' || isdigit(raw.data[0]))) {
@@ -296,19 +297,19 @@ static const char *refuse_member(struct entries *entries, struct slice name) {
 }
 
 /* Many tools write 64-bit numbers as strings. */
-static bool take_expiry(struct line *line, struct slice raw, int64_t unit_ms, int64_t *ms) {
+static bool parse_expiry(struct line *line, struct slice raw, int64_t unit_ms, int64_t *ms) {
     line->has_expiry_field = true;
     return field_parse_expiry(raw.data[0] == '"' ? slice_make(raw.data + 1, raw.size - 2) : raw,
                               unit_ms, ms);
 }
 
 /* Parses a member of another store's export format. *is_known is false for any other name. */
-static const char *take_foreign(struct entries *entries, struct line *line, struct slice name,
-                                struct slice value, bool *is_known) {
+static const char *parse_foreign_member(struct entries *entries, struct line *line,
+                                        struct slice name, struct slice value, bool *is_known) {
     *is_known = true;
     if (is_name(name, "expiration") || is_name(name, "expiration_ttl")) {
         int64_t *ms = is_name(name, "expiration") ? &line->expires_ms : &line->ttl_ms;
-        return take_expiry(line, value, 1000, ms)
+        return parse_expiry(line, value, 1000, ms)
                    ? NULL
                    : "expiration and expiration_ttl must be positive numbers of seconds";
     }
@@ -336,8 +337,8 @@ static const char *take_foreign(struct entries *entries, struct line *line, stru
     return NULL;
 }
 
-static const char *take_member(struct entries *entries, struct line *line, struct slice name,
-                               struct slice value) {
+static const char *parse_member(struct entries *entries, struct line *line, struct slice name,
+                                struct slice value) {
     static const char twice[] = "duplicate field";
     bool is_known;
     /* Tools that treat the lines as a table fill absent members with null. A null "value" is kept
@@ -354,7 +355,7 @@ static const char *take_member(struct entries *entries, struct line *line, struc
         }
         line->has_key = true;
         line->parts = has_parts ? value : line->parts;
-        return has_parts ? NULL : take_text(value, is_name(name, "key_base64"), &entries->key);
+        return has_parts ? NULL : parse_text(value, is_name(name, "key_base64"), &entries->key);
     }
     if (is_name(name, "value") || is_name(name, "value_base64")) {
         line->is_base64 = line->is_base64 || is_name(name, "value_base64");
@@ -366,7 +367,7 @@ static const char *take_member(struct entries *entries, struct line *line, struc
         return NULL;
     }
     if (is_name(name, "ttl_ms")) {
-        return take_expiry(line, value, 1, &line->ttl_ms)
+        return parse_expiry(line, value, 1, &line->ttl_ms)
                    ? NULL
                    : "ttl_ms must be a positive number of milliseconds, or null";
     }
@@ -376,7 +377,7 @@ static const char *take_member(struct entries *entries, struct line *line, struc
                    ? NULL
                    : "invoke_kv_lines and invoke_kv_end must be integers";
     }
-    const char *reason = take_foreign(entries, line, name, value, &is_known);
+    const char *reason = parse_foreign_member(entries, line, name, value, &is_known);
     return is_known ? reason : refuse_member(entries, name);
 }
 
@@ -400,7 +401,7 @@ static const char *read_members(struct entries *entries, struct json_cursor *cur
             json_skip_value(cursor, &value) != JSON_OK) {
             return cursor->reason;
         }
-        reason = take_member(entries, line, name, value);
+        reason = parse_member(entries, line, name, value);
         json_skip_space(cursor);
         if (reason != NULL || json_peek(cursor) == '}') {
             cursor->at += reason == NULL;
@@ -413,7 +414,7 @@ static const char *read_members(struct entries *entries, struct json_cursor *cur
 }
 
 /* Converts a Deno KV entry. The value is typed if the key's parts are, and plain JSON otherwise. */
-static const char *take_deno(struct entries *entries, const struct line *line) {
+static const char *parse_deno(struct entries *entries, const struct line *line) {
     struct deno deno = {
         .out = &entries->key, .members = entries->deno_members, .yield = entries->window.yield};
     bool is_typed;
@@ -452,8 +453,8 @@ static const char *read_line(struct entries *entries, struct slice text, struct 
     if (!line->has_key || !line->has_value) {
         return "a key or a value is missing";
     }
-    return line->parts.size > 0 ? take_deno(entries, line)
-                                : take_text(line->value, line->is_base64, &entries->value);
+    return line->parts.size > 0 ? parse_deno(entries, line)
+                                : parse_text(line->value, line->is_base64, &entries->value);
 }
 
 static enum error_code end_lines(struct entries *entries, const struct line *line,
@@ -469,8 +470,8 @@ static enum error_code end_lines(struct entries *entries, const struct line *lin
     return ERROR_NONE;
 }
 
-static enum error_code take_line(struct entries *entries, const struct line *line, size_t size,
-                                 struct entry *entry, bool *found, struct error *error) {
+static enum error_code parse_line(struct entries *entries, const struct line *line, size_t size,
+                                  struct entry *entry, bool *found, struct error *error) {
     enum error_code code = ERROR_NONE;
     switch (line->kind) {
     case LINE_HEADER:
@@ -497,12 +498,12 @@ static enum error_code take_line(struct entries *entries, const struct line *lin
         code = finish_entry(entries, entry, found, error);
         break;
     }
-    window_pass(&entries->window, size);
+    window_consume(&entries->window, size);
     return code;
 }
 
 /* Checks that nothing follows the trailer. */
-static enum error_code expect_nothing(struct entries *entries, struct error *error) {
+static enum error_code expect_end(struct entries *entries, struct error *error) {
     int c;
     enum error_code code = skip_space(entries, &c, error);
     if (code == ERROR_NONE && c >= 0) {
@@ -532,12 +533,12 @@ static enum error_code next_line(struct entries *entries, struct entry *entry, b
         if (reason != NULL) {
             return refuse_entry(entries, text.size, reason, error);
         }
-        code = take_line(entries, &line, text.size, entry, found, error);
+        code = parse_line(entries, &line, text.size, entry, found, error);
         if (code != ERROR_NONE) {
             return code;
         }
     }
-    return entries->is_done ? expect_nothing(entries, error) : ERROR_NONE;
+    return entries->is_done ? expect_end(entries, error) : ERROR_NONE;
 }
 
 /* --- the array form --------------------------------------------------------------------------- */
@@ -552,7 +553,7 @@ static enum error_code read_element(struct entries *entries, struct entry *entry
             json_cursor_make(window_rest(&entries->window), entries->window.ended);
         enum json_status status = json_skip_value(&cursor, &text);
         if (status == JSON_MORE) {
-            enum error_code code = window_more(&entries->window, error);
+            enum error_code code = window_fill(&entries->window, error);
             if (code != ERROR_NONE) {
                 return code;
             }
@@ -566,7 +567,7 @@ static enum error_code read_element(struct entries *entries, struct entry *entry
             return refuse_entry(entries, cursor.at,
                                 reason != NULL ? reason : "expected a key and a value", error);
         }
-        return take_line(entries, &line, cursor.at, entry, found, error);
+        return parse_line(entries, &line, cursor.at, entry, found, error);
     }
 }
 
@@ -583,7 +584,7 @@ static enum error_code next_element(struct entries *entries, struct entry *entry
                           error);
         }
         entries->is_open = true;
-        window_pass(&entries->window, 1);
+        window_consume(&entries->window, 1);
         code = skip_space(entries, &c, error);
     }
     if (code != ERROR_NONE) {
@@ -596,7 +597,7 @@ static enum error_code next_element(struct entries *entries, struct entry *entry
 
 /* Skips the name and version that wrangler prints before the JSON. */
 static enum error_code skip_banner(struct entries *entries, int *c, struct error *error) {
-    enum error_code code = skip_words(entries, c, error);
+    enum error_code code = skip_trailer_text(entries, c, error);
     return code == ERROR_NONE && *c < 0 ? refuse(entries, "there is no JSON in the file", error)
                                         : code;
 }
@@ -609,7 +610,7 @@ static enum error_code next_of_wrangler(struct entries *entries, struct entry *e
         code = skip_banner(entries, &c, error);
     }
     if (code == ERROR_NONE && c == '[') {
-        entries->form = ENTRIES_ARRAY;
+        entries->format = ENTRIES_ARRAY;
         return next_element(entries, entry, found, error);
     }
     while (code == ERROR_NONE && !*found && !entries->is_done) {
@@ -622,7 +623,7 @@ static enum error_code next_of_wrangler(struct entries *entries, struct entry *e
             }
             entries->count--;
         }
-        const char *reason = wrangler_take_value(entries, entry, found);
+        const char *reason = wrangler_parse_value(entries, entry, found);
         code = reason != NULL ? refuse_entry(entries, 0, reason, error)
                : *found       ? finish_entry(entries, entry, found, error)
                               : ERROR_NONE;
@@ -650,7 +651,7 @@ static bool is_array(struct slice text) {
 
 /* A line with the members "key" and "value" is ambiguous: it could be one entry, or an object with
  * two keys. Export puts each key of an object on its own line. */
-static bool is_doubtful(struct slice text, bool *is_deno) {
+static bool is_ambiguous(struct slice text, bool *is_deno) {
     struct json_cursor cursor = json_cursor_make(text, true);
     struct slice name, value;
     bool has_key = false;
@@ -675,7 +676,7 @@ static enum error_code detect(struct entries *entries, struct error *error) {
     struct window *window = &entries->window;
     enum error_code code = skip_space(entries, &c, error);
     if (code == ERROR_NONE && window_rest(window).size < DETECT_BYTES && !window->ended) {
-        code = window_more(window, error);
+        code = window_fill(window, error);
     }
     if (code != ERROR_NONE) {
         return code;
@@ -685,29 +686,29 @@ static enum error_code detect(struct entries *entries, struct error *error) {
     if (advice != NULL) {
         return refuse(entries, advice, error);
     }
-    entries->form = is_lines(text)   ? ENTRIES_LINES
-                    : is_array(text) ? ENTRIES_ARRAY
-                                     : ENTRIES_OBJECT;
+    entries->format = is_lines(text)   ? ENTRIES_LINES
+                      : is_array(text) ? ENTRIES_ARRAY
+                                       : ENTRIES_OBJECT;
     bool is_deno = false;
-    if (entries->form == ENTRIES_OBJECT && c == '{' && is_doubtful(text, &is_deno)) {
-        entries->form = is_deno ? ENTRIES_LINES : ENTRIES_OBJECT;
+    if (entries->format == ENTRIES_OBJECT && c == '{' && is_ambiguous(text, &is_deno)) {
+        entries->format = is_deno ? ENTRIES_LINES : ENTRIES_OBJECT;
         return is_deno ? ERROR_NONE
                        : refuse(entries,
                                 "the format is ambiguous: use --format lines if this is one entry, "
                                 "or --format object if 'key' and 'value' are two keys to import",
                                 error);
     }
-    if (entries->form == ENTRIES_OBJECT && c >= 0 &&
+    if (entries->format == ENTRIES_OBJECT && c >= 0 &&
         (wrangler_is(text) || (c == '{' && window->ended && wrangler_has_trailer(text)))) {
-        entries->form = ENTRIES_WRANGLER;
+        entries->format = ENTRIES_WRANGLER;
         return ERROR_NONE;
     }
-    if (entries->form == ENTRIES_OBJECT && c >= 0 && c != '{' && c != '[') {
-        entries->table.form = table_detect(text, window->ended);
+    if (entries->format == ENTRIES_OBJECT && c >= 0 && c != '{' && c != '[') {
+        entries->table.format = table_detect(text, window->ended);
         entries->table.is_detected = true;
-        entries->form = ENTRIES_TABLE;
+        entries->format = ENTRIES_TABLE;
     }
-    return entries->form != ENTRIES_TABLE || entries->table.form != TABLE_NONE
+    return entries->format != ENTRIES_TABLE || entries->table.format != TABLE_NONE
                ? ERROR_NONE
                : refuse(entries,
                         "expected JSON, or a table whose first row is key,value; for a table "
@@ -720,10 +721,10 @@ static enum error_code next_row(struct entries *entries, struct entry *entry, bo
     enum error_code code = table_next(&entries->table, &entries->window, &entry->key, &entry->value,
                                       &entry->ttl_ms, found, error);
     if (code == ERROR_NONE && *found) {
-        const size_t *places = entries->table.columns.places;
+        const size_t *positions = entries->table.columns.positions;
         entry->has_expiry_field =
-            places[COLUMN_TTL] != ROW_CELLS || places[COLUMN_ENCODING] != ROW_CELLS;
-        entry->namespace_size = row_cell(&entries->table.row, places[COLUMN_NAMESPACE]).size;
+            positions[COLUMN_TTL] != ROW_CELLS || positions[COLUMN_ENCODING] != ROW_CELLS;
+        entry->namespace_size = row_cell(&entries->table.row, positions[COLUMN_NAMESPACE]).size;
         entry->expires_ms = entries->table.expires_ms;
         entries->n_converted += entries->table.is_converted;
         return finish_entry(entries, entry, found, error);
@@ -733,21 +734,21 @@ static enum error_code next_row(struct entries *entries, struct entry *entry, bo
     return code;
 }
 
-static enum error_code next_in_any_form(struct entries *entries, struct entry *entry, bool *found,
-                                        struct error *error) {
+static enum error_code next_in_any_format(struct entries *entries, struct entry *entry, bool *found,
+                                          struct error *error) {
     enum error_code code = ERROR_NONE;
     *found = false;
     *entry = (struct entry){.ttl_ms = 0};
     if (entries->is_done) {
         return ERROR_NONE;
     }
-    if (entries->form == ENTRIES_AUTO) {
+    if (entries->format == ENTRIES_AUTO) {
         code = detect(entries, error);
     }
     if (code != ERROR_NONE) {
         return code;
     }
-    switch (entries->form) {
+    switch (entries->format) {
     case ENTRIES_LINES:
         return next_line(entries, entry, found, error);
     case ENTRIES_ARRAY:
@@ -764,7 +765,7 @@ static enum error_code next_in_any_form(struct entries *entries, struct entry *e
 enum error_code entries_next(struct entries *entries, struct entry *entry, bool *found,
                              struct error *error) {
     entries->window.resume = RESUME_NEVER;
-    enum error_code code = next_in_any_form(entries, entry, found, error);
+    enum error_code code = next_in_any_format(entries, entry, found, error);
     entries->n_refused += code != ERROR_NONE;
     return code;
 }

@@ -31,7 +31,7 @@
 /* A value in the file takes at most this: 64 MiB in which each byte is escaped. */
 #define ENTRIES_TEXT_MAX (6 * LIMIT_VALUE_SIZE_MAX + 8 * MIB)
 
-enum entries_form {
+enum entries_format {
     ENTRIES_AUTO,
     ENTRIES_OBJECT,
     ENTRIES_LINES,
@@ -51,15 +51,15 @@ struct entry {
 };
 
 /* Converts expires_ms to a TTL. Returns false if the entry has expired. */
-bool entry_settle(struct entry *entry, int64_t now_ms);
+bool entry_resolve_expiry(struct entry *entry, int64_t now_ms);
 
 struct entries {
     struct window window;
-    enum entries_form form; /* AUTO until the first entry */
-    struct table table;     /* the caller sets table.form for ENTRIES_TABLE */
-    uint64_t count;         /* entries returned so far */
-    uint64_t n_converted;   /* entries that contained a type that JSON lacks */
-    uint64_t n_lossy;       /* wrangler values that contain U+FFFD in place of binary data */
+    enum entries_format format; /* AUTO until the first entry */
+    struct table table;         /* the caller sets table.form for ENTRIES_TABLE */
+    uint64_t count;             /* entries returned so far */
+    uint64_t n_converted;       /* entries that contained a type that JSON lacks */
+    uint64_t n_lossy;           /* wrangler values that contain U+FFFD in place of binary data */
     uint64_t n_refused;
     enum deno_members deno_members;
     bool has_header;
@@ -73,7 +73,8 @@ struct entries {
     char reason[160]; /* for a message */
 };
 
-void entries_init(struct entries *entries, enum entries_form form, window_read read, void *data);
+void entries_init(struct entries *entries, enum entries_format format, window_read read,
+                  void *data);
 void entries_free(struct entries *entries);
 
 /* Reads the next entry, which is valid until the next call. *found is false at the end. Returns
@@ -82,15 +83,15 @@ void entries_free(struct entries *entries);
 enum error_code entries_next(struct entries *entries, struct entry *entry, bool *found,
                              struct error *error);
 /* Returns the number of input bytes consumed. */
-uint64_t entries_passed(const struct entries *entries);
+uint64_t entries_consumed(const struct entries *entries);
 
 /* The Node.js package keeps unfinished uploads and the tickets of lock waiters in temporary keys
  * (client/nodejs/lib/internal-keys.js). They are not a project's data, so exports skip them. */
 bool entries_is_internal_key(struct slice key);
 
 /* For output, ENTRIES_TABLE means CSV with a header row. */
-void entries_write_header(struct buffer *out, enum entries_form form);
+void entries_write_header(struct buffer *out, enum entries_format format);
 /* Returns ERROR_INVALID if the format cannot represent the entry. */
-enum error_code entries_write(struct buffer *out, enum entries_form form, const struct entry *entry,
-                              bool is_first, struct error *error);
-void entries_write_end(struct buffer *out, enum entries_form form, uint64_t count);
+enum error_code entries_write(struct buffer *out, enum entries_format format,
+                              const struct entry *entry, bool is_first, struct error *error);
+void entries_write_end(struct buffer *out, enum entries_format format, uint64_t count);

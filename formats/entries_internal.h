@@ -27,4 +27,4 @@ bool wrangler_open_inner(struct entries *entries, const struct entry *member);
 bool wrangler_next_inner(struct entries *entries, struct entry *entry);
 /* Decodes the entry's JSON value: a string, null (*found is false), or either of them inside
  * {"value": ...}. Returns NULL, or an error message for anything else. */
-const char *wrangler_take_value(struct entries *entries, struct entry *entry, bool *found);
+const char *wrangler_parse_value(struct entries *entries, struct entry *entry, bool *found);

@@ -50,7 +50,7 @@ bool wrangler_next_inner(struct entries *entries, struct entry *entry) {
     return true;
 }
 
-const char *wrangler_take_value(struct entries *entries, struct entry *entry, bool *found) {
+const char *wrangler_parse_value(struct entries *entries, struct entry *entry, bool *found) {
     struct slice raw = entry->value;
     struct slice name, member;
     if (raw.data[0] == '{') {

@@ -27,20 +27,20 @@ bool entries_is_internal_key(struct slice key) {
     return key.size >= sizeof prefix - 1 && memcmp(key.data, prefix, sizeof prefix - 1) == 0;
 }
 
-void entries_write_header(struct buffer *out, enum entries_form form) {
-    if (form == ENTRIES_LINES) {
+void entries_write_header(struct buffer *out, enum entries_format format) {
+    if (format == ENTRIES_LINES) {
         buffer_put_text(out, "{\"" ENTRIES_HEADER "\":1}\n");
-    } else if (form == ENTRIES_TABLE) {
+    } else if (format == ENTRIES_TABLE) {
         buffer_put_text(out, "key,value,ttl_ms\n");
     } else {
         buffer_put_text(out, "{");
     }
 }
 
-void entries_write_end(struct buffer *out, enum entries_form form, uint64_t count) {
-    if (form == ENTRIES_LINES) {
+void entries_write_end(struct buffer *out, enum entries_format format, uint64_t count) {
+    if (format == ENTRIES_LINES) {
         buffer_printf(out, "{\"" ENTRIES_END "\":%" PRIu64 "}\n", count);
-    } else if (form != ENTRIES_TABLE) {
+    } else if (format != ENTRIES_TABLE) {
         buffer_put_text(out, count > 0 ? "\n}\n" : "}\n");
     }
 }
@@ -86,12 +86,12 @@ static enum error_code write_row(struct buffer *out, const struct entry *entry,
     return ERROR_NONE;
 }
 
-enum error_code entries_write(struct buffer *out, enum entries_form form, const struct entry *entry,
-                              bool is_first, struct error *error) {
-    if (form == ENTRIES_TABLE) {
+enum error_code entries_write(struct buffer *out, enum entries_format format,
+                              const struct entry *entry, bool is_first, struct error *error) {
+    if (format == ENTRIES_TABLE) {
         return write_row(out, entry, error);
     }
-    if (form != ENTRIES_LINES) {
+    if (format != ENTRIES_LINES) {
         return write_member(out, entry, is_first, error);
     }
     buffer_put_text(out, "{");

@@ -14,7 +14,7 @@ static bool starts_with(struct slice text, struct slice start) {
            (text.size >= start.size && memcmp(text.data, start.data, start.size) == 0);
 }
 
-static struct slice behind(struct slice text, size_t size) {
+static struct slice skip_prefix(struct slice text, size_t size) {
     return slice_make(text.data + size, text.size - size);
 }
 
@@ -23,7 +23,7 @@ static struct slice behind(struct slice text, size_t size) {
 /* Returns the offset of the first "::", or the key's size if there is none. */
 static size_t find_colons(struct slice key) {
     size_t at = 0;
-    while (at < key.size && !starts_with(behind(key, at), slice_of("::"))) {
+    while (at < key.size && !starts_with(skip_prefix(key, at), slice_of("::"))) {
         at++;
     }
     return at;
@@ -35,11 +35,11 @@ void keyv_from_redis(struct keyv *keyv, struct slice *key) {
     size_t colons = find_colons(*key);
     if (starts_with(*key, old)) {
         /* The rest may be NAMESPACE:NAMESPACE:KEY, because Keyv adds its own prefix too. */
-        *key = behind(*key, old.size);
+        *key = skip_prefix(*key, old.size);
         const uint8_t *end = memchr(key->data, ':', key->size);
         size_t size = end != NULL ? (size_t)(end - key->data) + 1 : 0;
-        bool is_double = starts_with(behind(*key, size), slice_make(key->data, size));
-        *key = is_double ? behind(*key, size) : *key;
+        bool is_double = starts_with(skip_prefix(*key, size), slice_make(key->data, size));
+        *key = is_double ? skip_prefix(*key, size) : *key;
         return;
     }
     /* In PROJECT:a::b, which has no store prefix, the double colon belongs to the key. */
@@ -48,7 +48,7 @@ void keyv_from_redis(struct keyv *keyv, struct slice *key) {
     if (colons == key->size || is_in_key) {
         return;
     }
-    struct slice rest = behind(*key, colons + 2);
+    struct slice rest = skip_prefix(*key, colons + 2);
     name->size = 0;
     buffer_append(name, key->data, colons + 1);
     if (!starts_with(rest, buffer_slice(name))) {
@@ -69,10 +69,11 @@ bool keyv_convert_name(struct keyv *keyv, struct slice *key) {
         return true;
     }
     struct slice project = slice_of(keyv->project);
-    if (!starts_with(*key, project) || !starts_with(behind(*key, project.size), slice_of(":"))) {
+    if (!starts_with(*key, project) ||
+        !starts_with(skip_prefix(*key, project.size), slice_of(":"))) {
         return false;
     }
-    *key = behind(*key, project.size + 1);
+    *key = skip_prefix(*key, project.size + 1);
     return true;
 }
 
@@ -84,7 +85,7 @@ struct envelope {
 };
 
 /* A fractional TTL makes Keyv write a fractional expiry time. */
-static bool take_time(struct slice raw, int64_t *ms) {
+static bool parse_time(struct slice raw, int64_t *ms) {
     long double number;
     if (number_parse_integer(raw, ms)) {
         return true;
@@ -96,13 +97,13 @@ static bool take_time(struct slice raw, int64_t *ms) {
     return true;
 }
 
-static bool take_member(struct slice name, struct slice raw, struct envelope *envelope) {
+static bool parse_member(struct slice name, struct slice raw, struct envelope *envelope) {
     if (slice_equal(name, slice_of("\"value\""))) {
         envelope->value = raw;
         return true;
     }
     return slice_equal(name, slice_of("\"expires\"")) &&
-           (slice_equal(raw, slice_of("null")) || take_time(raw, &envelope->expires));
+           (slice_equal(raw, slice_of("null")) || parse_time(raw, &envelope->expires));
 }
 
 /* Returns false if the text is not Keyv's {"value", "expires"} wrapper. */
@@ -119,7 +120,7 @@ static bool read_envelope(struct slice text, struct envelope *envelope) {
         struct slice name;
         struct slice raw;
         if (json_skip_string(&cursor, &name) != JSON_OK || json_expect(&cursor, ':') != JSON_OK ||
-            json_skip_value(&cursor, &raw) != JSON_OK || !take_member(name, raw, envelope)) {
+            json_skip_value(&cursor, &raw) != JSON_OK || !parse_member(name, raw, envelope)) {
             return false;
         }
     } while (json_expect(&cursor, ',') == JSON_OK);
@@ -152,7 +153,7 @@ static bool copy_plain(struct slice raw, struct buffer *out) {
             return false;
         }
         buffer_put_u8(out, '"');
-        buffer_append_slice(out, behind(text, has_colon ? 2 : 1));
+        buffer_append_slice(out, skip_prefix(text, has_colon ? 2 : 1));
     }
     return true;
 }
@@ -169,11 +170,11 @@ enum keyv_result keyv_convert(struct keyv *keyv, struct entry *entry, int64_t no
     /* An application's own {"value", "expires"} object must not override the file's expiry. */
     bool is_assumed = !is_per_project && !keyv->is_requested;
     if (keyv->kind == KEYV_NONE || (is_assumed && entry->has_expiry_field)) {
-        return KEYV_TAKEN;
+        return KEYV_CONVERTED;
     }
     if (!read_envelope(entry->value, &envelope) || (is_assumed && envelope.value.size == 0)) {
         /* A custom serializer wrote this value, and the adapter will read it with that one. */
-        return keyv->kind == KEYV_KV ? KEYV_BAD : KEYV_TAKEN;
+        return keyv->kind == KEYV_KV ? KEYV_BAD : KEYV_CONVERTED;
     }
     if ((envelope.expires != 0 && envelope.expires <= now_ms) ||
         (keyv->kind == KEYV_KV && envelope.value.size == 0)) {
@@ -187,5 +188,5 @@ enum keyv_result keyv_convert(struct keyv *keyv, struct entry *entry, int64_t no
         }
         entry->value = buffer_slice(&keyv->value);
     }
-    return KEYV_TAKEN;
+    return KEYV_CONVERTED;
 }

@@ -21,7 +21,7 @@ struct keyv {
 };
 
 enum keyv_result {
-    KEYV_TAKEN,
+    KEYV_CONVERTED,
     KEYV_EXPIRED, /* or set to undefined, which Keyv also reads as a missing key */
     KEYV_FOREIGN, /* of another namespace */
     KEYV_BAD      /* not what Keyv writes */

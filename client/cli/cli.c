@@ -253,16 +253,17 @@ enum reason_code cli_reason(const ikv_reply *reply) {
 }
 
 int cli_fail_reply(const struct cli *cli, int error, const ikv_reply *reply, const char *what) {
-    const char *said = reply != NULL ? ikv_reply_message(reply) : "";
+    const char *reply_text = reply != NULL ? ikv_reply_message(reply) : "";
     bool is_missing = cli_reason(reply) == REASON_NO_PROJECT;
-    bool is_tagged = reason_strip_tag(said).size < strlen(said); /* the tag must stay last */
+    bool is_tagged =
+        reason_strip_tag(reply_text).size < strlen(reply_text); /* the tag must stay last */
     const char *todo = is_missing  ? "create it with invoke-kv project create"
                        : is_tagged ? NULL
                                    : advice(error);
     return cli_fail(cli, is_missing ? EXIT_NO : cli_exit_code(error), "%s%s%s%s%s",
                     what != NULL ? what : "", what != NULL ? ": " : "",
-                    said[0] != '\0' ? said : ikv_strerror(error), todo != NULL ? "; " : "",
-                    todo != NULL ? todo : "");
+                    reply_text[0] != '\0' ? reply_text : ikv_strerror(error),
+                    todo != NULL ? "; " : "", todo != NULL ? todo : "");
 }
 
 void cli_note(const struct cli *cli, const char *format, ...) {

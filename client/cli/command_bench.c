@@ -40,7 +40,7 @@ struct bench {
     pthread_cond_t idle;
     /* Guarded by the mutex. */
     bool stopping;
-    int64_t n_under_way;
+    int64_t n_in_flight;
     uint64_t n_failed;
     int first_error;
     char first_message[256];
@@ -60,7 +60,7 @@ static ikv_bytes key_of(const struct bench *bench, uint64_t number, char *key) {
     return ikv_bytes_of(key, (size_t)size);
 }
 
-static void take_answer(void *data, ikv_reply *reply);
+static void on_reply(void *data, ikv_reply *reply);
 
 /* The caller holds the mutex. */
 static int send_next(struct sender *sender) {
@@ -71,9 +71,9 @@ static int send_next(struct sender *sender) {
     sender->started_ns = clock_monotonic_ns();
     ikv_project *project = bench->cli->project;
     return sender->is_read
-               ? ikv_get_async(project, key, 0, take_answer, sender)
+               ? ikv_get_async(project, key, 0, on_reply, sender)
                : ikv_set_async(project, key, ikv_bytes_of(bench->value, bench->options.size), NULL,
-                               0, take_answer, sender);
+                               0, on_reply, sender);
 }
 
 static void note_failure(struct bench *bench, int error, const char *message) {
@@ -84,7 +84,7 @@ static void note_failure(struct bench *bench, int error, const char *message) {
     }
 }
 
-static void take_answer(void *data, ikv_reply *reply) {
+static void on_reply(void *data, ikv_reply *reply) {
     struct sender *sender = data;
     struct bench *bench = sender->bench;
     uint64_t took_ns = clock_monotonic_ns() - sender->started_ns;
@@ -96,21 +96,21 @@ static void take_answer(void *data, ikv_reply *reply) {
         note_failure(bench, error, ikv_reply_message(reply));
     }
     /* A sender stops after an error, because requests that fail immediately would make it spin. */
-    bool goes_on = !bench->stopping && error == IKV_OK;
-    if (goes_on) {
+    bool continues = !bench->stopping && error == IKV_OK;
+    if (continues) {
         error = send_next(sender);
-        goes_on = error == IKV_OK;
-        if (!goes_on) {
+        continues = error == IKV_OK;
+        if (!continues) {
             note_failure(bench, error, "");
         }
     }
-    if (!goes_on && --bench->n_under_way == 0) {
+    if (!continues && --bench->n_in_flight == 0) {
         pthread_cond_signal(&bench->idle);
     }
     pthread_mutex_unlock(&bench->mutex);
 }
 
-static void tell(struct bench *bench, struct progress *progress, uint64_t elapsed_ms) {
+static void report_progress(struct bench *bench, struct progress *progress, uint64_t elapsed_ms) {
     uint64_t total_ms = (uint64_t)bench->options.duration_ms;
     struct progress_state state = {.done = elapsed_ms < total_ms ? elapsed_ms : total_ms,
                                    .total = total_ms};
@@ -118,7 +118,7 @@ static void tell(struct bench *bench, struct progress *progress, uint64_t elapse
     state.count = bench->reads.count + bench->writes.count;
     pthread_mutex_unlock(&bench->mutex);
     state.bytes = state.count * bench->options.size;
-    progress_tell(progress, &state);
+    progress_update(progress, &state);
 }
 
 /* Runs the load, and returns the elapsed time in milliseconds. */
@@ -132,25 +132,25 @@ static uint64_t run_load(struct bench *bench, struct progress *progress) {
         senders[i].bench = bench;
         int error = send_next(&senders[i]);
         if (error == IKV_OK) {
-            bench->n_under_way++;
+            bench->n_in_flight++;
         } else {
             note_failure(bench, error, "");
         }
     }
-    bool is_idle = bench->n_under_way == 0;
+    bool is_idle = bench->n_in_flight == 0;
     pthread_mutex_unlock(&bench->mutex);
     while (!is_idle && !cli_interrupted && elapsed_ms < (uint64_t)bench->options.duration_ms) {
         clock_sleep_ms(10);
         elapsed_ms = (clock_monotonic_ns() - started) / 1000000;
-        tell(bench, progress, elapsed_ms);
+        report_progress(bench, progress, elapsed_ms);
         pthread_mutex_lock(&bench->mutex);
-        is_idle = bench->n_under_way == 0;
+        is_idle = bench->n_in_flight == 0;
         pthread_mutex_unlock(&bench->mutex);
     }
     pthread_mutex_lock(&bench->mutex);
     bench->stopping = true;
     elapsed_ms = (clock_monotonic_ns() - started) / 1000000;
-    while (bench->n_under_way > 0) {
+    while (bench->n_in_flight > 0) {
         pthread_cond_wait(&bench->idle, &bench->mutex);
     }
     pthread_mutex_unlock(&bench->mutex);
@@ -163,11 +163,11 @@ static int load_keys(struct bench *bench) {
     ikv_bytes keys[LOAD_KEYS];
     ikv_bytes values[LOAD_KEYS];
     char texts[LOAD_KEYS][KEY_SIZE];
-    uint64_t portion = LOAD_BYTES / (bench->options.size + KEY_SIZE) + 1;
-    portion = portion < LOAD_KEYS ? portion : LOAD_KEYS;
+    uint64_t batch_size = LOAD_BYTES / (bench->options.size + KEY_SIZE) + 1;
+    batch_size = batch_size < LOAD_KEYS ? batch_size : LOAD_KEYS;
     uint64_t total = (uint64_t)bench->options.keys;
     for (uint64_t done = 0; done < total && !cli_interrupted;) {
-        uint64_t n = total - done < portion ? total - done : portion;
+        uint64_t n = total - done < batch_size ? total - done : batch_size;
         for (uint64_t i = 0; i < n; i++) {
             keys[i] = key_of(bench, done + i, texts[i]);
             values[i] = ikv_bytes_of(bench->value, bench->options.size);

@@ -9,8 +9,8 @@
 enum { COUNT_MAX = 4096, US_PER_MS = 1000 };
 
 /* Calls PROJECT `what` with --limit. */
-static int ask(struct cli *cli, const struct arguments *arguments, const char *what,
-               ikv_reply **reply) {
+static int send_request(struct cli *cli, const struct arguments *arguments, const char *what,
+                        ikv_reply **reply) {
     const char *limit = argument_option(arguments, "limit");
     int64_t number;
     if (limit != NULL && !units_parse_number(limit, 1, COUNT_MAX, &number)) {
@@ -62,7 +62,7 @@ static void print_operation_json(struct cli *cli, const ikv_value *operation) {
 
 int run_slowlog(struct cli *cli, const struct arguments *arguments) {
     ikv_reply *reply = NULL;
-    int code = ask(cli, arguments, "SLOWLOG", &reply);
+    int code = send_request(cli, arguments, "SLOWLOG", &reply);
     const ikv_value *list = code == EXIT_OK ? ikv_reply_value(reply) : NULL;
     for (size_t i = 0; list != NULL && i < list->size; i++) {
         if (cli->json) {
@@ -83,11 +83,11 @@ static void print_key(struct cli *cli, const ikv_value *key) {
     if (name == NULL || rate == NULL) {
         return;
     }
-    bool is_cut = cli_field_number(key, "key_bytes") > name->size;
+    bool is_truncated = cli_field_number(key, "key_bytes") > name->size;
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_bytes(&cli->out, "key", cli_slice(name));
-        json_put_bool(&cli->out, "is_cut", is_cut);
+        json_put_bool(&cli->out, "is_cut", is_truncated);
         json_put_name(&cli->out, "requests_per_second");
         cli_put(cli, rate->data, rate->size);
         cli_json_close(cli);
@@ -95,12 +95,12 @@ static void print_key(struct cli *cli, const ikv_value *key) {
     }
     cli_print(cli, "%10.*s /s  ", (int)rate->size, rate->data);
     cli_put_readable(cli, cli_slice(name));
-    cli_print(cli, "%s\n", is_cut ? "..." : "");
+    cli_print(cli, "%s\n", is_truncated ? "..." : "");
 }
 
 int run_hotkeys(struct cli *cli, const struct arguments *arguments) {
     ikv_reply *reply = NULL;
-    int code = ask(cli, arguments, "HOTKEYS", &reply);
+    int code = send_request(cli, arguments, "HOTKEYS", &reply);
     const ikv_value *keys = code == EXIT_OK ? cli_field(ikv_reply_value(reply), "keys") : NULL;
     for (size_t i = 0; keys != NULL && i < keys->size; i++) {
         print_key(cli, &keys->elements[i]);

@@ -81,7 +81,7 @@ static void draw(struct progress *progress, const struct progress_state *state, 
     fflush(stderr);
 }
 
-void progress_tell(struct progress *progress, const struct progress_state *state) {
+void progress_update(struct progress *progress, const struct progress_state *state) {
     uint64_t now = clock_monotonic_ns();
     if (progress->is_off || now < progress->next_ns) {
         return;

@@ -30,7 +30,7 @@ struct progress_state {
 int progress_start(struct progress *progress, const struct cli *cli, const char *when,
                    const char *verb, const char *noun);
 /* Reports only when a report is due, so frequent calls are cheap. */
-void progress_tell(struct progress *progress, const struct progress_state *state);
+void progress_update(struct progress *progress, const struct progress_state *state);
 /* Prints the final line, unless the command has `failed`: its error then replaces the bar. */
 void progress_end(struct progress *progress, const struct progress_state *state, bool failed);
 

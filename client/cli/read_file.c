@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { PIECE = 64 * 1024 };
+enum { CHUNK_SIZE = 64 * 1024 };
 
 static bool is_stdin(const char *path) {
     return path == NULL || strcmp(path, "-") == 0;
@@ -43,8 +43,8 @@ int file_read_all(const struct cli *cli, const char *path, size_t max, struct bu
     const char *name = is_stdin(path) ? "standard input" : path;
     ssize_t n = 1;
     while (code == EXIT_OK && n > 0) {
-        buffer_reserve(out, PIECE);
-        n = file_read(file, out->data + out->size, PIECE);
+        buffer_reserve(out, CHUNK_SIZE);
+        n = file_read(file, out->data + out->size, CHUNK_SIZE);
         if (n < 0) {
             code = cli_fail(cli, EXIT_LOCAL, "cannot read %s: %s", name, strerror(errno));
         }

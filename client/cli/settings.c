@@ -54,10 +54,10 @@ void settings_set(struct settings *settings, enum setting setting, const char *v
 
 void settings_inherit(struct settings *settings, const struct settings *from) {
     for (int i = 0; i < SETTING_COUNT; i++) {
-        bool is_of_file = from->origins[i] == FROM_FILE;
-        if (from->values[i] != NULL && !(is_of_file && from->has_host_file)) {
+        bool is_from_file = from->origins[i] == FROM_FILE;
+        if (from->values[i] != NULL && !(is_from_file && from->has_host_file)) {
             settings_set(settings, (enum setting)i, from->values[i],
-                         is_of_file ? FROM_EARLIER_FILE : from->origins[i]);
+                         is_from_file ? FROM_EARLIER_FILE : from->origins[i]);
         }
     }
 }
@@ -133,15 +133,15 @@ static char *default_path(void) {
     return (char *)path.data;
 }
 
-static enum error_code read_file(struct settings *settings, const char *path, bool may_miss,
+static enum error_code read_file(struct settings *settings, const char *path, bool is_optional,
                                  bool *others_can_read, struct error *error) {
     struct buffer text = {0};
     struct stat status = {0};
     int open_errno = 0;
     enum error_code code = read_small_file(path, FILE_MAX, &text, &status, &open_errno, error);
     /* runuser and su keep the previous user's HOME, which this user may be unable to access. */
-    bool is_closed = open_errno == EACCES && stat(path, &status) != 0;
-    if (may_miss && (open_errno == ENOENT || open_errno == ENOTDIR || is_closed)) {
+    bool is_inaccessible = open_errno == EACCES && stat(path, &status) != 0;
+    if (is_optional && (open_errno == ENOENT || open_errno == ENOTDIR || is_inaccessible)) {
         return ERROR_NONE;
     }
     if (code == ERROR_NONE) {
@@ -201,10 +201,10 @@ void settings_write_environment(const struct settings *settings) {
         char variable[VARIABLE_SIZE];
         name_variable(i, variable);
         /* Of `token` and `token-file`, export only the one with the higher precedence. */
-        bool is_outdone =
+        bool is_overridden =
             (i == SETTING_TOKEN && origins[SETTING_TOKEN_FILE] > origins[SETTING_TOKEN]) ||
             (i == SETTING_TOKEN_FILE && origins[SETTING_TOKEN] > origins[SETTING_TOKEN_FILE]);
-        if (settings->values[i] != NULL && !is_outdone) {
+        if (settings->values[i] != NULL && !is_overridden) {
             (void)setenv(variable, settings->values[i], 1);
         } else {
             (void)unsetenv(variable);

@@ -14,9 +14,9 @@ enum {
     DEPTH_MAX = 256,
     HOLES_MAX = 65536,
     INTEGER_MAX = 128, /* bytes of a large integer */
-    VERSION_LEAST = 13,
-    VERSION_MOST = 16,
-    VERSION_OF_FLAGS = 14 /* array buffer views have flags from this version on */
+    VERSION_MIN = 13,
+    VERSION_MAX = 16,
+    VERSION_WITH_FLAGS = 14 /* array buffer views have flags from this version on */
 };
 
 static bool fail(struct deno *deno, const char *reason) {
@@ -170,7 +170,7 @@ bool deno_key_of_row(struct deno *deno, struct slice packed) {
 /* --- values ----------------------------------------------------------------------------------- */
 
 /* A decoded object or array, which later back references may refer to. */
-struct told {
+struct object_span {
     size_t begin; /* of its JSON in `out` */
     size_t end;   /* 0 while it is incomplete */
     struct slice bytes;
@@ -183,7 +183,7 @@ struct v8 {
     unsigned version;
     unsigned depth;
     bool is_undefined; /* the previous value was undefined */
-    struct buffer told;
+    struct buffer object_span;
 };
 
 static bool put_value(struct v8 *v8);
@@ -209,13 +209,13 @@ static bool take(struct v8 *v8, size_t size, struct slice *bytes) {
 }
 
 /* Consumes the tag that peek() returned. */
-static void pass(struct v8 *v8) {
+static void skip_byte(struct v8 *v8) {
     struct slice tag;
     (void)take(v8, 1, &tag);
 }
 
 /* Reads a varint: seven bits per byte, least significant first. */
-static bool take_number(struct v8 *v8, uint32_t *number) {
+static bool parse_number(struct v8 *v8, uint32_t *number) {
     struct slice byte;
     uint64_t value = 0;
     for (unsigned shift = 0; shift < 35; shift += 7) {
@@ -231,7 +231,7 @@ static bool take_number(struct v8 *v8, uint32_t *number) {
     return is_cut(v8);
 }
 
-static bool take_double(struct v8 *v8, double *number) {
+static bool parse_double(struct v8 *v8, double *number) {
     struct slice bytes;
     if (!take(v8, sizeof *number, &bytes)) {
         return false;
@@ -240,18 +240,18 @@ static bool take_double(struct v8 *v8, double *number) {
     return true;
 }
 
-static struct told *told_at(const struct v8 *v8, size_t i) {
-    return (struct told *)(void *)v8->told.data + i;
+static struct object_span *object_span_at(const struct v8 *v8, size_t i) {
+    return (struct object_span *)(void *)v8->object_span.data + i;
 }
 
 static size_t begin(struct v8 *v8) {
-    const struct told told = {.begin = v8->out->size};
-    buffer_append(&v8->told, &told, sizeof told);
-    return v8->told.size / sizeof told - 1;
+    const struct object_span object_span = {.begin = v8->out->size};
+    buffer_append(&v8->object_span, &object_span, sizeof object_span);
+    return v8->object_span.size / sizeof object_span - 1;
 }
 
 static void end(struct v8 *v8, size_t i) {
-    told_at(v8, i)->end = v8->out->size;
+    object_span_at(v8, i)->end = v8->out->size;
 }
 
 /* --- strings --- */
@@ -271,9 +271,9 @@ static void put_utf16(struct v8 *v8, struct buffer *text, struct slice bytes) {
             code = 0x10000 + ((code & 0x3FF) << 10 | (low & 0x3FF));
             i += 2;
         }
-        bool is_half = code >> 11 == 0xD800 >> 11;
-        v8->deno->is_changed = v8->deno->is_changed || is_half;
-        utf8_append(text, is_half ? 0xFFFD : code);
+        bool is_surrogate = code >> 11 == 0xD800 >> 11;
+        v8->deno->is_changed = v8->deno->is_changed || is_surrogate;
+        utf8_append(text, is_surrogate ? 0xFFFD : code);
     }
 }
 
@@ -282,7 +282,7 @@ static bool put_string(struct v8 *v8, int tag) {
     struct buffer text = {0};
     struct slice bytes;
     uint32_t size;
-    if (!take_number(v8, &size) || !take(v8, size, &bytes)) {
+    if (!parse_number(v8, &size) || !take(v8, size, &bytes)) {
         return false;
     }
     if (tag == '"') {
@@ -304,7 +304,7 @@ static bool put_tagged_string(struct v8 *v8) {
     if (tag != '"' && tag != 'c' && tag != 'S') {
         return fail(v8->deno, "expected a string in a Deno KV value");
     }
-    pass(v8);
+    skip_byte(v8);
     return put_string(v8, tag);
 }
 
@@ -317,8 +317,8 @@ static void put_date(struct v8 *v8, double ms) {
     v8->deno->is_changed = true;
     if (isfinite(ms) && fabs(ms) <= 8.64e15 && gmtime_r(&time, &date) != NULL) {
         int year = date.tm_year + 1900;
-        bool is_usual = year >= 0 && year <= 9999;
-        snprintf(text, sizeof text, is_usual ? "\"%04d" : "\"%+07d", year);
+        bool has_four_digit_year = year >= 0 && year <= 9999;
+        snprintf(text, sizeof text, has_four_digit_year ? "\"%04d" : "\"%+07d", year);
         size_t size = strlen(text);
         snprintf(text + size, sizeof text - size, "-%02d-%02dT%02d:%02d:%02d.%03dZ\"",
                  date.tm_mon + 1, date.tm_mday, date.tm_hour, date.tm_min, date.tm_sec,
@@ -328,14 +328,14 @@ static void put_date(struct v8 *v8, double ms) {
 }
 
 /* Writes "/source/flags", as String(regexp) does. */
-static bool put_pattern(struct v8 *v8) {
+static bool put_regexp(struct v8 *v8) {
     static const char letters[] = "dgimsuvy";
     static const uint32_t bits[] = {128, 1, 2, 4, 32, 16, 256, 8};
     uint32_t flags;
     v8->deno->is_changed = true;
     buffer_put_u8(v8->out, '"');
     size_t start = v8->out->size;
-    if (!put_tagged_string(v8) || !take_number(v8, &flags)) {
+    if (!put_tagged_string(v8) || !parse_number(v8, &flags)) {
         return false;
     }
     v8->out->data[start] = '/'; /* the slashes replace the quotes of the source */
@@ -351,9 +351,9 @@ static bool put_pattern(struct v8 *v8) {
 
 /* --- numbers --- */
 
-static bool put_small(struct v8 *v8, bool is_signed) {
+static bool put_int32(struct v8 *v8, bool is_signed) {
     uint32_t number;
-    if (!take_number(v8, &number)) {
+    if (!parse_number(v8, &number)) {
         return false;
     }
     if (is_signed) { /* the lowest bit is the sign */
@@ -364,11 +364,11 @@ static bool put_small(struct v8 *v8, bool is_signed) {
     return true;
 }
 
-static bool put_large(struct v8 *v8) {
+static bool put_bigint(struct v8 *v8) {
     uint8_t bytes[INTEGER_MAX];
     struct slice digits;
     uint32_t field;
-    if (!take_number(v8, &field) || !take(v8, field >> 1, &digits)) {
+    if (!parse_number(v8, &field) || !take(v8, field >> 1, &digits)) {
         return false;
     }
     if (digits.size > INTEGER_MAX) {
@@ -384,7 +384,7 @@ static bool put_large(struct v8 *v8) {
 
 static bool put_real(struct v8 *v8) {
     double number;
-    if (!take_double(v8, &number)) {
+    if (!parse_double(v8, &number)) {
         return false;
     }
     if (isfinite(number)) {
@@ -405,25 +405,25 @@ static bool put_name(struct v8 *v8) {
         return put_tagged_string(v8);
     }
     buffer_put_u8(v8->out, '"');
-    bool is_good = put_value(v8);
+    bool ok = put_value(v8);
     buffer_put_u8(v8->out, '"');
-    return is_good;
+    return ok;
 }
 
-static bool take_counts(struct v8 *v8, unsigned n) {
+static bool parse_counts(struct v8 *v8, unsigned n) {
     uint32_t count;
-    while (n > 0 && take_number(v8, &count)) {
+    while (n > 0 && parse_number(v8, &count)) {
         n--;
     }
     return n == 0;
 }
 
-/* Truncates the output to `size`, and invalidates references to the objects from `n_told` on. */
-static void drop(struct v8 *v8, size_t size, size_t n_told) {
+/* Truncates the output to `size`, and invalidates references to the objects from `n_objects` on. */
+static void drop(struct v8 *v8, size_t size, size_t n_objects) {
     v8->out->size = size;
     v8->deno->is_changed = true;
-    for (; n_told < v8->told.size / sizeof(struct told); n_told++) {
-        told_at(v8, n_told)->end = 0;
+    for (; n_objects < v8->object_span.size / sizeof(struct object_span); n_objects++) {
+        object_span_at(v8, n_objects)->end = 0;
     }
 }
 
@@ -446,42 +446,42 @@ static bool put_members(struct v8 *v8, int last, unsigned n_counts) {
             between = ",";
         }
     }
-    pass(v8);
-    return take_counts(v8, n_counts);
+    skip_byte(v8);
+    return parse_counts(v8, n_counts);
 }
 
 static bool put_object(struct v8 *v8) {
     size_t i = begin(v8);
     buffer_put_u8(v8->out, '{');
-    bool is_good = put_members(v8, '{', 1);
+    bool ok = put_members(v8, '{', 1);
     buffer_put_u8(v8->out, '}');
     end(v8, i);
-    return is_good;
+    return ok;
 }
 
 /* Skips the named properties of an array, which JSON cannot represent. */
 static bool drop_members(struct v8 *v8, int last) {
     size_t size = v8->out->size;
-    size_t n_told = v8->told.size / sizeof(struct told);
+    size_t n_objects = v8->object_span.size / sizeof(struct object_span);
     bool has_any = peek(v8) != last;
-    bool is_good = put_members(v8, last, 2);
+    bool ok = put_members(v8, last, 2);
     if (has_any) {
-        drop(v8, size, n_told);
+        drop(v8, size, n_objects);
     }
-    return is_good;
+    return ok;
 }
 
 static bool put_array(struct v8 *v8) {
     size_t i = begin(v8);
     uint32_t n;
-    if (!take_number(v8, &n)) {
+    if (!parse_number(v8, &n)) {
         return false;
     }
     buffer_put_u8(v8->out, '[');
     for (uint32_t k = 0; k < n; k++) {
         buffer_put_text(v8->out, k > 0 ? "," : "");
         if (peek(v8) == '-') { /* a hole */
-            pass(v8);
+            skip_byte(v8);
             buffer_put_text(v8->out, "null");
         } else if (!put_value(v8)) {
             return false;
@@ -502,16 +502,16 @@ static void put_holes(struct v8 *v8, uint32_t *n, uint32_t end) {
 /* Converts an indexed element of a sparse array, or skips a named property. */
 static bool put_element(struct v8 *v8, uint32_t *n, uint32_t size) {
     size_t before = v8->out->size;
-    size_t n_told = v8->told.size / sizeof(struct told);
+    size_t n_objects = v8->object_span.size / sizeof(struct object_span);
     int tag = peek(v8);
     uint32_t number;
     if (tag != 'U' && tag != 'I') {
-        bool is_good = put_name(v8) && put_value(v8);
-        drop(v8, before, n_told);
-        return is_good;
+        bool ok = put_name(v8) && put_value(v8);
+        drop(v8, before, n_objects);
+        return ok;
     }
-    pass(v8);
-    if (!take_number(v8, &number)) {
+    skip_byte(v8);
+    if (!parse_number(v8, &number)) {
         return false;
     }
     number = tag == 'I' ? number >> 1 : number;
@@ -527,7 +527,7 @@ static bool put_element(struct v8 *v8, uint32_t *n, uint32_t size) {
 static bool put_sparse(struct v8 *v8) {
     size_t i = begin(v8);
     uint32_t size, n = 0;
-    if (!take_number(v8, &size)) {
+    if (!parse_number(v8, &size)) {
         return false;
     }
     if (size > HOLES_MAX) {
@@ -540,11 +540,11 @@ static bool put_sparse(struct v8 *v8) {
             return false;
         }
     }
-    pass(v8);
+    skip_byte(v8);
     put_holes(v8, &n, size);
     buffer_put_u8(v8->out, ']');
     end(v8, i);
-    return take_counts(v8, 2);
+    return parse_counts(v8, 2);
 }
 
 /* Converts a Set or Map up to the tag `last`. Map entries become pairs. */
@@ -564,10 +564,10 @@ static bool put_collection(struct v8 *v8, int last, bool is_map) {
         }
         buffer_put_text(v8->out, is_map ? "]" : "");
     }
-    pass(v8);
+    skip_byte(v8);
     buffer_put_u8(v8->out, ']');
     end(v8, i);
-    return take_counts(v8, 1);
+    return parse_counts(v8, 1);
 }
 
 /* --- bytes --- */
@@ -588,9 +588,9 @@ static bool put_view(struct v8 *v8, struct slice buffer) {
         put_base64(v8, buffer);
         return true;
     }
-    pass(v8);
-    if (!take(v8, 1, &kind) || !take_number(v8, &offset) || !take_number(v8, &size) ||
-        (v8->version >= VERSION_OF_FLAGS && !take_number(v8, &flags))) {
+    skip_byte(v8);
+    if (!take(v8, 1, &kind) || !parse_number(v8, &offset) || !parse_number(v8, &size) ||
+        (v8->version >= VERSION_WITH_FLAGS && !parse_number(v8, &flags))) {
         return false;
     }
     if (offset > buffer.size || size > buffer.size - offset) {
@@ -599,49 +599,49 @@ static bool put_view(struct v8 *v8, struct slice buffer) {
     const struct slice view = slice_make(size > 0 ? buffer.data + offset : buffer.data, size);
     size_t i = begin(v8);
     put_base64(v8, view);
-    told_at(v8, i)->begin = before;
-    told_at(v8, i)->bytes = view;
+    object_span_at(v8, i)->begin = before;
+    object_span_at(v8, i)->bytes = view;
     end(v8, i);
     return true;
 }
 
 static bool put_buffer(struct v8 *v8, bool may_grow) {
     size_t i = begin(v8);
-    uint32_t size, most;
+    uint32_t size, max_size;
     struct slice bytes;
-    if (!take_number(v8, &size) || (may_grow && !take_number(v8, &most)) ||
+    if (!parse_number(v8, &size) || (may_grow && !parse_number(v8, &max_size)) ||
         !take(v8, size, &bytes)) {
         return false;
     }
-    told_at(v8, i)->bytes = bytes;
-    bool is_good = put_view(v8, bytes);
+    object_span_at(v8, i)->bytes = bytes;
+    bool ok = put_view(v8, bytes);
     end(v8, i);
-    return is_good;
+    return ok;
 }
 
 /* --- references --- */
 
 /* Expands a back reference. A reference to an incomplete object is a cycle. */
-static bool put_again(struct v8 *v8) {
+static bool put_back_reference(struct v8 *v8) {
     uint32_t i;
-    if (!take_number(v8, &i)) {
+    if (!parse_number(v8, &i)) {
         return false;
     }
-    if (i >= v8->told.size / sizeof(struct told) || told_at(v8, i)->end == 0) {
+    if (i >= v8->object_span.size / sizeof(struct object_span) || object_span_at(v8, i)->end == 0) {
         return fail(v8->deno, "a Deno KV value refers to itself, which JSON cannot represent");
     }
-    struct told told = *told_at(v8, i);
+    struct object_span object_span = *object_span_at(v8, i);
     if (peek(v8) == 'V') {
-        return put_view(v8, told.bytes);
+        return put_view(v8, object_span.bytes);
     }
-    buffer_reserve(v8->out, told.end - told.begin);
-    buffer_append(v8->out, v8->out->data + told.begin, told.end - told.begin);
+    buffer_reserve(v8->out, object_span.end - object_span.begin);
+    buffer_append(v8->out, v8->out->data + object_span.begin, object_span.end - object_span.begin);
     return true;
 }
 
 /* --- any value --- */
 
-static bool put_word(struct v8 *v8, const char *word) {
+static bool put_literal(struct v8 *v8, const char *word) {
     buffer_put_text(v8->out, word);
     return true;
 }
@@ -649,18 +649,18 @@ static bool put_word(struct v8 *v8, const char *word) {
 /* Boxed primitives can be the target of a back reference, like other objects. */
 static bool put_boxed(struct v8 *v8, int tag) {
     size_t i = begin(v8);
-    bool is_good = tag == 'y' || tag == 'x' ? put_word(v8, tag == 'y' ? "true" : "false")
-                   : tag == 'n'             ? put_real(v8)
-                   : tag == 'z'             ? put_large(v8)
-                                            : put_tagged_string(v8);
+    bool ok = tag == 'y' || tag == 'x' ? put_literal(v8, tag == 'y' ? "true" : "false")
+              : tag == 'n'             ? put_real(v8)
+              : tag == 'z'             ? put_bigint(v8)
+                                       : put_tagged_string(v8);
     end(v8, i);
-    return is_good;
+    return ok;
 }
 
-static bool put_dated(struct v8 *v8) {
+static bool put_date_object(struct v8 *v8) {
     size_t i = begin(v8);
     double ms;
-    if (!take_double(v8, &ms)) {
+    if (!parse_double(v8, &ms)) {
         return false;
     }
     put_date(v8, ms);
@@ -668,37 +668,37 @@ static bool put_dated(struct v8 *v8) {
     return true;
 }
 
-static bool put_matcher(struct v8 *v8) {
+static bool put_regexp_object(struct v8 *v8) {
     size_t i = begin(v8);
-    bool is_good = put_pattern(v8);
+    bool ok = put_regexp(v8);
     end(v8, i);
-    return is_good;
+    return ok;
 }
 
 static bool put_by_tag(struct v8 *v8, int tag) {
     switch (tag) {
     case '_':
         v8->is_undefined = true;
-        return put_word(v8, "null");
+        return put_literal(v8, "null");
     case '0':
-        return put_word(v8, "null");
+        return put_literal(v8, "null");
     case 'T':
-        return put_word(v8, "true");
+        return put_literal(v8, "true");
     case 'F':
-        return put_word(v8, "false");
+        return put_literal(v8, "false");
     case 'I':
     case 'U':
-        return put_small(v8, tag == 'I');
+        return put_int32(v8, tag == 'I');
     case 'N':
         return put_real(v8);
     case 'Z':
-        return put_large(v8);
+        return put_bigint(v8);
     case '"':
     case 'c':
     case 'S':
         return put_string(v8, tag);
     case '^':
-        return put_again(v8);
+        return put_back_reference(v8);
     case 'o':
         return put_object(v8);
     case 'A':
@@ -706,9 +706,9 @@ static bool put_by_tag(struct v8 *v8, int tag) {
     case 'a':
         return put_sparse(v8);
     case 'D':
-        return put_dated(v8);
+        return put_date_object(v8);
     case 'R':
-        return put_matcher(v8);
+        return put_regexp_object(v8);
     case ';':
         return put_collection(v8, ':', true);
     case '\'':
@@ -739,19 +739,19 @@ static bool put_value(struct v8 *v8) {
     if (v8->deno->yield != NULL) {
         v8->deno->yield();
     }
-    pass(v8);
+    skip_byte(v8);
     v8->depth++;
     v8->is_undefined = false;
-    bool is_good = put_by_tag(v8, tag);
+    bool ok = put_by_tag(v8, tag);
     v8->is_undefined = v8->is_undefined && tag == '_';
     v8->depth--;
-    return is_good;
+    return ok;
 }
 
 /* A top-level byte array is stored as raw bytes instead of JSON. */
 static void unpack_bytes(struct v8 *v8, size_t before) {
-    size_t n = v8->told.size / sizeof(struct told);
-    const struct told *last = n > 0 ? told_at(v8, n - 1) : NULL;
+    size_t n = v8->object_span.size / sizeof(struct object_span);
+    const struct object_span *last = n > 0 ? object_span_at(v8, n - 1) : NULL;
     if (last != NULL && last->bytes.data != NULL && last->begin == before &&
         last->end == v8->out->size) {
         v8->out->size = before;
@@ -764,16 +764,16 @@ static bool read_v8(struct deno *deno, struct slice value) {
     struct v8 v8 = {.deno = deno, .out = deno->out, .rest = value};
     size_t before = deno->out->size;
     struct slice tag;
-    if (peek(&v8) != 0xFF || !take(&v8, 1, &tag) || !take_number(&v8, &v8.version) ||
-        v8.version < VERSION_LEAST || v8.version > VERSION_MOST) {
+    if (peek(&v8) != 0xFF || !take(&v8, 1, &tag) || !parse_number(&v8, &v8.version) ||
+        v8.version < VERSION_MIN || v8.version > VERSION_MAX) {
         return fail(deno, "the value is not in a supported Deno KV format");
     }
-    bool is_good = put_value(&v8);
-    if (is_good) {
+    bool ok = put_value(&v8);
+    if (ok) {
         unpack_bytes(&v8, before);
     }
-    buffer_free(&v8.told);
-    return is_good;
+    buffer_free(&v8.object_span);
+    return ok;
 }
 
 bool deno_value_of_row(struct deno *deno, struct slice value, int64_t encoding) {

@@ -5,7 +5,7 @@
 
 #include "base/json.h"
 
-enum { PIECE = 64 * 1024, CHARACTER_MAX = 8, KNOWN_BY = 16 };
+enum { CHUNK_SIZE = 64 * 1024, CHARACTER_MAX = 8, DETECT_BYTES = 16 };
 
 bool text_input_init(struct text_input *input, const char *encoding, window_read read, void *data) {
     *input = (struct text_input){.read = read, .data = data, .encoding = encoding, .line = 1};
@@ -50,7 +50,7 @@ static const struct {
     {"VALKEY0", 7,
      "the file is a Valkey RDB dump: load it into a valkey-server, then import redis://HOST"}};
 
-static enum error_code refuse_others(struct text_input *input) {
+static enum error_code refuse_other_file_types(struct text_input *input) {
     for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
         if (input->raw.size >= others[i].size &&
             memcmp(input->raw.data, others[i].bytes, others[i].size) == 0) {
@@ -82,7 +82,7 @@ static const char *detect(struct buffer *raw) {
 }
 
 static enum error_code start(struct text_input *input) {
-    enum error_code code = refuse_others(input);
+    enum error_code code = refuse_other_file_types(input);
     if (code != ERROR_NONE) {
         return code;
     }
@@ -118,8 +118,8 @@ static size_t convert(struct text_input *input) {
     buffer_reserve(&input->text,
                    3 * left + CHARACTER_MAX); /* the most that any encoding grows by */
     char *to = (char *)input->text.data + input->text.size;
-    size_t room = 3 * left + CHARACTER_MAX;
-    iconv(input->converter, &from, &left, &to, &room);
+    size_t capacity = 3 * left + CHARACTER_MAX;
+    iconv(input->converter, &from, &left, &to, &capacity);
     input->text.size = (size_t)((uint8_t *)to - input->text.data);
     return input->raw.size - left;
 }
@@ -156,10 +156,10 @@ static enum error_code decode(struct text_input *input) {
 /* --- reading ---------------------------------------------------------------------------------- */
 
 static enum error_code read_more(struct text_input *input) {
-    size_t wanted = input->is_started ? 1 : KNOWN_BY;
+    size_t wanted = input->is_started ? 1 : DETECT_BYTES;
     for (size_t n_new = 0; n_new < wanted && !input->is_ended;) {
-        buffer_reserve(&input->raw, PIECE);
-        ssize_t n = input->read(input->data, input->raw.data + input->raw.size, PIECE);
+        buffer_reserve(&input->raw, CHUNK_SIZE);
+        ssize_t n = input->read(input->data, input->raw.data + input->raw.size, CHUNK_SIZE);
         if (n < 0) {
             return ERROR_IO;
         }

@@ -5,7 +5,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 
-enum { PIECE = 64 * 1024 };
+enum { CHUNK_SIZE = 64 * 1024 };
 
 void window_init(struct window *window, size_t text_max, window_read read, void *data) {
     *window = (struct window){.read = read, .data = data, .text_max = text_max, .line = 1};
@@ -15,7 +15,7 @@ void window_free(struct window *window) {
     buffer_free(&window->bytes);
 }
 
-void window_pass(struct window *window, size_t size) {
+void window_consume(struct window *window, size_t size) {
     if (size == 0) {
         return;
     }
@@ -54,7 +54,7 @@ static size_t entry_limit(const struct window *window) {
 
 /* The unconsumed input grows by at least half, so that parsing it again from the start has linear
  * total cost. */
-enum error_code window_more(struct window *window, struct error *error) {
+enum error_code window_fill(struct window *window, struct error *error) {
     struct buffer *bytes = &window->bytes;
     size_t left = bytes->size - window->at;
     size_t limit = entry_limit(window);
@@ -70,7 +70,7 @@ enum error_code window_more(struct window *window, struct error *error) {
         buffer_consume(bytes, window->at);
         window->at = 0;
     }
-    size_t wanted = left / 2 + PIECE;
+    size_t wanted = left / 2 + CHUNK_SIZE;
     /* Reading a little past the limit avoids many small steps while escapes keep raising it. */
     size_t end = limit + 8 * MIB < window->text_max ? limit + 8 * MIB : window->text_max;
     wanted = wanted < end - left ? wanted : end - left;

@@ -36,12 +36,12 @@ struct window {
 void window_init(struct window *window, size_t text_max, window_read read, void *data);
 void window_free(struct window *window);
 
-/* Returns the unconsumed input, which is valid until window_more(). */
+/* Returns the unconsumed input, which is valid until window_fill(). */
 struct slice window_rest(const struct window *window);
-void window_pass(struct window *window, size_t size);
+void window_consume(struct window *window, size_t size);
 /* Reads more input. Returns ERROR_IO if reading fails, and ERROR_TOOBIG if an entry exceeds
  * `text_max`. */
-enum error_code window_more(struct window *window, struct error *error);
+enum error_code window_fill(struct window *window, struct error *error);
 
 /* Reports invalid input at the current position. */
 enum error_code window_refuse(const struct window *window, const char *reason, struct error *error);

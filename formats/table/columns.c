@@ -22,7 +22,7 @@ size_t columns_width(const struct row *row) {
     return width;
 }
 
-size_t columns_place_of(const struct row *row, const char *name) {
+size_t columns_position_of(const struct row *row, const char *name) {
     for (size_t i = 0; i < row->count; i++) {
         if (slice_equal_nocase(settings_text_trim(row_cell(row, i)), name)) {
             return i;
@@ -31,18 +31,18 @@ size_t columns_place_of(const struct row *row, const char *name) {
     return ROW_CELLS;
 }
 
-static void find_places(struct columns *columns, const struct row *row) {
+static void find_positions(struct columns *columns, const struct row *row) {
     for (size_t i = 0; i < COLUMNS; i++) {
-        columns->places[i] =
-            i < sizeof names / sizeof names[0] ? columns_place_of(row, names[i]) : ROW_CELLS;
+        columns->positions[i] =
+            i < sizeof names / sizeof names[0] ? columns_position_of(row, names[i]) : ROW_CELLS;
     }
     columns->width = columns_width(row);
     columns->ttl_unit_ms = 1;
 }
 
-static bool is_known(const struct columns *columns, size_t place) {
+static bool is_known(const struct columns *columns, size_t position) {
     for (size_t i = 0; i < COLUMNS; i++) {
-        if (columns->places[i] == place) {
+        if (columns->positions[i] == position) {
             return true;
         }
     }
@@ -51,69 +51,72 @@ static bool is_known(const struct columns *columns, size_t place) {
 
 /* Detects a Keyv table, whose key column may be called `id`. In other tables, `namespace` and
  * `expires` are ordinary columns. */
-static void look_for_keyv(struct columns *columns, const struct row *row) {
-    size_t *places = columns->places;
-    size_t key = places[COLUMN_KEY];
-    places[COLUMN_KEY] = key != ROW_CELLS ? key : columns_place_of(row, "id");
-    bool is_keyv = places[COLUMN_KEY] != ROW_CELLS && places[COLUMN_VALUE] != ROW_CELLS;
+static void detect_keyv(struct columns *columns, const struct row *row) {
+    size_t *positions = columns->positions;
+    size_t key = positions[COLUMN_KEY];
+    positions[COLUMN_KEY] = key != ROW_CELLS ? key : columns_position_of(row, "id");
+    bool is_keyv = positions[COLUMN_KEY] != ROW_CELLS && positions[COLUMN_VALUE] != ROW_CELLS;
     for (size_t i = 0; i < columns->width; i++) {
         is_keyv = is_keyv && is_known(columns, i);
     }
     if (!is_keyv) {
-        places[COLUMN_KEY] = key;
+        positions[COLUMN_KEY] = key;
     }
-    if (!is_keyv || places[COLUMN_NAMESPACE] == ROW_CELLS || places[COLUMN_EXPIRES] == ROW_CELLS) {
-        places[COLUMN_NAMESPACE] = ROW_CELLS;
-        places[COLUMN_EXPIRES] = ROW_CELLS;
+    if (!is_keyv || positions[COLUMN_NAMESPACE] == ROW_CELLS ||
+        positions[COLUMN_EXPIRES] == ROW_CELLS) {
+        positions[COLUMN_NAMESPACE] = ROW_CELLS;
+        positions[COLUMN_EXPIRES] = ROW_CELLS;
     }
 }
 
-static void look_for_deno(struct columns *columns, const struct row *row) {
-    size_t key = columns_place_of(row, "k");
-    size_t value = columns_place_of(row, "v");
-    size_t encoding = columns_place_of(row, "v_encoding");
+static void detect_deno(struct columns *columns, const struct row *row) {
+    size_t key = columns_position_of(row, "k");
+    size_t value = columns_position_of(row, "v");
+    size_t encoding = columns_position_of(row, "v_encoding");
     if (key != ROW_CELLS && value != ROW_CELLS && encoding != ROW_CELLS) {
-        columns->places[COLUMN_KEY] = key;
-        columns->places[COLUMN_VALUE] = value;
-        columns->places[COLUMN_ENCODING] = encoding;
-        columns->places[COLUMN_ENDS] = columns_place_of(row, "expiration_ms");
+        columns->positions[COLUMN_KEY] = key;
+        columns->positions[COLUMN_VALUE] = value;
+        columns->positions[COLUMN_ENCODING] = encoding;
+        columns->positions[COLUMN_DENO_EXPIRY] = columns_position_of(row, "expiration_ms");
     }
 }
 
 /* In a table with two columns, identifying one also identifies the other. */
 static void complete_pair(struct columns *columns, const struct row *row) {
-    size_t *places = columns->places;
-    if (columns->width != 2 || places[COLUMN_TTL] != ROW_CELLS) {
+    size_t *positions = columns->positions;
+    if (columns->width != 2 || positions[COLUMN_TTL] != ROW_CELLS) {
         return;
     }
-    size_t key = places[COLUMN_KEY] != ROW_CELLS ? places[COLUMN_KEY] : columns_place_of(row, "id");
-    if (key != ROW_CELLS && places[COLUMN_VALUE] == ROW_CELLS) {
-        places[COLUMN_KEY] = key;
-        places[COLUMN_VALUE] = 1 - key;
-    } else if (key == ROW_CELLS && places[COLUMN_VALUE] != ROW_CELLS) {
-        places[COLUMN_KEY] = 1 - places[COLUMN_VALUE];
+    size_t key =
+        positions[COLUMN_KEY] != ROW_CELLS ? positions[COLUMN_KEY] : columns_position_of(row, "id");
+    if (key != ROW_CELLS && positions[COLUMN_VALUE] == ROW_CELLS) {
+        positions[COLUMN_KEY] = key;
+        positions[COLUMN_VALUE] = 1 - key;
+    } else if (key == ROW_CELLS && positions[COLUMN_VALUE] != ROW_CELLS) {
+        positions[COLUMN_KEY] = 1 - positions[COLUMN_VALUE];
     }
 }
 
 bool columns_are_names(const struct row *row) {
     struct columns columns = {.width = 0};
-    find_places(&columns, row);
-    look_for_keyv(&columns, row);
-    look_for_deno(&columns, row);
-    return columns.places[COLUMN_KEY] != ROW_CELLS && columns.places[COLUMN_VALUE] != ROW_CELLS;
+    find_positions(&columns, row);
+    detect_keyv(&columns, row);
+    detect_deno(&columns, row);
+    return columns.positions[COLUMN_KEY] != ROW_CELLS &&
+           columns.positions[COLUMN_VALUE] != ROW_CELLS;
 }
 
 bool columns_may_be_names(const struct row *row) {
-    return columns_place_of(row, names[COLUMN_KEY]) != ROW_CELLS ||
-           columns_place_of(row, names[COLUMN_VALUE]) != ROW_CELLS;
+    return columns_position_of(row, names[COLUMN_KEY]) != ROW_CELLS ||
+           columns_position_of(row, names[COLUMN_VALUE]) != ROW_CELLS;
 }
 
-void columns_take_order(struct columns *columns, size_t width) {
+void columns_use_default_order(struct columns *columns, size_t width) {
     for (size_t i = 0; i < COLUMNS; i++) {
-        columns->places[i] = ROW_CELLS;
+        columns->positions[i] = ROW_CELLS;
     }
-    columns->places[COLUMN_KEY] = 0;
-    columns->places[COLUMN_VALUE] = 1;
+    columns->positions[COLUMN_KEY] = 0;
+    columns->positions[COLUMN_VALUE] = 1;
     columns->width = width;
 }
 
@@ -165,21 +168,21 @@ static bool looks_like_expiry(const char *name) {
 static bool find_ttl(struct columns *columns, const struct row *row, char reason[COLUMNS_REASON]) {
     char name[PLAIN_NAME];
     size_t doubtful = ROW_CELLS;
-    for (size_t i = 0; i < columns->width && columns->places[COLUMN_TTL] == ROW_CELLS; i++) {
+    for (size_t i = 0; i < columns->width && columns->positions[COLUMN_TTL] == ROW_CELLS; i++) {
         if (is_known(columns, i)) {
             continue;
         }
         simplify(row_cell(row, i), name);
         int64_t unit = ttl_unit(name);
         if (unit > 0) {
-            columns->places[COLUMN_TTL] = i;
+            columns->positions[COLUMN_TTL] = i;
             columns->ttl_unit_ms = unit;
             buffer_append_slice(&columns->ttl, settings_text_trim(row_cell(row, i)));
         } else if (looks_like_expiry(name) && doubtful == ROW_CELLS) {
             doubtful = i;
         }
     }
-    if (columns->places[COLUMN_TTL] != ROW_CELLS || doubtful == ROW_CELLS) {
+    if (columns->positions[COLUMN_TTL] != ROW_CELLS || doubtful == ROW_CELLS) {
         return true;
     }
     struct slice cell = settings_text_trim(row_cell(row, doubtful));
@@ -192,14 +195,15 @@ static bool find_ttl(struct columns *columns, const struct row *row, char reason
 
 /* --- the header row --------------------------------------------------------------------------- */
 
-bool columns_take_names(struct columns *columns, const struct row *row,
-                        char reason[COLUMNS_REASON]) {
+bool columns_parse_header(struct columns *columns, const struct row *row,
+                          char reason[COLUMNS_REASON]) {
     columns->ttl.size = 0;
-    find_places(columns, row);
-    look_for_keyv(columns, row);
-    look_for_deno(columns, row);
+    find_positions(columns, row);
+    detect_keyv(columns, row);
+    detect_deno(columns, row);
     complete_pair(columns, row);
-    if (columns->places[COLUMN_KEY] == ROW_CELLS || columns->places[COLUMN_VALUE] == ROW_CELLS) {
+    if (columns->positions[COLUMN_KEY] == ROW_CELLS ||
+        columns->positions[COLUMN_VALUE] == ROW_CELLS) {
         snprintf(reason, COLUMNS_REASON,
                  "cannot identify the key and value columns; name them key and value in the file");
         return false;
@@ -208,7 +212,7 @@ bool columns_take_names(struct columns *columns, const struct row *row,
         return false;
     }
     /* Its other columns are internal. */
-    bool is_deno = columns->places[COLUMN_ENCODING] != ROW_CELLS;
+    bool is_deno = columns->positions[COLUMN_ENCODING] != ROW_CELLS;
     for (size_t i = 0; i < columns->width && !is_deno; i++) {
         struct slice name = settings_text_trim(row_cell(row, i));
         if (!is_known(columns, i) && name.size > 0) {

@@ -15,10 +15,10 @@ enum column {
     COLUMN_KEY,
     COLUMN_VALUE,
     COLUMN_TTL,
-    COLUMN_NAMESPACE, /* Keyv */
-    COLUMN_EXPIRES,   /* Keyv; duplicates the expiry time inside the value */
-    COLUMN_ENCODING,  /* Deno KV, whose key and value columns are k and v */
-    COLUMN_ENDS,      /* Deno KV's expiry time */
+    COLUMN_NAMESPACE,   /* Keyv */
+    COLUMN_EXPIRES,     /* Keyv; duplicates the expiry time inside the value */
+    COLUMN_ENCODING,    /* Deno KV, whose key and value columns are k and v */
+    COLUMN_DENO_EXPIRY, /* Deno KV's expiry time */
     COLUMNS
 };
 
@@ -26,8 +26,8 @@ enum { COLUMNS_REASON = 256 };
 
 /* A zeroed struct is empty. */
 struct columns {
-    size_t places[COLUMNS]; /* column positions; ROW_CELLS if absent */
-    size_t width;           /* number of columns up to the last named one */
+    size_t positions[COLUMNS]; /* column positions; ROW_CELLS if absent */
+    size_t width;              /* number of columns up to the last named one */
     int64_t ttl_unit_ms;
     struct key_set others; /* names of columns that are left out */
     struct buffer ttl;     /* the name of the TTL column, unless it is ttl_ms */
@@ -36,14 +36,14 @@ struct columns {
 /* Counts the columns without the trailing blank ones that spreadsheets write. */
 size_t columns_width(const struct row *row);
 /* Returns the position of the named column, or ROW_CELLS if there is none. */
-size_t columns_place_of(const struct row *row, const char *name);
+size_t columns_position_of(const struct row *row, const char *name);
 /* Whether the row is certainly a header. */
 bool columns_are_names(const struct row *row);
 /* Whether the row contains the name of the key or value column, possibly by coincidence. */
 bool columns_may_be_names(const struct row *row);
 /* Uses the first column as the key and the second as the value. */
-void columns_take_order(struct columns *columns, size_t width);
+void columns_use_default_order(struct columns *columns, size_t width);
 /* Reads a header row. Returns false and fills `reason` if it is rejected. */
-bool columns_take_names(struct columns *columns, const struct row *row,
-                        char reason[COLUMNS_REASON]);
+bool columns_parse_header(struct columns *columns, const struct row *row,
+                          char reason[COLUMNS_REASON]);
 void columns_free(struct columns *columns);

@@ -13,7 +13,7 @@ static uint8_t unescape(uint8_t c) {
     return at != NULL ? (uint8_t)to[at - from] : 0;
 }
 
-static bool take_cell(struct slice cell, struct row *row) {
+static bool parse_cell(struct slice cell, struct row *row) {
     bool has_escape = false;
     if (slice_equal(cell, slice_of("\\N"))) {
         return row_end_cell(row, true);
@@ -57,7 +57,7 @@ enum row_status copy_text_read(struct slice text, bool is_whole, struct row *row
         const uint8_t *start = text.data + at;
         const uint8_t *tab = size > at ? memchr(start, '\t', size - at) : NULL;
         size_t cell = tab != NULL ? (size_t)(tab - start) : size - at;
-        if (!take_cell(slice_make(start, cell), row)) {
+        if (!parse_cell(slice_make(start, cell), row)) {
             return ROW_BAD;
         }
         if (tab == NULL) {

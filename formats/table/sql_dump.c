@@ -13,16 +13,16 @@ struct reading {
     enum sql_names *names;
 };
 
-static bool take_any(struct sql_text *text, const char *const *words, size_t count) {
+static bool parse_any(struct sql_text *text, const char *const *words, size_t count) {
     for (size_t i = 0; i < count; i++) {
-        if (sql_take_word(text, words[i])) {
+        if (sql_accept_word(text, words[i])) {
             return true;
         }
     }
     return false;
 }
 
-#define TAKE_ANY(text, words) take_any(text, words, sizeof(words) / sizeof((words)[0]))
+#define TAKE_ANY(text, words) parse_any(text, words, sizeof(words) / sizeof((words)[0]))
 
 /* --- tables ----------------------------------------------------------------------------------- */
 
@@ -37,13 +37,13 @@ static void name_free(struct table_name *name) {
     buffer_free(&name->table);
 }
 
-static enum row_status take_table(struct sql_text *text, struct table_name *name) {
-    buffer_append_slice(&name->database, buffer_slice(&text->writer->database));
-    enum row_status status = sql_take_name(text, &name->table);
-    while (status == ROW_OK && sql_take_sign(text, '.')) {
+static enum row_status parse_table(struct sql_text *text, struct table_name *name) {
+    buffer_append_slice(&name->database, buffer_slice(&text->dialect->database));
+    enum row_status status = sql_parse_name(text, &name->table);
+    while (status == ROW_OK && sql_accept_char(text, '.')) {
         buffer_assign(&name->database, buffer_slice(&name->table));
         name->table.size = 0;
-        status = sql_take_name(text, &name->table);
+        status = sql_parse_name(text, &name->table);
     }
     return status;
 }
@@ -64,7 +64,7 @@ static bool is_wanted(const struct sql_dump *dump, const struct table_name *name
 static enum row_status note_found(struct reading *reading, const struct table_name *name) {
     struct sql_dump *dump = reading->dump;
     if (dump->found && !slice_equal(buffer_slice(&dump->database), buffer_slice(&name->database))) {
-        return sql_bad(
+        return sql_fail(
             &reading->text,
             "several databases in the dump have a table of this name; use --table DATABASE.TABLE");
     }
@@ -90,9 +90,9 @@ static uint32_t find_bytea_cells(const struct sql_dump *dump, const struct row *
 }
 
 /* Reads the optional column list (NAME, ...), which defaults to that of CREATE TABLE. */
-static enum row_status take_columns(struct reading *reading) {
+static enum row_status parse_columns(struct reading *reading) {
     struct sql_text *text = &reading->text;
-    if (!sql_take_sign(text, '(')) {
+    if (!sql_accept_char(text, '(')) {
         if (reading->dump->columns.count > 0) {
             row_copy(reading->row, &reading->dump->columns);
             *reading->names = SQL_IS_CREATED;
@@ -101,15 +101,15 @@ static enum row_status take_columns(struct reading *reading) {
     }
     *reading->names = SQL_IS_NAMES;
     do {
-        enum row_status status = sql_take_name(text, &reading->row->text);
+        enum row_status status = sql_parse_name(text, &reading->row->text);
         if (status != ROW_OK || !row_end_cell(reading->row, false)) {
             return status != ROW_OK ? status : ROW_BAD;
         }
-    } while (sql_take_sign(text, ','));
-    if (sql_take_sign(text, ')')) {
+    } while (sql_accept_char(text, ','));
+    if (sql_accept_char(text, ')')) {
         return ROW_OK;
     }
-    return text->at == text->text.size ? sql_at_end(text) : sql_bad(text, "expected a )");
+    return text->at == text->text.size ? sql_at_end(text) : sql_fail(text, "expected a )");
 }
 
 /* Whether a word in CREATE TABLE starts a constraint. KEY is a column name except in MySQL. */
@@ -121,11 +121,11 @@ static bool is_constraint(const struct sql_text *text, struct slice word) {
             return true;
         }
     }
-    return slice_equal_nocase(word, "KEY") && text->writer->strings == SQL_STRINGS_ESCAPED;
+    return slice_equal_nocase(word, "KEY") && text->dialect->strings == SQL_STRINGS_ESCAPED;
 }
 
 /* Skips to the comma or parenthesis that ends a column definition. */
-static enum row_status pass_definition(struct sql_text *text) {
+static enum row_status skip_definition(struct sql_text *text) {
     enum row_status status = ROW_OK;
     unsigned ignored = 0;
     for (unsigned depth = 0; status == ROW_OK;) {
@@ -136,23 +136,23 @@ static enum row_status pass_definition(struct sql_text *text) {
         }
         depth += c == '(';
         depth -= c == ')';
-        status = c < 0 ? sql_at_end(text) : sql_pass_token(text, &ignored);
+        status = c < 0 ? sql_at_end(text) : sql_skip_token(text, &ignored);
     }
     return status;
 }
 
 /* Reads the column names that follow the table name in a complete CREATE TABLE statement. Records
  * none if the syntax is unexpected. */
-static void learn_columns(struct sql_dump *dump, struct sql_text *text) {
+static void record_columns(struct sql_dump *dump, struct sql_text *text) {
     struct row *columns = &dump->columns;
     dump->bytea_columns = 0;
-    enum row_status status = sql_take_sign(text, '(') ? ROW_OK : ROW_BAD;
+    enum row_status status = sql_accept_char(text, '(') ? ROW_OK : ROW_BAD;
     row_clear(columns);
     while (status == ROW_OK) {
         size_t start = columns->text.size;
         sql_skip_space(text);
         bool is_quoted = !sql_is_word(sql_peek(text, 0));
-        status = sql_take_name(text, &columns->text);
+        status = sql_parse_name(text, &columns->text);
         size_t size = columns->text.size - start;
         struct slice name = size > 0 ? slice_make(columns->text.data + start, size) : slice_of("");
         if (!is_quoted && is_constraint(text, name)) {
@@ -160,11 +160,11 @@ static void learn_columns(struct sql_dump *dump, struct sql_text *text) {
         } else if (status == ROW_OK && !row_end_cell(columns, false)) {
             status = ROW_BAD;
         } else if (status == ROW_OK &&
-                   (sql_take_word(text, "bytea") || sql_take_word(text, "\"bytea\""))) {
+                   (sql_accept_word(text, "bytea") || sql_accept_word(text, "\"bytea\""))) {
             dump->bytea_columns |= UINT32_C(1) << (columns->count - 1);
         }
-        status = status == ROW_OK ? pass_definition(text) : status;
-        if (status == ROW_OK && !sql_take_sign(text, ',')) {
+        status = status == ROW_OK ? skip_definition(text) : status;
+        if (status == ROW_OK && !sql_accept_char(text, ',')) {
             return;
         }
     }
@@ -179,19 +179,19 @@ static enum row_status read_create(struct reading *reading) {
     struct sql_text *text = &reading->text;
     while (TAKE_ANY(text, kinds)) {
     }
-    if (!sql_take_word(text, "TABLE")) {
-        return sql_pass_statement(text, TAKE_ANY(text, with_body));
+    if (!sql_accept_word(text, "TABLE")) {
+        return sql_skip_statement(text, TAKE_ANY(text, with_body));
     }
     while (TAKE_ANY(text, conditions)) {
     }
     struct sql_text inner = *text;
-    enum row_status status = sql_pass_statement(text, false);
+    enum row_status status = sql_skip_statement(text, false);
     struct table_name name = {.table = {0}};
     inner.text.size = text->at;
     inner.is_whole = true;
-    if (status == ROW_NONE && take_table(&inner, &name) == ROW_OK &&
+    if (status == ROW_NONE && parse_table(&inner, &name) == ROW_OK &&
         is_wanted(reading->dump, &name)) {
-        learn_columns(reading->dump, &inner);
+        record_columns(reading->dump, &inner);
     }
     name_free(&name);
     return status;
@@ -204,10 +204,10 @@ static enum row_status read_create(struct reading *reading) {
 static enum row_status enter_table(struct reading *reading, bool *wanted) {
     struct sql_dump *dump = reading->dump;
     struct table_name name = {.table = {0}};
-    enum row_status status = take_table(&reading->text, &name);
+    enum row_status status = parse_table(&reading->text, &name);
     *wanted = status == ROW_OK && is_wanted(dump, &name);
     if (*wanted) {
-        status = take_columns(reading);
+        status = parse_columns(reading);
         dump->bytea_cells = find_bytea_cells(dump, reading->row);
         status = status == ROW_OK ? note_found(reading, &name) : status;
     } else if (status == ROW_OK && dump->others.count < SQL_OTHERS) {
@@ -218,18 +218,18 @@ static enum row_status enter_table(struct reading *reading, bool *wanted) {
 }
 
 /* Consumes VALUES and any OVERRIDING clause before it. */
-static enum row_status take_values_word(struct sql_text *text) {
+static enum row_status parse_values_word(struct sql_text *text) {
     enum { LONGEST = 40 };
     static const char *const before[] = {"OVERRIDING", "SYSTEM", "USER", "VALUE"};
     size_t start = text->at;
     while (TAKE_ANY(text, before)) {
     }
-    if (sql_take_word(text, "VALUES")) {
+    if (sql_accept_word(text, "VALUES")) {
         return ROW_OK;
     }
     return text->text.size - start < LONGEST && !text->is_whole
                ? ROW_MORE
-               : sql_bad(text, "unsupported SQL statement");
+               : sql_fail(text, "unsupported SQL statement");
 }
 
 static enum row_status read_insert(struct reading *reading) {
@@ -241,25 +241,25 @@ static enum row_status read_insert(struct reading *reading) {
     while (TAKE_ANY(text, before)) {
     }
     sql_skip_space(text);
-    text->writer->has_backticks = text->writer->has_backticks || sql_peek(text, 0) == '`';
+    text->dialect->has_backticks = text->dialect->has_backticks || sql_peek(text, 0) == '`';
     enum row_status status = enter_table(reading, &wanted);
     if (status == ROW_OK && !wanted) {
-        return sql_pass_simple(text);
+        return sql_skip_simple(text);
     }
-    status = status == ROW_OK ? take_values_word(text) : status;
+    status = status == ROW_OK ? parse_values_word(text) : status;
     if (status != ROW_OK) {
         return status;
     }
-    reading->dump->place = SQL_VALUES;
+    reading->dump->state = SQL_VALUES;
     return *reading->names != SQL_IS_ROW ? ROW_OK : ROW_NONE;
 }
 
 static enum row_status read_copy(struct reading *reading) {
     struct sql_text *text = &reading->text;
     bool wanted;
-    text->writer->strings = SQL_STRINGS_PLAIN;
+    text->dialect->strings = SQL_STRINGS_PLAIN;
     enum row_status status = enter_table(reading, &wanted);
-    status = status == ROW_OK ? sql_pass_statement(text, false) : status;
+    status = status == ROW_OK ? sql_skip_statement(text, false) : status;
     if (status != ROW_NONE) {
         return status;
     }
@@ -269,7 +269,7 @@ static enum row_status read_copy(struct reading *reading) {
         return sql_at_end(text);
     }
     text->at = (size_t)(end + 1 - text->text.data);
-    reading->dump->place = wanted ? SQL_COPY : SQL_COPY_OTHER;
+    reading->dump->state = wanted ? SQL_COPY : SQL_COPY_OTHER;
     return *reading->names != SQL_IS_ROW ? ROW_OK : ROW_NONE;
 }
 
@@ -284,23 +284,23 @@ static enum row_status read_change(struct reading *reading, bool is_update) {
     struct table_name name = {.table = {0}};
     while (TAKE_ANY(text, before)) {
     }
-    enum row_status status = take_table(text, &name);
+    enum row_status status = parse_table(text, &name);
     bool wanted = status == ROW_OK && is_wanted(reading->dump, &name);
     name_free(&name);
     if (wanted && (is_update || reading->dump->found)) {
-        return sql_bad(text, "the dump updates or deletes rows of the table; create a dump that "
-                             "has only INSERT statements");
+        return sql_fail(text, "the dump updates or deletes rows of the table; create a dump that "
+                              "has only INSERT statements");
     }
-    return status == ROW_OK ? sql_pass_simple(text) : status;
+    return status == ROW_OK ? sql_skip_simple(text) : status;
 }
 
 static enum row_status read_use(struct reading *reading) {
     struct buffer name = {0};
-    enum row_status status = sql_take_name(&reading->text, &name);
+    enum row_status status = sql_parse_name(&reading->text, &name);
     if (status == ROW_OK) {
-        struct buffer *database = &reading->dump->writer.database;
+        struct buffer *database = &reading->dump->dialect.database;
         buffer_assign(database, buffer_slice(&name));
-        status = sql_pass_simple(&reading->text);
+        status = sql_skip_simple(&reading->text);
     }
     buffer_free(&name);
     return status;
@@ -331,7 +331,7 @@ static bool ends_delimited(struct slice line) {
 }
 
 /* Skips the statements under a custom DELIMITER, which define triggers or procedures. */
-static enum row_status pass_delimited(struct sql_text *text) {
+static enum row_status skip_delimited(struct sql_text *text) {
     struct slice line = next_line(text);
     bool is_over = is_semicolon(line);
     while (line.size > 0 && !is_over) {
@@ -342,24 +342,24 @@ static enum row_status pass_delimited(struct sql_text *text) {
 }
 
 static enum row_status read_other(struct reading *reading) {
-    static const char *const of_sqlite[] = {"PRAGMA", "BEGIN TRANSACTION"};
-    static const char *const of_mysql[] = {"LOCK"};
+    static const char *const sqlite_keywords[] = {"PRAGMA", "BEGIN TRANSACTION"};
+    static const char *const mysql_keywords[] = {"LOCK"};
     struct sql_text *text = &reading->text;
-    struct sql_writer *writer = text->writer;
+    struct sql_dialect *dialect = text->dialect;
     size_t start = text->at;
-    if (sql_take_word(text, "ROLLBACK")) {
-        return sql_bad(text, "the dump ends in ROLLBACK, which sqlite3 writes when it cannot read "
-                             "the whole database");
+    if (sql_accept_word(text, "ROLLBACK")) {
+        return sql_fail(text, "the dump ends in ROLLBACK, which sqlite3 writes when it cannot read "
+                              "the whole database");
     }
-    bool is_set = sql_take_word(text, "SET");
-    if (writer->strings == SQL_STRINGS_UNKNOWN && !is_set) {
-        writer->strings = TAKE_ANY(text, of_sqlite)  ? SQL_STRINGS_PLAIN
-                          : TAKE_ANY(text, of_mysql) ? SQL_STRINGS_ESCAPED
-                                                     : SQL_STRINGS_UNKNOWN;
+    bool is_set = sql_accept_word(text, "SET");
+    if (dialect->strings == SQL_STRINGS_UNKNOWN && !is_set) {
+        dialect->strings = TAKE_ANY(text, sqlite_keywords)  ? SQL_STRINGS_PLAIN
+                           : TAKE_ANY(text, mysql_keywords) ? SQL_STRINGS_ESCAPED
+                                                            : SQL_STRINGS_UNKNOWN;
     }
-    enum row_status status = sql_pass_simple(text);
+    enum row_status status = sql_skip_simple(text);
     if (is_set && status == ROW_NONE) {
-        sql_learn(writer, slice_make(text->text.data + start, text->at - start));
+        sql_detect_dialect(dialect, slice_make(text->text.data + start, text->at - start));
     }
     return status;
 }
@@ -374,14 +374,14 @@ static enum row_status read_statement(struct reading *reading) {
     if (text->at == text->text.size) {
         return text->is_whole ? ROW_NONE : ROW_MORE;
     }
-    return TAKE_ANY(text, inserts)            ? read_insert(reading)
-           : sql_take_word(text, "COPY")      ? read_copy(reading)
-           : sql_take_word(text, "CREATE")    ? read_create(reading)
-           : sql_take_word(text, "UPDATE")    ? read_change(reading, true)
-           : TAKE_ANY(text, removals)         ? read_change(reading, false)
-           : sql_take_word(text, "USE")       ? read_use(reading)
-           : sql_take_word(text, "DELIMITER") ? pass_delimited(text)
-                                              : read_other(reading);
+    return TAKE_ANY(text, inserts)              ? read_insert(reading)
+           : sql_accept_word(text, "COPY")      ? read_copy(reading)
+           : sql_accept_word(text, "CREATE")    ? read_create(reading)
+           : sql_accept_word(text, "UPDATE")    ? read_change(reading, true)
+           : TAKE_ANY(text, removals)           ? read_change(reading, false)
+           : sql_accept_word(text, "USE")       ? read_use(reading)
+           : sql_accept_word(text, "DELIMITER") ? skip_delimited(text)
+                                                : read_other(reading);
 }
 
 /* --- values ----------------------------------------------------------------------------------- */
@@ -389,31 +389,31 @@ static enum row_status read_statement(struct reading *reading) {
 /* Reads (VALUE, ...) and a following comma. Anything other than a comma ends the statement. */
 static enum row_status read_values(struct reading *reading) {
     struct sql_text *text = &reading->text;
-    if (!sql_take_sign(text, '(')) {
-        return text->at == text->text.size ? sql_at_end(text) : sql_bad(text, "expected a (");
+    if (!sql_accept_char(text, '(')) {
+        return text->at == text->text.size ? sql_at_end(text) : sql_fail(text, "expected a (");
     }
     do {
-        enum row_status status = sql_take_value(text, reading->row);
+        enum row_status status = sql_parse_value(text, reading->row);
         if (status != ROW_OK) {
             return status;
         }
-    } while (sql_take_sign(text, ','));
-    if (!sql_take_sign(text, ')')) {
-        return text->at == text->text.size ? sql_at_end(text) : sql_bad(text, "expected a )");
+    } while (sql_accept_char(text, ','));
+    if (!sql_accept_char(text, ')')) {
+        return text->at == text->text.size ? sql_at_end(text) : sql_fail(text, "expected a )");
     }
-    if (sql_take_sign(text, ',')) {
+    if (sql_accept_char(text, ',')) {
         return ROW_OK;
     }
-    enum row_status status = sql_pass_simple(text);
+    enum row_status status = sql_skip_simple(text);
     if (status == ROW_NONE) {
-        reading->dump->place = SQL_STATEMENTS;
+        reading->dump->state = SQL_STATEMENTS;
         status = ROW_OK;
     }
     return status;
 }
 
 /* Skips the COPY rows of another table, with any number of columns, up to the end marker. */
-static enum row_status pass_copied(struct reading *reading) {
+static enum row_status skip_copied(struct reading *reading) {
     enum { PORTION = 1 << 16 };
     while (reading->text.at < PORTION) {
         struct slice line = next_line(&reading->text);
@@ -421,7 +421,7 @@ static enum row_status pass_copied(struct reading *reading) {
             return reading->text.at > 0 ? ROW_NONE : sql_at_end(&reading->text);
         }
         if (slice_equal(settings_text_trim(line), slice_of("\\."))) {
-            reading->dump->place = SQL_STATEMENTS;
+            reading->dump->state = SQL_STATEMENTS;
             break;
         }
     }
@@ -438,7 +438,7 @@ static enum row_status read_copied(struct reading *reading) {
         return sql_at_end(text); /* the last value may be truncated */
     }
     if (status == ROW_NONE) {
-        reading->dump->place = SQL_STATEMENTS;
+        reading->dump->state = SQL_STATEMENTS;
     }
     return status;
 }
@@ -449,30 +449,31 @@ bool sql_dump_is(struct slice text) {
     static const char *const first[] = {"PRAGMA", "BEGIN", "CREATE",  "INSERT",  "COPY",
                                         "SET",    "START", "USE",     "LOCK",    "DROP",
                                         "DELETE", "ALTER", "REPLACE", "TRUNCATE"};
-    struct sql_writer writer = {.strings = SQL_STRINGS_UNKNOWN};
-    struct sql_text sql = {.text = text, .is_whole = true, .writer = &writer};
+    struct sql_dialect dialect = {.strings = SQL_STRINGS_UNKNOWN};
+    struct sql_text sql = {.text = text, .is_whole = true, .dialect = &dialect};
     bool is_dump = false;
     if (text.size > 0 && text.data[0] != '\\') {
-        while (sql_take_sign(&sql, ';')) { /* follows one of MySQL's executable comments */
+        while (sql_accept_char(&sql, ';')) { /* follows one of MySQL's executable comments */
         }
         is_dump = TAKE_ANY(&sql, first) && (sql_peek(&sql, 0) == ' ' || sql_peek(&sql, 0) == ';');
     }
-    buffer_free(&writer.database);
+    buffer_free(&dialect.database);
     return is_dump;
 }
 
 enum row_status sql_dump_read(struct sql_dump *dump, struct slice text, bool is_whole,
                               struct row *row, enum sql_names *names, size_t *used) {
-    struct reading reading = {.dump = dump,
-                              .text = {.text = text, .is_whole = is_whole, .writer = &dump->writer},
-                              .row = row,
-                              .names = names};
-    enum sql_strings strings = dump->writer.strings;
+    struct reading reading = {
+        .dump = dump,
+        .text = {.text = text, .is_whole = is_whole, .dialect = &dump->dialect},
+        .row = row,
+        .names = names};
+    enum sql_strings strings = dump->dialect.strings;
     enum row_status status;
     row_clear(row);
     row->reason = NULL;
     *names = SQL_IS_ROW;
-    switch (dump->place) {
+    switch (dump->state) {
     case SQL_STATEMENTS:
         status = read_statement(&reading);
         break;
@@ -483,14 +484,15 @@ enum row_status sql_dump_read(struct sql_dump *dump, struct slice text, bool is_
         status = read_copied(&reading);
         break;
     default:
-        status = pass_copied(&reading);
+        status = skip_copied(&reading);
         break;
     }
     if (status == ROW_OK && *names == SQL_IS_ROW && dump->bytea_cells != 0) {
         status = sql_decode_bytea(&reading.text, row, dump->bytea_cells);
     }
     if (status == ROW_MORE) {
-        dump->writer.strings = strings; /* a later dialect setting must not apply to earlier text */
+        dump->dialect.strings =
+            strings; /* a later dialect setting must not apply to earlier text */
     }
     row->reason = reading.text.reason != NULL ? reading.text.reason : row->reason;
     *used = reading.text.at;
@@ -499,7 +501,7 @@ enum row_status sql_dump_read(struct sql_dump *dump, struct slice text, bool is_
 
 void sql_dump_free(struct sql_dump *dump) {
     key_set_free(&dump->others);
-    buffer_free(&dump->writer.database);
+    buffer_free(&dump->dialect.database);
     buffer_free(&dump->database);
     row_free(&dump->columns);
 }

@@ -6,13 +6,13 @@
 #include "base/key_set.h"
 #include "formats/table/sql_text.h"
 
-enum sql_place { SQL_STATEMENTS, SQL_VALUES, SQL_COPY, SQL_COPY_OTHER };
+enum sql_state { SQL_STATEMENTS, SQL_VALUES, SQL_COPY, SQL_COPY_OTHER };
 
 /* Starts as {.table = name}, which may be DATABASE.NAME. */
 struct sql_dump {
     const char *table;
-    struct sql_writer writer;
-    enum sql_place place;
+    struct sql_dialect dialect;
+    enum sql_state state;
     bool found;             /* the table has been seen */
     struct buffer database; /* the database in which it was seen */
     bool begins;            /* a new statement begins, which may have other columns */

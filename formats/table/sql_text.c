@@ -5,13 +5,13 @@
 #include "base/json.h"
 #include "base/limits.h"
 
-enum row_status sql_bad(struct sql_text *text, const char *reason) {
+enum row_status sql_fail(struct sql_text *text, const char *reason) {
     text->reason = reason;
     return ROW_BAD;
 }
 
 enum row_status sql_at_end(struct sql_text *text) {
-    return text->is_whole ? sql_bad(text, "the dump is truncated: it ends within a statement")
+    return text->is_whole ? sql_fail(text, "the dump is truncated: it ends within a statement")
                           : ROW_MORE;
 }
 
@@ -31,7 +31,7 @@ static bool starts_with(const struct sql_text *text, const char *start) {
 }
 
 /* Skips past the next `end`. If there is none, skips everything and returns false. */
-static bool pass_through(struct sql_text *text, struct slice end) {
+static bool skip_through(struct sql_text *text, struct slice end) {
     struct slice rest = rest_of(text);
     const uint8_t *found = rest.size > 0 ? memmem(rest.data, rest.size, end.data, end.size) : NULL;
     text->at = found != NULL ? (size_t)(found - text->text.data) + end.size : text->text.size;
@@ -40,9 +40,9 @@ static bool pass_through(struct sql_text *text, struct slice end) {
 
 /* --- detecting the dialect -------------------------------------------------------------------- */
 
-void sql_writer_name(struct sql_writer *writer, const char *format) {
-    writer->is_plain_else = strcmp(format, "sql") == 0;
-    writer->strings = strcmp(format, "mysql") == 0 ? SQL_STRINGS_ESCAPED : SQL_STRINGS_UNKNOWN;
+void sql_dialect_init(struct sql_dialect *dialect, const char *format) {
+    dialect->defaults_to_plain = strcmp(format, "sql") == 0;
+    dialect->strings = strcmp(format, "mysql") == 0 ? SQL_STRINGS_ESCAPED : SQL_STRINGS_UNKNOWN;
 }
 
 static bool mentions(struct slice text, const char *word) {
@@ -55,17 +55,17 @@ static bool mentions(struct slice text, const char *word) {
     return false;
 }
 
-void sql_learn(struct sql_writer *writer, struct slice statement) {
+void sql_detect_dialect(struct sql_dialect *dialect, struct slice statement) {
     if (mentions(statement, "sql_mode")) {
-        writer->strings =
+        dialect->strings =
             mentions(statement, "NO_BACKSLASH_ESCAPES") ? SQL_STRINGS_PLAIN : SQL_STRINGS_ESCAPED;
     } else if (mentions(statement, "standard_conforming_strings")) {
-        writer->strings = mentions(statement, "off") ? SQL_STRINGS_ESCAPED : SQL_STRINGS_PLAIN;
+        dialect->strings = mentions(statement, "off") ? SQL_STRINGS_ESCAPED : SQL_STRINGS_PLAIN;
     }
 }
 
 /* The first comments of a dump name the dump tool and the database server. */
-static void learn_from_comment(struct sql_writer *writer, struct slice comment) {
+static void detect_from_comment(struct sql_dialect *dialect, struct slice comment) {
     static const struct {
         const char *name;
         enum sql_strings strings;
@@ -75,27 +75,27 @@ static void learn_from_comment(struct sql_writer *writer, struct slice comment) 
                     {"MariaDB", SQL_STRINGS_ESCAPED},
                     {"phpMyAdmin", SQL_STRINGS_ESCAPED}};
     for (size_t i = 0; i < sizeof programs / sizeof programs[0]; i++) {
-        if (writer->strings == SQL_STRINGS_UNKNOWN && mentions(comment, programs[i].name)) {
-            writer->strings = programs[i].strings;
+        if (dialect->strings == SQL_STRINGS_UNKNOWN && mentions(comment, programs[i].name)) {
+            dialect->strings = programs[i].strings;
         }
     }
 }
 
 /* Handles an executable comment, which only MySQL has. */
-static void learn_from_command(struct sql_writer *writer, struct slice command) {
-    if (writer->strings == SQL_STRINGS_UNKNOWN) {
-        writer->strings = SQL_STRINGS_ESCAPED;
+static void detect_from_command(struct sql_dialect *dialect, struct slice command) {
+    if (dialect->strings == SQL_STRINGS_UNKNOWN) {
+        dialect->strings = SQL_STRINGS_ESCAPED;
     }
-    sql_learn(writer, command);
+    sql_detect_dialect(dialect, command);
 }
 
 /* \connect NAME */
-static void learn_from_psql(struct sql_writer *writer, struct slice line) {
+static void detect_from_psql(struct sql_dialect *dialect, struct slice line) {
     static const char connect[] = "\\connect ";
     size_t size = sizeof connect - 1;
     if (line.size > size && memcmp(line.data, connect, size) == 0) {
-        writer->database.size = 0;
-        buffer_append(&writer->database, line.data + size, line.size - size);
+        dialect->database.size = 0;
+        buffer_append(&dialect->database, line.data + size, line.size - size);
     }
 }
 
@@ -115,7 +115,7 @@ void sql_skip_space(struct sql_text *text) {
         size_t start = text->at;
         bool is_command = starts_with(text, "/*!") || starts_with(text, "/*M!");
         bool is_line = c == '\\' || starts_with(text, "--") ||
-                       (c == '#' && text->writer->strings != SQL_STRINGS_PLAIN);
+                       (c == '#' && text->dialect->strings != SQL_STRINGS_PLAIN);
         if (c >= 0 && isspace(c)) {
             text->at++;
             continue;
@@ -123,34 +123,34 @@ void sql_skip_space(struct sql_text *text) {
         if (!is_line && !starts_with(text, "/*")) {
             return;
         }
-        if (!pass_through(text, slice_of(is_line ? "\n" : "*/"))) {
+        if (!skip_through(text, slice_of(is_line ? "\n" : "*/"))) {
             return;
         }
         struct slice passed = slice_make(text->text.data + start, text->at - start);
         if (is_command) {
-            learn_from_command(text->writer, passed);
+            detect_from_command(text->dialect, passed);
         } else if (c == '\\' && text->is_between) {
-            learn_from_psql(text->writer, passed);
+            detect_from_psql(text->dialect, passed);
         } else if (c != '\\') {
-            learn_from_comment(text->writer, passed);
+            detect_from_comment(text->dialect, passed);
         }
     }
 }
 
-bool sql_take_word(struct sql_text *text, const char *word) {
+bool sql_accept_word(struct sql_text *text, const char *word) {
     sql_skip_space(text);
     size_t size = strlen(word);
     struct slice rest = rest_of(text);
-    bool is_there = rest.size >= size && slice_equal_nocase(slice_make(rest.data, size), word);
-    bool may_go_on = rest.size == size && !text->is_whole;
-    if (!is_there || may_go_on || sql_is_word(sql_peek(text, size))) {
+    bool matches = rest.size >= size && slice_equal_nocase(slice_make(rest.data, size), word);
+    bool may_continue = rest.size == size && !text->is_whole;
+    if (!matches || may_continue || sql_is_word(sql_peek(text, size))) {
         return false;
     }
     text->at += size;
     return true;
 }
 
-bool sql_take_sign(struct sql_text *text, char sign) {
+bool sql_accept_char(struct sql_text *text, char sign) {
     sql_skip_space(text);
     bool found = sql_peek(text, 0) == sign;
     text->at += found;
@@ -183,7 +183,7 @@ static bool has_closing_quote(struct slice text, bool has_escapes) {
 
 /* Copies quoted text to `raw`, and decodes only doubled quotes. With `has_escapes`, a quote after a
  * backslash does not end the text, and sets *has_quote. */
-static enum row_status pass_quoted(struct sql_text *text, bool has_escapes, struct buffer *raw,
+static enum row_status skip_quoted(struct sql_text *text, bool has_escapes, struct buffer *raw,
                                    bool *has_quote) {
     int quote = sql_peek(text, 0);
     /* An unclosed quote must not cause the rest of a large file to be copied. */
@@ -240,7 +240,7 @@ static bool can_be_escaped(struct slice raw) {
 }
 
 /* Guesses the dialect from a string. Values are often JSON that is valid in only one dialect. */
-static enum sql_strings judge(struct slice raw, bool has_quote) {
+static enum sql_strings detect_escaping(struct slice raw, bool has_quote) {
     struct buffer other = {0};
     unescape(raw, &other);
     bool is_escaped = json_is_value(buffer_slice(&other));
@@ -258,53 +258,54 @@ static enum sql_strings judge(struct slice raw, bool has_quote) {
 static enum row_status check_escapes(struct sql_text *text, struct slice raw) {
     for (size_t i = 0; i + 1 < raw.size; i++) {
         if (raw.data[i] == '\\' && raw.data[++i] != '\\' && raw.data[i] != '\'') {
-            return sql_bad(text, "unsupported escape in an E'' string");
+            return sql_fail(text, "unsupported escape in an E'' string");
         }
     }
     return ROW_OK;
 }
 
 /* Handles a string at `start` that contains a backslash while the dialect is unknown. */
-static enum row_status judge_string(struct sql_text *text, size_t start, struct buffer *raw,
-                                    bool has_quote) {
-    struct sql_writer *writer = text->writer;
-    enum sql_strings found = judge(buffer_slice(raw), has_quote);
-    if (found == SQL_STRINGS_UNKNOWN && !writer->is_plain_else && writer->has_backticks) {
+static enum row_status classify_string(struct sql_text *text, size_t start, struct buffer *raw,
+                                       bool has_quote) {
+    struct sql_dialect *dialect = text->dialect;
+    enum sql_strings found = detect_escaping(buffer_slice(raw), has_quote);
+    if (found == SQL_STRINGS_UNKNOWN && !dialect->defaults_to_plain && dialect->has_backticks) {
         found = SQL_STRINGS_ESCAPED;
     }
-    if (found == SQL_STRINGS_UNKNOWN && !writer->is_plain_else) {
+    if (found == SQL_STRINGS_UNKNOWN && !dialect->defaults_to_plain) {
         text->at = start;
-        return sql_bad(text, "a backslash is ambiguous; use --format mysql if MySQL wrote this "
-                             "dump, or else --format sql");
+        return sql_fail(text, "a backslash is ambiguous; use --format mysql if MySQL wrote this "
+                              "dump, or else --format sql");
     }
     if (found != SQL_STRINGS_UNKNOWN) {
-        writer->strings = found;
+        dialect->strings = found;
     }
     if (found == SQL_STRINGS_ESCAPED || !has_quote) {
         return ROW_OK;
     }
     text->at = start;
     raw->size = 0;
-    return pass_quoted(text, false, raw, &has_quote);
+    return skip_quoted(text, false, raw, &has_quote);
 }
 
-static enum row_status take_marked(struct sql_text *text, struct buffer *raw, struct buffer *out) {
+static enum row_status parse_escape_string(struct sql_text *text, struct buffer *raw,
+                                           struct buffer *out) {
     bool has_quote = false;
     text->at++;
-    enum row_status status = pass_quoted(text, true, raw, &has_quote);
+    enum row_status status = skip_quoted(text, true, raw, &has_quote);
     status = status == ROW_OK ? check_escapes(text, buffer_slice(raw)) : status;
     unescape(buffer_slice(raw), out);
     return status;
 }
 
-static enum row_status take_plain(struct sql_text *text, struct buffer *raw, struct buffer *out) {
-    const enum sql_strings *strings = &text->writer->strings;
+static enum row_status parse_plain(struct sql_text *text, struct buffer *raw, struct buffer *out) {
+    const enum sql_strings *strings = &text->dialect->strings;
     size_t start = text->at;
     bool has_quote = false;
-    enum row_status status = pass_quoted(text, *strings != SQL_STRINGS_PLAIN, raw, &has_quote);
+    enum row_status status = skip_quoted(text, *strings != SQL_STRINGS_PLAIN, raw, &has_quote);
     bool has_backslash = raw->size > 0 && memchr(raw->data, '\\', raw->size) != NULL;
     if (status != ROW_MORE && has_backslash && *strings == SQL_STRINGS_UNKNOWN) {
-        status = judge_string(text, start, raw, has_quote);
+        status = classify_string(text, start, raw, has_quote);
     }
     if (*strings == SQL_STRINGS_ESCAPED) {
         unescape(buffer_slice(raw), out);
@@ -314,20 +315,21 @@ static enum row_status take_plain(struct sql_text *text, struct buffer *raw, str
     return status;
 }
 
-enum row_status sql_take_string(struct sql_text *text, struct buffer *out) {
+enum row_status sql_parse_string(struct sql_text *text, struct buffer *out) {
     struct buffer raw = {0};
-    bool is_marked = (sql_peek(text, 0) | 32) == 'e';
-    enum row_status status = is_marked ? take_marked(text, &raw, out) : take_plain(text, &raw, out);
+    bool has_type_prefix = (sql_peek(text, 0) | 32) == 'e';
+    enum row_status status =
+        has_type_prefix ? parse_escape_string(text, &raw, out) : parse_plain(text, &raw, out);
     buffer_free(&raw);
     return status;
 }
 
-enum row_status sql_take_name(struct sql_text *text, struct buffer *out) {
+enum row_status sql_parse_name(struct sql_text *text, struct buffer *out) {
     sql_skip_space(text);
     int c = sql_peek(text, 0);
     if (c == '"' || c == '`') {
         bool has_quote = false;
-        return pass_quoted(text, false, out, &has_quote);
+        return skip_quoted(text, false, out, &has_quote);
     }
     size_t start = text->at;
     while (sql_is_word(sql_peek(text, 0))) {
@@ -339,13 +341,13 @@ enum row_status sql_take_name(struct sql_text *text, struct buffer *out) {
     }
     return text->at > start
                ? ROW_OK
-               : sql_bad(text, "expected an SQL identifier, such as a table or column name");
+               : sql_fail(text, "expected an SQL identifier, such as a table or column name");
 }
 
 /* --- statements ------------------------------------------------------------------------------- */
 
 /* Skips a dollar-quoted string, $$...$$ or $TAG$...$TAG$. */
-static void pass_dollars(struct sql_text *text) {
+static void skip_dollars(struct sql_text *text) {
     size_t size = 1;
     while (sql_is_word(sql_peek(text, size)) && sql_peek(text, size) != '$') {
         size++;
@@ -354,15 +356,15 @@ static void pass_dollars(struct sql_text *text) {
     text->at += size;
     if (sql_peek(text, 0) == '$') {
         text->at++;
-        pass_through(text, tag);
+        skip_through(text, tag);
     }
 }
 
 /* Skips a word or an E'' string, and updates the block nesting depth. */
-static enum row_status pass_word(struct sql_text *text, struct buffer *ignored, unsigned *depth) {
+static enum row_status skip_word(struct sql_text *text, struct buffer *ignored, unsigned *depth) {
     size_t start = text->at;
     if ((sql_peek(text, 0) | 32) == 'e' && sql_peek(text, 1) == '\'') {
-        return sql_take_string(text, ignored);
+        return sql_parse_string(text, ignored);
     }
     while (sql_is_word(sql_peek(text, 0))) {
         text->at++;
@@ -373,28 +375,28 @@ static enum row_status pass_word(struct sql_text *text, struct buffer *ignored, 
     } else if (slice_equal_nocase(word, "END") && *depth > 0) {
         (*depth)--;
     }
-    if (text->is_behind_insert && slice_equal_nocase(word, "INTO") && text->insert_at == 0) {
+    if (text->follows_insert && slice_equal_nocase(word, "INTO") && text->insert_at == 0) {
         text->insert_at = text->at;
     }
-    text->is_behind_insert =
+    text->follows_insert =
         slice_equal_nocase(word, "INSERT") || slice_equal_nocase(word, "REPLACE");
     return ROW_OK;
 }
 
-enum row_status sql_pass_token(struct sql_text *text, unsigned *depth) {
+enum row_status sql_skip_token(struct sql_text *text, unsigned *depth) {
     struct buffer ignored = {0};
     enum row_status status = ROW_OK;
-    bool is_mysql = text->writer->strings == SQL_STRINGS_ESCAPED;
+    bool is_mysql = text->dialect->strings == SQL_STRINGS_ESCAPED;
     bool has_quote = false;
     int c = sql_peek(text, 0);
     if (c == '\'') {
-        status = sql_take_string(text, &ignored);
+        status = sql_parse_string(text, &ignored);
     } else if (c == '"' || c == '`') {
-        status = pass_quoted(text, c == '"' && is_mysql, &ignored, &has_quote);
+        status = skip_quoted(text, c == '"' && is_mysql, &ignored, &has_quote);
     } else if (c == '$' && !is_mysql) {
-        pass_dollars(text);
+        skip_dollars(text);
     } else if (sql_is_word(c)) {
-        status = pass_word(text, &ignored, depth);
+        status = skip_word(text, &ignored, depth);
     } else {
         text->at++;
     }
@@ -402,26 +404,26 @@ enum row_status sql_pass_token(struct sql_text *text, unsigned *depth) {
     return status;
 }
 
-enum row_status sql_pass_statement(struct sql_text *text, bool has_body) {
+enum row_status sql_skip_statement(struct sql_text *text, bool has_body) {
     enum row_status status = ROW_OK;
     unsigned depth = 0;
     bool has_ended = false;
     text->insert_at = 0;
-    text->is_behind_insert = false;
+    text->follows_insert = false;
     while (status == ROW_OK && !has_ended) {
         sql_skip_space(text);
         int c = sql_peek(text, 0);
         has_ended = c == ';' && (!has_body || depth == 0);
-        status = c < 0 ? sql_at_end(text) : sql_pass_token(text, &depth);
+        status = c < 0 ? sql_at_end(text) : sql_skip_token(text, &depth);
     }
     return status == ROW_OK ? ROW_NONE : status;
 }
 
-enum row_status sql_pass_simple(struct sql_text *text) {
-    enum row_status status = sql_pass_statement(text, false);
+enum row_status sql_skip_simple(struct sql_text *text) {
+    enum row_status status = sql_skip_statement(text, false);
     if (status != ROW_MORE && text->insert_at > 0) {
         text->at = text->insert_at;
-        return sql_bad(text, "an INSERT within another statement: is a ; missing before it?");
+        return sql_fail(text, "an INSERT within another statement: is a ; missing before it?");
     }
     return status;
 }

@@ -14,29 +14,29 @@ enum sql_strings {
 };
 
 /* The dialect and other state that persists between statements. Zero means unknown. */
-struct sql_writer {
+struct sql_dialect {
     enum sql_strings strings;
     bool has_backticks;     /* around names, as MySQL has them */
-    bool is_plain_else;     /* treat an ambiguous string as plain instead of rejecting it */
+    bool defaults_to_plain; /* treat an ambiguous string as plain instead of rejecting it */
     struct buffer database; /* from the latest USE or \connect */
 };
 
 /* Sets the dialect from --format: "mysql", or "sql" for any other. */
-void sql_writer_name(struct sql_writer *writer, const char *format);
+void sql_dialect_init(struct sql_dialect *dialect, const char *format);
 
 struct sql_text {
     struct slice text;
     size_t at;
     bool is_whole;
     const char *reason; /* the error message for ROW_BAD */
-    struct sql_writer *writer;
-    bool is_between;       /* between statements, where \connect takes effect */
-    bool is_behind_insert; /* the previous word was INSERT or REPLACE */
-    size_t insert_at;      /* offset after an INSERT INTO in the skipped statement, or 0 */
+    struct sql_dialect *dialect;
+    bool is_between;     /* between statements, where \connect takes effect */
+    bool follows_insert; /* the previous word was INSERT or REPLACE */
+    size_t insert_at;    /* offset after an INSERT INTO in the skipped statement, or 0 */
 };
 
 /* Records the reason and returns ROW_BAD. */
-enum row_status sql_bad(struct sql_text *text, const char *reason);
+enum row_status sql_fail(struct sql_text *text, const char *reason);
 /* Returns ROW_MORE, or ROW_BAD at the end of the input. */
 enum row_status sql_at_end(struct sql_text *text);
 
@@ -47,20 +47,20 @@ bool sql_is_word(int c);
 void sql_skip_space(struct sql_text *text);
 /* These skip white space and consume the word or symbol if it matches. A word at the end of the
  * buffer does not match, because it may be incomplete. */
-bool sql_take_word(struct sql_text *text, const char *word);
-bool sql_take_sign(struct sql_text *text, char sign);
+bool sql_accept_word(struct sql_text *text, const char *word);
+bool sql_accept_char(struct sql_text *text, char sign);
 
 /* These consume a token and append its contents to `out`. A name may be quoted. A string has the
  * form '...', E'...' or, in MySQL, "...". */
-enum row_status sql_take_name(struct sql_text *text, struct buffer *out);
-enum row_status sql_take_string(struct sql_text *text, struct buffer *out);
+enum row_status sql_parse_name(struct sql_text *text, struct buffer *out);
+enum row_status sql_parse_string(struct sql_text *text, struct buffer *out);
 
 /* Skips one token, which must exist. BEGIN and CASE increment *depth, and END decrements it. */
-enum row_status sql_pass_token(struct sql_text *text, unsigned *depth);
+enum row_status sql_skip_token(struct sql_text *text, unsigned *depth);
 /* Skips a statement and its semicolon, and returns ROW_NONE. With `has_body`, the statement
  * includes everything between BEGIN and END. */
-enum row_status sql_pass_statement(struct sql_text *text, bool has_body);
+enum row_status sql_skip_statement(struct sql_text *text, bool has_body);
 /* Skips a statement that cannot contain an INSERT, so that one indicates a missing semicolon. */
-enum row_status sql_pass_simple(struct sql_text *text);
+enum row_status sql_skip_simple(struct sql_text *text);
 /* Updates the string dialect from the settings in a statement. */
-void sql_learn(struct sql_writer *writer, struct slice statement);
+void sql_detect_dialect(struct sql_dialect *dialect, struct slice statement);

@@ -8,7 +8,7 @@ static enum row_status put_hex(struct sql_text *text, struct slice digits, struc
     for (size_t i = 0; i < digits.size; i += 2) {
         int byte = number_hex_byte(digits, i);
         if (byte < 0) {
-            return sql_bad(text, "invalid hexadecimal bytes");
+            return sql_fail(text, "invalid hexadecimal bytes");
         }
         buffer_put_u8(out, (uint8_t)byte);
     }
@@ -16,10 +16,10 @@ static enum row_status put_hex(struct sql_text *text, struct slice digits, struc
 }
 
 /* X'6162' */
-static enum row_status take_hex(struct sql_text *text, struct buffer *out) {
+static enum row_status parse_hex(struct sql_text *text, struct buffer *out) {
     struct buffer digits = {0};
     text->at++;
-    enum row_status status = sql_take_string(text, &digits);
+    enum row_status status = sql_parse_string(text, &digits);
     status = status == ROW_OK ? put_hex(text, buffer_slice(&digits), out) : status;
     buffer_free(&digits);
     return status;
@@ -31,7 +31,7 @@ static bool is_value_word(struct slice word) {
 }
 
 /* A number, NULL or another word, or 0x6162 of MySQL. */
-static enum row_status take_bare(struct sql_text *text, struct buffer *out, bool *is_null) {
+static enum row_status parse_bare(struct sql_text *text, struct buffer *out, bool *is_null) {
     size_t start = text->at;
     int c = sql_peek(text, 0);
     while (sql_is_word(c) || (c > 0 && strchr("+-.", c) != NULL)) {
@@ -43,14 +43,14 @@ static enum row_status take_bare(struct sql_text *text, struct buffer *out, bool
     }
     struct slice word = slice_make(text->text.data + start, text->at - start);
     bool is_hex = word.size >= 2 && memcmp(word.data, "0x", 2) == 0 &&
-                  text->writer->strings != SQL_STRINGS_PLAIN;
+                  text->dialect->strings != SQL_STRINGS_PLAIN;
     bool is_number =
         word.size > 0 && !isalpha(word.data[0]) && word.data[0] < 0x80 && word.data[0] != '_';
     *is_null = slice_equal_nocase(word, "NULL") || slice_equal_nocase(word, "DEFAULT");
     if ((!*is_null && !is_number && !is_value_word(word)) ||
         (c != ',' && c != ')' && !isspace(c))) {
-        return sql_bad(text, "a value is not a string, number or NULL; for SQLite use instead: "
-                             "sqlite3 -json FILE 'SELECT key, value FROM keyv'");
+        return sql_fail(text, "a value is not a string, number or NULL; for SQLite use instead: "
+                              "sqlite3 -json FILE 'SELECT key, value FROM keyv'");
     }
     if (is_hex) {
         return put_hex(text, slice_make(word.data + 2, word.size - 2), out);
@@ -65,12 +65,12 @@ static enum row_status refuse_call(struct sql_text *text) {
     enum { TOKEN_MAX = 16 }; /* near the end of the text, the token may just be incomplete */
     return !text->is_whole && text->text.size - text->at < TOKEN_MAX
                ? ROW_MORE
-               : sql_bad(text, "a value contains an unsupported function call");
+               : sql_fail(text, "a value contains an unsupported function call");
 }
 
-static enum row_status take_argument(struct sql_text *text, struct buffer *out) {
+static enum row_status parse_argument(struct sql_text *text, struct buffer *out) {
     sql_skip_space(text);
-    return sql_peek(text, 0) == '\'' ? sql_take_string(text, out) : refuse_call(text);
+    return sql_peek(text, 0) == '\'' ? sql_parse_string(text, out) : refuse_call(text);
 }
 
 /* Decodes \\ and \u00XX in place, from `start` on. sqlite3 writes no other escapes. */
@@ -95,11 +95,11 @@ static bool decode_unistr(struct buffer *out, size_t start) {
 }
 
 /* Reads the rest of unistr('a\u000ab'). */
-static enum row_status take_unistr(struct sql_text *text, struct buffer *out) {
+static enum row_status parse_unistr(struct sql_text *text, struct buffer *out) {
     size_t start = out->size;
     enum row_status status =
-        sql_take_sign(text, '(') ? take_argument(text, out) : refuse_call(text);
-    return status != ROW_OK || (sql_take_sign(text, ')') && decode_unistr(out, start))
+        sql_accept_char(text, '(') ? parse_argument(text, out) : refuse_call(text);
+    return status != ROW_OK || (sql_accept_char(text, ')') && decode_unistr(out, start))
                ? status
                : refuse_call(text);
 }
@@ -116,31 +116,32 @@ static void replace_marker(struct buffer *out, size_t start, struct slice marker
 }
 
 /* Reads `,char(10))` or `,char(13))`. Returns the character, or 0 for any other text. */
-static uint8_t take_line_break(struct sql_text *text) {
-    if (!sql_take_sign(text, ',') || !sql_take_word(text, "char") || !sql_take_sign(text, '(')) {
+static uint8_t parse_line_break(struct sql_text *text) {
+    if (!sql_accept_char(text, ',') || !sql_accept_word(text, "char") ||
+        !sql_accept_char(text, '(')) {
         return 0;
     }
-    uint8_t byte = sql_take_word(text, "10") ? '\n' : sql_take_word(text, "13") ? '\r' : 0;
-    bool is_closed = sql_take_sign(text, ')');
-    return is_closed && sql_take_sign(text, ')') ? byte : 0;
+    uint8_t byte = sql_accept_word(text, "10") ? '\n' : sql_accept_word(text, "13") ? '\r' : 0;
+    bool is_closed = sql_accept_char(text, ')');
+    return is_closed && sql_accept_char(text, ')') ? byte : 0;
 }
 
 /* Reads the rest of replace('a\nb','\n',char(10)). One nested call handles carriage returns. */
-static enum row_status take_replace(struct sql_text *text, struct buffer *out, bool is_nested) {
+static enum row_status parse_replace(struct sql_text *text, struct buffer *out, bool is_nested) {
     enum { MARKER_MAX = 32 };
     struct buffer marker = {0};
     size_t start = out->size;
-    if (!sql_take_sign(text, '(')) {
+    if (!sql_accept_char(text, '(')) {
         return refuse_call(text);
     }
-    enum row_status status = !is_nested && sql_take_word(text, "replace")
-                                 ? take_replace(text, out, true)
-                                 : take_argument(text, out);
+    enum row_status status = !is_nested && sql_accept_word(text, "replace")
+                                 ? parse_replace(text, out, true)
+                                 : parse_argument(text, out);
     if (status == ROW_OK) {
-        status = sql_take_sign(text, ',') ? take_argument(text, &marker) : refuse_call(text);
+        status = sql_accept_char(text, ',') ? parse_argument(text, &marker) : refuse_call(text);
     }
     if (status == ROW_OK) {
-        uint8_t byte = take_line_break(text);
+        uint8_t byte = parse_line_break(text);
         if (byte != 0 && marker.size > 0 && marker.size <= MARKER_MAX) {
             replace_marker(out, start, buffer_slice(&marker), byte);
         } else {
@@ -153,32 +154,32 @@ static enum row_status take_replace(struct sql_text *text, struct buffer *out, b
 
 /* --- any value -------------------------------------------------------------------------------- */
 
-enum row_status sql_take_value(struct sql_text *text, struct row *row) {
+enum row_status sql_parse_value(struct sql_text *text, struct row *row) {
     static const char *const encodings[] = {"_binary", "_utf8mb4", "_utf8mb3", "_utf8"};
     struct buffer *out = &row->text;
     bool is_null = false;
     for (size_t i = 0; i < sizeof encodings / sizeof encodings[0]; i++) {
-        (void)sql_take_word(text, encodings[i]);
+        (void)sql_accept_word(text, encodings[i]);
     }
     sql_skip_space(text);
     int c = sql_peek(text, 0);
-    bool is_marked = c > 0 && sql_peek(text, 1) == '\'';
-    if (is_marked && ((c | 32) == 'n' || (c | 32) == 'b')) { /* N'...' or B'...' */
+    bool has_type_prefix = c > 0 && sql_peek(text, 1) == '\'';
+    if (has_type_prefix && ((c | 32) == 'n' || (c | 32) == 'b')) { /* N'...' or B'...' */
         text->at++;
         c = '\'';
     }
     enum row_status status;
-    if (is_marked && (c | 32) == 'x') {
-        status = take_hex(text, out);
-    } else if (c == '\'' || (is_marked && (c | 32) == 'e') ||
-               (c == '"' && text->writer->strings == SQL_STRINGS_ESCAPED)) {
-        status = sql_take_string(text, out);
-    } else if (sql_take_word(text, "unistr")) {
-        status = take_unistr(text, out);
-    } else if (sql_take_word(text, "replace")) {
-        status = take_replace(text, out, false);
+    if (has_type_prefix && (c | 32) == 'x') {
+        status = parse_hex(text, out);
+    } else if (c == '\'' || (has_type_prefix && (c | 32) == 'e') ||
+               (c == '"' && text->dialect->strings == SQL_STRINGS_ESCAPED)) {
+        status = sql_parse_string(text, out);
+    } else if (sql_accept_word(text, "unistr")) {
+        status = parse_unistr(text, out);
+    } else if (sql_accept_word(text, "replace")) {
+        status = parse_replace(text, out, false);
     } else {
-        status = take_bare(text, out, &is_null);
+        status = parse_bare(text, out, &is_null);
     }
     return status != ROW_OK || row_end_cell(row, is_null) ? status : ROW_BAD;
 }
@@ -195,8 +196,8 @@ enum row_status sql_decode_bytea(struct sql_text *text, struct row *row, uint32_
         } else if (cell.size >= 2 && memcmp(cell.data, "\\x", 2) == 0) {
             status = put_hex(text, slice_make(cell.data + 2, cell.size - 2), &row->text);
         } else {
-            status = sql_bad(text, "a bytea value is not in hex format; dump the table with "
-                                   "PGOPTIONS='-c bytea_output=hex'");
+            status = sql_fail(text, "a bytea value is not in hex format; dump the table with "
+                                    "PGOPTIONS='-c bytea_output=hex'");
         }
         (void)row_end_cell(row, encoded.is_null[i]);
     }

@@ -7,7 +7,7 @@
 #include "formats/table/sql_text.h"
 
 /* Reads one value of a VALUES list and appends it to the row as a cell. */
-enum row_status sql_take_value(struct sql_text *text, struct row *row);
+enum row_status sql_parse_value(struct sql_text *text, struct row *row);
 
 /* Decodes PostgreSQL's bytea format in the cells whose bit is set in `cells`. */
 enum row_status sql_decode_bytea(struct sql_text *text, struct row *row, uint32_t cells);

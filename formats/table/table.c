@@ -23,11 +23,12 @@ static bool is_keyv_undefined(struct slice value) {
 }
 
 /* Handles the first row of a table without a header. A row without a value is probably a title. */
-static enum error_code take_order(struct table *table, const struct window *window,
-                                  struct error *error) {
+static enum error_code use_default_order(struct table *table, const struct window *window,
+                                         struct error *error) {
     const struct row *row = &table->row;
-    columns_take_order(&table->columns, table->form == TABLE_CSV ? columns_width(row) : row->count);
-    if (table->form != TABLE_SQL && columns_may_be_names(row)) {
+    columns_use_default_order(&table->columns,
+                              table->format == TABLE_CSV ? columns_width(row) : row->count);
+    if (table->format != TABLE_SQL && columns_may_be_names(row)) {
         return window_refuse(window,
                              "cannot tell whether the first row is a header; name its columns key "
                              "and value, or add the header row key,value",
@@ -42,11 +43,11 @@ static enum error_code take_order(struct table *table, const struct window *wind
                          error);
 }
 
-static enum error_code take_names(struct table *table, const struct window *window,
-                                  struct error *error) {
+static enum error_code parse_names(struct table *table, const struct window *window,
+                                   struct error *error) {
     char reason[COLUMNS_REASON];
     table->has_names = true;
-    return columns_take_names(&table->columns, &table->row, reason)
+    return columns_parse_header(&table->columns, &table->row, reason)
                ? ERROR_NONE
                : window_refuse(window, reason, error);
 }
@@ -60,8 +61,8 @@ static bool may_group_thousands(struct slice text) {
            memchr(text.data, 'E', text.size) == NULL;
 }
 
-static enum error_code take_ttl(const struct columns *columns, const struct window *window,
-                                struct slice cell, int64_t *ttl_ms, struct error *error) {
+static enum error_code parse_ttl(const struct columns *columns, const struct window *window,
+                                 struct slice cell, int64_t *ttl_ms, struct error *error) {
     return !may_group_thousands(cell) && field_parse_expiry(cell, columns->ttl_unit_ms, ttl_ms)
                ? ERROR_NONE
                : window_refuse(
@@ -73,10 +74,10 @@ static enum error_code take_ttl(const struct columns *columns, const struct wind
 /* COPY ... HEADER and `mysql --batch` write the same first row as a tab-separated CSV file, but use
  * backslash escapes. */
 static bool has_ambiguous_escape(const struct table *table, enum column column) {
-    size_t place = table->columns.places[column];
-    struct slice cell = row_cell(&table->row, place);
+    size_t position = table->columns.positions[column];
+    struct slice cell = row_cell(&table->row, position);
     bool has_escape = false;
-    if (!table->is_detected || table->separator != '\t' || table->row.is_quoted[place]) {
+    if (!table->is_detected || table->separator != '\t' || table->row.is_quoted[position]) {
         return false;
     }
     for (size_t i = 0; i < cell.size; i++) {
@@ -92,24 +93,24 @@ static bool has_ambiguous_escape(const struct table *table, enum column column) 
 
 /* Detects unquoted spaces after a separator or around a key, which are probably unintended. */
 static bool has_stray_blanks(const struct table *table) {
-    size_t at_key = table->columns.places[COLUMN_KEY];
-    size_t at_value = table->columns.places[COLUMN_VALUE];
+    size_t at_key = table->columns.positions[COLUMN_KEY];
+    size_t at_value = table->columns.positions[COLUMN_VALUE];
     struct slice key = row_cell(&table->row, at_key);
     struct slice value = row_cell(&table->row, at_value);
     bool is_key_bad = !table->row.is_quoted[at_key] && settings_text_trim(key).size != key.size;
     bool is_value_bad =
         !table->row.is_quoted[at_value] && value.size > 0 && settings_text_is_blank(value.data[0]);
     /* Rows of Keyv are not typed by hand, and psql does not quote spaces. */
-    return table->form == TABLE_CSV && !is_keyv(value) && (is_key_bad || is_value_bad);
+    return table->format == TABLE_CSV && !is_keyv(value) && (is_key_bad || is_value_bad);
 }
 
 /* Newer Keyv tables store the namespace in its own column. Their `expires` column duplicates the
  * expiry time in the value. */
-static enum error_code take_keyv(struct table *table, const struct window *window,
-                                 struct slice *key, struct slice value, struct error *error) {
-    const size_t *places = table->columns.places;
-    struct slice namespace = row_cell(&table->row, places[COLUMN_NAMESPACE]);
-    if (row_cell(&table->row, places[COLUMN_EXPIRES]).size > 0 && !is_keyv(value) &&
+static enum error_code parse_keyv(struct table *table, const struct window *window,
+                                  struct slice *key, struct slice value, struct error *error) {
+    const size_t *positions = table->columns.positions;
+    struct slice namespace = row_cell(&table->row, positions[COLUMN_NAMESPACE]);
+    if (row_cell(&table->row, positions[COLUMN_EXPIRES]).size > 0 && !is_keyv(value) &&
         !is_keyv_undefined(value)) {
         return window_refuse(
             window,
@@ -127,35 +128,37 @@ static enum error_code take_keyv(struct table *table, const struct window *windo
 }
 
 /* Converts a row of Deno KV. Its remaining columns are ignored. */
-static enum error_code take_deno(struct table *table, const struct window *window,
-                                 struct slice *key, struct slice *value, struct error *error) {
-    const size_t *places = table->columns.places;
+static enum error_code parse_deno(struct table *table, const struct window *window,
+                                  struct slice *key, struct slice *value, struct error *error) {
+    const size_t *positions = table->columns.positions;
     struct deno deno = {.out = &table->key, .yield = window->yield};
     int64_t encoding = 0;
-    int64_t ends_ms = 0;
-    (void)number_parse_integer(row_cell(&table->row, places[COLUMN_ENCODING]), &encoding);
-    (void)number_parse_integer(row_cell(&table->row, places[COLUMN_ENDS]), &ends_ms);
-    table->expires_ms = ends_ms > 0 ? ends_ms : 0;
+    int64_t deno_expiry_ms = 0;
+    (void)number_parse_integer(row_cell(&table->row, positions[COLUMN_ENCODING]), &encoding);
+    (void)number_parse_integer(row_cell(&table->row, positions[COLUMN_DENO_EXPIRY]),
+                               &deno_expiry_ms);
+    table->expires_ms = deno_expiry_ms > 0 ? deno_expiry_ms : 0;
     table->key.size = 0;
     table->value.size = 0;
-    bool is_good = deno_key_of_row(&deno, *key);
+    bool ok = deno_key_of_row(&deno, *key);
     deno.out = &table->value;
-    is_good = is_good && deno_value_of_row(&deno, *value, encoding);
+    ok = ok && deno_value_of_row(&deno, *value, encoding);
     table->is_converted = deno.is_changed;
     *key = buffer_slice(&table->key);
     *value = buffer_slice(&table->value);
-    return is_good ? ERROR_NONE : window_refuse(window, deno.reason, error);
+    return ok ? ERROR_NONE : window_refuse(window, deno.reason, error);
 }
 
-static enum error_code take_row(struct table *table, const struct window *window, struct slice *key,
-                                struct slice *value, int64_t *ttl_ms, struct error *error) {
+static enum error_code parse_row(struct table *table, const struct window *window,
+                                 struct slice *key, struct slice *value, int64_t *ttl_ms,
+                                 struct error *error) {
     const struct row *row = &table->row;
-    const size_t *places = table->columns.places;
+    const size_t *positions = table->columns.positions;
     if (columns_width(row) > table->columns.width) {
         return window_refuse(window, "the row has more columns than the first row", error);
     }
-    if (places[COLUMN_KEY] >= row->count || places[COLUMN_VALUE] >= row->count ||
-        row->is_null[places[COLUMN_KEY]] || row->is_null[places[COLUMN_VALUE]]) {
+    if (positions[COLUMN_KEY] >= row->count || positions[COLUMN_VALUE] >= row->count ||
+        row->is_null[positions[COLUMN_KEY]] || row->is_null[positions[COLUMN_VALUE]]) {
         return window_refuse(window, "a key or a value is missing", error);
     }
     if (has_ambiguous_escape(table, COLUMN_KEY) || has_ambiguous_escape(table, COLUMN_VALUE)) {
@@ -170,45 +173,45 @@ static enum error_code take_row(struct table *table, const struct window *window
                              "in quotes if they belong to it",
                              error);
     }
-    *key = row_cell(row, places[COLUMN_KEY]);
-    *value = row_cell(row, places[COLUMN_VALUE]);
-    if (places[COLUMN_ENCODING] != ROW_CELLS) {
-        return take_deno(table, window, key, value, error);
+    *key = row_cell(row, positions[COLUMN_KEY]);
+    *value = row_cell(row, positions[COLUMN_VALUE]);
+    if (positions[COLUMN_ENCODING] != ROW_CELLS) {
+        return parse_deno(table, window, key, value, error);
     }
-    struct slice ttl = settings_text_trim(row_cell(row, places[COLUMN_TTL]));
+    struct slice ttl = settings_text_trim(row_cell(row, positions[COLUMN_TTL]));
     if (csv_take_escape_marker(&ttl)) {
         *key = csv_unescape(*key);
         *value = csv_unescape(*value);
     }
-    enum error_code code = take_keyv(table, window, key, *value, error);
-    return code == ERROR_NONE ? take_ttl(&table->columns, window, ttl, ttl_ms, error) : code;
+    enum error_code code = parse_keyv(table, window, key, *value, error);
+    return code == ERROR_NONE ? parse_ttl(&table->columns, window, ttl, ttl_ms, error) : code;
 }
 
 /* Detects a header that is not the first row. After a real header, quoted names are data. */
 static bool are_late_names(const struct table *table) {
     const struct row *row = &table->row;
-    return table->form != TABLE_SQL && table->has_begun && columns_are_names(row) &&
-           columns_place_of(row, "key") != ROW_CELLS &&
+    return table->format != TABLE_SQL && table->has_begun && columns_are_names(row) &&
+           columns_position_of(row, "key") != ROW_CELLS &&
            !(table->has_names && row->is_quoted[0] && row->is_quoted[1]);
 }
 
 /* Classifies the row. *is_entry is true for data and false for a header. */
-static enum error_code look_at(struct table *table, const struct window *window,
-                               enum sql_names names, bool *is_entry, struct error *error) {
+static enum error_code interpret_row(struct table *table, const struct window *window,
+                                     enum sql_names names, bool *is_entry, struct error *error) {
     bool is_first = !table->has_begun;
     if (are_late_names(table)) {
         return window_refuse(window, "the header row must come first: remove the lines above it",
                              error);
     }
     bool are_names = names == SQL_IS_NAMES ||
-                     (is_first && (table->form != TABLE_SQL || names == SQL_IS_CREATED) &&
+                     (is_first && (table->format != TABLE_SQL || names == SQL_IS_CREATED) &&
                       columns_are_names(&table->row));
     *is_entry = !are_names && names == SQL_IS_ROW;
     table->has_begun = table->has_begun || are_names || *is_entry;
     if (are_names) {
-        return take_names(table, window, error);
+        return parse_names(table, window, error);
     }
-    return is_first && *is_entry ? take_order(table, window, error) : ERROR_NONE;
+    return is_first && *is_entry ? use_default_order(table, window, error) : ERROR_NONE;
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */
@@ -254,7 +257,7 @@ static enum row_status read_row(struct table *table, struct slice text, bool is_
                                 enum sql_names *names, size_t *used) {
     enum row_status status;
     *names = SQL_IS_ROW;
-    switch (table->form) {
+    switch (table->format) {
     case TABLE_SQL:
         status = sql_dump_read(&table->sql, text, is_whole, &table->row, names, used);
         table->has_begun = table->has_begun && !table->sql.begins;
@@ -268,17 +271,17 @@ static enum row_status read_row(struct table *table, struct slice text, bool is_
 }
 
 /* Formats the dump's first table names as a comma-separated list. */
-static void list_tables(const struct key_set *tables, char *out, size_t room) {
+static void list_tables(const struct key_set *tables, char *out, size_t capacity) {
     struct slice name;
     size_t at = 0;
     size_t used = 0;
     unsigned n = 0;
-    for (; n < TABLES_NAMED && used < room && key_set_next(tables, &at, &name); n++) {
-        used += (size_t)snprintf(out + used, room - used, "%s%.*s", n > 0 ? ", " : "",
+    for (; n < TABLES_NAMED && used < capacity && key_set_next(tables, &at, &name); n++) {
+        used += (size_t)snprintf(out + used, capacity - used, "%s%.*s", n > 0 ? ", " : "",
                                  (int)name.size, (const char *)name.data);
     }
-    if (used < room && tables->count > n) {
-        snprintf(out + used, room - used, " and others");
+    if (used < capacity && tables->count > n) {
+        snprintf(out + used, capacity - used, " and others");
     }
 }
 
@@ -286,10 +289,10 @@ static void list_tables(const struct key_set *tables, char *out, size_t room) {
 static enum error_code check_end(const struct table *table, const struct window *window,
                                  struct error *error) {
     char tables[256] = "";
-    if (table->form != TABLE_SQL) {
+    if (table->format != TABLE_SQL) {
         return table->has_begun ? ERROR_NONE : window_refuse(window, "the file is empty", error);
     }
-    if (table->sql.place != SQL_STATEMENTS) {
+    if (table->sql.state != SQL_STATEMENTS) {
         return window_refuse(window, "the dump is truncated: it ends within a statement", error);
     }
     if (table->sql.found) {
@@ -307,25 +310,25 @@ static enum error_code check_end(const struct table *table, const struct window 
 }
 
 /* Skips leading white space, so that an error names the line on which the row starts. */
-static void pass_blanks(const struct table *table, struct window *window) {
+static void skip_blanks(const struct table *table, struct window *window) {
     struct slice text = window_rest(window);
     size_t size = 0;
-    bool has_blanks = table->form == TABLE_SQL && table->sql.place < SQL_COPY;
+    bool has_blanks = table->format == TABLE_SQL && table->sql.state < SQL_COPY;
     while (has_blanks && size < text.size && settings_text_is_blank(text.data[size])) {
         size++;
     }
-    window_pass(window, size);
+    window_consume(window, size);
 }
 
 static enum error_code refuse_syntax(struct table *table, struct window *window,
                                      struct error *error) {
     struct slice text = window_rest(window);
     const uint8_t *end = memchr(text.data, '\n', text.size);
-    if (table->form == TABLE_SQL && table->sql.place != SQL_COPY) {
-        window_pass(window, table->used); /* advance to the position of the error */
+    if (table->format == TABLE_SQL && table->sql.state != SQL_COPY) {
+        window_consume(window, table->used); /* advance to the position of the error */
     } else if (table->has_begun && end != NULL) {
         table->used = (size_t)(end + 1 - text.data);
-        window->resume = table->form == TABLE_CSV ? RESUME_NEXT_LINE : RESUME_NEXT_ENTRY;
+        window->resume = table->format == TABLE_CSV ? RESUME_NEXT_LINE : RESUME_NEXT_ENTRY;
     }
     return window_refuse(window, table->row.reason, error);
 }
@@ -335,9 +338,9 @@ enum error_code table_next(struct table *table, struct window *window, struct sl
     enum error_code code = ERROR_NONE;
     *found = false;
     while (code == ERROR_NONE && !*found) {
-        window_pass(window, table->used);
+        window_consume(window, table->used);
         table->used = 0;
-        pass_blanks(table, window);
+        skip_blanks(table, window);
         struct slice text = window_rest(window);
         if (text.size == 0 && window->ended) {
             return check_end(table, window, error);
@@ -347,17 +350,17 @@ enum error_code table_next(struct table *table, struct window *window, struct sl
             text.size == 0 ? ROW_MORE : read_row(table, text, window->ended, &names, &table->used);
         if (status == ROW_MORE) {
             table->used = 0; /* the row is read again from its beginning */
-            code = window_more(window, error);
+            code = window_fill(window, error);
             continue;
         }
         if (status == ROW_BAD) {
             return refuse_syntax(table, window, error);
         }
         if (status == ROW_OK) {
-            code = look_at(table, window, names, found, error);
+            code = interpret_row(table, window, names, found, error);
         }
         if (code == ERROR_NONE && *found) {
-            code = take_row(table, window, key, value, ttl_ms, error);
+            code = parse_row(table, window, key, value, ttl_ms, error);
             window->resume = RESUME_NEXT_ENTRY;
         }
     }
@@ -374,24 +377,24 @@ void table_free(struct table *table) {
 
 /* --- detecting the format --------------------------------------------------------------------- */
 
-static bool is_sure(const struct row *row) {
+static bool is_confirmed(const struct row *row) {
     return columns_are_names(row) || (row->count == 2 && is_keyv(row_cell(row, 1)));
 }
 
-enum table_form table_detect(struct slice text, bool is_whole) {
+enum table_format table_detect(struct slice text, bool is_whole) {
     struct row row = {.count = 0};
-    enum table_form form = TABLE_NONE;
+    enum table_format format = TABLE_NONE;
     size_t used;
     if (sql_dump_is(text)) {
         return TABLE_SQL;
     }
     char separator = csv_separator(text);
     if (separator != 0 && csv_read(text, is_whole, separator, &row, &used) == ROW_OK &&
-        is_sure(&row)) {
-        form = TABLE_CSV;
-    } else if (copy_text_read(text, is_whole, &row, &used) == ROW_OK && is_sure(&row)) {
-        form = TABLE_COPY;
+        is_confirmed(&row)) {
+        format = TABLE_CSV;
+    } else if (copy_text_read(text, is_whole, &row, &used) == ROW_OK && is_confirmed(&row)) {
+        format = TABLE_COPY;
     }
     row_free(&row);
-    return form;
+    return format;
 }

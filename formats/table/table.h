@@ -10,11 +10,11 @@
 #include "formats/table/columns.h"
 #include "formats/table/sql_dump.h"
 
-enum table_form { TABLE_NONE, TABLE_CSV, TABLE_COPY, TABLE_SQL };
+enum table_format { TABLE_NONE, TABLE_CSV, TABLE_COPY, TABLE_SQL };
 
 /* Starts as {.form = form, .sql = {.table = name}}. */
 struct table {
-    enum table_form form;
+    enum table_format format;
     bool is_detected; /* the form was guessed from the content */
     char separator;   /* of CSV; 0: not known yet */
     struct sql_dump sql;
@@ -31,7 +31,7 @@ struct table {
 
 /* Guesses the format from the start of the input. Returns TABLE_CSV or TABLE_COPY only if the first
  * row is unambiguous: a header, or a row with a Keyv value. */
-enum table_form table_detect(struct slice text, bool is_whole);
+enum table_format table_detect(struct slice text, bool is_whole);
 
 /* Reads the next row, which is valid until the next call. *found is false at the end. *ttl_ms is 0
  * if the key does not expire. */

@@ -20,11 +20,11 @@ static int write_entry(struct exporter *exporter, struct slice key, struct runne
     struct entry entry = {
         .key = key, .value = value.text, .ttl_ms = ttl.integer > 0 ? ttl.integer : 0};
     struct error error;
-    if (entries_write(&exporter->out, exporter->form, &entry, exporter->n_keys == 0, &error) !=
+    if (entries_write(&exporter->out, exporter->format, &entry, exporter->n_keys == 0, &error) !=
         ERROR_NONE) {
         return exporter->callbacks->fail(exporter->data, false, slice_of(error.message));
     }
-    exporter->n_dropped_expiries += exporter->form == ENTRIES_OBJECT && entry.ttl_ms > 0;
+    exporter->n_dropped_expiries += exporter->format == ENTRIES_OBJECT && entry.ttl_ms > 0;
     exporter->n_keys++;
     exporter->bytes += key.size + entry.value.size;
     return exporter->out.size < FLUSH_BYTES ? 0 : flush_output(exporter);
@@ -70,7 +70,7 @@ static int export_batch(struct exporter *exporter) {
 }
 
 void exporter_begin(struct exporter *exporter) {
-    entries_write_header(&exporter->out, exporter->form);
+    entries_write_header(&exporter->out, exporter->format);
 }
 
 int exporter_add(struct exporter *exporter, struct slice key, uint64_t value_size) {
@@ -91,7 +91,7 @@ int exporter_finish(struct exporter *exporter) {
     if (code != 0) {
         return code;
     }
-    entries_write_end(&exporter->out, exporter->form, exporter->n_keys);
+    entries_write_end(&exporter->out, exporter->format, exporter->n_keys);
     return flush_output(exporter);
 }
 

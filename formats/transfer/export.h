@@ -20,7 +20,7 @@ struct exporter {
     struct runner *runner;
     const struct exporter_callbacks *callbacks;
     void *data;
-    enum entries_form form;
+    enum entries_format format;
     uint64_t n_keys; /* exported so far */
     uint64_t bytes;  /* of their names and values */
     uint64_t n_dropped_expiries;

@@ -270,20 +270,21 @@ static int enqueue(struct importer *importer, const struct entry *entry) {
 
 static int convert_entry(struct importer *importer, struct entry *entry) {
     /* The expiry time in the values of a Keyv table applies even if the user did not name Keyv. */
-    enum entries_form form = importer->entries.form;
-    if (importer->keyv.kind == KEYV_NONE && (form == ENTRIES_TABLE || form == ENTRIES_ARRAY)) {
+    enum entries_format format = importer->entries.format;
+    if (importer->keyv.kind == KEYV_NONE && (format == ENTRIES_TABLE || format == ENTRIES_ARRAY)) {
         importer->keyv.kind = KEYV_PREFIXES;
     }
     int64_t now_ms = (int64_t)clock_wall_ms();
-    enum keyv_result result =
-        entry_settle(entry, now_ms) ? keyv_convert(&importer->keyv, entry, now_ms) : KEYV_EXPIRED;
+    enum keyv_result result = entry_resolve_expiry(entry, now_ms)
+                                  ? keyv_convert(&importer->keyv, entry, now_ms)
+                                  : KEYV_EXPIRED;
     importer->n_expired += result == KEYV_EXPIRED;
     importer->n_foreign += result == KEYV_FOREIGN;
     if (result == KEYV_BAD) {
         return importer->callbacks->refuse(importer->data, IMPORT_NOT_KEYV, entry->line,
                                            slice_of(""));
     }
-    return result == KEYV_TAKEN ? enqueue(importer, entry) : 0;
+    return result == KEYV_CONVERTED ? enqueue(importer, entry) : 0;
 }
 
 int importer_step(struct importer *importer) {
@@ -311,8 +312,8 @@ int importer_step(struct importer *importer) {
 static const struct file_format {
     const char *name;
     const char *extension; /* selects this format, unless it is NULL */
-    enum entries_form form;
-    enum table_form table;
+    enum entries_format format;
+    enum table_format table;
 } formats[] = {{"auto", NULL, ENTRIES_AUTO, TABLE_NONE},
                {"object", NULL, ENTRIES_OBJECT, TABLE_NONE},
                {"lines", ".jsonl", ENTRIES_LINES, TABLE_NONE},
@@ -345,12 +346,12 @@ enum import_open importer_open(struct importer *importer, const char *path, cons
     if (!text_input_init(&importer->text, encoding, importer->callbacks->read, importer->data)) {
         return IMPORT_UNKNOWN_ENCODING;
     }
-    entries_init(&importer->entries, found->form, text_input_read, &importer->text);
-    importer->entries.table.form = found->table;
+    entries_init(&importer->entries, found->format, text_input_read, &importer->text);
+    importer->entries.table.format = found->table;
     if (table != NULL) {
         importer->entries.table.sql.table = table;
     }
-    sql_writer_name(&importer->entries.table.sql.writer, format != NULL ? format : "");
+    sql_dialect_init(&importer->entries.table.sql.dialect, format != NULL ? format : "");
     return IMPORT_OPENED;
 }
 

@@ -63,7 +63,7 @@ static void convert(struct slice value) {
     for (enum keyv_kind kind = KEYV_NONE; kind <= KEYV_KV; kind++) {
         struct keyv keyv = {.kind = kind, .project = "a"};
         struct entry entry = {.key = slice_of("a:b"), .value = value};
-        require(keyv_convert(&keyv, &entry, 1000) != KEYV_TAKEN || entry.ttl_ms >= 0);
+        require(keyv_convert(&keyv, &entry, 1000) != KEYV_CONVERTED || entry.ttl_ms >= 0);
         struct slice key = value;
         keyv_from_redis(&keyv, &key);
         keyv_free(&keyv);

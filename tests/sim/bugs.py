@@ -449,13 +449,13 @@ BUGS: dict[str, tuple[str, ...]] = {
     "covers-what-is-to-come": (
         "a file of the archive covers a moment although entries from before it are in the next one",
         "integration/ends_early", "client/cli/backup/command_archive.c",
-        "    if (part->last >= there->commit && there->commit > 0 &&",
-        "    if (there->commit > 0 &&"),
+        "    if (part->last >= remote->commit && remote->commit > 0 &&",
+        "    if (remote->commit > 0 &&"),
     "archived-too-soon": (
         "nodes hear that all is archived although entries are missing",
         "integration/ends_early", "client/cli/backup/command_archive.c",
-        "bool has_all = there->commit > 0 && archiver->file.parts[i].last >= there->commit;",
-        "bool has_all = there->commit > 0;"),
+        "bool has_all = remote->commit > 0 && archiver->file.parts[i].last >= remote->commit;",
+        "bool has_all = remote->commit > 0;"),
     "unsent-snapshot-stays": (
         "a snapshot that is not sent after all is held for ever, and no other one is made",
         "scenario/a_snapshot_that", "node/replica/shard_snapshots.c",

@@ -10,13 +10,14 @@
 #include "client/cli/cli.h"
 
 struct archive_base {
-    bool is_there; /* a base backup exists, so none is needed until the next gap */
-    pid_t child;   /* the process that is making the backup, or 0 */
-    uint64_t look_after_ms;
+    bool exists; /* a base backup exists, so none is needed until the next gap */
+    pid_t child; /* the process that is making the backup, or 0 */
+    uint64_t next_check_ms;
 };
 
 /* Starts a backup if the newest one in the target ends before the contiguous part of the archive.
  * Does not wait for it. Call this periodically. */
-void archive_base_look(struct archive_base *base, struct cli *cli, struct store *store,
-                       const char *place, const char *cluster, const struct archive_file *archived,
-                       const struct source_state *state, uint64_t now_ms);
+void archive_base_ensure(struct archive_base *base, struct cli *cli, struct store *store,
+                         const char *location, const char *cluster,
+                         const struct archive_file *archived, const struct source_state *state,
+                         uint64_t now_ms);

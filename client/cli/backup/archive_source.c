@@ -11,14 +11,14 @@
 #include "os/clock.h"
 
 enum {
-    STATE_MS = 2000, /* a slower node is treated as down */
-    READ_MS = 20000, /* allows for disk reads and large values */
-    OLD_MS = 5000,   /* a node whose state is older is considered partitioned */
+    STATE_MS = 2000,         /* a slower node is treated as down */
+    READ_MS = 20000,         /* allows for disk reads and large values */
+    STATE_MAX_AGE_MS = 5000, /* a node whose state is older is considered partitioned */
     PAUSE_MS = 2,
     NUMBER_SIZE = 24
 };
 
-static bool fails(struct source *source, const char *what, const char *why) {
+static bool record_failure(struct source *source, const char *what, const char *why) {
     snprintf(source->failure, sizeof source->failure, "%s: %s", what, why);
     return false;
 }
@@ -32,8 +32,9 @@ static bool call(struct source *source, unsigned node, size_t argc, const ikv_by
     if (error == IKV_OK) {
         return true;
     }
-    const char *said = *reply != NULL ? ikv_reply_message(*reply) : "";
-    (void)fails(source, source->nodes[node], said[0] != '\0' ? said : ikv_strerror(error));
+    const char *reply_text = *reply != NULL ? ikv_reply_message(*reply) : "";
+    (void)record_failure(source, source->nodes[node],
+                         reply_text[0] != '\0' ? reply_text : ikv_strerror(error));
     ikv_reply_free(*reply);
     *reply = NULL;
     return false;
@@ -47,9 +48,9 @@ static unsigned find_first(const struct source *source) {
     const char *earliest = NULL;
     unsigned first = 0;
     for (unsigned i = 0; i < source->n_nodes && seeds != NULL; i++) {
-        const char *place = strstr(seeds, source->nodes[i]);
-        if (place != NULL && (earliest == NULL || place < earliest)) {
-            earliest = place;
+        const char *location = strstr(seeds, source->nodes[i]);
+        if (location != NULL && (earliest == NULL || location < earliest)) {
+            earliest = location;
             first = i;
         }
     }
@@ -60,9 +61,9 @@ bool source_find_nodes(struct source *source) {
     ikv_reply *reply = NULL;
     int error = ikv_topology(source->cli->client, 0, &reply);
     const ikv_value *topology = error == IKV_OK ? ikv_reply_value(reply) : NULL;
-    bool good = topology != NULL && topology->type == IKV_ARRAY && topology->size > 2 &&
-                topology->elements[2].type == IKV_ARRAY && topology->elements[2].size > 0;
-    if (good) {
+    bool ok = topology != NULL && topology->type == IKV_ARRAY && topology->size > 2 &&
+              topology->elements[2].type == IKV_ARRAY && topology->elements[2].size > 0;
+    if (ok) {
         const ikv_value *nodes = &topology->elements[2];
         source->n_nodes = nodes->size < LIMIT_NODES ? (unsigned)nodes->size : LIMIT_NODES;
         for (unsigned i = 0; i < source->n_nodes; i++) {
@@ -74,11 +75,12 @@ bool source_find_nodes(struct source *source) {
         source->at = source->has_chosen ? source->at % source->n_nodes : find_first(source);
         source->has_chosen = true;
     } else {
-        (void)fails(source, "cannot discover the cluster's nodes",
-                    error != IKV_OK ? ikv_strerror(error) : "no cluster node has been discovered");
+        (void)record_failure(source, "cannot discover the cluster's nodes",
+                             error != IKV_OK ? ikv_strerror(error)
+                                             : "no cluster node has been discovered");
     }
     ikv_reply_free(reply);
-    return good;
+    return ok;
 }
 
 bool source_confirm_nodes(struct source *source, unsigned node) {
@@ -99,16 +101,16 @@ bool source_confirm_nodes(struct source *source, unsigned node) {
     return has_all;
 }
 
-static bool take_split(const ikv_value *told, unsigned number, struct source_shard *shard) {
-    if (told->size < 6) {
+static bool parse_split(const ikv_value *description, unsigned number, struct source_shard *shard) {
+    if (description->size < 6) {
         return true;
     }
-    shard->parent = (unsigned)told->elements[4].integer;
-    shard->split = (uint64_t)told->elements[5].integer;
+    shard->parent = (unsigned)description->elements[4].integer;
+    shard->split = (uint64_t)description->elements[5].integer;
     return shard->parent < number && shard->split > 0;
 }
 
-static bool take_shards(const ikv_value *shards, unsigned node, struct source_state *state) {
+static bool parse_shards(const ikv_value *shards, unsigned node, struct source_state *state) {
     if (shards == NULL || shards->type != IKV_ARRAY || shards->size == 0 ||
         shards->size > LIMIT_SHARDS) {
         return false;
@@ -126,24 +128,24 @@ static bool take_shards(const ikv_value *shards, unsigned node, struct source_st
             .covered_ms = (uint64_t)shard->elements[2].integer,
             .age_ms = (uint64_t)shard->elements[3].integer,
         };
-        if (!take_split(shard, i, &state->shards[i])) {
+        if (!parse_split(shard, i, &state->shards[i])) {
             return false;
         }
     }
     return true;
 }
 
-static bool take_state(const ikv_value *map, unsigned node, struct source_state *state) {
+static bool parse_state(const ikv_value *map, unsigned node, struct source_state *state) {
     char id[17];
     memset(state, 0, sizeof *state);
     cli_field_copy(map, "cluster", state->cluster, sizeof state->cluster);
     cli_field_copy(map, "cluster_id", id, sizeof id);
     state->writer = cli_field_number(map, "writer");
     state->silence_ms = cli_field_number(map, "silence_ms");
-    state->place = cli_field_number(map, "place");
+    state->location = cli_field_number(map, "place");
     state->checks_reports = cli_field_number(map, "checks_reports") != 0;
     return sscanf(id, "%16" SCNx64, &state->cluster_id) == 1 && state->cluster_id != 0 &&
-           take_shards(cli_field(map, "shards"), node, state);
+           parse_shards(cli_field(map, "shards"), node, state);
 }
 
 /* --- asking all nodes at once ----------------------------------------------------------------- */
@@ -161,14 +163,14 @@ struct round {
     pthread_mutex_t mutex;
     pthread_cond_t answered;
     unsigned n_open;
-    bool is_left;
+    bool is_abandoned;
     unsigned n_good, n_taken;
-    const struct source_state *good[LIMIT_NODES]; /* in the order of their arrival */
+    const struct source_state *ok[LIMIT_NODES]; /* in the order of their arrival */
     struct answer answers[LIMIT_NODES];
 };
 
 static void unlock_round(struct round *round) {
-    bool is_over = round->is_left && round->n_open == 0;
+    bool is_over = round->is_abandoned && round->n_open == 0;
     pthread_mutex_unlock(&round->mutex);
     if (is_over) {
         pthread_cond_destroy(&round->answered);
@@ -177,20 +179,20 @@ static void unlock_round(struct round *round) {
     }
 }
 
-static void take_answer(void *data, ikv_reply *reply) {
+static void on_reply(void *data, ikv_reply *reply) {
     struct answer *answer = data;
     struct round *round = answer->round;
     pthread_mutex_lock(&round->mutex);
     if (ikv_reply_error(reply) == IKV_OK &&
-        take_state(ikv_reply_value(reply), answer->node, &answer->state)) {
-        round->good[round->n_good++] = &answer->state;
+        parse_state(ikv_reply_value(reply), answer->node, &answer->state)) {
+        round->ok[round->n_good++] = &answer->state;
     }
     round->n_open--;
     pthread_cond_signal(&round->answered);
     unlock_round(round);
 }
 
-static struct round *begin_round(const struct source *source, unsigned without) {
+static struct round *begin_round(const struct source *source, unsigned excluded_node) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("STATE")};
     struct round *round = mem_zalloc(1, sizeof *round);
     pthread_mutex_init(&round->mutex, NULL);
@@ -199,9 +201,9 @@ static struct round *begin_round(const struct source *source, unsigned without) 
     for (unsigned i = 0; i < source->n_nodes; i++) {
         round->answers[i].round = round;
         round->answers[i].node = i;
-        round->n_open += i != without && ikv_node_command_async(
-                                             source->cli->client, source->nodes[i], 3, words,
-                                             STATE_MS, take_answer, &round->answers[i]) == IKV_OK;
+        round->n_open += i != excluded_node &&
+                         ikv_node_command_async(source->cli->client, source->nodes[i], 3, words,
+                                                STATE_MS, on_reply, &round->answers[i]) == IKV_OK;
     }
     pthread_mutex_unlock(&round->mutex);
     return round;
@@ -214,28 +216,29 @@ static const struct source_state *next_answer(struct round *round) {
         pthread_cond_wait(&round->answered, &round->mutex);
     }
     const struct source_state *state =
-        round->n_taken < round->n_good ? round->good[round->n_taken++] : NULL;
+        round->n_taken < round->n_good ? round->ok[round->n_taken++] : NULL;
     pthread_mutex_unlock(&round->mutex);
     return state;
 }
 
-static void leave_round(struct round *round) {
+static void abandon_round(struct round *round) {
     pthread_mutex_lock(&round->mutex);
-    round->is_left = true;
+    round->is_abandoned = true;
     unlock_round(round);
 }
 
 /* --- choosing a source node ------------------------------------------------------------------- */
 
-static bool ask_first(struct source *source, struct source_state *state) {
+static bool query_first(struct source *source, struct source_state *state) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("STATE")};
     ikv_reply *reply;
     if (!call(source, source->at, 3, words, STATE_MS, &reply)) {
         return false;
     }
-    bool good = take_state(ikv_reply_value(reply), source->at, state);
+    bool ok = parse_state(ikv_reply_value(reply), source->at, state);
     ikv_reply_free(reply);
-    return good || fails(source, source->nodes[source->at], "the node sent an invalid reply");
+    return ok ||
+           record_failure(source, source->nodes[source->at], "the node sent an invalid reply");
 }
 
 /* Nodes of earlier releases count an archiver that ignores split shards as active, which would keep
@@ -253,55 +256,58 @@ static void prefer_checking_node(struct source *source, struct source_state *sta
             source->at = state->shards[0].node;
         }
     }
-    leave_round(round);
+    abandon_round(round);
 }
 
-bool source_ask(struct source *source, struct source_state *state) {
+bool source_query_state(struct source *source, struct source_state *state) {
     if (source->n_nodes == 0) {
-        return fails(source, "cannot query the archive status",
-                     "no cluster node has been discovered");
+        return record_failure(source, "cannot query the archive status",
+                              "no cluster node has been discovered");
     }
-    if (ask_first(source, state)) {
+    if (query_first(source, state)) {
         prefer_checking_node(source, state);
         return true;
     }
     struct round *round = begin_round(source, source->at);
-    const struct source_state *quickest = next_answer(round);
-    if (quickest != NULL) {
-        *state = *quickest;
+    const struct source_state *fastest = next_answer(round);
+    if (fastest != NULL) {
+        *state = *fastest;
         source->at = state->shards[0].node;
     }
-    leave_round(round);
-    return quickest != NULL;
+    abandon_round(round);
+    return fastest != NULL;
 }
 
 /* How useful a node is as the source of one shard, from worst to best. */
-enum use {
-    USE_NONE,  /* it does not have the shard now */
-    USE_IDLE,  /* it is partitioned, and has nothing new */
-    USE_LATER, /* its log starts after the next entry */
-    USE_SOME,  /* it is partitioned, but has the next entry */
-    USE_ALL
+enum rank {
+    RANK_NO_REPLICA, /* it does not have the shard now */
+    RANK_STALE,      /* it is partitioned, and has nothing new */
+    RANK_TRUNCATED,  /* its log starts after the next entry */
+    RANK_PARTIAL,    /* it is partitioned, but has the next entry */
+    RANK_CURRENT
 };
 
-static enum use use_of(const struct source_shard *shard, uint64_t next) {
+static enum rank rank_of(const struct source_shard *shard, uint64_t next) {
     if (shard->commit == 0) {
-        return USE_NONE;
+        return RANK_NO_REPLICA;
     }
     if (shard->first > next) {
-        return USE_LATER;
+        return RANK_TRUNCATED;
     }
-    return shard->age_ms <= OLD_MS ? USE_ALL : shard->commit >= next ? USE_SOME : USE_IDLE;
+    return shard->age_ms <= STATE_MAX_AGE_MS ? RANK_CURRENT
+           : shard->commit >= next           ? RANK_PARTIAL
+                                             : RANK_STALE;
 }
 
 static bool is_better(const struct source_shard *a, const struct source_shard *b, uint64_t next) {
-    enum use use = use_of(a, next);
-    if (use != use_of(b, next)) {
-        return use > use_of(b, next);
+    enum rank rank = rank_of(a, next);
+    if (rank != rank_of(b, next)) {
+        return rank > rank_of(b, next);
     }
     /* Prefer the shortest gap or the freshest state. A good source is kept, as it is the
      * nearest. */
-    return use == USE_LATER ? a->first < b->first : use != USE_ALL && a->age_ms < b->age_ms;
+    return rank == RANK_TRUNCATED ? a->first < b->first
+                                  : rank != RANK_CURRENT && a->age_ms < b->age_ms;
 }
 
 static uint64_t next_of(const uint64_t *next, unsigned shard) {
@@ -310,15 +316,15 @@ static uint64_t next_of(const uint64_t *next, unsigned shard) {
 
 static bool is_complete(const struct source_state *state, const uint64_t *next) {
     for (unsigned i = 0; i < state->n_shards; i++) {
-        if (use_of(&state->shards[i], next_of(next, i)) != USE_ALL) {
+        if (rank_of(&state->shards[i], next_of(next, i)) != RANK_CURRENT) {
             return false;
         }
     }
     return true;
 }
 
-static void take_better(struct source_state *state, const struct source_state *other,
-                        const uint64_t *next) {
+static void merge_better_sources(struct source_state *state, const struct source_state *other,
+                                 const uint64_t *next) {
     unsigned n = other->n_shards < state->n_shards ? other->n_shards : state->n_shards;
     for (unsigned i = 0; i < n && other->cluster_id == state->cluster_id; i++) {
         if (is_better(&other->shards[i], &state->shards[i], next_of(next, i))) {
@@ -327,19 +333,19 @@ static void take_better(struct source_state *state, const struct source_state *o
     }
 }
 
-bool source_complete(struct source *source, const uint64_t *next, unsigned without,
+bool source_complete(struct source *source, const uint64_t *next, unsigned excluded_node,
                      struct source_state *state) {
     if (is_complete(state, next)) {
         return true;
     }
-    struct round *round = begin_round(source, without);
+    struct round *round = begin_round(source, excluded_node);
     const struct source_state *other;
     unsigned n_answers = 0;
     while (!is_complete(state, next) && (other = next_answer(round)) != NULL) {
-        take_better(state, other, next);
+        merge_better_sources(state, other, next);
         n_answers++;
     }
-    leave_round(round);
+    abandon_round(round);
     return is_complete(state, next) || n_answers + 1 >= source->n_nodes;
 }
 
@@ -354,16 +360,16 @@ static bool check(struct source *source, unsigned node, struct slice entries, ui
     *last = index - 1;
     while (reader.rest.size > 0) {
         if (archive_next_entry(&reader, &entry, &error) != ERROR_NONE) {
-            return fails(source, source->nodes[node], error.message);
+            return record_failure(source, source->nodes[node], error.message);
         }
         if (entry.index != *last + 1) {
-            return fails(source, source->nodes[node],
-                         "the node sent Raft log entries other than the requested ones");
+            return record_failure(source, source->nodes[node],
+                                  "the node sent Raft log entries other than the requested ones");
         }
         *last = entry.index;
     }
-    return *last >= index || fails(source, source->nodes[node],
-                                   "the node sent none of the requested Raft log entries");
+    return *last >= index || record_failure(source, source->nodes[node],
+                                            "the node sent none of the requested Raft log entries");
 }
 
 bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index,
@@ -378,35 +384,35 @@ bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t 
         if (!call(source, node, 5, words, READ_MS, &reply)) {
             return false;
         }
-        struct slice piece = cli_slice(ikv_reply_value(reply));
-        bool is_here = ikv_reply_value(reply)->type == IKV_STRING;
-        bool good = is_here && check(source, node, piece, index, last);
-        if (good) {
-            buffer_append_slice(entries, piece);
+        struct slice chunk = cli_slice(ikv_reply_value(reply));
+        bool has_entries = ikv_reply_value(reply)->type == IKV_STRING;
+        bool ok = has_entries && check(source, node, chunk, index, last);
+        if (ok) {
+            buffer_append_slice(entries, chunk);
         }
         ikv_reply_free(reply);
-        if (is_here) {
-            return good;
+        if (has_entries) {
+            return ok;
         }
         clock_sleep_ms(PAUSE_MS); /* the node is still reading from disk */
     }
-    return fails(source, source->nodes[node],
-                 "timed out waiting for the node to read Raft log entries from its disk");
+    return record_failure(source, source->nodes[node],
+                          "timed out waiting for the node to read Raft log entries from its disk");
 }
 
 /* --- reports ---------------------------------------------------------------------------------- */
 
-static void was_told(void *data, ikv_reply *reply) {
+static void on_report_reply(void *data, ikv_reply *reply) {
     (void)data;
     (void)reply;
 }
 
-void source_tell(struct source *source, const struct source_report *report) {
+void source_send_report(struct source *source, const struct source_report *report) {
     enum { NUMBERS = 4, FIXED = 3 + NUMBERS }; /* argument counts */
     static const char *const command[] = {"CLUSTER", "ARCHIVE", "REPORT"};
     char numbers[NUMBERS + LIMIT_SHARDS][NUMBER_SIZE];
     ikv_bytes words[FIXED + LIMIT_SHARDS];
-    uint64_t head[NUMBERS] = {report->writer, report->age_ms, report->gaps, report->place};
+    uint64_t head[NUMBERS] = {report->writer, report->age_ms, report->gaps, report->location};
     for (unsigned i = 0; i < NUMBERS + report->n_shards; i++) {
         snprintf(numbers[i], NUMBER_SIZE, "%" PRIu64,
                  i < NUMBERS ? head[i] : report->archived[i - NUMBERS]);
@@ -417,6 +423,7 @@ void source_tell(struct source *source, const struct source_report *report) {
     }
     for (unsigned node = 0; node < source->n_nodes; node++) {
         (void)ikv_node_command_async(source->cli->client, source->nodes[node],
-                                     FIXED + report->n_shards, words, STATE_MS, was_told, NULL);
+                                     FIXED + report->n_shards, words, STATE_MS, on_report_reply,
+                                     NULL);
     }
 }

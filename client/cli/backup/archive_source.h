@@ -39,7 +39,7 @@ struct source_state {
     uint64_t cluster_id;
     uint64_t writer;     /* the archiver that reported last, or 0 */
     uint64_t silence_ms; /* time since that report */
-    uint64_t place;      /* the archive's place_number(), or 0 if unknown */
+    uint64_t location;   /* the archive's target_id(), or 0 if unknown */
     bool checks_reports; /* the node rejects reports that omit a shard */
     unsigned n_shards;
     struct source_shard shards[LIMIT_SHARDS];
@@ -52,12 +52,12 @@ bool source_find_nodes(struct source *source);
 bool source_confirm_nodes(struct source *source, unsigned node);
 /* Gets the state from the preferred node. If that fails, the first node to answer becomes
  * preferred. */
-bool source_ask(struct source *source, struct source_state *state);
+bool source_query_state(struct source *source, struct source_state *state);
 /* Finds the best other node for each shard that is missing or stale in `state`, or whose entry
- * next[shard] was truncated. If `next` is NULL, any entries will do. Skips the node `without`, and
- * stops waiting once all shards are found. Returns false if a node that did not answer might have
- * been a better source. */
-bool source_complete(struct source *source, const uint64_t *next, unsigned without,
+ * next[shard] was truncated. If `next` is NULL, any entries will do. Skips the node
+ * `excluded_node`, and stops waiting once all shards are found. Returns false if a node that did
+ * not answer might have been a better source. */
+bool source_complete(struct source *source, const uint64_t *next, unsigned excluded_node,
                      struct source_state *state);
 /* Validates and appends committed entries from `index` on. *last is the last one's index. */
 bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index,
@@ -67,10 +67,10 @@ struct source_report {
     uint64_t writer;
     uint64_t age_ms; /* the archive has every entry that was committed this long ago */
     uint64_t gaps;
-    uint64_t place;
+    uint64_t location;
     unsigned n_shards;
     uint64_t archived[LIMIT_SHARDS];
 };
 
 /* Sends the report to all nodes without waiting. A node that misses it gets the next one. */
-void source_tell(struct source *source, const struct source_report *report);
+void source_send_report(struct source *source, const struct source_report *report);

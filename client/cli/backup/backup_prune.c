@@ -27,7 +27,7 @@ static void read_splits(struct pruning *pruning) {
     struct source *source = mem_zalloc(1, sizeof *source);
     struct source_state *state = mem_zalloc(1, sizeof *state);
     source->cli = pruning->cli;
-    if (source_find_nodes(source) && source_ask(source, state)) {
+    if (source_find_nodes(source) && source_query_state(source, state)) {
         for (unsigned i = 0; i < state->n_shards; i++) {
             pruning->split_indexes[i] = state->shards[i].split;
         }

@@ -12,14 +12,14 @@
 #include "base/mem.h"
 #include "client/cli/backup/archive_source.h"
 #include "client/cli/backup/backup_partial.h"
-#include "client/cli/backup/backup_place.h"
 #include "client/cli/backup/backup_prune.h"
+#include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_verify.h"
 #include "client/cli/cluster/gather.h"
 #include "os/clock.h"
 #include "protocol/health/node_info.h"
 
-enum { PROOF_MAX = 4096, NODE_MS = 2000 };
+enum { VERIFICATION_RECORD_MAX = 4096, NODE_MS = 2000 };
 
 struct job {
     struct cli *cli;
@@ -37,20 +37,21 @@ static int fail(const struct job *job, const struct error *error) {
 
 /* --- one backup ------------------------------------------------------------------------------- */
 
-static char *proof_of(const char *path) {
+static char *verification_path(const char *path) {
     struct buffer name = {0};
     buffer_printf(&name, "%s/" BACKUPS_PROOF, path);
     return (char *)name.data;
 }
 
-static int put_proof(const struct job *job, const char *path, int64_t begun_s, uint64_t size) {
+static int put_verification(const struct job *job, const char *path, int64_t begun_s,
+                            uint64_t size) {
     struct error error;
     struct buffer text = {0};
     int64_t now_s = clock_wall_s();
     struct backup_proof proof = {.proved_s = (uint64_t)now_s, .size = size};
     proof.duration_ms = now_s > begun_s ? (uint64_t)(now_s - begun_s) * 1000 : 0;
     backup_write_proof(&proof, &text);
-    char *name = proof_of(path);
+    char *name = verification_path(path);
     enum error_code code = store_put(job->store, name, buffer_slice(&text), &error);
     mem_free(name);
     buffer_free(&text);
@@ -73,13 +74,13 @@ static int verify_or_remove(const struct job *job, const struct scratch *scratch
     return code;
 }
 
-static int prove(struct job *job, const struct scratch *scratch, const char *path) {
+static int verify_and_record(struct job *job, const struct scratch *scratch, const char *path) {
     struct slice cluster;
     int64_t begun_s = 0;
     uint64_t size;
     ASSERT(backups_parse_path(path, &cluster, &begun_s));
     int code = verify_or_remove(job, scratch, path, &size);
-    code = code == EXIT_OK ? put_proof(job, path, begun_s, size) : code;
+    code = code == EXIT_OK ? put_verification(job, path, begun_s, size) : code;
     if (code == EXIT_OK) {
         snprintf(job->verified, sizeof job->verified, "%s", path);
         cli_print(job->cli, "verified: %s, %" PRIu64 " bytes\n", path, size);
@@ -99,18 +100,19 @@ static int finish_partial(const struct job *job, const struct scratch *scratch, 
     return partial_fail(job->cli, EXIT_UNREACHABLE, manifest);
 }
 
-static int make_one(struct job *job, const struct scratch *scratch, struct placed_backup *placed) {
+static int create_one_backup(struct job *job, const struct scratch *scratch,
+                             struct uploaded_backup *uploaded) {
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
     const struct fetch_options options = {
         .progress = "never", .rate = job->settings.rate, .reserve = SCRATCH_RESERVE};
-    int code = place_put(job->cli, job->store, scratch, &options, manifest, placed);
-    if (code == EXIT_OK && placed->taken_bytes > 0) {
+    int code = target_put(job->cli, job->store, scratch, &options, manifest, uploaded);
+    if (code == EXIT_OK && uploaded->taken_bytes > 0) {
         cli_print(job->cli, "unchanged since the previous backup: %" PRIu64 " bytes\n",
-                  placed->taken_bytes);
+                  uploaded->taken_bytes);
     }
     if (code == EXIT_OK) {
-        code = manifest->is_partial ? finish_partial(job, scratch, placed->path, manifest)
-                                    : prove(job, scratch, placed->path);
+        code = manifest->is_partial ? finish_partial(job, scratch, uploaded->path, manifest)
+                                    : verify_and_record(job, scratch, uploaded->path);
     }
     mem_free(manifest);
     return code;
@@ -154,16 +156,16 @@ static void wait_for_level(struct cli *cli) {
 
 /* If an incremental backup is corrupt, the files that it reused may be the cause. The retry is a
  * full backup, so that it does not reuse them again. */
-static int make(struct job *job, const struct scratch *scratch) {
-    struct placed_backup placed = {.is_full = false};
+static int create_backup(struct job *job, const struct scratch *scratch) {
+    struct uploaded_backup uploaded = {.is_full = false};
     wait_for_level(job->cli);
-    int code = make_one(job, scratch, &placed);
-    if (code != EXIT_NO || placed.taken_bytes == 0) {
+    int code = create_one_backup(job, scratch, &uploaded);
+    if (code != EXIT_NO || uploaded.taken_bytes == 0) {
         return code;
     }
     cli_note(job->cli, "invoke-kv: the previous backup may be corrupt too; creating a full backup");
-    placed = (struct placed_backup){.is_full = true};
-    return make_one(job, scratch, &placed);
+    uploaded = (struct uploaded_backup){.is_full = true};
+    return create_one_backup(job, scratch, &uploaded);
 }
 
 /* Without this check, every host would copy the same shards every hour of an outage. */
@@ -177,7 +179,7 @@ static int fail_if_still_partial(const struct job *job, const struct backups *ba
     return code;
 }
 
-static int work(struct job *job, bool is_forced) {
+static int run_schedule(struct job *job, bool is_forced) {
     struct backups backups;
     struct scratch scratch = {0};
     struct error error;
@@ -196,8 +198,8 @@ static int work(struct job *job, bool is_forced) {
         code = scratch_open(job->cli, job->settings.scratch, &scratch);
     }
     if (step != SCHEDULE_REST && code == EXIT_OK) {
-        code = step == SCHEDULE_MAKE ? make(job, &scratch)
-                                     : prove(job, &scratch, backups.entries[at].path);
+        code = step == SCHEDULE_MAKE ? create_backup(job, &scratch)
+                                     : verify_and_record(job, &scratch, backups.entries[at].path);
         scratch_close(&scratch);
     }
     backups_free(&backups);
@@ -235,7 +237,7 @@ static int prune(const struct job *job) {
 
 /* Removes the incomplete uploads of crashed hosts, and old object versions. Some stores cannot list
  * them. */
-static void tidy(const struct job *job) {
+static void clean_up_target(const struct job *job) {
     static const char *const folders[] = {"backups", "archive"};
     struct error error = {0};
     for (unsigned i = 0; i < 2; i++) {
@@ -255,7 +257,7 @@ static void tidy(const struct job *job) {
 
 /* --- reporting to the nodes ------------------------------------------------------------------- */
 
-static void send_trouble(struct cli *cli, const char *task, const char *host, const char *reason) {
+static void send_failure(struct cli *cli, const char *task, const char *host, const char *reason) {
     struct source *source = mem_zalloc(1, sizeof *source);
     source->cli = cli;
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("BACKUP"),
@@ -281,14 +283,14 @@ static void report_corruption(const struct job *job, const struct backups *backu
                      n, n > 1 ? "s" : "", strrchr(backups->entries[i].path, '/') + 1);
         }
     }
-    send_trouble(job->cli, "backup", BACKUP_TARGET_HOST, reason);
+    send_failure(job->cli, "backup", BACKUP_TARGET_HOST, reason);
 }
 
-static void read_proof(const struct job *job, const struct backups_entry *newest,
-                       struct backup_proof *proof) {
+static void read_verification(const struct job *job, const struct backups_entry *newest,
+                              struct backup_proof *proof) {
     struct buffer text = {0};
-    char *name = proof_of(newest->path);
-    if (store_get(job->store, name, PROOF_MAX, &text, NULL) != ERROR_NONE ||
+    char *name = verification_path(newest->path);
+    if (store_get(job->store, name, VERIFICATION_RECORD_MAX, &text, NULL) != ERROR_NONE ||
         !backup_parse_proof(buffer_slice(&text), proof)) {
         *proof = (struct backup_proof){.size = newest->size};
     }
@@ -296,23 +298,23 @@ static void read_proof(const struct job *job, const struct backups_entry *newest
     buffer_free(&text);
 }
 
-static int tell(const struct job *job, const struct backups *backups) {
+static int report_status(const struct job *job, const struct backups *backups) {
     const struct backups_entry *newest = schedule_newest(backups, clock_wall_s());
     struct backup_proof proof = {0};
     char numbers[3][24];
     if (newest != NULL) {
-        read_proof(job, newest, &proof);
+        read_verification(job, newest, &proof);
     }
     snprintf(numbers[0], sizeof numbers[0], "%" PRId64, newest != NULL ? newest->begun_s : 0);
     snprintf(numbers[1], sizeof numbers[1], "%" PRIu64, proof.size);
     snprintf(numbers[2], sizeof numbers[2], "%" PRIu64, proof.duration_ms);
     const ikv_bytes words[] = {ikv_text("CLUSTER"),  ikv_text("BACKUP"),   ikv_text("PROVED"),
                                ikv_text(numbers[0]), ikv_text(numbers[1]), ikv_text(numbers[2])};
-    return backup_tell(job->cli, 6, words);
+    return backup_report(job->cli, 6, words);
 }
 
 /* Nodes of earlier releases reject this command, which is harmless. */
-static int tell_plan(const struct job *job, const struct backups *backups) {
+static int print_plan(const struct job *job, const struct backups *backups) {
     enum { DAY = 24 * 3600 };
     int64_t now_s = clock_wall_s();
     const struct backups_entry *newest = schedule_newest_whole(backups, now_s);
@@ -325,7 +327,7 @@ static int tell_plan(const struct job *job, const struct backups *backups) {
     snprintf(numbers[1], sizeof numbers[1], "%" PRId64, next_s);
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("BACKUP"), ikv_text("PLAN"),
                                ikv_text(numbers[0]), ikv_text(numbers[1])};
-    return backup_tell(job->cli, 5, words);
+    return backup_report(job->cli, 5, words);
 }
 
 /* --- a scheduled run -------------------------------------------------------------------------- */
@@ -342,8 +344,8 @@ static int report(const struct job *job, bool *done) {
     struct error error;
     int code;
     if (backups_list(job->store, job->cluster, &backups, &error) == ERROR_NONE) {
-        code = tell(job, &backups);
-        code = code == EXIT_OK ? tell_plan(job, &backups) : code;
+        code = report_status(job, &backups);
+        code = code == EXIT_OK ? print_plan(job, &backups) : code;
         report_corruption(job, &backups);
         *done = is_done(job, &backups);
     } else {
@@ -364,23 +366,23 @@ static int first_failure(const struct job *job, int code, int next) {
 
 /* A new backup is more urgent than checking old ones. The later steps run even if it fails. */
 static int run_steps(struct job *job, bool *done) {
-    int code = first_failure(job, EXIT_OK, work(job, job->options->is_due));
+    int code = first_failure(job, EXIT_OK, run_schedule(job, job->options->is_due));
     code = first_failure(job, code, prune(job));
     code = first_failure(job, code, verify_suspects(job));
     if (code == EXIT_OK && job->n_corrupt > 0) { /* today's backup may be one of them */
-        code = work(job, false);
+        code = run_schedule(job, false);
     }
     code = first_failure(job, code, report(job, done));
-    tidy(job);
+    clean_up_target(job);
     return code;
 }
 
 /* Sets *done if nothing is left to do until the next backup is due. */
 static int run(struct job *job, bool *done) {
     struct cli *cli = job->cli;
-    int code = place_find_cluster(cli, &job->settings, job->cluster);
-    code = code == EXIT_OK ? place_open(cli, job->options->settings, &job->store) : code;
-    code = code == EXIT_OK ? place_check_mounted(cli, job->store) : code;
+    int code = target_find_cluster(cli, &job->settings, job->cluster);
+    code = code == EXIT_OK ? target_open(cli, job->options->settings, &job->store) : code;
+    code = code == EXIT_OK ? target_check_mounted(cli, job->store) : code;
     if (code == EXIT_OK) {
         store_set_rate(job->store, job->settings.rate);
         code = run_steps(job, done);
@@ -398,7 +400,7 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
     cli->failure = failure;
     if (backup_settings_read(options->settings, &job.settings, &error) != ERROR_NONE) {
         code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
-        (void)place_connect(cli, &job.settings); /* to report the failure to the nodes */
+        (void)target_connect(cli, &job.settings); /* to report the failure to the nodes */
     } else if (job.settings.target == NULL) {
         cli_note(cli, "invoke-kv: %s does not set a backup target: backups are disabled",
                  options->settings);
@@ -408,7 +410,7 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
     cli->failure = NULL;
     /* A failure is not cleared while another host is making the backup, which may fail too. */
     if ((code != EXIT_OK || done) && !cli_interrupted) {
-        backup_tell_trouble(cli, "backup", code != EXIT_OK ? failure : NULL);
+        backup_report_failure(cli, "backup", code != EXIT_OK ? failure : NULL);
     }
     if (code == EXIT_OK && job.n_corrupt > 0) {
         code = cli_fail(cli, EXIT_NO,
@@ -427,15 +429,15 @@ int backup_remove_corrupt(struct cli *cli, const char *settings) {
     if (backup_settings_read(settings, &job.settings, &error) != ERROR_NONE) {
         code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
     }
-    code = code == EXIT_OK ? place_find_cluster(cli, &job.settings, job.cluster) : code;
-    code = code == EXIT_OK ? place_open(cli, settings, &job.store) : code;
-    code = code == EXIT_OK ? place_check_mounted(cli, job.store) : code;
+    code = code == EXIT_OK ? target_find_cluster(cli, &job.settings, job.cluster) : code;
+    code = code == EXIT_OK ? target_open(cli, settings, &job.store) : code;
+    code = code == EXIT_OK ? target_check_mounted(cli, job.store) : code;
     if (code == EXIT_OK &&
         backup_prune_corrupt(cli, job.store, job.cluster, &error) != ERROR_NONE) {
         code = fail(&job, &error);
     }
     if (code == EXIT_OK) {
-        send_trouble(cli, "backup", BACKUP_TARGET_HOST, NULL);
+        send_failure(cli, "backup", BACKUP_TARGET_HOST, NULL);
     }
     store_close(job.store);
     backup_settings_free(&job.settings);
@@ -450,15 +452,15 @@ int backup_timer_forget(struct cli *cli, const char *settings) {
     if (backup_settings_read(settings, &job.settings, &error) != ERROR_NONE) {
         code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
     }
-    code = code == EXIT_OK ? place_connect(cli, &job.settings) : code;
-    code = code == EXIT_OK ? backup_tell(cli, 3, words) : code;
+    code = code == EXIT_OK ? target_connect(cli, &job.settings) : code;
+    code = code == EXIT_OK ? backup_report(cli, 3, words) : code;
     backup_settings_free(&job.settings);
     return code;
 }
 
 /* --- sending reports -------------------------------------------------------------------------- */
 
-int backup_tell(struct cli *cli, size_t argc, const ikv_bytes *argv) {
+int backup_report(struct cli *cli, size_t argc, const ikv_bytes *argv) {
     struct cluster_info cluster;
     int code = cluster_gather(cli, &cluster);
     for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK; i++) {
@@ -470,8 +472,8 @@ int backup_tell(struct cli *cli, size_t argc, const ikv_bytes *argv) {
     return code;
 }
 
-void backup_tell_trouble(struct cli *cli, const char *task, const char *reason) {
+void backup_report_failure(struct cli *cli, const char *task, const char *reason) {
     char host[HOST_NAME_MAX + 1] = "";
     (void)gethostname(host, sizeof host - 1);
-    send_trouble(cli, task, host[0] != '\0' ? host : "?", reason);
+    send_failure(cli, task, host[0] != '\0' ? host : "?", reason);
 }

@@ -25,8 +25,8 @@ int backup_timer_forget(struct cli *cli, const char *settings);
 
 /* Sends a command to every reachable node. Nodes of earlier releases may not support it. Returns 0,
  * or prints the error and returns an exit code. */
-int backup_tell(struct cli *cli, size_t argc, const ikv_bytes *argv);
+int backup_report(struct cli *cli, size_t argc, const ikv_bytes *argv);
 
 /* Reports why this host cannot run `task` ("backup" or "archive"). A NULL reason clears the
  * failure. Prints no errors, because a lasting failure is reported again. */
-void backup_tell_trouble(struct cli *cli, const char *task, const char *reason);
+void backup_report_failure(struct cli *cli, const char *task, const char *reason);

@@ -15,7 +15,7 @@
 
 /* --- one backup ------------------------------------------------------------------------------- */
 
-enum { PATH_SIZE = PATH_MAX, DAMAGED = 2 /* exit status of invoke-kvd */ };
+enum { PATH_SIZE = PATH_MAX, EXIT_STATUS_CORRUPT = 2 /* exit status of invoke-kvd */ };
 
 /* Writes the configuration of a node that is never started, so its addresses do not matter. */
 static int write_config(const struct cli *cli, const char *path, const char *data,
@@ -25,9 +25,9 @@ static int write_config(const struct cli *cli, const char *path, const char *dat
                   "cluster = %s\nnode_id = 1\nshards = %u\ndata_dir = '%s'\n"
                   "node = 1 127.0.0.1:7101 127.0.0.1:7201\n",
                   manifest->cluster, manifest->n_shards, data);
-    bool good = fs_replace(path, buffer_slice(&text)) == 0;
+    bool ok = fs_replace(path, buffer_slice(&text)) == 0;
     buffer_free(&text);
-    return good ? EXIT_OK : cli_fail(cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
+    return ok ? EXIT_OK : cli_fail(cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
 }
 
 /* Runs invoke-kvd with its output on standard error. The environment has only PATH, because other
@@ -54,10 +54,10 @@ static int run_server(const struct cli *cli, char *const words[]) {
         return EXIT_OK;
     }
     /* Anything else may be this host's fault, such as a full disk or an older release. */
-    bool is_damaged = WIFEXITED(status) && WEXITSTATUS(status) == DAMAGED;
-    return cli_fail(cli, is_damaged ? EXIT_NO : EXIT_LOCAL,
+    bool found_corruption = WIFEXITED(status) && WEXITSTATUS(status) == EXIT_STATUS_CORRUPT;
+    return cli_fail(cli, found_corruption ? EXIT_NO : EXIT_LOCAL,
                     "the backup is not verified: a test with %s %s %s", words[0], words[1],
-                    is_damaged
+                    found_corruption
                         ? "found it corrupt; make a new backup"
                         : "could not finish on this host; fix the cause and run the command again");
 }
@@ -68,23 +68,23 @@ static int restore(const struct cli *cli, const struct scratch *scratch, const c
     char config[PATH_SIZE];
     char data[PATH_SIZE];
     char *server = mem_strdup(program != NULL ? program : "invoke-kvd");
-    char restores[] = "restore";
-    char tells[] = "--tell-damage";
-    char takes[] = "--config";
-    char verifies[] = "verify";
+    char restore_command[] = "restore";
+    char corruption_option[] = "--tell-damage";
+    char config_option[] = "--config";
+    char verify_command[] = "verify";
     snprintf(fetched, sizeof fetched, "%s/fetched", scratch->path);
     snprintf(config, sizeof config, "%s/invoke-kvd.conf", scratch->path);
     snprintf(data, sizeof data, "%s/data", scratch->path);
     int code = write_config(cli, config, data, manifest);
     if (code == EXIT_OK && !manifest->is_partial) {
-        code =
-            run_server(cli, (char *const[]){server, restores, fetched, tells, takes, config, NULL});
+        code = run_server(cli, (char *const[]){server, restore_command, fetched, corruption_option,
+                                               config_option, config, NULL});
         scratch_remove(fetched);
     }
     if (code == EXIT_OK) {
         /* No node can be restored from a partial backup, so its files are verified in place. */
         char *checked = manifest->is_partial ? fetched : data;
-        code = run_server(cli, (char *const[]){server, verifies, checked, NULL});
+        code = run_server(cli, (char *const[]){server, verify_command, checked, NULL});
     }
     scratch_remove(fetched);
     scratch_remove(data);
@@ -124,7 +124,7 @@ int backup_verify(const struct verifier *verifier, const char *path, uint64_t *s
         code = cli_fail(cli, read == ERROR_CORRUPT ? EXIT_NO : EXIT_LOCAL, "%s", error.message);
     }
     *size = backup_bytes(manifest);
-    if (code == EXIT_OK && !scratch_has_room(verifier->scratch, 2 * *size)) {
+    if (code == EXIT_OK && !scratch_has_space(verifier->scratch, 2 * *size)) {
         code = cli_fail(cli, EXIT_LOCAL,
                         "not enough space in %s to verify the backup: twice its size is required "
                         "(see the scratch setting)",
@@ -202,19 +202,19 @@ int backup_verify_suspects(const struct verifier *verifier, struct backups *back
     return cli_interrupted ? EXIT_INTERRUPTED : code;
 }
 
-static bool has_proof(struct store *store) {
+static bool is_verified(struct store *store) {
     struct buffer text = {0};
     bool found = store_get_first(store, BACKUPS_PROOF, 1, &text, NULL) == ERROR_NONE;
     buffer_free(&text);
     return found;
 }
 
-void place_suspect(const struct cli *cli, struct store *store, const char *path) {
+void target_mark_suspect(const struct cli *cli, struct store *store, const char *path) {
     struct error error;
     enum error_code code = ERROR_NONE;
     if (path[0] != '\0') {
         code = backups_suspect_related(store, path, &error);
-    } else if (has_proof(store)) {
+    } else if (is_verified(store)) {
         code = backups_set_suspect(store, path, true, &error);
     }
     if (code != ERROR_NONE) {

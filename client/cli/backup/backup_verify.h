@@ -25,4 +25,4 @@ int backup_verify_suspects(const struct verifier *verifier, struct backups *back
 
 /* Asks the next scheduled run to verify the backup at `path` again, with all that may share files
  * with it. `path` is "" if the store is a single backup. Prints a warning if that fails. */
-void place_suspect(const struct cli *cli, struct store *store, const char *path);
+void target_mark_suspect(const struct cli *cli, struct store *store, const char *path);

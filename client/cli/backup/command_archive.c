@@ -14,21 +14,21 @@
 #include "base/mem.h"
 #include "client/cli/backup/archive_base.h"
 #include "client/cli/backup/archive_source.h"
-#include "client/cli/backup/backup_place.h"
+#include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_timer.h"
 #include "client/cli/commands.h"
 #include "os/clock.h"
 
 enum {
-    TURN_MS = 2000,       /* polling interval for new entries */
-    TAKEOVER_MS = 5000,   /* silence of the active archiver before a takeover */
-    SPREAD_MS = 1000,     /* maximum jitter, to avoid simultaneous takeovers */
-    SETTLED_S = 2,        /* a newer settings file may still be incomplete */
-    IDLE_MS = 30000,      /* interval of the empty files that record idle periods */
-    SAY_MS = 60000,       /* interval for repeating the same error */
-    TROUBLE_MS = 10000,   /* interval for reporting it to the nodes */
-    GAP_DELAY_MS = 60000, /* for a node that is down and may have the missing entries */
-    PATIENCE_MS = 8000    /* another host may reach a store that this one does not */
+    POLL_MS = 2000,            /* polling interval for new entries */
+    TAKEOVER_MS = 5000,        /* silence of the active archiver before a takeover */
+    SPREAD_MS = 1000,          /* maximum jitter, to avoid simultaneous takeovers */
+    SETTLED_S = 2,             /* a newer settings file may still be incomplete */
+    IDLE_MS = 30000,           /* interval of the empty files that record idle periods */
+    LOG_REPEAT_MS = 60000,     /* interval for repeating the same error */
+    FAILURE_REPORT_MS = 10000, /* interval for reporting it to the nodes */
+    GAP_DELAY_MS = 60000,      /* for a node that is down and may have the missing entries */
+    STORE_TIMEOUT_MS = 8000    /* another host may reach a store that this one does not */
 };
 /* The modification times of the backup settings and the client configuration. */
 struct changes {
@@ -38,28 +38,28 @@ struct changes {
 
 struct archiver {
     struct cli *cli;
-    const char *place;
-    bool is_told; /* `place` is a settings file that names the target */
+    const char *location;
+    bool uses_settings_file; /* `location` is a settings file that names the target */
     struct changes changes;
     char *client;        /* the client configuration file, or NULL */
     struct store *store; /* NULL: no target is named */
-    uint64_t look_ms;    /* when to reread unchanged settings, or 0 */
+    uint64_t reload_ms;  /* when to reread unchanged settings, or 0 */
     struct source source;
     struct archive_base base;
     char cluster[ARCHIVED_DIR_SIZE]; /* name and id */
     uint32_t writer;
     bool writes; /* this is the active archiver */
     uint64_t gaps;
-    uint64_t missing_ms; /* since when no reachable node has some next entry; 0: none is missing */
-    uint64_t whole_ms;   /* all entries committed by this time are archived */
-    uint64_t told_ms;    /* time of the last report to the nodes */
-    uint64_t said_ms;    /* time of the last error message */
-    uint64_t trouble_ms; /* time of the last error report to the nodes */
-    uint64_t troubles;   /* number of errors in the current failure, or 0 */
+    uint64_t missing_ms;  /* since when no reachable node has some next entry; 0: none is missing */
+    uint64_t complete_ms; /* all entries committed by this time are archived */
+    uint64_t reported_ms; /* time of the last report to the nodes */
+    uint64_t logged_ms;   /* time of the last error message */
+    uint64_t failure_reported_ms; /* time of the last error report to the nodes */
+    uint64_t n_failures;          /* number of errors in the current failure, or 0 */
 
     struct archive_writer files;
-    uint64_t joining_said_ms; /* time of the last error message about merging files */
-    bool kept_was_said;
+    uint64_t merge_logged_ms; /* time of the last error message about merging files */
+    bool has_logged_kept;
 
     /* The next archive file, which is not written yet. */
     struct archive_file file;
@@ -69,26 +69,26 @@ struct archiver {
     bool put_was_new;
 };
 
-static void say_trouble(struct archiver *archiver, const char *what, const char *why) {
+static void report_failure(struct archiver *archiver, const char *what, const char *why) {
     uint64_t now = clock_monotonic_ms();
     if (cli_interrupted) {
         return;
     }
-    if (archiver->troubles++ == 0 || now >= archiver->said_ms + SAY_MS) {
-        archiver->said_ms = now;
+    if (archiver->n_failures++ == 0 || now >= archiver->logged_ms + LOG_REPEAT_MS) {
+        archiver->logged_ms = now;
         cli_note(archiver->cli, "invoke-kv: %s: %s", what, why);
     }
     /* The nodes ignore an error that closely follows a progress report, as the first one does. */
-    if (archiver->troubles == 1 || now >= archiver->trouble_ms + TROUBLE_MS) {
-        archiver->trouble_ms = now;
-        backup_tell_trouble(archiver->cli, "archive", why);
+    if (archiver->n_failures == 1 || now >= archiver->failure_reported_ms + FAILURE_REPORT_MS) {
+        archiver->failure_reported_ms = now;
+        backup_report_failure(archiver->cli, "archive", why);
     }
 }
 
-static void end_trouble(struct archiver *archiver) {
-    if (archiver->troubles > 0) {
+static void clear_failure(struct archiver *archiver) {
+    if (archiver->n_failures > 0) {
         cli_note(archiver->cli, "invoke-kv: archiving resumed");
-        archiver->troubles = 0;
+        archiver->n_failures = 0;
     }
 }
 
@@ -121,7 +121,7 @@ static bool put_file(struct archiver *archiver) {
         archiver->file.parts[i].entries = buffer_slice(&archiver->entries[i]);
     }
     if (archive_writer_put(&archiver->files, &archiver->file, &error) != ERROR_NONE) {
-        say_trouble(archiver, "cannot write to the archive", error.message);
+        report_failure(archiver, "cannot write to the archive", error.message);
         stop_writing(archiver); /* another host may reach the target, or it is gone */
         return false;
     }
@@ -132,19 +132,19 @@ static bool put_file(struct archiver *archiver) {
 }
 
 /* A failed merge loses no data, but the number of files keeps growing. */
-static void join_files(struct archiver *archiver) {
+static void merge_files(struct archiver *archiver) {
     struct error error = {0};
     uint64_t now = clock_monotonic_ms();
     enum error_code code = archive_writer_join(&archiver->files, &error);
     const char *kept = store_kept(archiver->store);
     if (code != ERROR_NONE && !cli_interrupted &&
-        (archiver->joining_said_ms == 0 || now >= archiver->joining_said_ms + SAY_MS)) {
-        archiver->joining_said_ms = now;
+        (archiver->merge_logged_ms == 0 || now >= archiver->merge_logged_ms + LOG_REPEAT_MS)) {
+        archiver->merge_logged_ms = now;
         cli_note(archiver->cli, "invoke-kv: cannot merge archive files (archiving continues): %s",
                  error.message);
     }
-    if (kept != NULL && !archiver->kept_was_said) {
-        archiver->kept_was_said = true;
+    if (kept != NULL && !archiver->has_logged_kept) {
+        archiver->has_logged_kept = true;
         cli_note(archiver->cli, "invoke-kv: %s", kept);
     }
 }
@@ -152,21 +152,22 @@ static void join_files(struct archiver *archiver) {
 /* --- choosing the active archiver ------------------------------------------------------------- */
 
 /* Starts an archive at the oldest entries that the source nodes have. */
-static void begin_anew(struct archive_file *file, uint64_t number,
-                       const struct source_state *state) {
+static void start_new_archive(struct archive_file *file, uint64_t number,
+                              const struct source_state *state) {
     *file = (struct archive_file){
         .cluster_id = state->cluster_id, .number = number, .n_shards = state->n_shards};
     for (unsigned i = 0; i < state->n_shards; i++) {
-        const struct source_shard *there = &state->shards[i];
-        uint64_t first = there->first > there->split ? there->first : there->split + 1;
+        const struct source_shard *remote = &state->shards[i];
+        uint64_t first = remote->first > remote->split ? remote->first : remote->split + 1;
         file->parts[i] = (struct archive_part){.since = first, .last = first - 1};
     }
 }
 
 /* Resumes after the newest archive file. If that is corrupt, its entries are archived again as far
  * as the logs still have them. */
-static enum error_code find_place(struct archiver *archiver, const struct source_state *state,
-                                  struct error *error) {
+static enum error_code find_archive_position(struct archiver *archiver,
+                                             const struct source_state *state,
+                                             struct error *error) {
     struct store_list list = {0};
     char dir[ARCHIVED_DIR_SIZE];
     archived_dir(dir, state->cluster, state->cluster_id);
@@ -174,13 +175,13 @@ static enum error_code find_place(struct archiver *archiver, const struct source
              state->cluster_id);
     enum error_code code = archived_list(archiver->store, dir, &list, error);
     if (code == ERROR_NONE && list.n == 0) {
-        code = place_check(archiver->store, state->place, error);
+        code = target_check(archiver->store, state->location, error);
     }
     if (code == ERROR_NONE) {
         code = archive_writer_open(&archiver->files, archiver->store, dir, &list, state->cluster_id,
                                    &archiver->file, error);
         if (code == ERROR_MISSING || code == ERROR_CORRUPT) {
-            begin_anew(&archiver->file, archiver->file.number, state);
+            start_new_archive(&archiver->file, archiver->file.number, state);
             code = ERROR_NONE;
         }
     }
@@ -194,33 +195,33 @@ static bool begin_writing(struct archiver *archiver, const struct source_state *
      * may be the only one that has the next entries. */
     struct source_state *current = mem_dup(state, sizeof *state);
     (void)source_complete(&archiver->source, NULL, archiver->source.at, current);
-    enum error_code code = find_place(archiver, current, &error);
+    enum error_code code = find_archive_position(archiver, current, &error);
     mem_free(current);
     if (code != ERROR_NONE) {
-        say_trouble(archiver, "cannot read the archive", error.message);
+        report_failure(archiver, "cannot read the archive", error.message);
         archive_writer_close(&archiver->files);
         return false;
     }
     next_file(archiver);
     archiver->put_ms = 0;
-    archiver->whole_ms = 0;
+    archiver->complete_ms = 0;
     archiver->missing_ms = 0;
-    archiver->base.is_there = false;
+    archiver->base.exists = false;
     archiver->writes = true;
     cli_note(archiver->cli, "invoke-kv: archiving cluster %s", state->cluster);
     return true;
 }
 
 /* Decides whether this archiver is now the active one. */
-static bool has_turn(struct archiver *archiver, const struct source_state *state) {
-    bool others_write =
+static bool may_write(struct archiver *archiver, const struct source_state *state) {
+    bool has_other_writer =
         state->writer != 0 && state->writer != archiver->writer && state->silence_ms < TAKEOVER_MS;
     if (archiver->writes && archiver->file.cluster_id != state->cluster_id) {
         stop_writing(archiver); /* the cluster was restored, and has a new history */
     }
-    if (archiver->writes && others_write &&
+    if (archiver->writes && has_other_writer &&
         (state->writer > archiver->writer ||
-         clock_monotonic_ms() > archiver->told_ms + TAKEOVER_MS)) {
+         clock_monotonic_ms() > archiver->reported_ms + TAKEOVER_MS)) {
         cli_note(archiver->cli, "invoke-kv: standing by while another host archives");
         stop_writing(archiver);
     }
@@ -247,12 +248,13 @@ static void follow_splits(struct archive_file *file, struct source_state *state)
 }
 
 /* Finds a node with the next entries of each shard. Returns the result of source_complete(). */
-static bool find_sources(struct archiver *archiver, unsigned without, struct source_state *state) {
+static bool find_sources(struct archiver *archiver, unsigned excluded_node,
+                         struct source_state *state) {
     uint64_t next[LIMIT_SHARDS];
     for (unsigned i = 0; i < state->n_shards; i++) {
         next[i] = archiver->file.parts[i].last + 1;
     }
-    return source_complete(&archiver->source, next, without, state);
+    return source_complete(&archiver->source, next, excluded_node, state);
 }
 
 /* Skips entries that no node has. The archive after the gap is useful only with a newer backup. */
@@ -262,8 +264,8 @@ static bool leave_gap(struct archiver *archiver, unsigned shard, uint64_t first)
         return false;
     }
     archiver->gaps++;
-    archiver->base.is_there = false;
-    archiver->base.look_after_ms = 0;
+    archiver->base.exists = false;
+    archiver->base.next_check_ms = 0;
     cli_note(archiver->cli,
              "invoke-kv: the archive has a gap: entries %" PRIu64 " to %" PRIu64
              " of shard %u were never archived; recovery to a later time requires a new backup",
@@ -274,8 +276,8 @@ static bool leave_gap(struct archiver *archiver, unsigned shard, uint64_t first)
 
 static bool has_gap(const struct archiver *archiver, const struct source_state *state,
                     unsigned shard) {
-    const struct source_shard *there = &state->shards[shard];
-    return there->commit > 0 && there->first > archiver->file.parts[shard].last + 1;
+    const struct source_shard *remote = &state->shards[shard];
+    return remote->commit > 0 && remote->first > archiver->file.parts[shard].last + 1;
 }
 
 /* A gap is permanent, and the only node that has the entries may be restarting or not yet
@@ -314,21 +316,22 @@ static bool leave_gaps(struct archiver *archiver, const struct source_state *sta
 
 /* Reads the shard's committed entries until none remain or the file is full. */
 static bool collect_shard(struct archiver *archiver, unsigned shard,
-                          const struct source_shard *there) {
+                          const struct source_shard *remote) {
     struct archive_part *part = &archiver->file.parts[shard];
-    if (archiver->file.parts[there->parent].last < there->split) {
+    if (archiver->file.parts[remote->parent].last < remote->split) {
         return true; /* a restore needs the parent's SPLIT before the child's entries */
     }
-    while (part->last < there->commit && archiver->bytes < ARCHIVED_SIZE && !cli_interrupted) {
+    while (part->last < remote->commit && archiver->bytes < ARCHIVED_SIZE && !cli_interrupted) {
         uint64_t before = archiver->entries[shard].size;
-        if (!source_read(&archiver->source, there->node, shard, part->last + 1,
+        if (!source_read(&archiver->source, remote->node, shard, part->last + 1,
                          &archiver->entries[shard], &part->last)) {
             return false;
         }
         archiver->bytes += archiver->entries[shard].size - before;
     }
-    if (part->last >= there->commit && there->commit > 0 && there->covered_ms > part->covered_ms) {
-        part->covered_ms = there->covered_ms;
+    if (part->last >= remote->commit && remote->commit > 0 &&
+        remote->covered_ms > part->covered_ms) {
+        part->covered_ms = remote->covered_ms;
     }
     return true;
 }
@@ -336,13 +339,13 @@ static bool collect_shard(struct archiver *archiver, unsigned shard,
 /* Retries on another node, because the shard may have moved or the node may have failed. */
 static bool collect_elsewhere(struct archiver *archiver, unsigned shard,
                               struct source_state *state) {
-    struct source_shard *there = &state->shards[shard];
-    unsigned failed = there->node;
+    struct source_shard *remote = &state->shards[shard];
+    unsigned failed = remote->node;
     for (unsigned i = shard; i < state->n_shards; i++) {
         state->shards[i].commit = state->shards[i].node != failed ? state->shards[i].commit : 0;
     }
     (void)find_sources(archiver, failed, state);
-    return there->commit > 0 && collect_shard(archiver, shard, there);
+    return remote->commit > 0 && collect_shard(archiver, shard, remote);
 }
 
 /* Afterwards, all entries that were committed *age_ms before `state` was reported have been
@@ -350,13 +353,13 @@ static bool collect_elsewhere(struct archiver *archiver, unsigned shard,
 static bool collect(struct archiver *archiver, struct source_state *state, uint64_t *age_ms) {
     *age_ms = 0;
     for (unsigned i = 0; i < state->n_shards; i++) {
-        const struct source_shard *there = &state->shards[i];
-        if (!collect_shard(archiver, i, there) && !collect_elsewhere(archiver, i, state)) {
-            say_trouble(archiver, "cannot read log entries", archiver->source.failure);
+        const struct source_shard *remote = &state->shards[i];
+        if (!collect_shard(archiver, i, remote) && !collect_elsewhere(archiver, i, state)) {
+            report_failure(archiver, "cannot read log entries", archiver->source.failure);
             return false;
         }
-        bool has_all = there->commit > 0 && archiver->file.parts[i].last >= there->commit;
-        uint64_t own_ms = has_all ? there->age_ms : UINT64_MAX;
+        bool has_all = remote->commit > 0 && archiver->file.parts[i].last >= remote->commit;
+        uint64_t own_ms = has_all ? remote->age_ms : UINT64_MAX;
         *age_ms = own_ms > *age_ms ? own_ms : *age_ms;
     }
     /* Every node has shard 0, so its best source becomes the preferred node. */
@@ -367,29 +370,29 @@ static bool collect(struct archiver *archiver, struct source_state *state, uint6
 static void report(struct archiver *archiver) {
     uint64_t now = clock_monotonic_ms();
     struct source_report report = {.writer = archiver->writer,
-                                   .age_ms = now - archiver->whole_ms,
+                                   .age_ms = now - archiver->complete_ms,
                                    .gaps = archiver->gaps,
-                                   .place = place_number(archiver->store),
+                                   .location = target_id(archiver->store),
                                    .n_shards = archiver->file.n_shards};
     for (unsigned i = 0; i < report.n_shards; i++) {
         report.archived[i] = archiver->file.parts[i].last;
     }
-    source_tell(&archiver->source, &report);
-    archiver->told_ms = now;
+    source_send_report(&archiver->source, &report);
+    archiver->reported_ms = now;
 }
 
 /* --- one iteration ---------------------------------------------------------------------------- */
 
 /* Sets *more if further entries are waiting to be archived. */
-static void take_turn(struct archiver *archiver, struct source_state *state, bool *more) {
+static void archive_once(struct archiver *archiver, struct source_state *state, bool *more) {
     uint64_t age_ms;
-    uint64_t asked_ms = clock_monotonic_ms();
+    uint64_t queried_ms = clock_monotonic_ms();
     *more = false;
-    if (!source_find_nodes(&archiver->source) || !source_ask(&archiver->source, state)) {
-        say_trouble(archiver, "no node is reachable", archiver->source.failure);
+    if (!source_find_nodes(&archiver->source) || !source_query_state(&archiver->source, state)) {
+        report_failure(archiver, "no node is reachable", archiver->source.failure);
         return;
     }
-    if (!has_turn(archiver, state)) {
+    if (!may_write(archiver, state)) {
         return;
     }
     follow_splits(&archiver->file, state);
@@ -402,25 +405,25 @@ static void take_turn(struct archiver *archiver, struct source_state *state, boo
     if (!put_file(archiver)) {
         return;
     }
-    if (age_ms < asked_ms && asked_ms - age_ms > archiver->whole_ms) {
-        archiver->whole_ms = asked_ms - age_ms;
+    if (age_ms < queried_ms && queried_ms - age_ms > archiver->complete_ms) {
+        archiver->complete_ms = queried_ms - age_ms;
     }
     *more = is_full;
     report(archiver);
-    end_trouble(archiver);
-    archive_base_look(&archiver->base, archiver->cli, archiver->store, archiver->place,
-                      archiver->cluster, &archiver->file, state, clock_monotonic_ms());
-    join_files(archiver);
+    clear_failure(archiver);
+    archive_base_ensure(&archiver->base, archiver->cli, archiver->store, archiver->location,
+                        archiver->cluster, &archiver->file, state, clock_monotonic_ms());
+    merge_files(archiver);
 }
 
 /* --- settings --------------------------------------------------------------------------------- */
 
 /* Returns the modification time, or 0 if the path is not a regular file. */
 static struct timespec changed_at(const char *path) {
-    struct stat there;
+    struct stat remote;
     bool is_file =
-        path != NULL && !store_is_url(path) && stat(path, &there) == 0 && S_ISREG(there.st_mode);
-    return is_file ? there.st_mtim : (struct timespec){.tv_sec = 0};
+        path != NULL && !store_is_url(path) && stat(path, &remote) == 0 && S_ISREG(remote.st_mode);
+    return is_file ? remote.st_mtim : (struct timespec){.tv_sec = 0};
 }
 
 static bool is_same(struct timespec a, struct timespec b) {
@@ -432,7 +435,7 @@ static bool is_settled(struct timespec changed) {
     return changed.tv_sec > now || now - changed.tv_sec >= SETTLED_S;
 }
 
-static void leave_store(struct archiver *archiver) {
+static void close_store(struct archiver *archiver) {
     if (archiver->writes) {
         stop_writing(archiver);
     }
@@ -440,13 +443,13 @@ static void leave_store(struct archiver *archiver) {
     archiver->store = NULL;
 }
 
-static int open_place(struct archiver *archiver, struct store **store) {
+static int open_target(struct archiver *archiver, struct store **store) {
     struct error error = {0};
-    if (store_open(archiver->place, store, &error) != ERROR_NONE) {
+    if (store_open(archiver->location, store, &error) != ERROR_NONE) {
         return cli_fail(archiver->cli, EXIT_LOCAL, "%s", error.message);
     }
     store_stop_on(*store, &cli_interrupted);
-    store_set_patience(*store, PATIENCE_MS);
+    store_set_patience(*store, STORE_TIMEOUT_MS);
     return EXIT_OK;
 }
 
@@ -456,20 +459,20 @@ static int read_settings(struct archiver *archiver) {
     struct store *store = NULL;
     struct error error = {0};
     int code = EXIT_OK;
-    if (archiver->is_told &&
-        backup_settings_read(archiver->place, &settings, &error) != ERROR_NONE) {
+    if (archiver->uses_settings_file &&
+        backup_settings_read(archiver->location, &settings, &error) != ERROR_NONE) {
         code = cli_fail(archiver->cli, EXIT_USAGE, "%s", error.message);
         if (archiver->client == NULL) { /* connect in order to report the error */
-            (void)place_connect(archiver->cli, &settings);
+            (void)target_connect(archiver->cli, &settings);
         }
     }
-    bool is_idle = archiver->is_told && settings.target == NULL;
-    code = code == EXIT_OK && !is_idle ? open_place(archiver, &store) : code;
+    bool is_idle = archiver->uses_settings_file && settings.target == NULL;
+    code = code == EXIT_OK && !is_idle ? open_target(archiver, &store) : code;
     if (code == EXIT_OK && !is_idle && settings.client != NULL) {
         code = cli_reconnect(archiver->cli, settings.client);
     }
     if (code == EXIT_OK) {
-        leave_store(archiver);
+        close_store(archiver);
         archiver->store = store;
         mem_free(archiver->client);
         archiver->client = settings.client;
@@ -480,59 +483,59 @@ static int read_settings(struct archiver *archiver) {
     }
     if (code == EXIT_OK && is_idle) {
         cli_note(archiver->cli, "invoke-kv: %s does not set a backup target; waiting until it does",
-                 archiver->place);
+                 archiver->location);
     }
     backup_settings_free(&settings);
     return code;
 }
 
 /* Reloads the settings, and reports a failure to the nodes. */
-static int take_settings(struct archiver *archiver) {
+static int apply_settings(struct archiver *archiver) {
     char failure[CLI_FAILURE_SIZE] = "";
     archiver->cli->failure = failure;
     int code = read_settings(archiver);
     archiver->cli->failure = NULL;
     if (code != EXIT_OK) {
-        backup_tell_trouble(archiver->cli, "archive", failure);
+        backup_report_failure(archiver->cli, "archive", failure);
     }
     return code;
 }
 
 /* The archiver keeps running if a settings file is briefly invalid or missing. */
 static void follow_settings(struct archiver *archiver) {
-    const struct changes now = {.settings = changed_at(archiver->place),
+    const struct changes now = {.settings = changed_at(archiver->location),
                                 .client = changed_at(archiver->client)};
     bool is_changed = !is_same(now.settings, archiver->changes.settings) ||
                       !is_same(now.client, archiver->changes.client);
-    bool is_due = archiver->look_ms != 0 && clock_monotonic_ms() >= archiver->look_ms;
-    if (!archiver->is_told || (!is_changed && !is_due) || !is_settled(now.settings) ||
+    bool is_due = archiver->reload_ms != 0 && clock_monotonic_ms() >= archiver->reload_ms;
+    if (!archiver->uses_settings_file || (!is_changed && !is_due) || !is_settled(now.settings) ||
         !is_settled(now.client)) {
         return;
     }
     archiver->changes = now;
-    archiver->look_ms = 0;
-    if (take_settings(archiver) != EXIT_OK) {
-        archiver->look_ms = clock_monotonic_ms() + SAY_MS;
+    archiver->reload_ms = 0;
+    if (apply_settings(archiver) != EXIT_OK) {
+        archiver->reload_ms = clock_monotonic_ms() + LOG_REPEAT_MS;
         cli_note(archiver->cli, "invoke-kv: archiving continues with the previous settings from %s",
-                 archiver->place);
+                 archiver->location);
     }
 }
 
 /* --- the command ------------------------------------------------------------------------------ */
 
 /* Runs until a signal arrives. */
-static void run_turns(struct archiver *archiver) {
+static void run_loop(struct archiver *archiver) {
     struct source_state *state = mem_alloc(sizeof *state);
     while (!cli_interrupted) {
         bool more = false;
         uint64_t begun_ms = clock_monotonic_ms();
         follow_settings(archiver);
         if (archiver->store != NULL) {
-            take_turn(archiver, state, &more);
+            archive_once(archiver, state, &more);
         }
         uint64_t took_ms = clock_monotonic_ms() - begun_ms;
-        if (!more && took_ms < TURN_MS) {
-            uint64_t left_ms = TURN_MS - took_ms;
+        if (!more && took_ms < POLL_MS) {
+            uint64_t left_ms = POLL_MS - took_ms;
             clock_sleep_ms(left_ms);
         }
     }
@@ -543,10 +546,10 @@ int run_archive(struct cli *cli, const struct arguments *arguments) {
     struct archiver *archiver = mem_zalloc(1, sizeof *archiver);
     int code = EXIT_OK;
     archiver->cli = cli;
-    archiver->place = arguments->words[0];
+    archiver->location = arguments->words[0];
     archiver->source.cli = cli;
-    archiver->changes.settings = changed_at(archiver->place);
-    archiver->is_told = archiver->changes.settings.tv_sec != 0;
+    archiver->changes.settings = changed_at(archiver->location);
+    archiver->uses_settings_file = archiver->changes.settings.tv_sec != 0;
     cli_catch_signals();
     if (getrandom(&archiver->writer, sizeof archiver->writer, 0) !=
         (ssize_t)sizeof archiver->writer) {
@@ -554,11 +557,11 @@ int run_archive(struct cli *cli, const struct arguments *arguments) {
                         strerror(errno));
     }
     archiver->writer |= 1;
-    code = code == EXIT_OK ? take_settings(archiver) : code;
+    code = code == EXIT_OK ? apply_settings(archiver) : code;
     if (code == EXIT_OK) {
-        run_turns(archiver);
+        run_loop(archiver);
     }
-    leave_store(archiver);
+    close_store(archiver);
     for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
         buffer_free(&archiver->entries[i]);
     }

@@ -7,7 +7,7 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "client/cli/backup/backup_partial.h"
-#include "client/cli/backup/backup_place.h"
+#include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_timer.h"
 #include "client/cli/backup/backup_verify.h"
 #include "client/cli/commands.h"
@@ -20,7 +20,7 @@
 enum { TRIAL_MAX = 4096 };
 
 /* Returns advice for errors whose message from the target gives none. */
-static const char *cure(enum error_code code) {
+static const char *remedy(enum error_code code) {
     switch (code) {
     case ERROR_NOPERM:
         return "; check the access keys (credentials) and their permissions on the target";
@@ -32,12 +32,12 @@ static const char *cure(enum error_code code) {
 }
 
 static int fail(const struct cli *cli, const char *what, const struct error *error) {
-    return cli_fail(cli, EXIT_LOCAL, "%s: %s%s", what, error->message, cure(error->code));
+    return cli_fail(cli, EXIT_LOCAL, "%s: %s%s", what, error->message, remedy(error->code));
 }
 
 /* Writes a test file under the backups' prefix, where writes are permitted. Readers of backups
  * ignore its name. */
-static int try_place(const struct cli *cli, struct store *store, const char *cluster) {
+static int probe_target(const struct cli *cli, struct store *store, const char *cluster) {
     char name[BACKUPS_PATH_SIZE];
     char words[64];
     uint64_t random = 0;
@@ -69,7 +69,7 @@ static int try_place(const struct cli *cli, struct store *store, const char *clu
 }
 
 /* Tests the scratch directory, in which backups are assembled and verified. */
-static int try_scratch(const struct cli *cli, const char *base) {
+static int probe_scratch(const struct cli *cli, const char *base) {
     struct scratch scratch = {0};
     int code = scratch_open(cli, base, &scratch);
     if (code == EXIT_OK) {
@@ -98,12 +98,12 @@ static void report_check(struct cli *cli, const struct backup_settings *settings
 static int check(struct cli *cli, const char *path, const struct backup_settings *settings) {
     char cluster[BACKUPS_CLUSTER_SIZE];
     struct store *store = NULL;
-    int code = place_find_cluster(cli, settings, cluster);
-    code = code == EXIT_OK ? place_open(cli, path, &store) : code;
-    code = code == EXIT_OK ? place_check_mounted(cli, store) : code;
-    code = code == EXIT_OK ? try_place(cli, store, cluster) : code;
-    code = code == EXIT_OK ? place_check_key(cli, store, cluster) : code;
-    code = code == EXIT_OK ? try_scratch(cli, settings->scratch) : code;
+    int code = target_find_cluster(cli, settings, cluster);
+    code = code == EXIT_OK ? target_open(cli, path, &store) : code;
+    code = code == EXIT_OK ? target_check_mounted(cli, store) : code;
+    code = code == EXIT_OK ? probe_target(cli, store, cluster) : code;
+    code = code == EXIT_OK ? target_check_key(cli, store, cluster) : code;
+    code = code == EXIT_OK ? probe_scratch(cli, settings->scratch) : code;
     if (code == EXIT_OK) {
         report_check(cli, settings, cluster);
     }
@@ -124,7 +124,7 @@ static int backup_check(struct cli *cli, const char *path) {
     cli->failure = failure;
     if (backup_settings_read(path, &settings, &error) != ERROR_NONE) {
         code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
-        (void)place_connect(cli, &settings);
+        (void)target_connect(cli, &settings);
     } else if (settings.target == NULL) {
         cli_print(cli, "%s does not set a backup target: backups are disabled\n", path);
     } else {
@@ -133,7 +133,7 @@ static int backup_check(struct cli *cli, const char *path) {
     cli->failure = NULL;
     if (code != EXIT_OK ||
         settings.target != NULL) { /* the nodes now learn that backups are expected */
-        backup_tell_trouble(cli, "backup", code != EXIT_OK ? failure : NULL);
+        backup_report_failure(cli, "backup", code != EXIT_OK ? failure : NULL);
     }
     backup_settings_free(&settings);
     return code;
@@ -189,37 +189,37 @@ static int verify_directory(const struct cli *cli, const char *dir,
     struct store *store;
     if (code != ERROR_NONE && manifest->n_shards > 0 &&
         store_open(dir, &store, NULL) == ERROR_NONE) {
-        place_suspect(cli, store, "");
+        target_mark_suspect(cli, store, "");
         store_close(store);
     }
     return code == ERROR_NONE ? EXIT_OK : cli_fail(cli, EXIT_LOCAL, "%s", error.message);
 }
 
-static int put_into(struct cli *cli, struct store *store, const char *base,
-                    const struct fetch_options *options, struct backup_manifest *manifest) {
+static int upload_backup(struct cli *cli, struct store *store, const char *base,
+                         const struct fetch_options *options, struct backup_manifest *manifest) {
     struct scratch scratch = {0};
-    struct placed_backup placed = {.is_full = false};
+    struct uploaded_backup uploaded = {.is_full = false};
     int code = scratch_open(cli, base, &scratch);
     if (code == EXIT_OK) {
         store_set_rate(store, options->rate);
-        code = place_put(cli, store, &scratch, options, manifest, &placed);
+        code = target_put(cli, store, &scratch, options, manifest, &uploaded);
         scratch_close(&scratch);
     }
     return code;
 }
 
 /* A settings file also supplies the rate limit and the scratch directory. */
-static int to_place(struct cli *cli, const char *place, struct fetch_options *options,
-                    struct backup_manifest *manifest) {
+static int back_up_to_target(struct cli *cli, const char *location, struct fetch_options *options,
+                             struct backup_manifest *manifest) {
     struct backup_settings settings = {.rate = 0};
     struct store *store;
-    int code = place_open(cli, place, &store);
-    if (code == EXIT_OK && !store_is_url(place)) {
-        (void)backup_settings_read(place, &settings, NULL); /* place_open() validated it */
+    int code = target_open(cli, location, &store);
+    if (code == EXIT_OK && !store_is_url(location)) {
+        (void)backup_settings_read(location, &settings, NULL); /* target_open() validated it */
     }
     options->rate = options->rate != 0 ? options->rate : settings.rate;
     options->reserve = SCRATCH_RESERVE;
-    code = code == EXIT_OK ? put_into(cli, store, settings.scratch, options, manifest) : code;
+    code = code == EXIT_OK ? upload_backup(cli, store, settings.scratch, options, manifest) : code;
     store_close(store);
     backup_settings_free(&settings);
     return code;
@@ -235,11 +235,11 @@ static int run(struct cli *cli, const struct arguments *arguments,
                         rate);
     }
     if (argument_option(arguments, "verify") != NULL) {
-        return place_is_one(to) ? place_verify(cli, to, manifest)
-                                : verify_directory(cli, to, manifest);
+        return target_is_url_or_file(to) ? target_verify(cli, to, manifest)
+                                         : verify_directory(cli, to, manifest);
     }
-    return place_is_one(to) ? to_place(cli, to, &options, manifest)
-                            : fetch_backup(cli, to, &options, manifest);
+    return target_is_url_or_file(to) ? back_up_to_target(cli, to, &options, manifest)
+                                     : fetch_backup(cli, to, &options, manifest);
 }
 
 int run_backup(struct cli *cli, const struct arguments *arguments) {
@@ -254,7 +254,7 @@ int run_backup(struct cli *cli, const struct arguments *arguments) {
         return backup_check(cli, where);
     }
     if (argument_option(arguments, "list") != NULL) {
-        return place_list(cli, where);
+        return target_list(cli, where);
     }
     if (argument_option(arguments, "scheduled") != NULL) {
         const struct timer_options options = {.settings = where,

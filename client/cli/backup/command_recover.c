@@ -43,8 +43,8 @@ static const ikv_value *list_of(const struct recovery *recovery, const char *nam
 
 /* Sends CLUSTER RECOVER with these words, which end with NULL, and repeats it while the node is
  * busy. It frees the previous *reply, and returns the library's error code. */
-static int ask(const struct recovery *recovery, const char *address, const char *const *words,
-               ikv_reply **reply) {
+static int send_request(const struct recovery *recovery, const char *address,
+                        const char *const *words, ikv_reply **reply) {
     ikv_bytes argv[8] = {ikv_text("CLUSTER"), ikv_text("RECOVER")};
     size_t argc = 2;
     uint64_t began_ms = clock_monotonic_ms();
@@ -75,10 +75,10 @@ static int ask(const struct recovery *recovery, const char *address, const char 
 
 /* --- planning --------------------------------------------------------------------------------- */
 
-static int ask_for_plan(struct recovery *recovery) {
+static int request_plan(struct recovery *recovery) {
     bool allows_empty = argument_option(recovery->arguments, "allow-empty") != NULL;
     const char *const words[] = {"PLAN", allows_empty ? "ALLOWEMPTY" : NULL, NULL};
-    return ask(recovery, recovery->coordinator, words, &recovery->plan);
+    return send_request(recovery, recovery->coordinator, words, &recovery->plan);
 }
 
 /* The nodes cannot tell a partition from a loss, but this host may reach both sides. */
@@ -90,7 +90,8 @@ static int check_lost_nodes(const struct recovery *recovery) {
         const struct node_info *node =
             cluster_find_node(&recovery->cluster, cli_field_number(&lost->elements[i], "node"));
         if (node != NULL && node->is_reached &&
-            ask(recovery, node->address, (const char *[]){"STATUS", NULL}, &reply) == IKV_OK &&
+            send_request(recovery, node->address, (const char *[]){"STATUS", NULL}, &reply) ==
+                IKV_OK &&
             slice_equal(cli_field_text(ikv_reply_value(reply), "directory"),
                         cli_field_text(&lost->elements[i], "directory"))) {
             code = cli_fail(recovery->cli, EXIT_REFUSED,
@@ -117,7 +118,7 @@ static int find_coordinator(struct recovery *recovery) {
         bool is_first_pass = i < cluster->n_nodes;
         if (node->is_reached && (node->level_newest == newest) == is_first_pass) {
             recovery->coordinator = node->address;
-            error = ask_for_plan(recovery);
+            error = request_plan(recovery);
             enum reason_code reason = error != IKV_OK ? cli_reason(recovery->plan) : REASON_NONE;
             if (reason != REASON_NOT_JOINED && reason != REASON_RECOVERY_NEEDS_LEVEL) {
                 break;
@@ -163,7 +164,8 @@ static int stage_shards(const struct recovery *recovery, const ikv_value *shards
 
 static int stage_backups(struct recovery *recovery) {
     ikv_reply *status = NULL;
-    int error = ask(recovery, recovery->coordinator, (const char *[]){"STATUS", NULL}, &status);
+    int error =
+        send_request(recovery, recovery->coordinator, (const char *[]){"STATUS", NULL}, &status);
     int code = error == IKV_OK ? stage_shards(recovery, list_in(status, "corrupt"))
                                : cli_fail_reply(recovery->cli, error, status, NULL);
     ikv_reply_free(status);
@@ -203,7 +205,7 @@ static bool list_projects(const struct recovery *recovery, const ikv_value *shar
     snprintf(number, sizeof number, "%" PRIu64, cli_field_number(shard, "shard"));
     snprintf(holder, sizeof holder, "%" PRIu64, cli_field_number(shard, "holder"));
     while (!has_ended && node != NULL && cli_field_number(shard, "last_index") > 0 &&
-           ask(recovery, node->address, words, &reply) == IKV_OK) {
+           send_request(recovery, node->address, words, &reply) == IKV_OK) {
         const ikv_value *page = ikv_reply_value(reply);
         if (page->type != IKV_ARRAY || page->size != 2 || page->elements[1].type != IKV_ARRAY) {
             break;
@@ -394,7 +396,8 @@ static int await_outcome(const struct recovery *recovery, const char *id, uint64
     int code = -1;
     while (code < 0) {
         clock_sleep_ms(POLL_MS);
-        int error = ask(recovery, recovery->coordinator, (const char *[]){"STATUS", NULL}, &reply);
+        int error =
+            send_request(recovery, recovery->coordinator, (const char *[]){"STATUS", NULL}, &reply);
         const ikv_value *status = error == IKV_OK ? ikv_reply_value(reply) : NULL;
         if (status == NULL || !field_is(status, "plan", id)) {
             code = cli_fail(cli, EXIT_UNKNOWN,
@@ -456,9 +459,10 @@ static int report_remaining(struct recovery *recovery) {
     return EXIT_OK;
 }
 
-static int carry_out(struct recovery *recovery, const char *id) {
+static int execute_plan(struct recovery *recovery, const char *id) {
     ikv_reply *reply = NULL;
-    int error = ask(recovery, recovery->coordinator, (const char *[]){"CONFIRM", id, NULL}, &reply);
+    int error = send_request(recovery, recovery->coordinator, (const char *[]){"CONFIRM", id, NULL},
+                             &reply);
     int code = error == IKV_OK ? await_outcome(recovery, recovery->id,
                                                clock_monotonic_ms() + recovery->within_ms)
                                : cli_fail_reply(recovery->cli, error, reply, NULL);
@@ -484,7 +488,7 @@ int run_cluster_recover(struct cli *cli, const struct arguments *arguments) {
     code = code == EXIT_OK ? cluster_gather(cli, &recovery.cluster) : code;
     code = code == EXIT_OK ? make_plan(&recovery, has_target && id == NULL) : code;
     if (code == EXIT_OK && id != NULL) {
-        code = carry_out(&recovery, id);
+        code = execute_plan(&recovery, id);
     } else if (code == EXIT_OK) {
         code = has_target ? stage_backups(&recovery) : code;
         code = code == EXIT_OK ? show_plan(&recovery) : code;

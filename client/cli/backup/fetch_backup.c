@@ -14,7 +14,7 @@
 #include "base/shard_set.h"
 #include "base/version.h"
 #include "client/cli/backup/backup_partial.h"
-#include "client/cli/backup/backup_place.h"
+#include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_verify.h"
 #include "client/cli/cluster/gather.h"
 #include "os/clock.h"
@@ -23,17 +23,17 @@
 #include "protocol/slot_map.h"
 
 enum {
-    ATTEMPTS = 6,        /* per shard */
-    READER_ATTEMPTS = 2, /* how many of the first attempts go to read replicas */
-    ROUNDS = 8,          /* passes, to fetch shards again that split after their copy */
-    FILES_LEVEL = 3,     /* from this feature level on, nodes serve individual files */
-    COPY_MS = 3600000,   /* how long a node may take to copy a shard */
-    PIECE_MS = 60000,    /* how long it may take to read a piece */
-    LOOK_MS = 50,        /* maximum polling interval while a copy is made */
-    VIEW_MS = 5000       /* how long the placement of many shards is cached */
+    ATTEMPTS = 6,             /* per shard */
+    READER_ATTEMPTS = 2,      /* how many of the first attempts go to read replicas */
+    ROUNDS = 8,               /* passes, to fetch shards again that split after their copy */
+    FILES_LEVEL = 3,          /* from this feature level on, nodes serve individual files */
+    COPY_MS = 3600000,        /* how long a node may take to copy a shard */
+    CHUNK_TIMEOUT_MS = 60000, /* how long it may take to read a piece */
+    POLL_MS = 50,             /* maximum polling interval while a copy is made */
+    VIEW_MS = 5000            /* how long the placement of many shards is cached */
 };
 
-struct backing_up {
+struct backup_job {
     struct cli *cli;
     const char *dir;
     const struct fetch_options *options;
@@ -48,12 +48,12 @@ struct backing_up {
     struct shard_set unavailable; /* when a shard was last omitted */
 };
 
-static void path_of(const struct backing_up *all, const char *name, char path[PATH_MAX]) {
+static void path_of(const struct backup_job *all, const char *name, char path[PATH_MAX]) {
     snprintf(path, PATH_MAX, "%s/%s", all->dir, name);
 }
 
 /* Writes and syncs a file. Returns false with errno set on failure. */
-static bool write_file(const struct backing_up *all, const char *name, struct slice text) {
+static bool write_file(const struct backup_job *all, const char *name, struct slice text) {
     char path[PATH_MAX];
     path_of(all, name, path);
     return fs_replace(path, text) == 0;
@@ -63,7 +63,7 @@ static bool write_file(const struct backing_up *all, const char *name, struct sl
 
 /* A copy from after a split lacks the child's slots, so the backup must include that child and all
  * lower shard numbers. */
-static void add_children(struct backing_up *all) {
+static void add_children(struct backup_job *all) {
     struct backup_manifest *manifest = &all->manifest;
     for (unsigned child = manifest->n_shards; child < slot_map_shards(&all->slots); child++) {
         const struct split *split = slot_map_split(&all->slots, child);
@@ -75,7 +75,7 @@ static void add_children(struct backing_up *all) {
 
 /* Returns the lowest log index at which a shard's copy overlaps none of its children in the
  * backup. */
-static uint64_t least_index(const struct backing_up *all, unsigned shard) {
+static uint64_t min_index(const struct backup_job *all, unsigned shard) {
     for (unsigned child = all->manifest.n_shards - 1; child > shard; child--) {
         const struct split *split = slot_map_split(&all->slots, child);
         if (split != NULL && split->parent == shard && split->index != 0) {
@@ -86,10 +86,10 @@ static uint64_t least_index(const struct backing_up *all, unsigned shard) {
 }
 
 /* Returns the first shard from `shard` on whose copy is missing or too old, or n_shards. */
-static unsigned next_wanted(const struct backing_up *all, unsigned shard) {
+static unsigned next_wanted(const struct backup_job *all, unsigned shard) {
     while (shard < all->manifest.n_shards &&
            (shard_set_has(&all->omitted, shard) ||
-            all->manifest.shards[shard].index >= least_index(all, shard))) {
+            all->manifest.shards[shard].index >= min_index(all, shard))) {
         shard++;
     }
     return shard;
@@ -97,8 +97,8 @@ static unsigned next_wanted(const struct backing_up *all, unsigned shard) {
 
 /* --- one shard from one node ------------------------------------------------------------------ */
 
-struct fetching {
-    struct backing_up *all;
+struct shard_fetch {
+    struct backup_job *all;
     const char *address;
     unsigned shard;
     bool wants_files;
@@ -118,103 +118,108 @@ struct wanted_file {
 };
 
 /* `what` is NULL if `why` needs no introduction. */
-static bool fails(struct fetching *fetching, const char *what, const char *why) {
-    snprintf(fetching->all->failure, sizeof fetching->all->failure,
-             "cannot back up shard %u from %s: %s%s%s", fetching->shard, fetching->address,
+static bool record_failure(struct shard_fetch *shard_fetch, const char *what, const char *why) {
+    snprintf(shard_fetch->all->failure, sizeof shard_fetch->all->failure,
+             "cannot back up shard %u from %s: %s%s%s", shard_fetch->shard, shard_fetch->address,
              what != NULL ? what : "", what != NULL ? ": " : "", why);
     return false;
 }
 
-static bool ask(struct fetching *fetching, const char *verb, const char *argument,
-                const char *offset, ikv_reply **reply) {
+static bool send_request(struct shard_fetch *shard_fetch, const char *verb, const char *argument,
+                         const char *offset, ikv_reply **reply) {
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("BACKUP"), ikv_text(verb),
                          ikv_text(argument), ikv_text(offset != NULL ? offset : "")};
     *reply = NULL;
-    int error = ikv_node_command(fetching->all->cli->client, fetching->address,
+    int error = ikv_node_command(shard_fetch->all->cli->client, shard_fetch->address,
                                  offset != NULL ? 5 : 4, words, 0, reply);
     if (error == IKV_OK) {
         return true;
     }
-    const char *said = *reply != NULL ? ikv_reply_message(*reply) : "";
-    (void)fails(fetching, NULL, said[0] != '\0' ? said : ikv_strerror(error));
+    const char *reply_text = *reply != NULL ? ikv_reply_message(*reply) : "";
+    (void)record_failure(shard_fetch, NULL,
+                         reply_text[0] != '\0' ? reply_text : ikv_strerror(error));
     ikv_reply_free(*reply);
     *reply = NULL;
     return false;
 }
 
-static bool begin(struct fetching *fetching) {
+static bool begin(struct shard_fetch *shard_fetch) {
     char number[16];
     ikv_reply *reply;
     int64_t ticket = 0;
-    snprintf(number, sizeof number, "%u", fetching->shard);
-    if (!ask(fetching, fetching->wants_files ? "FILES" : "BEGIN", number, NULL, &reply)) {
+    snprintf(number, sizeof number, "%u", shard_fetch->shard);
+    if (!send_request(shard_fetch, shard_fetch->wants_files ? "FILES" : "BEGIN", number, NULL,
+                      &reply)) {
         return false;
     }
-    bool good = cli_number(ikv_reply_value(reply), &ticket);
+    bool ok = cli_number(ikv_reply_value(reply), &ticket);
     ikv_reply_free(reply);
-    snprintf(fetching->ticket, sizeof fetching->ticket, "%" PRId64, ticket);
-    return good || fails(fetching, NULL, "the node sent an invalid reply");
+    snprintf(shard_fetch->ticket, sizeof shard_fetch->ticket, "%" PRId64, ticket);
+    return ok || record_failure(shard_fetch, NULL, "the node sent an invalid reply");
 }
 
-static bool take_part(struct fetching *fetching, const struct backup_shard *shard,
-                      const ikv_value *told) {
+static bool parse_part(struct shard_fetch *shard_fetch, const struct backup_shard *shard,
+                       const ikv_value *description) {
     int64_t size = 0;
     int64_t crc = 0;
-    if (told->type != IKV_ARRAY || told->size != 4 || told->elements[0].type != IKV_STRING ||
-        !cli_number(&told->elements[1], &size) || size <= 0 ||
-        told->elements[2].type != IKV_STRING || told->elements[2].size != 16 ||
-        !cli_number(&told->elements[3], &crc)) {
+    if (description->type != IKV_ARRAY || description->size != 4 ||
+        description->elements[0].type != IKV_STRING ||
+        !cli_number(&description->elements[1], &size) || size <= 0 ||
+        description->elements[2].type != IKV_STRING || description->elements[2].size != 16 ||
+        !cli_number(&description->elements[3], &crc)) {
         return false;
     }
-    struct backup_part *part = backup_parts_add(
-        &fetching->parts, shard, slice_make(told->elements[0].data, told->elements[0].size));
+    struct backup_part *part =
+        backup_parts_add(&shard_fetch->parts, shard,
+                         slice_make(description->elements[0].data, description->elements[0].size));
     if (part != NULL) {
         part->size = (uint64_t)size;
-        memcpy(part->salt, told->elements[2].data, 16);
-        fetching->crcs[fetching->parts.n] = (uint32_t)crc;
+        memcpy(part->salt, description->elements[2].data, 16);
+        shard_fetch->crcs[shard_fetch->parts.n] = (uint32_t)crc;
     }
     return part != NULL;
 }
 
-static bool take_files(struct fetching *fetching, const struct backup_shard *shard,
-                       const ikv_value *map) {
+static bool parse_files(struct shard_fetch *shard_fetch, const struct backup_shard *shard,
+                        const ikv_value *map) {
     const ikv_value *parts = cli_field(map, "parts");
     size_t n = parts != NULL && parts->type == IKV_ARRAY ? parts->size : 0;
-    fetching->crcs = mem_zalloc(n + 1, sizeof *fetching->crcs);
-    fetching->crcs[0] = (uint32_t)cli_field_number(map, "crc32c");
+    shard_fetch->crcs = mem_zalloc(n + 1, sizeof *shard_fetch->crcs);
+    shard_fetch->crcs[0] = (uint32_t)cli_field_number(map, "crc32c");
     for (size_t i = 0; i < n; i++) {
-        if (!take_part(fetching, shard, &parts->elements[i])) {
-            return fails(fetching, NULL, "the node sent an invalid reply");
+        if (!parse_part(shard_fetch, shard, &parts->elements[i])) {
+            return record_failure(shard_fetch, NULL, "the node sent an invalid reply");
         }
     }
     return shard->size > 0 ||
-           fails(fetching, NULL, "the node reported a snapshot of 0 bytes, which is invalid");
+           record_failure(shard_fetch, NULL,
+                          "the node reported a snapshot of 0 bytes, which is invalid");
 }
 
-static bool take_splits(struct fetching *fetching, const struct backup_shard *shard,
-                        const ikv_value *map) {
-    struct slot_map *slots = &fetching->all->slots;
+static bool parse_splits(struct shard_fetch *shard_fetch, const struct backup_shard *shard,
+                         const ikv_value *map) {
+    struct slot_map *slots = &shard_fetch->all->slots;
     const ikv_value *list = cli_field(map, "splits");
-    struct slot_map told;
+    struct slot_map description;
     if (list != NULL) {
-        if (!slot_map_decode(cli_slice(list), &told)) {
-            return fails(fetching, NULL, "the node sent an invalid reply");
+        if (!slot_map_decode(cli_slice(list), &description)) {
+            return record_failure(shard_fetch, NULL, "the node sent an invalid reply");
         }
-        slots->n_founded = told.n_founded;
-        (void)slot_map_join(slots, &told);
-        slot_map_free(&told);
+        slots->n_founded = description.n_founded;
+        (void)slot_map_join(slots, &description);
+        slot_map_free(&description);
     }
-    return shard->index >= least_index(fetching->all, fetching->shard) ||
-           fails(fetching, NULL,
-                 "the node's replica has not yet applied a recent split of this shard");
+    return shard->index >= min_index(shard_fetch->all, shard_fetch->shard) ||
+           record_failure(shard_fetch, NULL,
+                          "the node's replica has not yet applied a recent split of this shard");
 }
 
 /* Waits until the node has made its copy. */
-static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
+static bool wait_copied(struct shard_fetch *shard_fetch, struct backup_shard *shard) {
     for (long waited_ms = 0; waited_ms < COPY_MS && !cli_interrupted;) {
         ikv_reply *reply;
         char state[16];
-        if (!ask(fetching, "STATE", fetching->ticket, NULL, &reply)) {
+        if (!send_request(shard_fetch, "STATE", shard_fetch->ticket, NULL, &reply)) {
             return false;
         }
         const ikv_value *map = ikv_reply_value(reply);
@@ -229,113 +234,115 @@ static bool wait_copied(struct fetching *fetching, struct backup_shard *shard) {
         shard->used_bytes = cli_field_number(map, "used_bytes");
         shard->level = (unsigned)cli_field_number(map, "level");
         bool is_ready = strcmp(state, "ready") == 0;
-        bool good =
-            !is_ready || (take_splits(fetching, shard, map) && take_files(fetching, shard, map));
+        bool ok = !is_ready ||
+                  (parse_splits(shard_fetch, shard, map) && parse_files(shard_fetch, shard, map));
         ikv_reply_free(reply);
         if (is_ready) {
-            return good;
+            return ok;
         }
         long next_ms =
-            waited_ms / 2 + 2 < LOOK_MS ? waited_ms / 2 + 2 : LOOK_MS; /* most shards are small */
+            waited_ms / 2 + 2 < POLL_MS ? waited_ms / 2 + 2 : POLL_MS; /* most shards are small */
         clock_sleep_ms((uint64_t)next_ms);
         waited_ms += next_ms;
     }
-    return fails(fetching, NULL, "timed out waiting for the node's snapshot");
+    return record_failure(shard_fetch, NULL, "timed out waiting for the node's snapshot");
 }
 
 /* Returns NULL on failure. The node replies with nil until the piece is ready. */
-static ikv_reply *read_piece(struct fetching *fetching, uint64_t offset) {
+static ikv_reply *read_chunk(struct shard_fetch *shard_fetch, uint64_t offset) {
     char text[24];
     snprintf(text, sizeof text, "%" PRIu64, offset);
-    for (long waited_ms = 0; waited_ms < PIECE_MS && !cli_interrupted; waited_ms += 2) {
+    for (long waited_ms = 0; waited_ms < CHUNK_TIMEOUT_MS && !cli_interrupted; waited_ms += 2) {
         ikv_reply *reply;
-        if (!ask(fetching, "READ", fetching->ticket, text, &reply)) {
+        if (!send_request(shard_fetch, "READ", shard_fetch->ticket, text, &reply)) {
             return NULL;
         }
-        const ikv_value *piece = ikv_reply_value(reply);
-        if (piece->type == IKV_STRING && piece->size > 0) {
+        const ikv_value *chunk = ikv_reply_value(reply);
+        if (chunk->type == IKV_STRING && chunk->size > 0) {
             return reply;
         }
         ikv_reply_free(reply);
         clock_sleep_ms(2);
     }
-    (void)fails(fetching, NULL,
-                cli_interrupted ? "interrupted" : "timed out waiting for snapshot data");
+    (void)record_failure(shard_fetch, NULL,
+                         cli_interrupted ? "interrupted" : "timed out waiting for snapshot data");
     return NULL;
 }
 
-static bool has_room(struct fetching *fetching, uint64_t size) {
-    uint64_t reserve = fetching->all->options->reserve;
-    if (reserve == 0 || fs_free_bytes(fetching->all->dir) >= size + reserve) {
+static bool has_disk_space(struct shard_fetch *shard_fetch, uint64_t size) {
+    uint64_t reserve = shard_fetch->all->options->reserve;
+    if (reserve == 0 || fs_free_bytes(shard_fetch->all->dir) >= size + reserve) {
         return true;
     }
-    return fails(fetching, NULL, "not enough free space in the backup directory");
+    return record_failure(shard_fetch, NULL, "not enough free space in the backup directory");
 }
 
-static bool read_all(struct fetching *fetching, const struct wanted_file *wanted, struct sink *to) {
-    struct backing_up *all = fetching->all;
+static bool read_all(struct shard_fetch *shard_fetch, const struct wanted_file *wanted,
+                     struct sink *to) {
+    struct backup_job *all = shard_fetch->all;
     struct error error;
     uint32_t crc = 0;
     for (uint64_t at = 0; at < wanted->size;) {
-        ikv_reply *reply = read_piece(fetching, wanted->offset + at);
+        ikv_reply *reply = read_chunk(shard_fetch, wanted->offset + at);
         if (reply == NULL) {
             return false;
         }
-        const ikv_value *piece = ikv_reply_value(reply);
+        const ikv_value *chunk = ikv_reply_value(reply);
         uint64_t left = wanted->size - at;
-        struct slice bytes = slice_make(piece->data, piece->size < left ? piece->size : left);
+        struct slice bytes = slice_make(chunk->data, chunk->size < left ? chunk->size : left);
         enum error_code code = to->write(to, bytes, &error);
         crc = crc32c(crc, bytes.data, bytes.size);
         ikv_reply_free(reply);
         if (code != ERROR_NONE) {
-            return fails(fetching, "cannot write the backup", error.message);
+            return record_failure(shard_fetch, "cannot write the backup", error.message);
         }
         at += bytes.size;
-        fetching->fetched_bytes += bytes.size;
+        shard_fetch->fetched_bytes += bytes.size;
         all->state.bytes += bytes.size;
-        progress_tell(&all->progress, &all->state);
-        throttle_to_rate(fetching->began_us, fetching->fetched_bytes, all->options->rate);
+        progress_update(&all->progress, &all->state);
+        throttle_to_rate(shard_fetch->began_us, shard_fetch->fetched_bytes, all->options->rate);
     }
     return crc == wanted->crc ||
-           fails(fetching, NULL, "the received data does not match its checksum");
+           record_failure(shard_fetch, NULL, "the received data does not match its checksum");
 }
 
-static bool fetch_file(struct fetching *fetching, const struct wanted_file *wanted) {
+static bool fetch_file(struct shard_fetch *shard_fetch, const struct wanted_file *wanted) {
     char path[PATH_MAX];
     struct file_sink to;
-    path_of(fetching->all, wanted->name, path);
+    path_of(shard_fetch->all, wanted->name, path);
     int file = fs_create(path, 0600);
     if (file < 0) {
-        return fails(fetching, "cannot create the backup file", strerror(errno));
+        return record_failure(shard_fetch, "cannot create the backup file", strerror(errno));
     }
     file_sink_init(&to, path, file);
-    bool good = has_room(fetching, wanted->size) && read_all(fetching, wanted, &to.sink) &&
-                (fs_sync(file) == 0 ||
-                 fails(fetching, "cannot flush the backup file to disk", strerror(errno)));
+    bool ok =
+        has_disk_space(shard_fetch, wanted->size) && read_all(shard_fetch, wanted, &to.sink) &&
+        (fs_sync(file) == 0 ||
+         record_failure(shard_fetch, "cannot flush the backup file to disk", strerror(errno)));
     close(file);
-    return good;
+    return ok;
 }
 
 /* The new backup does not need the file, but older backups may have lost it. */
-static void note_unreadable(const struct backing_up *all, enum error_code code) {
+static void note_unreadable(const struct backup_job *all, enum error_code code) {
     const struct earlier_backup *earlier = all->options->earlier;
     if (earlier->path[0] != '\0' && backups_is_corruption(code)) {
-        place_suspect(all->cli, earlier->store, earlier->path);
+        target_mark_suspect(all->cli, earlier->store, earlier->path);
     }
 }
 
 /* Copies the SHA-256 of each part that the earlier backup contains. The others have no hash yet. */
-static void find_unchanged(struct fetching *fetching) {
-    const struct earlier_backup *earlier = fetching->all->options->earlier;
+static void find_unchanged(struct shard_fetch *shard_fetch) {
+    const struct earlier_backup *earlier = shard_fetch->all->options->earlier;
     struct backup_parts known = {0};
-    if (earlier != NULL && earlier->path[0] != '\0' && fetching->parts.n > 0) {
+    if (earlier != NULL && earlier->path[0] != '\0' && shard_fetch->parts.n > 0) {
         enum error_code code =
             backups_read_parts(earlier->store, earlier->path,
-                               &earlier->manifest.shards[fetching->shard], &known, NULL);
-        note_unreadable(fetching->all, code);
+                               &earlier->manifest.shards[shard_fetch->shard], &known, NULL);
+        note_unreadable(shard_fetch->all, code);
     }
-    for (size_t i = 0; i < fetching->parts.n; i++) {
-        struct backup_part *part = &fetching->parts.items[i];
+    for (size_t i = 0; i < shard_fetch->parts.n; i++) {
+        struct backup_part *part = &shard_fetch->parts.items[i];
         for (size_t k = 0; k < known.n; k++) {
             const struct backup_part *old = &known.items[k];
             if (strcmp(old->salt, part->salt) == 0 && strcmp(old->file, part->file) == 0 &&
@@ -351,29 +358,29 @@ static bool is_unchanged(const struct backup_part *part) {
     return part->sha256[0] != '\0';
 }
 
-static bool fetch_files(struct fetching *fetching, const struct backup_shard *shard) {
+static bool fetch_files(struct shard_fetch *shard_fetch, const struct backup_shard *shard) {
     struct wanted_file wanted = {
-        .name = shard->file, .size = shard->size, .crc = fetching->crcs[0]};
-    find_unchanged(fetching);
-    fetching->began_us = clock_monotonic_us();
-    bool good = fetch_file(fetching, &wanted);
-    for (size_t i = 0; i < fetching->parts.n && good; i++) {
-        const struct backup_part *part = &fetching->parts.items[i];
+        .name = shard->file, .size = shard->size, .crc = shard_fetch->crcs[0]};
+    find_unchanged(shard_fetch);
+    shard_fetch->began_us = clock_monotonic_us();
+    bool ok = fetch_file(shard_fetch, &wanted);
+    for (size_t i = 0; i < shard_fetch->parts.n && ok; i++) {
+        const struct backup_part *part = &shard_fetch->parts.items[i];
         wanted = (struct wanted_file){.name = part->file,
                                       .offset = wanted.offset + wanted.size,
                                       .size = part->size,
-                                      .crc = fetching->crcs[i + 1]};
-        good = is_unchanged(part) || fetch_file(fetching, &wanted);
+                                      .crc = shard_fetch->crcs[i + 1]};
+        ok = is_unchanged(part) || fetch_file(shard_fetch, &wanted);
     }
-    return good;
+    return ok;
 }
 
-static void end(struct fetching *fetching) {
-    struct backing_up *all = fetching->all;
+static void end(struct shard_fetch *shard_fetch) {
+    struct backup_job *all = shard_fetch->all;
     char kept[sizeof all->failure];
     ikv_reply *reply;
     memcpy(kept, all->failure, sizeof kept); /* preserve the original error */
-    if (ask(fetching, "END", fetching->ticket, NULL, &reply)) {
+    if (send_request(shard_fetch, "END", shard_fetch->ticket, NULL, &reply)) {
         ikv_reply_free(reply);
     }
     memcpy(all->failure, kept, sizeof kept);
@@ -382,68 +389,69 @@ static void end(struct fetching *fetching) {
 /* --- slow steps, for which the node would not keep its copy ----------------------------------- */
 
 /* Computes the hash by reading the written file back. */
-static bool hash_file(struct fetching *fetching, const char *name, uint64_t size,
+static bool hash_file(struct shard_fetch *shard_fetch, const char *name, uint64_t size,
                       char sha256[BACKUP_HASH_SIZE]) {
     char path[PATH_MAX];
     struct error error;
     uint64_t found = 0;
-    path_of(fetching->all, name, path);
+    path_of(shard_fetch->all, name, path);
     if (backup_hash_file(path, sha256, &found, &error) != ERROR_NONE) {
-        return fails(fetching, "cannot read the backup file to compute its checksum",
-                     error.message);
+        return record_failure(shard_fetch, "cannot read the backup file to compute its checksum",
+                              error.message);
     }
     return found == size ||
-           fails(fetching, name,
-                 "the file's size differs from the number of bytes written; check the disk");
+           record_failure(
+               shard_fetch, name,
+               "the file's size differs from the number of bytes written; check the disk");
 }
 
-static bool take_over(struct fetching *fetching, const struct backup_part *part) {
-    struct earlier_backup *earlier = fetching->all->options->earlier;
+static bool reuse_earlier_part(struct shard_fetch *shard_fetch, const struct backup_part *part) {
+    struct earlier_backup *earlier = shard_fetch->all->options->earlier;
     struct error error;
     if (backups_take_over(earlier->store, earlier->path, earlier->new_path, part, &error) !=
         ERROR_NONE) {
-        note_unreadable(fetching->all, error.code);
+        note_unreadable(shard_fetch->all, error.code);
         earlier->path[0] = '\0'; /* the next attempt fetches all files */
-        return fails(fetching, "cannot reuse unchanged files of the previous backup",
-                     error.message);
+        return record_failure(shard_fetch, "cannot reuse unchanged files of the previous backup",
+                              error.message);
     }
     earlier->taken_bytes += part->size;
     return true;
 }
 
-static bool write_list(struct fetching *fetching, struct backup_shard *shard) {
+static bool write_list(struct shard_fetch *shard_fetch, struct backup_shard *shard) {
     char name[BACKUP_FILE_SIZE];
     struct buffer text = {0};
     backup_parts_name(shard, name);
-    backup_write_parts(&fetching->parts, shard, &text);
-    bool good = write_file(fetching->all, name, buffer_slice(&text));
+    backup_write_parts(&shard_fetch->parts, shard, &text);
+    bool ok = write_file(shard_fetch->all, name, buffer_slice(&text));
     buffer_free(&text);
-    return good || fails(fetching, name, strerror(errno));
+    return ok || record_failure(shard_fetch, name, strerror(errno));
 }
 
-static bool describe_files(struct fetching *fetching, struct backup_shard *shard) {
-    bool good = hash_file(fetching, shard->file, shard->size, shard->sha256);
-    for (size_t i = 0; i < fetching->parts.n && good; i++) {
-        struct backup_part *part = &fetching->parts.items[i];
-        good = is_unchanged(part) ? take_over(fetching, part)
-                                  : hash_file(fetching, part->file, part->size, part->sha256);
+static bool describe_files(struct shard_fetch *shard_fetch, struct backup_shard *shard) {
+    bool ok = hash_file(shard_fetch, shard->file, shard->size, shard->sha256);
+    for (size_t i = 0; i < shard_fetch->parts.n && ok; i++) {
+        struct backup_part *part = &shard_fetch->parts.items[i];
+        ok = is_unchanged(part) ? reuse_earlier_part(shard_fetch, part)
+                                : hash_file(shard_fetch, part->file, part->size, part->sha256);
     }
-    return good && (fetching->parts.n == 0 || write_list(fetching, shard));
+    return ok && (shard_fetch->parts.n == 0 || write_list(shard_fetch, shard));
 }
 
 /* --- one shard -------------------------------------------------------------------------------- */
 
 /* The next node uses the same names for different files. */
-static void drop_parts(const struct fetching *fetching) {
-    for (size_t i = 0; i < fetching->parts.n; i++) {
+static void drop_parts(const struct shard_fetch *shard_fetch) {
+    for (size_t i = 0; i < shard_fetch->parts.n; i++) {
         char path[PATH_MAX];
-        path_of(fetching->all, fetching->parts.items[i].file, path);
+        path_of(shard_fetch->all, shard_fetch->parts.items[i].file, path);
         (void)fs_unlink(path);
     }
 }
 
 /* Removes an outdated copy of a shard, including the files that it reused. */
-static void drop_copy(struct backing_up *all, const struct backup_shard *shard) {
+static void drop_copy(struct backup_job *all, const struct backup_shard *shard) {
     struct earlier_backup *earlier = all->options->earlier;
     struct backup_parts parts = {0};
     char name[BACKUP_FILE_SIZE];
@@ -463,29 +471,29 @@ static void drop_copy(struct backing_up *all, const struct backup_shard *shard) 
     (void)fs_unlink(path);
 }
 
-static bool fetch_from(struct backing_up *all, unsigned number, const struct node_info *node) {
+static bool fetch_from(struct backup_job *all, unsigned number, const struct node_info *node) {
     struct backup_shard *shard = &all->manifest.shards[number];
-    struct fetching fetching = {.all = all,
-                                .address = node->address,
-                                .shard = number,
-                                .wants_files =
-                                    all->options->earlier != NULL && node->level >= FILES_LEVEL};
+    struct shard_fetch shard_fetch = {.all = all,
+                                      .address = node->address,
+                                      .shard = number,
+                                      .wants_files = all->options->earlier != NULL &&
+                                                     node->level >= FILES_LEVEL};
     *shard = (struct backup_shard){0};
     backup_file_name(number, shard->file);
-    if (!begin(&fetching)) {
+    if (!begin(&shard_fetch)) {
         return false;
     }
-    bool good = wait_copied(&fetching, shard) && fetch_files(&fetching, shard);
-    end(&fetching);
-    good = good && describe_files(&fetching, shard);
+    bool ok = wait_copied(&shard_fetch, shard) && fetch_files(&shard_fetch, shard);
+    end(&shard_fetch);
+    ok = ok && describe_files(&shard_fetch, shard);
     all->manifest.n_initial_shards = (unsigned)(node->n_shards - node->splits);
-    if (!good) {
-        drop_parts(&fetching);
-        all->state.bytes -= fetching.fetched_bytes;
+    if (!ok) {
+        drop_parts(&shard_fetch);
+        all->state.bytes -= shard_fetch.fetched_bytes;
     }
-    backup_parts_free(&fetching.parts);
-    mem_free(fetching.crcs);
-    return good;
+    backup_parts_free(&shard_fetch.parts);
+    mem_free(shard_fetch.crcs);
+    return ok;
 }
 
 /* Finds the reachable, uncorrupted non-leaders with the given membership in the shard. */
@@ -526,7 +534,7 @@ static const struct node_info *choose(const struct cluster_info *cluster, unsign
 }
 
 /* With many shards the status is cached, because gathering it takes longer than a small fetch. */
-static int view_cluster(struct backing_up *all) {
+static int view_cluster(struct backup_job *all) {
     if (all->manifest.n_shards > LIMIT_FEW_SHARDS && all->viewed_ns != 0 &&
         clock_monotonic_ns() < all->viewed_ns + VIEW_MS * UINT64_C(1000000)) {
         return EXIT_OK;
@@ -536,7 +544,7 @@ static int view_cluster(struct backing_up *all) {
     return cluster_gather(all->cli, &all->cluster);
 }
 
-static int omit_shard(struct backing_up *all, unsigned number) {
+static int omit_shard(struct backup_job *all, unsigned number) {
     char name[BACKUP_FILE_SIZE];
     char path[PATH_MAX];
     backup_file_name(number, name);
@@ -558,13 +566,13 @@ static int omit_shard(struct backing_up *all, unsigned number) {
                : cli_fail(all->cli, EXIT_UNREACHABLE, "%s", all->failure);
 }
 
-static int fetch_shard(struct backing_up *all, unsigned number) {
+static int fetch_shard(struct backup_job *all, unsigned number) {
     for (unsigned attempt = 0; attempt < ATTEMPTS && !cli_interrupted; attempt++) {
         int code = view_cluster(all);
         const struct node_info *node =
             code == EXIT_OK ? choose(&all->cluster, number, attempt) : NULL;
-        bool good = node != NULL && fetch_from(all, number, node);
-        if (good || code != EXIT_OK) {
+        bool ok = node != NULL && fetch_from(all, number, node);
+        if (ok || code != EXIT_OK) {
             return code;
         }
         /* The retries wait for an election. One wait is enough for all shards of an outage. */
@@ -589,30 +597,30 @@ static int fetch_shard(struct backing_up *all, unsigned number) {
 
 static int make_dir(struct cli *cli, const char *dir) {
     char path[PATH_MAX];
-    struct stat there;
+    struct stat info;
     snprintf(path, sizeof path, "%s/%s", dir, BACKUP_MANIFEST);
     if (mkdir(dir, 0700) != 0 && errno != EEXIST) {
         return cli_fail(cli, EXIT_LOCAL, "cannot create %s: %s", dir, strerror(errno));
     }
-    return stat(path, &there) != 0
+    return stat(path, &info) != 0
                ? EXIT_OK
                : cli_fail(cli, EXIT_LOCAL, "%s already contains a backup: choose another directory",
                           dir);
 }
 
 /* Returns false if the node does not answer or has not joined the cluster yet. */
-static bool take_cluster(struct cli *cli, const char *address, struct backup_manifest *manifest) {
+static bool parse_cluster(struct cli *cli, const char *address, struct backup_manifest *manifest) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("MEMBERS")};
     ikv_reply *reply = NULL;
-    bool is_told = false;
+    bool is_reported = false;
     if (ikv_node_command(cli->client, address, 2, words, 0, &reply) == IKV_OK) {
         const ikv_value *map = ikv_reply_value(reply);
-        is_told = cli_field_number(map, "started") != 0;
+        is_reported = cli_field_number(map, "started") != 0;
         cli_field_copy(map, "cluster", manifest->cluster, sizeof manifest->cluster);
         cli_field_copy(map, "cluster_id", manifest->cluster_id, sizeof manifest->cluster_id);
     }
     ikv_reply_free(reply);
-    return is_told;
+    return is_reported;
 }
 
 int fetch_description(struct cli *cli, struct backup_manifest *manifest) {
@@ -620,12 +628,12 @@ int fetch_description(struct cli *cli, struct backup_manifest *manifest) {
     uint64_t id = 0;
     time_t now = clock_wall_s();
     int code = cluster_gather(cli, &cluster);
-    bool is_told = false;
-    for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK && !is_told; i++) {
-        is_told =
-            cluster.nodes[i].is_reached && take_cluster(cli, cluster.nodes[i].address, manifest);
+    bool is_reported = false;
+    for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK && !is_reported; i++) {
+        is_reported =
+            cluster.nodes[i].is_reached && parse_cluster(cli, cluster.nodes[i].address, manifest);
     }
-    if (code == EXIT_OK && !is_told) {
+    if (code == EXIT_OK && !is_reported) {
         code = cli_fail(cli, EXIT_UNREACHABLE,
                         "cannot start the backup: no node reported the cluster topology; see "
                         "invoke-kv cluster status");
@@ -643,16 +651,16 @@ int fetch_description(struct cli *cli, struct backup_manifest *manifest) {
 
 /* `end` is "" for the backup directory, or "/.." for its parent, in which it may just have been
  * created. The parent need not be readable. */
-static int sync_dir(struct backing_up *all, const char *end) {
+static int sync_dir(struct backup_job *all, const char *end) {
     char path[PATH_MAX];
     snprintf(path, sizeof path, "%s%s", all->dir, end);
-    bool good = fs_sync_directory(path) == 0 || (errno == EACCES && end[0] != '\0');
-    return good ? EXIT_OK
-                : cli_fail(all->cli, EXIT_LOCAL, "cannot sync %s: %s", path, strerror(errno));
+    bool ok = fs_sync_directory(path) == 0 || (errno == EACCES && end[0] != '\0');
+    return ok ? EXIT_OK
+              : cli_fail(all->cli, EXIT_LOCAL, "cannot sync %s: %s", path, strerror(errno));
 }
 
 /* Repeating the command replaces a partial backup, whose manifest must not outlive its files. */
-static int discard_partial(struct backing_up *all) {
+static int discard_partial(struct backup_job *all) {
     char path[PATH_MAX];
     if (!backup_is_partial(all->dir)) {
         return EXIT_OK;
@@ -677,19 +685,19 @@ static int discard_partial(struct backing_up *all) {
 }
 
 /* The manifest is written last, so that its presence marks a finished backup. */
-static int write_manifest(struct backing_up *all) {
+static int write_manifest(struct backup_job *all) {
     char path[PATH_MAX];
     struct buffer text = {0};
     const char *name = backup_manifest_name(&all->manifest);
     path_of(all, name, path);
     backup_write_manifest(&all->manifest, &text);
-    bool good = write_file(all, name, buffer_slice(&text));
+    bool ok = write_file(all, name, buffer_slice(&text));
     buffer_free(&text);
-    return good ? EXIT_OK
-                : cli_fail(all->cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
+    return ok ? EXIT_OK
+              : cli_fail(all->cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
 }
 
-static int fetch_wanted(struct backing_up *all) {
+static int fetch_wanted(struct backup_job *all) {
     const struct backup_manifest *manifest = &all->manifest;
     int code = EXIT_OK;
     for (unsigned i = next_wanted(all, 0); i < manifest->n_shards && code == EXIT_OK;
@@ -705,13 +713,13 @@ static int fetch_wanted(struct backing_up *all) {
         code = fetch_shard(all, i);
         add_children(all);
         all->state.total = manifest->n_shards;
-        progress_tell(&all->progress, &all->state);
+        progress_update(&all->progress, &all->state);
     }
     return code;
 }
 
 /* Fetches shards until the backup contains every slot exactly once. */
-static int fetch_shards(struct backing_up *all) {
+static int fetch_shards(struct backup_job *all) {
     for (unsigned round = 0; round < ROUNDS; round++) {
         int code = fetch_wanted(all);
         if (code != EXIT_OK || next_wanted(all, 0) == all->manifest.n_shards) {
@@ -724,7 +732,7 @@ static int fetch_shards(struct backing_up *all) {
                     ROUNDS);
 }
 
-static int fetch_all(struct backing_up *all) {
+static int fetch_all(struct backup_job *all) {
     int code = make_dir(all->cli, all->dir);
     code = code == EXIT_OK ? fetch_description(all->cli, &all->manifest) : code;
     all->state.total = all->manifest.n_shards;
@@ -737,7 +745,7 @@ static int fetch_all(struct backing_up *all) {
 
 int fetch_backup(struct cli *cli, const char *dir, const struct fetch_options *options,
                  struct backup_manifest *manifest) {
-    struct backing_up *all = mem_zalloc(1, sizeof *all);
+    struct backup_job *all = mem_zalloc(1, sizeof *all);
     all->cli = cli;
     all->dir = dir;
     all->options = options;

@@ -59,7 +59,7 @@ static const char *default_base(void) {
     return "/var/tmp";
 }
 
-static bool make(const char *base, struct scratch *scratch) {
+static bool create_directory(const char *base, struct scratch *scratch) {
     int size = snprintf(scratch->path, sizeof scratch->path, "%s/%sXXXXXX", base, prefix);
     errno = ENAMETOOLONG;
     return size > 0 && (size_t)size < sizeof scratch->path && mkdtemp(scratch->path) != NULL;
@@ -76,7 +76,7 @@ int scratch_open(const struct cli *cli, const char *base, struct scratch *scratc
     base = base != NULL ? base : default_base();
     (void)fs_list(base, remove_abandoned, (void *)base);
     for (unsigned i = 0; i < ATTEMPTS; i++) {
-        if (!make(base, scratch)) {
+        if (!create_directory(base, scratch)) {
             return cli_fail(cli, EXIT_LOCAL, "cannot create a directory in %s: %s", base,
                             strerror(errno));
         }
@@ -96,6 +96,6 @@ void scratch_close(struct scratch *scratch) {
     }
 }
 
-bool scratch_has_room(const struct scratch *scratch, uint64_t bytes) {
+bool scratch_has_space(const struct scratch *scratch, uint64_t bytes) {
     return fs_free_bytes(scratch->path) >= bytes + SCRATCH_RESERVE;
 }

@@ -19,7 +19,7 @@ void scratch_close(struct scratch *scratch);
 /* Removes a directory with all that is in it. */
 void scratch_remove(const char *path);
 /* Whether `bytes` fit on the disk in addition to the reserve. */
-bool scratch_has_room(const struct scratch *scratch, uint64_t bytes);
+bool scratch_has_space(const struct scratch *scratch, uint64_t bytes);
 
 /* The disk space that is left free for other programs. */
 #define SCRATCH_RESERVE ((uint64_t)512 << 20)

@@ -12,9 +12,9 @@
 #include "protocol/health/cluster_health.h"
 
 enum {
-    LOOK_MS = 500, /* polling interval while the cluster is unhealthy */
+    POLL_MS = 500, /* polling interval while the cluster is unhealthy */
     /* With many shards, the text output lists only this many of each kind. */
-    SHOWN_WRONG = 15, /* shards that need attention */
+    SHOWN_UNHEALTHY = 15, /* shards that need attention */
     SHOWN_LARGEST = 5
 };
 
@@ -78,7 +78,7 @@ static void print_node(struct cli *cli, const struct cluster_info *cluster,
 }
 
 /* Prints the shard's voters, and its learners with a plus sign. */
-static void print_holders(struct cli *cli, const struct cluster_info *cluster, unsigned shard) {
+static void print_replicas(struct cli *cli, const struct cluster_info *cluster, unsigned shard) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct member_info *member =
             cluster_known_member(cluster, shard, cluster->nodes[i].id);
@@ -104,7 +104,7 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
     const struct shard_info *shard = cluster_best_replica(cluster, number);
     if (shard == NULL) {
         cli_print(cli, "%-5u %-6s %-76s", number, name, "(no replica reports its state)");
-        print_holders(cli, cluster, number);
+        print_replicas(cli, cluster, number);
         cli_print(cli, "\n");
         return;
     }
@@ -116,7 +116,7 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
               units_format_count(shard->keys, keys), units_format_size(shard->bytes, bytes));
     if (cluster_replicas(cluster) > 0) {
         cli_print(cli, "%-20s", clock);
-        print_holders(cli, cluster, number);
+        print_replicas(cli, cluster, number);
         cli_print(cli, "\n");
     } else {
         cli_print(cli, "%s\n", clock);
@@ -124,18 +124,18 @@ static void print_shard(struct cli *cli, const struct cluster_info *cluster, uns
 }
 
 /* Whether the shard has no leader, or a replica that is down, lagging or being added. */
-static bool needs_look(const struct cluster_info *cluster, unsigned shard) {
+static bool needs_attention(const struct cluster_info *cluster, unsigned shard) {
     const struct node_info *leader = cluster_leader(cluster, shard);
-    bool is_wrong = leader == NULL || node_info_shard(leader, shard)->is_changing;
-    for (unsigned i = 0; i < cluster->n_nodes && !is_wrong; i++) {
+    bool is_unhealthy = leader == NULL || node_info_shard(leader, shard)->is_changing;
+    for (unsigned i = 0; i < cluster->n_nodes && !is_unhealthy; i++) {
         const struct node_info *node = &cluster->nodes[i];
         const struct member_info *member = cluster_member(cluster, shard, node->id);
         uint64_t lag = 0;
-        is_wrong = member != NULL &&
-                   (member->is_standby || (member->votes && !node->is_up) ||
-                    (cluster_lag(cluster, node, shard, &lag) && lag > health_now.lag_max));
+        is_unhealthy = member != NULL &&
+                       (member->is_standby || (member->votes && !node->is_up) ||
+                        (cluster_lag(cluster, node, shard, &lag) && lag > health_now.lag_max));
     }
-    return is_wrong;
+    return is_unhealthy;
 }
 
 /* Returns the largest shard that is not shown yet, or n_shards if the rest are empty. */
@@ -153,7 +153,8 @@ static unsigned find_largest(const struct cluster_info *cluster, const struct sh
     return largest;
 }
 
-static void print_sums(struct cli *cli, const struct cluster_info *cluster, unsigned n_wrong) {
+static void print_totals(struct cli *cli, const struct cluster_info *cluster,
+                         unsigned n_unhealthy) {
     char texts[2][UNITS_TEXT_SIZE];
     uint64_t keys = 0;
     uint64_t bytes = 0;
@@ -170,10 +171,10 @@ static void print_sums(struct cli *cli, const struct cluster_info *cluster, unsi
               "\n"
               "%u shards with %s keys, %s; %u empty, %u need attention; use --json to list all\n",
               cluster->n_shards, units_format_count(keys, texts[0]),
-              units_format_size(bytes, texts[1]), n_empty, n_wrong);
+              units_format_size(bytes, texts[1]), n_empty, n_unhealthy);
 }
 
-static void print_shard_heads(struct cli *cli, const struct cluster_info *cluster) {
+static void print_shard_header(struct cli *cli, const struct cluster_info *cluster) {
     cli_print(cli, "\n%-5s %-6s %-6s %-16s %-6s %-12s %-11s %s\n", "SHARD", "LEADER", "TERM",
               "COMMIT", "VOTERS", "KEYS", "BYTES",
               cluster_replicas(cluster) > 0 ? "CLOCK (UTC)          NODES" : "CLOCK (UTC)");
@@ -181,13 +182,13 @@ static void print_shard_heads(struct cli *cli, const struct cluster_info *cluste
 
 /* Selects leaderless shards, then others that need attention, then the largest. Returns the
  * count. */
-static unsigned choose_shown(const struct cluster_info *cluster, const struct shard_set *wrong,
-                             unsigned order[SHOWN_WRONG + SHOWN_LARGEST]) {
+static unsigned choose_shown(const struct cluster_info *cluster, const struct shard_set *unhealthy,
+                             unsigned order[SHOWN_UNHEALTHY + SHOWN_LARGEST]) {
     struct shard_set shown = {0};
     unsigned n = 0;
     for (unsigned led = 0; led < 2; led++) {
-        SHARD_SET_EACH (i, wrong) {
-            if (n < SHOWN_WRONG && (cluster_leader(cluster, i) != NULL) == (led == 1)) {
+        SHARD_SET_EACH (i, unhealthy) {
+            if (n < SHOWN_UNHEALTHY && (cluster_leader(cluster, i) != NULL) == (led == 1)) {
                 order[n++] = i;
                 shard_set_add(&shown, i);
             }
@@ -202,17 +203,17 @@ static unsigned choose_shown(const struct cluster_info *cluster, const struct sh
 }
 
 static void print_many_shards(struct cli *cli, const struct cluster_info *cluster) {
-    struct shard_set wrong = {0};
-    unsigned order[SHOWN_WRONG + SHOWN_LARGEST];
+    struct shard_set unhealthy = {0};
+    unsigned order[SHOWN_UNHEALTHY + SHOWN_LARGEST];
     for (unsigned i = 0; i < cluster->n_shards; i++) {
-        if (needs_look(cluster, i)) {
-            shard_set_add(&wrong, i);
+        if (needs_attention(cluster, i)) {
+            shard_set_add(&unhealthy, i);
         }
     }
-    print_sums(cli, cluster, shard_set_count(&wrong));
-    unsigned n = choose_shown(cluster, &wrong, order);
+    print_totals(cli, cluster, shard_set_count(&unhealthy));
+    unsigned n = choose_shown(cluster, &unhealthy, order);
     if (n > 0) {
-        print_shard_heads(cli, cluster);
+        print_shard_header(cli, cluster);
     }
     for (unsigned i = 0; i < n; i++) {
         print_shard(cli, cluster, order[i]);
@@ -224,7 +225,7 @@ static void print_shards(struct cli *cli, const struct cluster_info *cluster) {
         print_many_shards(cli, cluster);
         return;
     }
-    print_shard_heads(cli, cluster);
+    print_shard_header(cli, cluster);
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         print_shard(cli, cluster, i);
     }
@@ -250,7 +251,7 @@ static void print_unreached(struct cli *cli, const struct cluster_info *cluster)
 
 /* A pending upgrade is not a fault, because operators decide when to finalize it. */
 static void print_level(struct cli *cli, const struct cluster_info *cluster) {
-    const struct node_info *waits = NULL;
+    const struct node_info *waiting_node = NULL;
     uint64_t level = 0;
     char time[UNITS_TEXT_SIZE];
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
@@ -258,16 +259,19 @@ static void print_level(struct cli *cli, const struct cluster_info *cluster) {
         /* A node that is empty or lagging does not know that the upgrade was finalized. */
         if (node->is_up && node_info_shard(node, 0)->applied > 0) {
             level = node->level > level ? node->level : level;
-            waits = waits == NULL || node->level_newest >= waits->level_newest ? node : waits;
+            waiting_node = waiting_node == NULL || node->level_newest >= waiting_node->level_newest
+                               ? node
+                               : waiting_node;
         }
     }
-    if (waits == NULL || waits->level_newest <= level) {
+    if (waiting_node == NULL || waiting_node->level_newest <= level) {
         return;
     }
     cli_print(cli, "  (upgrade not finalized: feature level %" PRIu64 " is pending",
-              waits->level_newest);
-    if (waits->level_rises_ms > 0) {
-        cli_print(cli, " for another %s", units_format_duration(waits->level_rises_ms, time));
+              waiting_node->level_newest);
+    if (waiting_node->level_rises_ms > 0) {
+        cli_print(cli, " for another %s",
+                  units_format_duration(waiting_node->level_rises_ms, time));
     }
     cli_print(cli, "; rollback is still possible, see invoke-kv cluster level)\n");
 }
@@ -452,20 +456,20 @@ static void sleep_ms(int64_t ms) {
 
 /* Shard moves transfer leadership often, so a shard can appear leaderless between two nodes'
  * answers. A real outage is still present on a second attempt. */
-static int gather_calmly(struct cli *cli, struct cluster_info *cluster) {
+static int gather_with_retry(struct cli *cli, struct cluster_info *cluster) {
     int code = cluster_gather(cli, cluster);
     if (code != EXIT_OK || cluster_replicas(cluster) == 0 ||
         cluster_health(cluster, &health_now, NULL, NULL) != HEALTH_DOWN) {
         return code;
     }
     cluster_free(cluster);
-    sleep_ms(LOOK_MS);
+    sleep_ms(POLL_MS);
     return cluster_gather(cli, cluster);
 }
 
 static int show_once(struct cli *cli, bool clears) {
     struct cluster_info cluster;
-    int code = gather_calmly(cli, &cluster);
+    int code = gather_with_retry(cli, &cluster);
     if (code == EXIT_OK) {
         if (clears) {
             cli_print(cli, "\033[H\033[2J");
@@ -520,7 +524,7 @@ static void wait_reachable(const struct cli *cli, int64_t deadline_ms) {
            (int64_t)clock_monotonic_ms() + cli->connection.timeout_ms < deadline_ms &&
            cli_exit_code(ikv_node_command(cli->client, NULL, 2, words, 0, NULL)) ==
                EXIT_UNREACHABLE) {
-        sleep_ms(LOOK_MS);
+        sleep_ms(POLL_MS);
     }
 }
 
@@ -543,7 +547,7 @@ static int wait_healthy(struct cli *cli, int64_t within_ms) {
         if (over) {
             return code;
         }
-        sleep_ms(LOOK_MS);
+        sleep_ms(POLL_MS);
     }
 }
 

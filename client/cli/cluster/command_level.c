@@ -9,7 +9,7 @@
 #include "client/cli/units.h"
 #include "os/clock.h"
 
-enum { LOOK_MS = 500 /* polling interval */ };
+enum { POLL_MS = 500 /* polling interval */ };
 
 /* --- asking ----------------------------------------------------------------------------------- */
 
@@ -47,7 +47,7 @@ static bool is_best_informed(const struct cluster_info *cluster, const struct no
 
 /* Sends the command to a node of the newest release. During an upgrade, the other nodes do not know
  * the pending level, and may not know the command. */
-static int ask(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply) {
+static int send_request(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply) {
     struct cluster_info cluster;
     int code = cluster_gather(cli, &cluster);
     int error = IKV_ERR_UNREACHABLE;
@@ -80,21 +80,22 @@ static int64_t signed_field(const ikv_value *map, const char *name) {
     return value != NULL && cli_number(value, &number) ? number : -1;
 }
 
-/* Calls `tell` for each member that does not support the level or has not reported. */
-static unsigned each_lacking(const ikv_value *map, uint64_t level,
-                             void (*tell)(struct cli *cli, const ikv_value *member, unsigned n),
-                             struct cli *cli) {
+/* Calls `visit` for each member that does not support the level or has not reported. */
+static unsigned each_outdated_member(const ikv_value *map, uint64_t level,
+                                     void (*visit)(struct cli *cli, const ikv_value *member,
+                                                   unsigned n),
+                                     struct cli *cli) {
     const ikv_value *members = cli_field(map, "members");
     unsigned n = 0;
     for (size_t i = 0; members != NULL && members->type == IKV_ARRAY && i < members->size; i++) {
         if (cli_field_number(&members->elements[i], "knows") < level) {
-            tell(cli, &members->elements[i], n++);
+            visit(cli, &members->elements[i], n++);
         }
     }
     return n;
 }
 
-static void print_lacking(struct cli *cli, const ikv_value *member, unsigned n) {
+static void print_outdated_member(struct cli *cli, const ikv_value *member, unsigned n) {
     const ikv_value *release = cli_field(member, "release");
     cli_print(cli, n == 0 ? " waits for node %" PRIu64 : ", node %" PRIu64,
               cli_field_number(member, "id"));
@@ -121,7 +122,7 @@ static void print_text(struct cli *cli, const ikv_value *map) {
         return;
     }
     cli_print(cli, "feature level %" PRIu64 " is enabled; level %" PRIu64, used, newest);
-    if (each_lacking(map, newest, print_lacking, cli) > 0) {
+    if (each_outdated_member(map, newest, print_outdated_member, cli) > 0) {
         cli_print(cli, "\n");
     } else if (rises_in_ms >= 0) {
         cli_print(cli,
@@ -145,7 +146,7 @@ static void print_json(struct cli *cli, const ikv_value *map) {
     json_put_integer(&cli->out, "rises_in_ms", signed_field(map, "rises_in_ms"));
     json_put_integer(&cli->out, "after_ms", signed_field(map, "after_ms"));
     json_open(&cli->out, "waits_for_nodes", '[');
-    (void)each_lacking(map, newest, json_lacking, cli);
+    (void)each_outdated_member(map, newest, json_lacking, cli);
     json_close(&cli->out, ']');
     cli_json_close(cli);
 }
@@ -153,7 +154,7 @@ static void print_json(struct cli *cli, const ikv_value *map) {
 static int show(struct cli *cli) {
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("LEVEL")};
     ikv_reply *reply;
-    int code = ask(cli, 2, words, &reply);
+    int code = send_request(cli, 2, words, &reply);
     if (code == EXIT_OK && cli->json) {
         print_json(cli, ikv_reply_value(reply));
     } else if (code == EXIT_OK) {
@@ -178,13 +179,13 @@ static int set_after(struct cli *cli, const char *text) {
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("LEVEL"), ikv_text("AFTER"),
                          ikv_text(number)};
     ikv_reply *reply;
-    int code = ask(cli, 4, words, &reply);
+    int code = send_request(cli, 4, words, &reply);
     ikv_reply_free(reply);
     return code;
 }
 
 /* Sets *used if every reachable member has enabled the level. */
-static int is_used(struct cli *cli, uint64_t level, bool *used) {
+static int check_level_active(struct cli *cli, uint64_t level, bool *used) {
     struct cluster_info cluster;
     int code = cluster_gather(cli, &cluster);
     *used = code == EXIT_OK;
@@ -206,11 +207,11 @@ static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
         return cli_fail(cli, EXIT_USAGE, "'%s' is not a feature level: expected a positive integer",
                         text);
     }
-    int code = ask(cli, 4, words, &reply);
+    int code = send_request(cli, 4, words, &reply);
     ikv_reply_free(reply);
     cli_catch_signals();
     while (code == EXIT_OK) {
-        code = is_used(cli, (uint64_t)level, &used);
+        code = check_level_active(cli, (uint64_t)level, &used);
         if (code != EXIT_OK || used) {
             return code;
         }
@@ -220,7 +221,7 @@ static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
                             "status, then run the command again",
                             text);
         }
-        clock_sleep_ms(LOOK_MS);
+        clock_sleep_ms(POLL_MS);
     }
     return code;
 }

@@ -11,10 +11,10 @@
 #include "os/clock.h"
 
 enum {
-    LOOK_MS = 500, /* polling interval */
+    POLL_MS = 500, /* polling interval */
     ADD_MS = 600000,
-    MOVES_MS = 3600000,  /* until all shards of a node have moved */
-    ASK_AGAIN_MS = 20000 /* a command without effect is resent after this time */
+    MOVES_MS = 3600000, /* until all shards of a node have moved */
+    RESEND_MS = 20000   /* a command without effect is resent after this time */
 };
 
 static int parse_id(struct cli *cli, const char *text, uint64_t *id) {
@@ -30,7 +30,7 @@ static int parse_id(struct cli *cli, const char *text, uint64_t *id) {
 /* --- membership changes ----------------------------------------------------------------------- */
 
 /* Whether the error is transient. */
-static bool is_passing(int error, const ikv_reply *reply) {
+static bool is_transient(int error, const ikv_reply *reply) {
     enum reason_code reason = cli_reason(reply);
     return error == IKV_ERR_BUSY || error == IKV_ERR_NO_LEADER || error == IKV_ERR_TIMEOUT ||
            reason == REASON_CHANGE_IN_PROGRESS || reason == REASON_TRANSFER_BLOCKED ||
@@ -50,8 +50,8 @@ static const char *choose_other(const struct cluster_info *cluster, uint64_t id)
 
 /* Sends the command to a node other than `id`, and sets *given if it was accepted. A transient
  * error is not a failure before the deadline. */
-static int give(struct cli *cli, const struct cluster_info *cluster, const char *change,
-                uint64_t id, int64_t deadline_ms, bool *given) {
+static int send_change(struct cli *cli, const struct cluster_info *cluster, const char *change,
+                       uint64_t id, int64_t deadline_ms, bool *given) {
     char text[24];
     snprintf(text, sizeof text, "%" PRIu64, id);
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text(change), ikv_text(text)};
@@ -67,8 +67,8 @@ static int give(struct cli *cli, const struct cluster_info *cluster, const char 
     }
     ikv_reply *reply = NULL;
     int error = ikv_node_command(cli->client, address, 3, words, 0, &reply);
-    bool passes = error != IKV_OK && is_passing(error, reply) && !over;
-    int code = error == IKV_OK || passes ? EXIT_OK : cli_fail_reply(cli, error, reply, NULL);
+    bool may_retry = error != IKV_OK && is_transient(error, reply) && !over;
+    int code = error == IKV_OK || may_retry ? EXIT_OK : cli_fail_reply(cli, error, reply, NULL);
     *given = error == IKV_OK;
     ikv_reply_free(reply);
     return code;
@@ -76,8 +76,8 @@ static int give(struct cli *cli, const struct cluster_info *cluster, const char 
 
 /* The membership states in a shard that satisfy a goal. */
 struct range {
-    enum membership least;
-    enum membership most;
+    enum membership min;
+    enum membership max;
 };
 
 struct goal {
@@ -86,22 +86,23 @@ struct goal {
     const char *code;   /* the result, for programs: see docs/reasons.md */
     struct range root;  /* in shard 0 */
     struct range others;
-    bool is_given_once;
+    bool is_sent_once;
     bool may_rejoin;   /* the node may pass through these states between two polls */
     int64_t within_ms; /* the default for --within */
     /* An optional condition that must also hold once all shards have reached the goal. */
     bool (*is_settled)(struct cli *cli, const struct cluster_info *cluster, uint64_t id);
     /* Optional replacement goals for a read replica, and otherwise for a cluster with placement. */
-    const struct goal *of_reader;
-    const struct goal *when_placed;
+    const struct goal *for_read_replica;
+    const struct goal *with_placement;
 };
 
 static const struct goal *choose_goal(const struct cluster_info *cluster, const struct goal *goal,
                                       uint64_t id) {
-    if (goal->of_reader != NULL && cluster_is_reader(cluster, id)) {
-        return goal->of_reader;
+    if (goal->for_read_replica != NULL && cluster_is_reader(cluster, id)) {
+        return goal->for_read_replica;
     }
-    return goal->when_placed != NULL && cluster_replicas(cluster) > 0 ? goal->when_placed : goal;
+    return goal->with_placement != NULL && cluster_replicas(cluster) > 0 ? goal->with_placement
+                                                                         : goal;
 }
 
 static bool is_refused(const struct cluster_info *cluster, uint64_t id) {
@@ -125,14 +126,14 @@ static bool has_joined(const struct cluster_info *cluster, uint64_t id) {
 /* Counts the shards that have reached the goal, or in which any state is acceptable. */
 static unsigned count_done(const struct cluster_info *cluster, const struct goal *goal,
                            uint64_t id) {
-    bool is_back = goal->may_rejoin && has_joined(cluster, id);
+    bool has_rejoined = goal->may_rejoin && has_joined(cluster, id);
     unsigned n = 0;
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         struct range range = i == 0 ? goal->root : goal->others;
         enum membership state;
-        bool is_any = range.least == MEMBERSHIP_NONE && range.most == MEMBERSHIP_VOTER;
-        n += is_any || (cluster_membership(cluster, i, id, &state) && state >= range.least &&
-                        (state <= range.most || is_back));
+        bool is_any = range.min == MEMBERSHIP_NONE && range.max == MEMBERSHIP_VOTER;
+        n += is_any || (cluster_membership(cluster, i, id, &state) && state >= range.min &&
+                        (state <= range.max || has_rejoined));
     }
     return n;
 }
@@ -147,9 +148,9 @@ static bool is_planned_as(struct cli *cli, const struct cluster_info *cluster, u
     if (address != NULL && ikv_node_command(cli->client, address, 2, words, 0, &reply) == IKV_OK) {
         state = plan_state_of(ikv_reply_value(reply), id);
     }
-    bool is_so = slice_equal(state, slice_of(one)) || slice_equal(state, slice_of(other));
+    bool matches = slice_equal(state, slice_of(one)) || slice_equal(state, slice_of(other));
     ikv_reply_free(reply);
-    return is_so;
+    return matches;
 }
 
 /* The configuration alone proves nothing, because it may list a data directory that was lost. A
@@ -190,7 +191,7 @@ static bool is_drained(struct cli *cli, const struct cluster_info *cluster, uint
     return is_planned_as(cli, cluster, id, "draining", "leaving");
 }
 
-static int tell_done(struct cli *cli, const struct goal *goal, uint64_t id) {
+static int print_done(struct cli *cli, const struct goal *goal, uint64_t id) {
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_unsigned(&cli->out, "node", id);
@@ -203,12 +204,12 @@ static int tell_done(struct cli *cli, const struct goal *goal, uint64_t id) {
     return EXIT_OK;
 }
 
-struct following {
+struct pending_change {
     const struct goal *wanted;
     uint64_t id;
     int64_t began_ms;
     int64_t within_ms; /* 0 uses the goal's default */
-    int64_t given_ms;  /* when the command was sent, or 0 */
+    int64_t sent_ms;   /* when the command was sent, or 0 */
 
     /* The results of the latest poll. */
     const struct goal *goal;
@@ -218,33 +219,34 @@ struct following {
 };
 
 /* Evaluates one poll. The command is resent, because it is lost if the node that holds it fails. */
-static int look(struct cli *cli, const struct cluster_info *cluster, struct following *change) {
+static int poll_change(struct cli *cli, const struct cluster_info *cluster,
+                       struct pending_change *change) {
     const struct goal *goal = choose_goal(cluster, change->wanted, change->id);
-    bool is_outdated = goal->is_given_once && change->given_ms == 0; /* `cluster` predates it */
+    bool is_outdated = goal->is_sent_once && change->sent_ms == 0; /* `cluster` predates it */
     change->goal = goal;
     change->deadline_ms =
         change->began_ms + (change->within_ms > 0 ? change->within_ms : goal->within_ms);
     change->n_shards = cluster->n_shards;
     change->is_placed = cluster_replicas(cluster) > 0;
-    if (change->given_ms == 0 || (!goal->is_given_once && (int64_t)clock_monotonic_ms() >=
-                                                              change->given_ms + ASK_AGAIN_MS)) {
+    if (change->sent_ms == 0 ||
+        (!goal->is_sent_once && (int64_t)clock_monotonic_ms() >= change->sent_ms + RESEND_MS)) {
         bool given;
-        int code =
-            give(cli, cluster, change->wanted->change, change->id, change->deadline_ms, &given);
+        int code = send_change(cli, cluster, change->wanted->change, change->id,
+                               change->deadline_ms, &given);
         if (code != EXIT_OK) {
             return code;
         }
-        change->given_ms = given ? (int64_t)clock_monotonic_ms() : change->given_ms;
+        change->sent_ms = given ? (int64_t)clock_monotonic_ms() : change->sent_ms;
     }
     change->n_done =
-        change->given_ms != 0 && !is_outdated ? count_done(cluster, goal, change->id) : 0;
+        change->sent_ms != 0 && !is_outdated ? count_done(cluster, goal, change->id) : 0;
     change->is_reached = change->n_done == cluster->n_shards && cluster->n_unled == 0 &&
                          (goal->is_settled == NULL || goal->is_settled(cli, cluster, change->id));
     return EXIT_OK;
 }
 
-static int fail_late(struct cli *cli, const struct following *change) {
-    if (change->given_ms == 0) {
+static int fail_timeout(struct cli *cli, const struct pending_change *change) {
+    if (change->sent_ms == 0) {
         return cli_fail(cli, EXIT_NO,
                         "no node has confirmed the change to node %" PRIu64
                         "; see invoke-kv cluster status, and run the command again",
@@ -258,33 +260,33 @@ static int fail_late(struct cli *cli, const struct following *change) {
 }
 
 /* Polls the nodes until the goal is reached. */
-static int follow(struct cli *cli, struct following *change) {
-    unsigned said = UINT32_MAX;
+static int follow(struct cli *cli, struct pending_change *change) {
+    unsigned last_reported = UINT32_MAX;
     for (;;) {
         struct cluster_info cluster;
         int code = cluster_gather(cli, &cluster);
-        code = code == EXIT_OK ? look(cli, &cluster, change) : code;
+        code = code == EXIT_OK ? poll_change(cli, &cluster, change) : code;
         cluster_free(&cluster);
         if (code != EXIT_OK) {
             return code;
         }
         if (change->is_reached) {
-            return tell_done(cli, change->goal, change->id);
+            return print_done(cli, change->goal, change->id);
         }
-        if (change->n_done != said) {
+        if (change->n_done != last_reported) {
             cli_note(cli, "node %" PRIu64 ": membership change done in %u of %u shards", change->id,
                      change->n_done, change->n_shards);
-            said = change->n_done;
+            last_reported = change->n_done;
         }
         if ((int64_t)clock_monotonic_ms() >= change->deadline_ms || cli_interrupted) {
-            return fail_late(cli, change);
+            return fail_timeout(cli, change);
         }
-        clock_sleep_ms(LOOK_MS);
+        clock_sleep_ms(POLL_MS);
     }
 }
 
 static int run_change(struct cli *cli, const struct arguments *arguments, const struct goal *goal) {
-    struct following change = {.wanted = goal, .began_ms = (int64_t)clock_monotonic_ms()};
+    struct pending_change change = {.wanted = goal, .began_ms = (int64_t)clock_monotonic_ms()};
     int code = parse_id(cli, arguments->words[0], &change.id);
     code = code != EXIT_OK ? code : argument_within(cli, arguments, &change.within_ms);
     if (code != EXIT_OK) {
@@ -301,7 +303,7 @@ int run_cluster_add(struct cli *cli, const struct arguments *arguments) {
                                        .others = {MEMBERSHIP_READER, MEMBERSHIP_VOTER},
                                        .within_ms = ADD_MS,
                                        .is_settled = is_accepted};
-    static const struct goal placed = {
+    static const struct goal uploaded = {
         .done = "is a member; invoke-kv cluster plan shows the shards that it will receive",
         .code = "added_member",
         .root = {MEMBERSHIP_COPY, MEMBERSHIP_VOTER},
@@ -315,8 +317,8 @@ int run_cluster_add(struct cli *cli, const struct arguments *arguments) {
                                      .others = {MEMBERSHIP_VOTER, MEMBERSHIP_VOTER},
                                      .within_ms = ADD_MS,
                                      .is_settled = is_accepted,
-                                     .of_reader = &reader,
-                                     .when_placed = &placed};
+                                     .for_read_replica = &reader,
+                                     .with_placement = &uploaded};
     return run_change(cli, arguments, &goal);
 }
 
@@ -331,12 +333,13 @@ int run_cluster_drain(struct cli *cli, const struct arguments *arguments) {
 }
 
 int run_cluster_remove(struct cli *cli, const struct arguments *arguments) {
-    static const struct goal placed = {.done = "removed", .code = "removed", .within_ms = MOVES_MS};
+    static const struct goal uploaded = {
+        .done = "removed", .code = "removed", .within_ms = MOVES_MS};
     static const struct goal goal = {.change = "REMOVE",
                                      .done = "removed",
                                      .code = "removed",
                                      .within_ms = 120000,
-                                     .when_placed = &placed};
+                                     .with_placement = &uploaded};
     return run_change(cli, arguments, &goal);
 }
 
@@ -348,7 +351,7 @@ int run_cluster_replace(struct cli *cli, const struct arguments *arguments) {
         .code = "replaced",
         .root = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
         .others = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
-        .is_given_once = true,
+        .is_sent_once = true,
         .may_rejoin = true,
         .is_settled = is_replaced,
         .within_ms = 60000};
@@ -367,7 +370,7 @@ static int transfer_one(struct cli *cli, unsigned shard, const char *address, co
     for (;;) {
         ikv_reply *reply = NULL;
         int error = ikv_node_command(cli->client, address, to != NULL ? 4 : 3, words, 0, &reply);
-        bool again = error != IKV_OK && is_passing(error, reply) &&
+        bool again = error != IKV_OK && is_transient(error, reply) &&
                      (int64_t)clock_monotonic_ms() < deadline_ms;
 
         int code = error == IKV_OK || again || cli_reason(reply) == REASON_NOT_LEADER
@@ -377,7 +380,7 @@ static int transfer_one(struct cli *cli, unsigned shard, const char *address, co
         if (!again) {
             return code;
         }
-        clock_sleep_ms(LOOK_MS);
+        clock_sleep_ms(POLL_MS);
     }
 }
 
@@ -401,15 +404,15 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
         if (leader != NULL && from == 0) {
             from = leader->id;
         }
-        bool concerned = only_from == 0 || from == only_from;
+        bool is_selected = only_from == 0 || from == only_from;
         bool moved =
-            leader != NULL && (!concerned || has_moved(&cluster, shard, from, to, &leader_id));
+            leader != NULL && (!is_selected || has_moved(&cluster, shard, from, to, &leader_id));
         if (code == EXIT_OK && leader != NULL && !moved) {
             code = transfer_one(cli, shard, leader->address, to_text, deadline_ms);
         }
         cluster_free(&cluster);
         if (code != EXIT_OK || moved) {
-            if (code == EXIT_OK && concerned && !cli->json) {
+            if (code == EXIT_OK && is_selected && !cli->json) {
                 cli_print(cli, "shard %u: node %" PRIu64 " leads\n", shard, leader_id);
             }
             return code;
@@ -420,7 +423,7 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
                             "cluster status that the new leader is up and not lagging",
                             shard);
         }
-        clock_sleep_ms(LOOK_MS / 5);
+        clock_sleep_ms(POLL_MS / 5);
     }
 }
 

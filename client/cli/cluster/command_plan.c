@@ -10,7 +10,7 @@
 
 enum {
     SHARDS_TEXT_SIZE = LIMIT_FEW_SHARDS * 4,
-    MOVES_OF_MANY = 20 /* limit on listed moves if there are many shards */
+    MOVES_SHOWN_MAX = 20 /* limit on listed moves if there are many shards */
 };
 
 /* Returns the map's array with this name, or an empty array. */
@@ -28,7 +28,7 @@ static uint64_t number_at(const ikv_value *list, size_t i) {
 /* --- as text ---------------------------------------------------------------------------------- */
 
 /* Prints a padded table cell and the space after it. */
-static void print_word(struct cli *cli, struct slice word, size_t width) {
+static void print_padded(struct cli *cli, struct slice word, size_t width) {
     word = word.size > 0 ? word : slice_of("-");
     cli_put_readable(cli, word);
     cli_print(cli, "%*s", word.size < width ? (int)(width - word.size) + 1 : 1, "");
@@ -55,7 +55,7 @@ static bool has_many_shards(const ikv_value *nodes) {
 }
 
 /* The node's `shards` field reflects the running moves, so only planned ones change it. */
-static struct shard_set shards_in_the_end(const ikv_value *node, const ikv_value *moves) {
+static struct shard_set planned_shards(const ikv_value *node, const ikv_value *moves) {
     uint64_t id = cli_field_number(node, "id");
     struct shard_set shards = shards_of(node, "shards");
     for (size_t i = 0; i < moves->size; i++) {
@@ -103,15 +103,15 @@ static void print_nodes(struct cli *cli, const ikv_value *nodes, const ikv_value
     for (size_t i = 0; i < nodes->size; i++) {
         const ikv_value *node = &nodes->elements[i];
         const struct shard_set now = shards_of(node, "votes");
-        const struct shard_set then = shards_in_the_end(node, moves);
+        const struct shard_set planned = planned_shards(node, moves);
         cli_print(cli, "%-5" PRIu64 " ", cli_field_number(node, "id"));
-        print_word(cli, cli_field_text(node, "zone"), 12);
+        print_padded(cli, cli_field_text(node, "zone"), 12);
         struct slice state = cli_field_text(node, "state");
-        print_word(cli, slice_equal(state, slice_of("away")) ? slice_of("down") : state, 9);
+        print_padded(cli, slice_equal(state, slice_of("away")) ? slice_of("down") : state, 9);
         cli_print(cli, "%-*s  ", width, format_shards(&now, are_many, text));
         cli_print(cli, "%s\n",
-                  shard_set_equal(&now, &then) ? "unchanged"
-                                               : format_shards(&then, are_many, text));
+                  shard_set_equal(&now, &planned) ? "unchanged"
+                                                  : format_shards(&planned, are_many, text));
     }
 }
 
@@ -123,11 +123,11 @@ static void print_node_id(struct cli *cli, uint64_t id) {
     }
 }
 
-static void print_moves(struct cli *cli, const ikv_value *moves, size_t most) {
+static void print_moves(struct cli *cli, const ikv_value *moves, size_t limit) {
     char bytes[UNITS_TEXT_SIZE];
     cli_print(cli, "\n%-5s %-5s %-5s %-11s %-9s %s\n", "SHARD", "FROM", "TO", "BYTES", "STATE",
               "REASON");
-    for (size_t i = 0; i < moves->size && i < most; i++) {
+    for (size_t i = 0; i < moves->size && i < limit; i++) {
         const ikv_value *move = &moves->elements[i];
         cli_print(cli, "%-5" PRIu64 " ", cli_field_number(move, "shard"));
         print_node_id(cli, cli_field_number(move, "from"));
@@ -137,8 +137,8 @@ static void print_moves(struct cli *cli, const ikv_value *moves, size_t most) {
         cli_put_readable(cli, cli_field_text(move, "why"));
         cli_print(cli, "\n");
     }
-    if (moves->size > most) {
-        cli_print(cli, "and %zu more; use --json to list all\n", moves->size - most);
+    if (moves->size > limit) {
+        cli_print(cli, "and %zu more; use --json to list all\n", moves->size - limit);
     }
 }
 
@@ -185,7 +185,7 @@ static void print_text(struct cli *cli, const ikv_value *plan, const char *waits
         print_nodes(cli, nodes, moves, is_whole);
     }
     if (moves->size > 0) {
-        print_moves(cli, moves, has_many_shards(nodes) ? MOVES_OF_MANY : SIZE_MAX);
+        print_moves(cli, moves, has_many_shards(nodes) ? MOVES_SHOWN_MAX : SIZE_MAX);
     }
 }
 

@@ -7,13 +7,13 @@
 #include "os/clock.h"
 #include "protocol/slot_map.h"
 
-enum { LOOK_MS = 100 /* polling interval */ };
+enum { POLL_MS = 100 /* polling interval */ };
 
 struct splitting {
     const char *verb;
     const char *word;
     bool isolates; /* `word` is a project */
-    bool is_given;
+    bool is_sent;
     bool is_done;
     unsigned shard;        /* the child shard, once the command is accepted */
     bool was_alone;        /* the project was already isolated */
@@ -46,14 +46,14 @@ static bool is_done_for_all(const struct cluster_info *cluster, unsigned child) 
     return true;
 }
 
-static void take_split(struct slot_map *slots, const ikv_value *told) {
-    unsigned child = (unsigned)cli_field_number(told, "shard");
-    const struct split split = {.parent = (uint16_t)cli_field_number(told, "parent"),
-                                .first = (uint16_t)cli_field_number(told, "first_slot"),
-                                .last = (uint16_t)cli_field_number(told, "last_slot"),
-                                .is_settled =
-                                    slice_equal(cli_field_text(told, "state"), slice_of("done")),
-                                .index = cli_field_number(told, "index")};
+static void parse_split(struct slot_map *slots, const ikv_value *description) {
+    unsigned child = (unsigned)cli_field_number(description, "shard");
+    const struct split split = {
+        .parent = (uint16_t)cli_field_number(description, "parent"),
+        .first = (uint16_t)cli_field_number(description, "first_slot"),
+        .last = (uint16_t)cli_field_number(description, "last_slot"),
+        .is_settled = slice_equal(cli_field_text(description, "state"), slice_of("done")),
+        .index = cli_field_number(description, "index")};
     slots->n_founded = slots->n_splits == 0 ? child : slots->n_founded;
     (void)slot_map_note(slots, child, split);
 }
@@ -62,14 +62,14 @@ static void take_split(struct slot_map *slots, const ikv_value *told) {
 static bool read_slots(struct cli *cli, const struct node_info *node, struct slot_map *slots) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("SPLITS")};
     ikv_reply *reply = NULL;
-    bool is_told = ikv_node_command(cli->client, node->address, 2, words, 0, &reply) == IKV_OK &&
-                   ikv_reply_value(reply)->type == IKV_ARRAY;
+    bool has_reply = ikv_node_command(cli->client, node->address, 2, words, 0, &reply) == IKV_OK &&
+                     ikv_reply_value(reply)->type == IKV_ARRAY;
     slot_map_free(slots);
-    for (size_t i = 0; is_told && i < ikv_reply_value(reply)->size; i++) {
-        take_split(slots, &ikv_reply_value(reply)->elements[i]);
+    for (size_t i = 0; has_reply && i < ikv_reply_value(reply)->size; i++) {
+        parse_split(slots, &ikv_reply_value(reply)->elements[i]);
     }
     ikv_reply_free(reply);
-    return is_told;
+    return has_reply;
 }
 
 static unsigned count_slots(const struct slot_map *slots, unsigned shard) {
@@ -86,7 +86,7 @@ static bool may_try_again(const struct splitting *splitting, int error) {
            (error == IKV_ERR_UNKNOWN_OUTCOME && splitting->isolates);
 }
 
-static int give(struct cli *cli, const struct node_info *node, struct splitting *splitting) {
+static int send_split(struct cli *cli, const struct node_info *node, struct splitting *splitting) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text(splitting->verb),
                                ikv_text(splitting->word)};
     ikv_reply *reply = NULL;
@@ -94,7 +94,7 @@ static int give(struct cli *cli, const struct node_info *node, struct splitting 
     int code = EXIT_OK;
     int error = ikv_node_command(cli->client, node->address, 3, words, 0, &reply);
     if (error == IKV_OK && cli_number(ikv_reply_value(reply), &child)) {
-        splitting->is_given = true;
+        splitting->is_sent = true;
         splitting->shard = (unsigned)child;
     } else if (error == IKV_OK) {
         code = cli_fail(cli, EXIT_UNKNOWN, "unexpected reply to CLUSTER %s", splitting->verb);
@@ -114,12 +114,13 @@ static bool is_alone(struct cli *cli, const struct node_info *node, struct split
     return count_slots(&splitting->slots, splitting->shard) == 1;
 }
 
-static int look(struct cli *cli, const struct cluster_info *cluster, struct splitting *splitting) {
+static int poll_split(struct cli *cli, const struct cluster_info *cluster,
+                      struct splitting *splitting) {
     const struct node_info *node = choose_node(cluster);
     if (node == NULL) {
         return EXIT_OK;
     }
-    if (splitting->is_given) {
+    if (splitting->is_sent) {
         splitting->is_done = is_done_for_all(cluster, splitting->shard) &&
                              read_slots(cli, node, &splitting->slots) &&
                              slot_map_split(&splitting->slots, splitting->shard) != NULL;
@@ -130,7 +131,7 @@ static int look(struct cli *cli, const struct cluster_info *cluster, struct spli
     }
     splitting->was_alone = splitting->isolates && is_alone(cli, node, splitting);
     splitting->is_done = splitting->was_alone;
-    return splitting->is_done ? EXIT_OK : give(cli, node, splitting);
+    return splitting->is_done ? EXIT_OK : send_split(cli, node, splitting);
 }
 
 /* --- the commands ----------------------------------------------------------------------------- */
@@ -159,8 +160,8 @@ static void print_text(struct cli *cli, const struct splitting *splitting) {
     }
 }
 
-static int fail_late(struct cli *cli, const struct splitting *splitting) {
-    if (splitting->is_given) {
+static int fail_timeout(struct cli *cli, const struct splitting *splitting) {
+    if (splitting->is_sent) {
         return cli_fail(
             cli, EXIT_NO,
             "the new shard %u is not ready yet; the split continues in the background, see "
@@ -176,15 +177,15 @@ static int follow(struct cli *cli, struct splitting *splitting, int64_t deadline
     for (;;) {
         struct cluster_info cluster;
         int code = cluster_gather(cli, &cluster);
-        code = code == EXIT_OK ? look(cli, &cluster, splitting) : code;
+        code = code == EXIT_OK ? poll_split(cli, &cluster, splitting) : code;
         cluster_free(&cluster);
         if (code != EXIT_OK || splitting->is_done) {
             return code;
         }
         if ((int64_t)clock_monotonic_ms() >= deadline_ms || cli_interrupted) {
-            return fail_late(cli, splitting);
+            return fail_timeout(cli, splitting);
         }
-        clock_sleep_ms(LOOK_MS);
+        clock_sleep_ms(POLL_MS);
     }
 }
 

@@ -10,8 +10,8 @@
 #include "os/clock.h"
 
 enum {
-    NODE_TIMEOUT_MS = 2000, /* a slower node is treated as down */
-    REPORT_OLD_MS = 2000    /* nodes exchange reports every second */
+    NODE_TIMEOUT_MS = 2000,  /* a slower node is treated as down */
+    REPORT_MAX_AGE_MS = 2000 /* nodes exchange reports every second */
 };
 
 struct gathering {
@@ -19,21 +19,21 @@ struct gathering {
     pthread_mutex_t mutex;
     pthread_cond_t answered;
     unsigned n_open;
-    bool is_refused;    /* the user lacks permission */
-    bool takes_hearsay; /* accept reports that a node relays for its peers */
+    bool is_refused;      /* the user lacks permission */
+    bool accepts_relayed; /* accept reports that a node relays for its peers */
 };
 
 /* A health request to one node, or to any node. */
-struct question {
+struct query {
     struct gathering *gathering;
     struct node_info *node; /* NULL: any */
-    bool is_asked;
+    bool is_queried;
 };
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
 /* Uses the node ID in the report, because an unexpected node may have answered at the address. */
-static void take_text(const struct cluster_info *cluster, struct slice text, bool is_reached) {
+static void parse_text(const struct cluster_info *cluster, struct slice text, bool is_reached) {
     struct node_info *fresh = mem_zalloc(1, sizeof *fresh);
     node_info_parse(fresh, text);
     struct node_info *node = cluster_find_node(cluster, fresh->id);
@@ -52,7 +52,7 @@ static void take_text(const struct cluster_info *cluster, struct slice text, boo
 
 /* Processes a CLUSTER HEALTH reply. A node's direct answer takes precedence over relayed
  * reports. */
-static void take_health(const struct gathering *gathering, const ikv_value *value) {
+static void parse_health(const struct gathering *gathering, const ikv_value *value) {
     const struct cluster_info *cluster = gathering->cluster;
     const ikv_value *nodes = cli_field(value, "nodes");
     uint64_t self = cli_field_number(value, "self");
@@ -63,42 +63,42 @@ static void take_health(const struct gathering *gathering, const ikv_value *valu
         const struct node_info *node = cluster_find_node(cluster, id);
         int64_t age_ms = -1;
         bool is_fresh = report != NULL && age != NULL && cli_number(age, &age_ms) && age_ms >= 0 &&
-                        age_ms <= REPORT_OLD_MS;
+                        age_ms <= REPORT_MAX_AGE_MS;
         if (is_fresh && node != NULL && !node->is_reached &&
-            (id == self || gathering->takes_hearsay)) {
-            take_text(cluster, cli_slice(report), id == self);
+            (id == self || gathering->accepts_relayed)) {
+            parse_text(cluster, cli_slice(report), id == self);
         }
     }
 }
 
 /* --- asking ----------------------------------------------------------------------------------- */
 
-static void take_failure(struct question *question, int error, const char *said) {
-    struct node_info *node = question->node;
-    question->gathering->is_refused |= error == IKV_ERR_PERMISSION;
+static void record_failure(struct query *query, int error, const char *reply_text) {
+    struct node_info *node = query->node;
+    query->gathering->is_refused |= error == IKV_ERR_PERMISSION;
     if (node != NULL) {
         snprintf(node->reason, sizeof node->reason, "%s",
-                 said[0] != '\0' ? said : ikv_strerror(error));
+                 reply_text[0] != '\0' ? reply_text : ikv_strerror(error));
     }
 }
 
-static void take_answer(void *data, ikv_reply *reply) {
-    struct question *question = data;
-    struct gathering *gathering = question->gathering;
+static void on_reply(void *data, ikv_reply *reply) {
+    struct query *query = data;
+    struct gathering *gathering = query->gathering;
     int error = ikv_reply_error(reply);
     pthread_mutex_lock(&gathering->mutex);
     if (error == IKV_OK) {
-        take_health(gathering, ikv_reply_value(reply));
+        parse_health(gathering, ikv_reply_value(reply));
     } else {
-        take_failure(question, error, ikv_reply_message(reply));
+        record_failure(query, error, ikv_reply_message(reply));
     }
     gathering->n_open--;
     pthread_cond_signal(&gathering->answered);
     pthread_mutex_unlock(&gathering->mutex);
 }
 
-/* Sends all requests with `is_asked` concurrently, and waits for the replies. */
-static void ask(struct cli *cli, struct gathering *gathering, struct question *questions) {
+/* Sends all requests with `is_queried` concurrently, and waits for the replies. */
+static void send_queries(struct cli *cli, struct gathering *gathering, struct query *queries) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("HEALTH")};
     unsigned n = gathering->cluster->n_nodes + 1;
     int64_t timeout_ms =
@@ -106,15 +106,15 @@ static void ask(struct cli *cli, struct gathering *gathering, struct question *q
     /* The lock is held while sending, because a reply can update nodes that were not asked yet. */
     pthread_mutex_lock(&gathering->mutex);
     for (unsigned i = 0; i < n; i++) {
-        const char *address = questions[i].node != NULL ? questions[i].node->address : NULL;
-        int error = questions[i].is_asked
+        const char *address = queries[i].node != NULL ? queries[i].node->address : NULL;
+        int error = queries[i].is_queried
                         ? ikv_node_command_async(cli->client, address, 2, words,
-                                                 (uint32_t)timeout_ms, take_answer, &questions[i])
+                                                 (uint32_t)timeout_ms, on_reply, &queries[i])
                         : IKV_OK;
         if (error != IKV_OK) {
-            take_failure(&questions[i], error, "");
+            record_failure(&queries[i], error, "");
         }
-        gathering->n_open += questions[i].is_asked && error == IKV_OK;
+        gathering->n_open += queries[i].is_queried && error == IKV_OK;
     }
     while (gathering->n_open > 0) {
         pthread_cond_wait(&gathering->answered, &gathering->mutex);
@@ -156,7 +156,7 @@ static int compare_listed(const void *a, const void *b) {
     return (first->id > second->id) - (first->id < second->id);
 }
 
-static bool take_nodes(struct cluster_info *cluster, const ikv_value *map) {
+static bool parse_nodes(struct cluster_info *cluster, const ikv_value *map) {
     const ikv_value *more = cli_field(map, "more_nodes");
     struct listed list[INFO_NODES];
     unsigned n = 0;
@@ -184,7 +184,7 @@ static bool take_nodes(struct cluster_info *cluster, const ikv_value *map) {
 bool cluster_parse_topology(struct cluster_info *cluster, const ikv_value *map) {
     const ikv_value *name = cli_field(map, "cluster");
     uint64_t n_shards = cli_field_number(map, "shards");
-    if (name == NULL || n_shards == 0 || n_shards > INFO_SHARDS || !take_nodes(cluster, map)) {
+    if (name == NULL || n_shards == 0 || n_shards > INFO_SHARDS || !parse_nodes(cluster, map)) {
         return false;
     }
     struct slice text = cli_slice(name);
@@ -194,7 +194,7 @@ bool cluster_parse_topology(struct cluster_info *cluster, const ikv_value *map) 
     return true;
 }
 
-static int learn_topology(struct cli *cli, struct cluster_info *cluster) {
+static int fetch_topology(struct cli *cli, struct cluster_info *cluster) {
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("TOPOLOGY")};
     ikv_reply *reply = NULL;
     int code = cli_call_node(cli, 2, words, &reply);
@@ -207,27 +207,27 @@ static int learn_topology(struct cli *cli, struct cluster_info *cluster) {
 
 /* Asks each node for its own report, and then asks the others about any unreachable node. Returns
  * false if the user lacks permission. */
-static bool ask_nodes(struct cli *cli, struct cluster_info *cluster) {
+static bool query_nodes(struct cli *cli, struct cluster_info *cluster) {
     struct gathering gathering = {.cluster = cluster};
-    struct question questions[INFO_NODES + 1];
+    struct query queries[INFO_NODES + 1];
     unsigned n_reached = 0;
     pthread_mutex_init(&gathering.mutex, NULL);
     pthread_cond_init(&gathering.answered, NULL);
     for (unsigned i = 0; i <= cluster->n_nodes; i++) {
         struct node_info *node = i < cluster->n_nodes ? &cluster->nodes[i] : NULL;
-        questions[i] = (struct question){
-            .gathering = &gathering, .node = node, .is_asked = i < cluster->n_nodes};
+        queries[i] = (struct query){
+            .gathering = &gathering, .node = node, .is_queried = i < cluster->n_nodes};
     }
-    ask(cli, &gathering, questions);
+    send_queries(cli, &gathering, queries);
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         struct node_info *node = &cluster->nodes[i];
         n_reached += node->is_reached;
-        questions[i].is_asked = node->is_reached;
+        queries[i].is_queried = node->is_reached;
     }
     if (n_reached < cluster->n_nodes) {
-        questions[cluster->n_nodes].is_asked = n_reached == 0;
-        gathering.takes_hearsay = true; /* reports relayed before the wait are stale */
-        ask(cli, &gathering, questions);
+        queries[cluster->n_nodes].is_queried = n_reached == 0;
+        gathering.accepts_relayed = true; /* reports relayed before the wait are stale */
+        send_queries(cli, &gathering, queries);
     }
     pthread_cond_destroy(&gathering.answered);
     pthread_mutex_destroy(&gathering.mutex);
@@ -236,8 +236,8 @@ static bool ask_nodes(struct cli *cli, struct cluster_info *cluster) {
 
 int cluster_gather(struct cli *cli, struct cluster_info *cluster) {
     *cluster = (struct cluster_info){.now_s = (uint64_t)clock_wall_s()};
-    int code = learn_topology(cli, cluster);
-    if (code == EXIT_OK && !ask_nodes(cli, cluster)) {
+    int code = fetch_topology(cli, cluster);
+    if (code == EXIT_OK && !query_nodes(cli, cluster)) {
         code = cli_fail(
             cli, EXIT_REFUSED,
             "a project token cannot read the cluster status; use --user and --secret-file");
@@ -262,12 +262,12 @@ bool cluster_takes_part(const struct cluster_info *cluster, const struct node_in
 static enum membership membership_of(const struct cluster_info *cluster,
                                      const struct shard_info *shard,
                                      const struct member_info *member) {
-    enum { BEHIND_MAX = 1000 };
+    enum { LAG_MAX = 1000 };
     if (member->votes) {
         return MEMBERSHIP_VOTER;
     }
     /* A member with an empty log may have just been added again. */
-    if (member->behind > BEHIND_MAX || member->behind >= shard->commit) {
+    if (member->behind > LAG_MAX || member->behind >= shard->commit) {
         return MEMBERSHIP_STANDBY;
     }
     return cluster_is_reader(cluster, member->id) ? MEMBERSHIP_READER

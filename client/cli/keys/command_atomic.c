@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "client/cli/commands.h"
 
-static int print_unmet(struct cli *cli, int64_t number) {
+static int print_failed_check(struct cli *cli, int64_t number) {
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_bool(&cli->out, "done", false);
@@ -42,7 +42,7 @@ static void print_part(struct cli *cli, const ikv_value *part) {
 
 static int print_parts(struct cli *cli, const ikv_value *parts) {
     if (parts->type == IKV_INTEGER) {
-        return print_unmet(cli, parts->integer);
+        return print_failed_check(cli, parts->integer);
     }
     if (cli->json) {
         json_open(&cli->out, NULL, '{');

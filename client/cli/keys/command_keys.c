@@ -87,7 +87,7 @@ static void print_value(struct cli *cli, const struct buffer *key, struct slice 
     cli_json_close(cli);
 }
 
-static int print_got(struct cli *cli, const struct buffer *key, const ikv_reply *reply) {
+static int print_get_reply(struct cli *cli, const struct buffer *key, const ikv_reply *reply) {
     const ikv_value *value = ikv_reply_value(reply);
     if (value->type != IKV_NIL) {
         print_value(cli, key, cli_slice(value));
@@ -97,25 +97,25 @@ static int print_got(struct cli *cli, const struct buffer *key, const ikv_reply 
 }
 
 int run_get(struct cli *cli, const struct arguments *arguments) {
-    return query_key(cli, arguments, "GET", print_got);
+    return query_key(cli, arguments, "GET", print_get_reply);
 }
 
 /* --- set -------------------------------------------------------------------------------------- */
 
-enum { SET_WORDS = 8, NUMBER_SIZE = 24 };
+enum { SET_ARGUMENTS = 8, NUMBER_SIZE = 24 };
 
-struct set_words {
-    ikv_bytes argv[SET_WORDS];
+struct set_arguments {
+    ikv_bytes argv[SET_ARGUMENTS];
     size_t argc;
     char ttl[NUMBER_SIZE];
 };
 
-static void add(struct set_words *words, const char *text) {
+static void add(struct set_arguments *words, const char *text) {
     words->argv[words->argc++] = ikv_text(text);
 }
 
 static int add_expiry(const struct cli *cli, const struct arguments *arguments,
-                      struct set_words *words) {
+                      struct set_arguments *words) {
     const char *ttl = argument_option(arguments, "ttl");
     bool keeps = argument_option(arguments, "keep-ttl") != NULL;
     int64_t ttl_ms = 0;
@@ -139,7 +139,7 @@ static int add_expiry(const struct cli *cli, const struct arguments *arguments,
 }
 
 static int add_condition(const struct cli *cli, const struct arguments *arguments,
-                         struct set_words *words) {
+                         struct set_arguments *words) {
     bool missing = argument_option(arguments, "if-missing") != NULL;
     bool exists = argument_option(arguments, "if-exists") != NULL;
     const char *version = argument_option(arguments, "if-version");
@@ -193,7 +193,7 @@ static int print_stored(struct cli *cli, const ikv_reply *reply) {
 int run_set(struct cli *cli, const struct arguments *arguments) {
     struct buffer key = {0};
     struct buffer value = {0};
-    struct set_words words = {.argc = 3};
+    struct set_arguments words = {.argc = 3};
     ikv_reply *reply = NULL;
     int code = read_first_key(cli, arguments, &key);
     code = code == EXIT_OK ? add_expiry(cli, arguments, &words) : code;

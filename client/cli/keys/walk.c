@@ -1,9 +1,9 @@
 #include "client/cli/keys/walk.h"
 
-enum { PORTION = 1000 };
+enum { PAGE_KEYS = 1000 };
 
-static int tell(struct cli *cli, struct walk *walk, const ikv_value *keys,
-                int (*each)(void *data, struct slice key), void *data) {
+static int visit_page(struct cli *cli, struct walk *walk, const ikv_value *keys,
+                      int (*each)(void *data, struct slice key), void *data) {
     struct slice before = slice_make(NULL, 0);
     for (size_t i = 0; i < keys->size; i++) {
         struct slice key = cli_slice(&keys->elements[i]);
@@ -32,13 +32,13 @@ int walk_next(struct cli *cli, struct walk *walk, int (*each)(void *data, struct
     ikv_reply *reply = NULL;
     uint64_t next = 0;
     int error = ikv_list(cli->project, ikv_bytes_of(walk->prefix.data, walk->prefix.size),
-                         walk->cursor, PORTION, 0, &next, &reply);
+                         walk->cursor, PAGE_KEYS, 0, &next, &reply);
     if (error != IKV_OK) {
         int code = cli_fail_reply(cli, error, reply, NULL);
         ikv_reply_free(reply);
         return code;
     }
-    int code = tell(cli, walk, ikv_reply_value(reply), each, data);
+    int code = visit_page(cli, walk, ikv_reply_value(reply), each, data);
     ikv_reply_free(reply);
     walk->cursor = next;
     walk->is_done = next == 0;

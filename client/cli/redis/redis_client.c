@@ -75,8 +75,8 @@ void redis_client_add_text(struct redis_client *client, const char *words) {
 }
 
 /* Takes a reply from the input buffer. *reply is NULL if none is complete. */
-static enum error_code take_reply(struct redis_client *client, redisReply **reply,
-                                  struct error *error) {
+static enum error_code parse_reply(struct redis_client *client, redisReply **reply,
+                                   struct error *error) {
     redisReader *reader = client->context->reader;
     enum tls_status status = TLS_MORE;
     char bytes[CHUNK_SIZE];
@@ -98,7 +98,7 @@ enum error_code redis_client_reply(struct redis_client *client, redisReply **rep
     *reply = NULL;
     enum error_code code = send_all(client, error);
     while (code == ERROR_NONE) {
-        code = take_reply(client, reply, error);
+        code = parse_reply(client, reply, error);
         if (code != ERROR_NONE || *reply != NULL) {
             break;
         }
@@ -112,10 +112,10 @@ enum error_code redis_client_poll(struct redis_client *client, int wait_ms, redi
     struct pollfd handle = {.fd = client->context->fd, .events = POLLIN};
     *reply = NULL;
     enum error_code code = send_all(client, error);
-    code = code == ERROR_NONE ? take_reply(client, reply, error) : code;
+    code = code == ERROR_NONE ? parse_reply(client, reply, error) : code;
     while (code == ERROR_NONE && *reply == NULL && poll(&handle, 1, wait_ms) > 0) {
         code = receive(client, error);
-        code = code == ERROR_NONE ? take_reply(client, reply, error) : code;
+        code = code == ERROR_NONE ? parse_reply(client, reply, error) : code;
     }
     return code;
 }

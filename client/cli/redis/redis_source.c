@@ -44,7 +44,7 @@ enum error_code redis_source_count(struct redis_source *source, uint64_t *count,
 }
 
 /* Whether an INFO section contains the line. Returns false if the command fails. */
-static bool info_says(struct redis_source *source, const char *section, const char *line) {
+static bool info_contains(struct redis_source *source, const char *section, const char *line) {
     redisReply *reply;
     if (redis_client_call(&source->data, section, &reply, NULL) != ERROR_NONE) {
         return false;
@@ -55,11 +55,11 @@ static bool info_says(struct redis_source *source, const char *section, const ch
 }
 
 const char *redis_source_warning(struct redis_source *source) {
-    if (info_says(source, "INFO cluster", "cluster_enabled:1")) {
+    if (info_contains(source, "INFO cluster", "cluster_enabled:1")) {
         return "is a node of a Redis Cluster and has only some of its keys: import from each "
                "primary";
     }
-    if (info_says(source, "INFO replication", "role:slave")) {
+    if (info_contains(source, "INFO replication", "role:slave")) {
         return "is a replica: changes that it has not received from its primary are not copied";
     }
     return NULL;
@@ -100,7 +100,7 @@ enum error_code redis_source_follow(struct redis_source *source, const struct re
 
 static void note_keys(struct redis_source *source, const redisReply *keys) {
     if (keys->type != REDIS_REPLY_ARRAY) {
-        source->was_emptied = true;
+        source->was_flushed = true;
         return;
     }
     for (size_t i = 0; i < keys->elements; i++) {
@@ -112,7 +112,7 @@ static void note_keys(struct redis_source *source, const redisReply *keys) {
 }
 
 /* ["message", channel, keys], or ["pong", ""]. */
-static void take_message(struct redis_source *source, const redisReply *message) {
+static void parse_message(struct redis_source *source, const redisReply *message) {
     if (message->type != REDIS_REPLY_ARRAY || message->elements < 2) {
         return;
     }
@@ -131,7 +131,7 @@ enum error_code redis_source_listen(struct redis_source *source, int wait_ms, st
         if (code != ERROR_NONE || message == NULL) {
             return code;
         }
-        take_message(source, message);
+        parse_message(source, message);
         freeReplyObject(message);
         wait_ms = 0;
     }
@@ -146,7 +146,7 @@ enum error_code redis_source_ping(struct redis_source *source, struct error *err
     return code;
 }
 
-enum error_code redis_source_settle(struct redis_source *source, struct error *error) {
+enum error_code redis_source_sync(struct redis_source *source, struct error *error) {
     uint64_t before = source->n_pongs;
     enum error_code code = ERROR_NONE;
     redis_client_add_text(&source->feed, "PING");
@@ -154,7 +154,7 @@ enum error_code redis_source_settle(struct redis_source *source, struct error *e
         redisReply *message;
         code = redis_client_reply(&source->feed, &message, error);
         if (code == ERROR_NONE) {
-            take_message(source, message);
+            parse_message(source, message);
             freeReplyObject(message);
         }
     }
@@ -195,7 +195,7 @@ enum error_code redis_source_scan(struct redis_source *source, redisReply **keys
 
 /* --- values ----------------------------------------------------------------------------------- */
 
-static void ask(struct redis_source *source, const char *command, struct slice key) {
+static void queue_command(struct redis_source *source, const char *command, struct slice key) {
     struct slice words[] = {slice_of(command), key};
     redis_client_add(&source->data, 2, words);
 }
@@ -217,8 +217,8 @@ static enum redis_kind kind_named(struct slice name) {
     return REDIS_OTHER;
 }
 
-static enum error_code take_size(struct redis_item *item, const redisReply *reply,
-                                 struct error *error) {
+static enum error_code parse_size(struct redis_item *item, const redisReply *reply,
+                                  struct error *error) {
     if (has_prefix(reply, "WRONGTYPE")) {
         item->kind = REDIS_OTHER;
         return ERROR_NONE;
@@ -231,8 +231,8 @@ static enum error_code take_size(struct redis_item *item, const redisReply *repl
     return ERROR_NONE;
 }
 
-static enum error_code take_kind(struct redis_item *item, const redisReply *reply,
-                                 struct error *error) {
+static enum error_code parse_kind(struct redis_item *item, const redisReply *reply,
+                                  struct error *error) {
     if (reply->type != REDIS_REPLY_STATUS) {
         return refuse("TYPE", reply, error);
     }
@@ -243,15 +243,15 @@ static enum error_code take_kind(struct redis_item *item, const redisReply *repl
 }
 
 /* Sends a command for all items of one kind, then takes the answers. */
-static enum error_code ask_all(struct redis_source *source, const char *command,
-                               enum redis_kind kind, struct redis_item *items, size_t count,
-                               enum error_code (*take)(struct redis_item *, const redisReply *,
-                                                       struct error *),
-                               struct error *error) {
+static enum error_code query_items(struct redis_source *source, const char *command,
+                                   enum redis_kind kind, struct redis_item *items, size_t count,
+                                   enum error_code (*parse)(struct redis_item *, const redisReply *,
+                                                            struct error *),
+                                   struct error *error) {
     enum error_code code = ERROR_NONE;
     for (size_t i = 0; i < count; i++) {
         if (items[i].kind == kind) {
-            ask(source, command, items[i].entry.key);
+            queue_command(source, command, items[i].entry.key);
         }
     }
     for (size_t i = 0; i < count && code == ERROR_NONE; i++) {
@@ -261,7 +261,7 @@ static enum error_code ask_all(struct redis_source *source, const char *command,
         }
         code = redis_client_reply(&source->data, &reply, error);
         if (code == ERROR_NONE) {
-            code = take(&items[i], reply, error);
+            code = parse(&items[i], reply, error);
             freeReplyObject(reply);
         }
     }
@@ -274,13 +274,15 @@ enum error_code redis_source_measure(struct redis_source *source, struct redis_i
         size_t size = items[i].entry.key.size;
         items[i].kind = size == 0 || size > LIMIT_KEY_SIZE ? REDIS_BAD_KEY : REDIS_STRING;
     }
-    enum error_code code = ask_all(source, "STRLEN", REDIS_STRING, items, count, take_size, error);
-    return code == ERROR_NONE ? ask_all(source, "TYPE", REDIS_OTHER, items, count, take_kind, error)
-                              : code;
+    enum error_code code =
+        query_items(source, "STRLEN", REDIS_STRING, items, count, parse_size, error);
+    return code == ERROR_NONE
+               ? query_items(source, "TYPE", REDIS_OTHER, items, count, parse_kind, error)
+               : code;
 }
 
-static enum error_code take_value(struct redis_source *source, struct redis_item *item,
-                                  struct error *error) {
+static enum error_code receive_value(struct redis_source *source, struct redis_item *item,
+                                     struct error *error) {
     redisReply *left = NULL;
     enum error_code code = redis_client_reply(&source->data, &item->reply, error);
     code = code == ERROR_NONE ? redis_client_reply(&source->data, &left, error) : code;
@@ -310,13 +312,13 @@ enum error_code redis_source_read(struct redis_source *source, struct redis_item
     enum error_code code = ERROR_NONE;
     for (size_t i = 0; i < count; i++) {
         if (items[i].kind == REDIS_STRING) {
-            ask(source, "GET", items[i].entry.key);
-            ask(source, "PTTL", items[i].entry.key);
+            queue_command(source, "GET", items[i].entry.key);
+            queue_command(source, "PTTL", items[i].entry.key);
         }
     }
     for (size_t i = 0; i < count && code == ERROR_NONE; i++) {
         if (items[i].kind == REDIS_STRING) {
-            code = take_value(source, &items[i], error);
+            code = receive_value(source, &items[i], error);
         }
     }
     return code;

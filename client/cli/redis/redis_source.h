@@ -13,7 +13,7 @@
 #include "client/cli/redis/redis_client.h"
 #include "formats/entries.h"
 
-enum { SOURCE_PORTION = 1000 };
+enum { SOURCE_BATCH_KEYS = 1000 };
 
 struct redis_source {
     struct redis_client data;
@@ -21,7 +21,7 @@ struct redis_source {
     struct slice pattern;     /* selects keys; empty selects all */
     struct buffer cursor;     /* of the scan */
     struct key_set changed;   /* reported keys that the caller has not taken yet */
-    bool was_emptied;         /* by FLUSHALL or FLUSHDB, which report no key names */
+    bool was_flushed;         /* by FLUSHALL or FLUSHDB, which report no key names */
     uint64_t n_pongs;
 };
 
@@ -66,12 +66,12 @@ enum error_code redis_source_listen(struct redis_source *source, int wait_ms, st
  * because servers close idle connections. */
 enum error_code redis_source_ping(struct redis_source *source, struct error *error);
 /* Waits until `changed` includes every key that was written before this call. */
-enum error_code redis_source_settle(struct redis_source *source, struct error *error);
+enum error_code redis_source_sync(struct redis_source *source, struct error *error);
 
 /* Returns the next keys as an array that the caller frees. *is_last marks the end of the scan. */
 enum error_code redis_source_scan(struct redis_source *source, redisReply **keys, bool *is_last,
                                   struct error *error);
-/* Fills kind and size of up to SOURCE_PORTION items. */
+/* Fills kind and size of up to SOURCE_BATCH_KEYS items. */
 enum error_code redis_source_measure(struct redis_source *source, struct redis_item *items,
                                      size_t count, struct error *error);
 /* Reads the values and TTLs of the string items, some of which may have been deleted since. Call

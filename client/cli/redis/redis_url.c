@@ -74,16 +74,16 @@ enum error_code redis_url_parse(const char *text, struct redis_url *url, struct 
     *url = (struct redis_url){.has_tls = scheme == REDISS};
     struct slice rest = slice_of(text + (scheme != SCHEMES ? strlen(schemes[scheme]) : 0));
     struct slice login = login_of(rest);
-    bool good = scheme != SCHEMES;
-    if (good && login.size > 0) {
-        good = url_decode_login(slice_make(login.data, login.size - 1), url->user, sizeof url->user,
-                                url->password, sizeof url->password);
+    bool ok = scheme != SCHEMES;
+    if (ok && login.size > 0) {
+        ok = url_decode_login(slice_make(login.data, login.size - 1), url->user, sizeof url->user,
+                              url->password, sizeof url->password);
         rest = slice_make(rest.data + login.size, rest.size - login.size);
     }
     bool is_unknown = false;
-    struct slice place = slice_cut(&rest, '?');
-    good = good && (scheme == UNIX ? read_socket(place, url) : read_server(place, url)) &&
-           read_query(rest, url, &is_unknown);
+    struct slice location = slice_cut(&rest, '?');
+    ok = ok && (scheme == UNIX ? read_socket(location, url) : read_server(location, url)) &&
+         read_query(rest, url, &is_unknown);
     char port[8];
     snprintf(port, sizeof port, ":%u", url->port);
     snprintf(url->label, sizeof url->label, "%s%s/%" PRIu32, url->host, url->is_socket ? "" : port,
@@ -92,7 +92,7 @@ enum error_code redis_url_parse(const char *text, struct redis_url *url, struct 
         return error_set(error, ERROR_INVALID,
                          "the only query parameter that a Redis URL supports is db=DB");
     }
-    if (!good) {
+    if (!ok) {
         return error_set(
             error, ERROR_INVALID,
             "expected redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// with TLS, or "

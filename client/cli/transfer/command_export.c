@@ -21,7 +21,7 @@ struct target {
     char *temporary; /* in the same directory as `path` */
 };
 
-struct exporting {
+struct export_job {
     struct cli *cli;
     struct cli_runner runner;
     struct exporter exporter;
@@ -49,7 +49,7 @@ static int open_target(const struct cli *cli, struct target *target, const char 
 }
 
 /* Returns the default permissions of a new file, which replace the temporary file's 0600. */
-static mode_t usual_mode(void) {
+static mode_t default_file_mode(void) {
     mode_t mask = umask(0);
     umask(mask);
     return 0666 & ~mask;
@@ -59,7 +59,7 @@ static int finish_target(struct cli *cli, struct target *target) {
     if (target->path == NULL) {
         return EXIT_OK;
     }
-    if (fchmod(target->file, usual_mode()) != 0 || fs_sync(target->file) != 0 ||
+    if (fchmod(target->file, default_file_mode()) != 0 || fs_sync(target->file) != 0 ||
         fs_rename(target->temporary, target->path) != 0) {
         return cli_fail(cli, EXIT_LOCAL, "cannot write %s: %s", target->path, strerror(errno));
     }
@@ -81,33 +81,33 @@ static void close_target(struct target *target) {
 
 /* --- the entries ------------------------------------------------------------------------------ */
 
-static void update_progress(struct exporting *exporting) {
-    exporting->state.count = exporting->exporter.n_keys;
-    exporting->state.done = exporting->exporter.n_keys;
-    exporting->state.bytes = exporting->exporter.bytes;
-    progress_tell(&exporting->progress, &exporting->state);
+static void update_progress(struct export_job *export_job) {
+    export_job->state.count = export_job->exporter.n_keys;
+    export_job->state.done = export_job->exporter.n_keys;
+    export_job->state.bytes = export_job->exporter.bytes;
+    progress_update(&export_job->progress, &export_job->state);
 }
 
 static int write_output(void *data, struct slice bytes) {
-    struct exporting *exporting = data;
-    update_progress(exporting);
-    return fs_write(exporting->target.file, bytes) == 0
+    struct export_job *export_job = data;
+    update_progress(export_job);
+    return fs_write(export_job->target.file, bytes) == 0
                ? EXIT_OK
-               : cli_fail(exporting->cli, EXIT_LOCAL, "cannot write the export: %s",
+               : cli_fail(export_job->cli, EXIT_LOCAL, "cannot write the export: %s",
                           strerror(errno));
 }
 
 static int fail_entry(void *data, bool is_reply, struct slice message) {
-    const struct exporting *exporting = data;
-    return cli_fail(exporting->cli, is_reply ? EXIT_REFUSED : EXIT_LOCAL, "%s%.*s",
+    const struct export_job *export_job = data;
+    return cli_fail(export_job->cli, is_reply ? EXIT_REFUSED : EXIT_LOCAL, "%s%.*s",
                     is_reply ? "cannot read a key for the export: " : "", (int)message.size,
                     (const char *)message.data);
 }
 
 static int after_batch(void *data) {
-    struct exporting *exporting = data;
-    update_progress(exporting);
-    return cli_interrupted ? cli_fail(exporting->cli, EXIT_INTERRUPTED, "interrupted") : EXIT_OK;
+    struct export_job *export_job = data;
+    update_progress(export_job);
+    return cli_interrupted ? cli_fail(export_job->cli, EXIT_INTERRUPTED, "interrupted") : EXIT_OK;
 }
 
 static const struct exporter_callbacks callbacks = {write_output, fail_entry, after_batch};
@@ -116,39 +116,39 @@ static int add_key(void *exporter, struct slice key) {
     return exporter_add(exporter, key, 0);
 }
 
-static int export_keys(struct exporting *exporting, const char *prefix) {
+static int export_keys(struct export_job *export_job, const char *prefix) {
     struct walk walk = {.prefix = slice_of(prefix)};
     int code = EXIT_OK;
-    exporter_begin(&exporting->exporter);
+    exporter_begin(&export_job->exporter);
     while (code == EXIT_OK && !walk.is_done) {
-        code = walk_next(exporting->cli, &walk, add_key, &exporting->exporter);
+        code = walk_next(export_job->cli, &walk, add_key, &export_job->exporter);
     }
     walk_free(&walk);
-    code = code == EXIT_OK ? exporter_finish(&exporting->exporter) : code;
-    return code == EXIT_OK ? finish_target(exporting->cli, &exporting->target) : code;
+    code = code == EXIT_OK ? exporter_finish(&export_job->exporter) : code;
+    return code == EXIT_OK ? finish_target(export_job->cli, &export_job->target) : code;
 }
 
 /* The format that each file extension implies. ENTRIES_AUTO marks those that export cannot
  * write. */
 static const struct {
     const char *suffix;
-    enum entries_form form;
+    enum entries_format format;
 } suffixes[] = {{".jsonl", ENTRIES_LINES}, {".ndjson", ENTRIES_LINES}, {".csv", ENTRIES_TABLE},
                 {".tsv", ENTRIES_AUTO},    {".sql", ENTRIES_AUTO},     {".xls", ENTRIES_AUTO},
                 {".xlsx", ENTRIES_AUTO},   {".ods", ENTRIES_AUTO},     {".xml", ENTRIES_AUTO},
                 {".yaml", ENTRIES_AUTO},   {".yml", ENTRIES_AUTO},     {".gz", ENTRIES_AUTO},
                 {".zst", ENTRIES_AUTO},    {".zip", ENTRIES_AUTO}};
 
-static int form_of_name(const struct cli *cli, const char *path, enum entries_form *form) {
+static int format_of_path(const struct cli *cli, const char *path, enum entries_format *format) {
     size_t size = strlen(path);
-    *form = ENTRIES_OBJECT;
+    *format = ENTRIES_OBJECT;
     for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
         size_t suffix = strlen(suffixes[i].suffix);
         if (size >= suffix && strcasecmp(path + size - suffix, suffixes[i].suffix) == 0) {
-            *form = suffixes[i].form;
+            *format = suffixes[i].format;
         }
     }
-    return *form != ENTRIES_AUTO
+    return *format != ENTRIES_AUTO
                ? EXIT_OK
                : cli_fail(
                      cli, EXIT_USAGE,
@@ -156,35 +156,35 @@ static int form_of_name(const struct cli *cli, const char *path, enum entries_fo
                      path);
 }
 
-static int choose_form(const struct cli *cli, const struct arguments *arguments,
-                       enum entries_form *form) {
+static int choose_format(const struct cli *cli, const struct arguments *arguments,
+                         enum entries_format *format) {
     const char *path = arguments->n_words > 0 ? arguments->words[0] : "-";
     const char *text = argument_option(arguments, "format");
     if (text == NULL) {
-        return form_of_name(cli, path, form);
+        return format_of_path(cli, path, format);
     }
-    *form = strcmp(text, "lines") == 0 ? ENTRIES_LINES
-            : strcmp(text, "csv") == 0 ? ENTRIES_TABLE
-                                       : ENTRIES_OBJECT;
-    return *form != ENTRIES_OBJECT || strcmp(text, "object") == 0
+    *format = strcmp(text, "lines") == 0 ? ENTRIES_LINES
+              : strcmp(text, "csv") == 0 ? ENTRIES_TABLE
+                                         : ENTRIES_OBJECT;
+    return *format != ENTRIES_OBJECT || strcmp(text, "object") == 0
                ? EXIT_OK
                : cli_fail(cli, EXIT_USAGE, "--format must be object, lines or csv, not '%s'", text);
 }
 
-static void report(struct exporting *exporting, const char *path) {
-    struct cli *cli = exporting->cli;
-    if (exporting->exporter.n_dropped_expiries > 0) {
+static void report(struct export_job *export_job, const char *path) {
+    struct cli *cli = export_job->cli;
+    if (export_job->exporter.n_dropped_expiries > 0) {
         cli_note(cli,
                  "invoke-kv: %llu keys have an expiry, which this format cannot store; --format "
                  "lines keeps it",
-                 (unsigned long long)exporting->exporter.n_dropped_expiries);
+                 (unsigned long long)export_job->exporter.n_dropped_expiries);
     }
-    if (cli->json && exporting->target.path != NULL) {
+    if (cli->json && export_job->target.path != NULL) {
         json_open(&cli->out, NULL, '{');
         json_put_text(&cli->out, "file", path);
-        json_put_unsigned(&cli->out, "exported", exporting->state.count);
-        json_put_unsigned(&cli->out, "bytes", exporting->state.bytes);
-        json_put_unsigned(&cli->out, "expiries_left_out", exporting->exporter.n_dropped_expiries);
+        json_put_unsigned(&cli->out, "exported", export_job->state.count);
+        json_put_unsigned(&cli->out, "bytes", export_job->state.bytes);
+        json_put_unsigned(&cli->out, "expiries_left_out", export_job->exporter.n_dropped_expiries);
         cli_json_close(cli);
     }
 }
@@ -198,7 +198,7 @@ static uint64_t count_keys(struct cli *cli, const char *prefix) {
 }
 
 /* Puts the export in the audit log. Servers of earlier releases lack the command. */
-static int announce(struct cli *cli) {
+static int audit_export(struct cli *cli) {
     const ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("BEGIN-EXPORT")};
     ikv_reply *reply = NULL;
     int error = ikv_command(cli->project, 2, words, 0, &reply);
@@ -212,34 +212,34 @@ static int announce(struct cli *cli) {
 int run_export(struct cli *cli, const struct arguments *arguments) {
     const char *path = arguments->n_words > 0 ? arguments->words[0] : NULL;
     const char *prefix = argument_option(arguments, "prefix");
-    struct exporting *exporting = mem_zalloc(1, sizeof *exporting);
-    exporting->cli = cli;
-    cli_runner_init(&exporting->runner, cli, true);
-    exporting->runner.context = "cannot read the keys to export";
-    exporting->exporter = (struct exporter){
-        .runner = &exporting->runner.base, .callbacks = &callbacks, .data = exporting};
+    struct export_job *export_job = mem_zalloc(1, sizeof *export_job);
+    export_job->cli = cli;
+    cli_runner_init(&export_job->runner, cli, true);
+    export_job->runner.context = "cannot read the keys to export";
+    export_job->exporter = (struct exporter){
+        .runner = &export_job->runner.base, .callbacks = &callbacks, .data = export_job};
     prefix = prefix != NULL ? prefix : "";
-    int code = choose_form(cli, arguments, &exporting->exporter.form);
+    int code = choose_format(cli, arguments, &export_job->exporter.format);
     if (code == EXIT_OK) {
-        code = progress_start(&exporting->progress, cli, argument_option(arguments, "progress"),
+        code = progress_start(&export_job->progress, cli, argument_option(arguments, "progress"),
                               "exported", "keys");
     }
     if (code == EXIT_OK) {
         cli_catch_signals();
-        code = open_target(cli, &exporting->target, path);
+        code = open_target(cli, &export_job->target, path);
     }
-    code = code == EXIT_OK ? announce(cli) : code;
+    code = code == EXIT_OK ? audit_export(cli) : code;
     if (code == EXIT_OK) {
-        exporting->state.total = count_keys(cli, prefix);
-        code = export_keys(exporting, prefix);
-        progress_end(&exporting->progress, &exporting->state, code != EXIT_OK);
+        export_job->state.total = count_keys(cli, prefix);
+        code = export_keys(export_job, prefix);
+        progress_end(&export_job->progress, &export_job->state, code != EXIT_OK);
     }
     if (code == EXIT_OK) {
-        report(exporting, path);
+        report(export_job, path);
     }
-    close_target(&exporting->target);
-    exporter_free(&exporting->exporter);
-    cli_runner_free(&exporting->runner);
-    mem_free(exporting);
+    close_target(&export_job->target);
+    exporter_free(&export_job->exporter);
+    cli_runner_free(&export_job->runner);
+    mem_free(export_job);
     return code;
 }

@@ -57,7 +57,7 @@ static int check_key_count(const struct import_file *file) {
 
 /* A failed export leaves an empty pipe, which must not delete every key. The export of an empty
  * project differs, because it is marked as complete. */
-static int check_whole(const struct import_file *file) {
+static int check_not_empty(const struct import_file *file) {
     if (file->importer.n_rows > 0 || file->n_refused > 0 || file->importer.entries.is_whole) {
         return EXIT_OK;
     }
@@ -118,16 +118,16 @@ static int check_quota(struct import_file *file) {
     return EXIT_OK;
 }
 
-static int replace(struct import_file *file, bool is_dry, bool is_sure) {
+static int replace(struct import_file *file, bool is_dry, bool is_confirmed) {
     int code = read_all(file);
     code = code == EXIT_OK ? check_key_count(file) : code;
-    code = code == EXIT_OK ? check_whole(file) : code;
+    code = code == EXIT_OK ? check_not_empty(file) : code;
     code = code == EXIT_OK ? check_quota(file) : code;
     if (code == EXIT_OK) {
         code = is_dry ? check_transaction_size(file) : check_values(file);
     }
     if (code == EXIT_OK && !is_dry) {
-        code = cli_confirm(file->cli, is_sure,
+        code = cli_confirm(file->cli, is_confirmed,
                            "Replace all keys of project %s with the %zu keys in the file?",
                            ikv_project_name(file->cli->project), file->importer.n_rows);
     }
@@ -206,14 +206,14 @@ static int report_refused(const struct import_file *file) {
 
 static int import(struct import_file *file, const struct arguments *arguments, bool replaces) {
     bool is_dry = argument_option(arguments, "dry-run") != NULL;
-    bool is_sure = argument_option(arguments, "yes") != NULL;
-    int code = replaces ? replace(file, is_dry, is_sure) : merge(file);
+    bool is_confirmed = argument_option(arguments, "yes") != NULL;
+    int code = replaces ? replace(file, is_dry, is_confirmed) : merge(file);
     file->state.count = file->importer.n_keys;
     file->state.bytes = file->importer.bytes;
     file->state.done = file->state.total;
     progress_end(&file->progress, &file->state, code != EXIT_OK);
     if (code == EXIT_OK) {
-        import_file_tell(file);
+        import_file_print_notes(file);
         report_projects(file);
         report(file, replaces, is_dry);
         code = report_refused(file);

@@ -206,8 +206,8 @@ static int after_batch(void *data) {
     file->state.count = file->importer.n_keys;
     file->state.bytes = file->importer.bytes;
     file->state.done =
-        text_input_file_bytes(&file->importer.text, entries_passed(&file->importer.entries));
-    progress_tell(&file->progress, &file->state);
+        text_input_file_bytes(&file->importer.text, entries_consumed(&file->importer.entries));
+    progress_update(&file->progress, &file->state);
     return cli_interrupted ? cli_fail(file->cli, EXIT_INTERRUPTED, "interrupted") : EXIT_OK;
 }
 
@@ -323,13 +323,13 @@ static void put_columns(const struct key_set *names, struct buffer *out) {
     }
 }
 
-static void tell_columns(const struct import_file *file) {
+static void print_column_notes(const struct import_file *file) {
     const struct columns *columns = &file->importer.entries.table.columns;
     struct buffer names = {0};
     put_columns(&columns->others, &names);
     if (names.size > 0) {
         cli_note(file->cli, "%s that were skipped: %.*s",
-                 file->importer.entries.form == ENTRIES_TABLE ? "columns" : "fields",
+                 file->importer.entries.format == ENTRIES_TABLE ? "columns" : "fields",
                  (int)names.size, (const char *)names.data);
     }
     if (columns->ttl.size > 0) {
@@ -355,8 +355,8 @@ void import_file_put(const struct import_file *file, struct cli *cli) {
     }
 }
 
-void import_file_tell(const struct import_file *file) {
-    tell_columns(file);
+void import_file_print_notes(const struct import_file *file) {
+    print_column_notes(file);
     if (file->importer.entries.n_converted > 0) {
         cli_note(file->cli,
                  "%" PRIu64 " values had types that JSON lacks: dates and bytes became strings, "

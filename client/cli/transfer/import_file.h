@@ -40,7 +40,7 @@ void import_file_close(struct import_file *file);
 /* Like importer_step(), but also stops for a signal while entries are being skipped. */
 int import_file_step(struct import_file *file);
 /* Prints notes about the data that was deliberately skipped. */
-void import_file_tell(const struct import_file *file);
+void import_file_print_notes(const struct import_file *file);
 /* Adds the skipped columns, if any, to the JSON object in cli->out. */
 void import_file_put(const struct import_file *file, struct cli *cli);
 

@@ -14,15 +14,15 @@ int import_redis(struct cli *cli, const struct arguments *arguments, const char 
 
 /* A zeroed struct is empty. Names beyond LEFT_OUT_MEMORY are not kept: the count is then a lower
  * bound. */
-struct left_out {
+struct skipped_keys {
     struct key_set keys[REDIS_KINDS];
     bool is_more[REDIS_KINDS];
 };
 
-void left_out_add(struct left_out *left_out, enum redis_kind kind, struct slice key);
-uint64_t left_out_count(const struct left_out *left_out);
+void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key);
+uint64_t skipped_keys_count(const struct skipped_keys *skipped_keys);
 /* Prints a note for each reason. */
-void left_out_tell(const struct left_out *left_out, const struct cli *cli);
+void skipped_keys_print(const struct skipped_keys *skipped_keys, const struct cli *cli);
 /* Adds the skipped keys to the JSON object in cli->out, as the member "left_out". */
-void left_out_put(const struct left_out *left_out, struct cli *cli);
-void left_out_free(struct left_out *left_out);
+void skipped_keys_put(const struct skipped_keys *skipped_keys, struct cli *cli);
+void skipped_keys_free(struct skipped_keys *skipped_keys);

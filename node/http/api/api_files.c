@@ -63,17 +63,17 @@ static const struct runner session_methods = {add_command, exec_transaction, nex
 
 /* --- export ----------------------------------------------------------------------------------- */
 
-static const struct export_form {
+static const struct export_format {
     const char *name;
-    enum entries_form form;
+    enum entries_format format;
     const char *type;
     const char *suffix;
-} export_forms[] = {{"lines", ENTRIES_LINES, "application/x-ndjson", "jsonl"},
-                    {"object", ENTRIES_OBJECT, "application/json", "json"},
-                    {"csv", ENTRIES_TABLE, "text/csv; charset=utf-8", "csv"}};
+} export_formats[] = {{"lines", ENTRIES_LINES, "application/x-ndjson", "jsonl"},
+                      {"object", ENTRIES_OBJECT, "application/json", "json"},
+                      {"csv", ENTRIES_TABLE, "text/csv; charset=utf-8", "csv"}};
 
-static const struct export_form *requested_form(const struct exchange *exchange) {
-    return &export_forms[api_param(exchange, "format")->number];
+static const struct export_format *requested_format(const struct exchange *exchange) {
+    return &export_formats[api_param(exchange, "format")->number];
 }
 
 /* The response begins with the first part of the file, so a failure in a small project, or in the
@@ -81,11 +81,11 @@ static const struct export_form *requested_form(const struct exchange *exchange)
 static int stream_output(void *data, struct slice bytes) {
     struct exchange *exchange = data;
     if (!exchange->streams) {
-        exchange->reply.type = requested_form(exchange)->type;
+        exchange->reply.type = requested_format(exchange)->type;
         buffer_printf(&exchange->reply.headers,
                       "Content-Disposition: attachment; filename=export.%s\r\n"
                       "Content-Security-Policy: sandbox\r\n",
-                      requested_form(exchange)->suffix);
+                      requested_format(exchange)->suffix);
         http_begin_stream(exchange);
     }
     return to_code(http_stream(exchange, bytes));
@@ -135,7 +135,7 @@ static bool export_keys(struct exchange *exchange) {
     struct exporter exporter = {.runner = &runner.base,
                                 .callbacks = &callbacks,
                                 .data = exchange,
-                                .form = requested_form(exchange)->form};
+                                .format = requested_format(exchange)->format};
     struct buffer page = {0};
     struct reply cursor = {.kind = REPLY_BULK};
     bool ok = true;

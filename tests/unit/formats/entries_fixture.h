@@ -13,7 +13,7 @@ enum { OUT = 2048 };
 
 /* How a file is read. */
 struct way {
-    enum table_form table; /* TABLE_NONE detects the format */
+    enum table_format table; /* TABLE_NONE detects the format */
     const char *encoding;
     size_t piece;
 };
@@ -30,7 +30,7 @@ static void read_file(struct slice file, const struct way *way, char *out) {
     assert_true(text_input_init(&text, way->encoding, read_source, &source));
     entries_init(&entries, way->table != TABLE_NONE ? ENTRIES_TABLE : ENTRIES_AUTO, text_input_read,
                  &text);
-    entries.table.form = way->table;
+    entries.table.format = way->table;
     out[0] = '\0';
     while (found) {
         if (entries_next(&entries, &entry, &found, &error) != ERROR_NONE) {
@@ -59,6 +59,6 @@ static void check_bytes(struct slice file, struct way way, const char *expected)
     }
 }
 
-static void check(const char *text, enum table_form table, const char *expected) {
+static void check(const char *text, enum table_format table, const char *expected) {
     check_bytes(slice_of(text), (struct way){.table = table}, expected);
 }

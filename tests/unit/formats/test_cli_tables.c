@@ -153,7 +153,7 @@ static void check_keyv(enum keyv_kind kind, const char *key, const char *value,
     enum keyv_result result = keyv_convert(&keyv, &entry, 1000);
     snprintf(out, sizeof out, "%.*s=%.*s@%d", (int)entry.key.size, (const char *)entry.key.data,
              (int)entry.value.size, (const char *)entry.value.data, (int)entry.ttl_ms);
-    assert_string_equal(result == KEYV_TAKEN ? out : results[result], expected);
+    assert_string_equal(result == KEYV_CONVERTED ? out : results[result], expected);
     keyv_free(&keyv);
 }
 

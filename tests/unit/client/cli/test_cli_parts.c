@@ -273,7 +273,7 @@ TEST(base64) {
 /* --- the forms of export ---------------------------------------------------------------------- */
 
 /* "key=value@ttl;" for each entry, then the error's text. */
-static void read_all(const char *text, enum entries_form form, size_t piece, char *out,
+static void read_all(const char *text, enum entries_format format, size_t piece, char *out,
                      size_t size) {
     struct source source = {slice_of(text), piece};
     struct entries entries;
@@ -281,7 +281,7 @@ static void read_all(const char *text, enum entries_form form, size_t piece, cha
     struct error error = {0};
     bool found = true;
     size_t used = 0;
-    entries_init(&entries, form, read_source, &source);
+    entries_init(&entries, format, read_source, &source);
     out[0] = '\0';
     while (found) {
         if (entries_next(&entries, &entry, &found, &error) != ERROR_NONE) {
@@ -297,10 +297,10 @@ static void read_all(const char *text, enum entries_form form, size_t piece, cha
     entries_free(&entries);
 }
 
-static void check_entries(const char *text, enum entries_form form, const char *expected) {
+static void check_entries(const char *text, enum entries_format format, const char *expected) {
     char out[1024];
     for (size_t piece = 1; piece < 100; piece = piece * 3 + 1) {
-        read_all(text, form, piece, out, sizeof out);
+        read_all(text, format, piece, out, sizeof out);
         assert_string_equal(out, expected);
     }
 }
@@ -371,12 +371,12 @@ TEST(lines_form) {
 
 TEST(entries_that_end_now_are_over) {
     struct entry entry = {.expires_ms = 5000};
-    assert_false(entry_settle(&entry, 5000));
+    assert_false(entry_resolve_expiry(&entry, 5000));
     entry = (struct entry){.expires_ms = 5000};
-    assert_true(entry_settle(&entry, 4999));
+    assert_true(entry_resolve_expiry(&entry, 4999));
     assert_int_equal(entry.ttl_ms, 1);
     entry = (struct entry){.ttl_ms = 0};
-    assert_true(entry_settle(&entry, 5000));
+    assert_true(entry_resolve_expiry(&entry, 5000));
 }
 
 TEST(entries_have_a_bound) {

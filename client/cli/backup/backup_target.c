@@ -1,4 +1,4 @@
-#include "client/cli/backup/backup_place.h"
+#include "client/cli/backup/backup_target.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -14,7 +14,7 @@
 #include "client/cli/units.h"
 #include "os/clock.h"
 
-bool place_is_one(const char *word) {
+bool target_is_url_or_file(const char *word) {
     struct stat status;
     return store_is_url(word) || (stat(word, &status) == 0 && S_ISREG(status.st_mode));
 }
@@ -24,23 +24,23 @@ static int fail(const struct cli *cli, const struct error *error) {
     return cli_fail(cli, cli_interrupted ? EXIT_INTERRUPTED : code, "%s", error->message);
 }
 
-int place_open(const struct cli *cli, const char *place, struct store **store) {
+int target_open(const struct cli *cli, const char *location, struct store **store) {
     struct error error;
-    if (store_open(place, store, &error) != ERROR_NONE) {
+    if (store_open(location, store, &error) != ERROR_NONE) {
         return fail(cli, &error);
     }
     store_stop_on(*store, &cli_interrupted);
     return EXIT_OK;
 }
 
-int place_connect(struct cli *cli, const struct backup_settings *settings) {
+int target_connect(struct cli *cli, const struct backup_settings *settings) {
     return settings->client != NULL ? cli_reconnect(cli, settings->client) : EXIT_OK;
 }
 
-int place_find_cluster(struct cli *cli, const struct backup_settings *settings,
-                       char cluster[BACKUPS_CLUSTER_SIZE]) {
+int target_find_cluster(struct cli *cli, const struct backup_settings *settings,
+                        char cluster[BACKUPS_CLUSTER_SIZE]) {
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
-    int code = place_connect(cli, settings);
+    int code = target_connect(cli, settings);
     code = code == EXIT_OK ? fetch_description(cli, manifest) : code;
     backups_cluster(manifest, cluster);
     mem_free(manifest);
@@ -49,7 +49,7 @@ int place_find_cluster(struct cli *cli, const struct backup_settings *settings,
 
 /* --- detecting an unmounted target ------------------------------------------------------------ */
 
-uint64_t place_number(const struct store *store) {
+uint64_t target_id(const struct store *store) {
     const char *path = store_path(store);
     size_t size = path != NULL ? strlen(path) : 0;
     while (size > 1 && path[size - 1] == '/') {
@@ -58,9 +58,9 @@ uint64_t place_number(const struct store *store) {
     return path != NULL ? (uint64_t)crc32c(0, path, size) + 1 : 0;
 }
 
-enum error_code place_check(struct store *store, uint64_t number, struct error *error) {
+enum error_code target_check(struct store *store, uint64_t number, struct error *error) {
     struct store_list list;
-    if (number == 0 || number != place_number(store)) {
+    if (number == 0 || number != target_id(store)) {
         return ERROR_NONE;
     }
     enum error_code code = store_list(store, "archive/", &list, error);
@@ -75,17 +75,18 @@ enum error_code place_check(struct store *store, uint64_t number, struct error *
     return code;
 }
 
-int place_check_mounted(struct cli *cli, struct store *store) {
+int target_check_mounted(struct cli *cli, struct store *store) {
     struct source *source = mem_zalloc(1, sizeof *source);
     struct source_state *state = mem_zalloc(1, sizeof *state);
     struct error error;
     source->cli = cli;
     /* Nodes of earlier releases do not support archives. */
-    bool knows = place_number(store) != 0 && source_find_nodes(source) && source_ask(source, state);
-    bool good = !knows || place_check(store, state->place, &error) == ERROR_NONE;
+    bool has_state =
+        target_id(store) != 0 && source_find_nodes(source) && source_query_state(source, state);
+    bool ok = !has_state || target_check(store, state->location, &error) == ERROR_NONE;
     mem_free(source);
     mem_free(state);
-    return good ? EXIT_OK : fail(cli, &error);
+    return ok ? EXIT_OK : fail(cli, &error);
 }
 
 /* --- creating a backup ------------------------------------------------------------------------ */
@@ -103,32 +104,32 @@ static void find_earlier(struct earlier_backup *earlier, const char *cluster) {
     backups_free(&backups);
 }
 
-static int fetch_what_lacks(struct cli *cli, struct store *store, const char *dir,
-                            struct fetch_options options, struct backup_manifest *manifest,
-                            struct placed_backup *placed) {
+static int fetch_missing_files(struct cli *cli, struct store *store, const char *dir,
+                               struct fetch_options options, struct backup_manifest *manifest,
+                               struct uploaded_backup *uploaded) {
     char cluster[BACKUPS_CLUSTER_SIZE];
     struct earlier_backup *earlier = mem_zalloc(1, sizeof *earlier);
     earlier->store = store;
-    earlier->new_path = placed->path;
+    earlier->new_path = uploaded->path;
     options.earlier = earlier;
     backups_cluster(manifest, cluster);
-    if (!placed->is_full) {
+    if (!uploaded->is_full) {
         find_earlier(earlier, cluster);
     }
     int code = fetch_backup(cli, dir, &options, manifest);
-    placed->taken_bytes = earlier->taken_bytes;
+    uploaded->taken_bytes = earlier->taken_bytes;
     mem_free(earlier);
     return code;
 }
 
-int place_put(struct cli *cli, struct store *store, const struct scratch *scratch,
-              const struct fetch_options *options, struct backup_manifest *manifest,
-              struct placed_backup *placed) {
-    char *path = placed->path;
+int target_put(struct cli *cli, struct store *store, const struct scratch *scratch,
+               const struct fetch_options *options, struct backup_manifest *manifest,
+               struct uploaded_backup *uploaded) {
+    char *path = uploaded->path;
     char dir[PATH_MAX];
     char cluster[BACKUPS_CLUSTER_SIZE];
     struct error error;
-    int code = place_check_mounted(cli, store);
+    int code = target_check_mounted(cli, store);
     code = code == EXIT_OK ? fetch_description(cli, manifest) : code;
     if (code != EXIT_OK) {
         return code;
@@ -141,7 +142,7 @@ int place_put(struct cli *cli, struct store *store, const struct scratch *scratc
         backups_begin(store, path, &error) != ERROR_NONE) {
         return fail(cli, &error);
     }
-    code = fetch_what_lacks(cli, store, dir, *options, manifest, placed);
+    code = fetch_missing_files(cli, store, dir, *options, manifest, uploaded);
     if (code == EXIT_OK && backups_put(store, path, dir, manifest, &error) != ERROR_NONE) {
         code = fail(cli, &error);
     }
@@ -169,7 +170,7 @@ static const char *state_of(const struct backups_entry *backup, bool is_json) {
     return !backup->whole ? "unfinished" : is_json ? "whole" : "unverified";
 }
 
-static void tell(struct cli *cli, const struct backups_entry *backup) {
+static void print_backup(struct cli *cli, const struct backups_entry *backup) {
     char begun[32] = "";
     char size[UNITS_TEXT_SIZE];
     clock_format(begun, sizeof begun, CLOCK_ISO_8601, backup->begun_s);
@@ -201,7 +202,7 @@ static enum error_code try_newest(struct store *store, const struct backups *bac
     return code;
 }
 
-int place_check_key(const struct cli *cli, struct store *store, const char *cluster) {
+int target_check_key(const struct cli *cli, struct store *store, const char *cluster) {
     struct backups backups;
     struct error error;
     enum error_code code = backups_list(store, cluster, &backups, &error);
@@ -215,17 +216,17 @@ int place_check_key(const struct cli *cli, struct store *store, const char *clus
                                   : EXIT_OK;
 }
 
-int place_list(struct cli *cli, const char *place) {
+int target_list(struct cli *cli, const char *location) {
     struct store *store;
     struct backups backups = {0};
     struct error error;
-    int code = place_open(cli, place, &store);
+    int code = target_open(cli, location, &store);
     if (code == EXIT_OK && (backups_list(store, NULL, &backups, &error) != ERROR_NONE ||
                             try_newest(store, &backups, &error) != ERROR_NONE)) {
         code = fail(cli, &error);
     }
     for (size_t i = 0; i < backups.n && code == EXIT_OK; i++) {
-        tell(cli, &backups.entries[i]);
+        print_backup(cli, &backups.entries[i]);
     }
     if (code == EXIT_OK && backups.n == 0) {
         cli_note(cli, "invoke-kv: there are no backups in the backup target");
@@ -273,17 +274,17 @@ static int fetch(const struct cli *cli, struct store *store, const char *path) {
     if (backups_fetch(store, path, dir, &error) != ERROR_NONE) {
         code = fail(cli, &error);
         if (backups_is_corruption(error.code)) {
-            place_suspect(cli, store, path);
+            target_mark_suspect(cli, store, path);
         }
     }
     scratch_close(&scratch);
     return code;
 }
 
-int place_verify(struct cli *cli, const char *place, struct backup_manifest *manifest) {
+int target_verify(struct cli *cli, const char *location, struct backup_manifest *manifest) {
     struct store *store;
     char path[BACKUPS_PATH_SIZE];
-    int code = place_open(cli, place, &store);
+    int code = target_open(cli, location, &store);
     code = code == EXIT_OK ? choose(cli, store, path, manifest) : code;
     code = code == EXIT_OK ? fetch(cli, store, path) : code;
     store_close(store);

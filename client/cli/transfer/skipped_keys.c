@@ -2,13 +2,13 @@
 #include "client/cli/transfer/import_redis.h"
 #include "client/cli/units.h"
 
-enum { NAMES_TOLD = 5, NAME_BYTES = 64 };
+enum { NAMES_SHOWN = 5, NAME_BYTES = 64 };
 
-#define LEFT_OUT_MEMORY (16 * MIB)
+#define SKIPPED_KEYS_MEMORY (16 * MIB)
 
 static const struct {
     const char *name;  /* in JSON */
-    const char *words; /* in text output */
+    const char *label; /* in text output */
 } reasons[REDIS_KINDS] = {[REDIS_HASH] = {"hash", "hashes"},
                           [REDIS_LIST] = {"list", "lists"},
                           [REDIS_SET] = {"set", "sets"},
@@ -19,20 +19,20 @@ static const struct {
                           [REDIS_BAD_VALUE] = {"value", "values larger than max_value"},
                           [REDIS_NOT_KEYV] = {"keyv", "values that are not Keyv's JSON"}};
 
-void left_out_add(struct left_out *left_out, enum redis_kind kind, struct slice key) {
-    struct key_set *keys = &left_out->keys[kind];
-    if (key_set_memory(keys) < LEFT_OUT_MEMORY) {
+void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key) {
+    struct key_set *keys = &skipped_keys->keys[kind];
+    if (key_set_memory(keys) < SKIPPED_KEYS_MEMORY) {
         key.size = key.size < LIMIT_KEY_SIZE ? key.size : LIMIT_KEY_SIZE;
         key_set_add(keys, key);
     } else {
-        left_out->is_more[kind] = true;
+        skipped_keys->is_more[kind] = true;
     }
 }
 
-uint64_t left_out_count(const struct left_out *left_out) {
+uint64_t skipped_keys_count(const struct skipped_keys *skipped_keys) {
     uint64_t count = 0;
     for (size_t i = 0; i < REDIS_KINDS; i++) {
-        count += left_out->keys[i].count;
+        count += skipped_keys->keys[i].count;
     }
     return count;
 }
@@ -41,7 +41,7 @@ uint64_t left_out_count(const struct left_out *left_out) {
 static void put_names(const struct key_set *keys, struct buffer *out) {
     size_t at = 0;
     struct slice key;
-    for (size_t i = 0; i < NAMES_TOLD && key_set_next(keys, &at, &key); i++) {
+    for (size_t i = 0; i < NAMES_SHOWN && key_set_next(keys, &at, &key); i++) {
         struct slice cut = slice_make(key.data, key.size < NAME_BYTES ? key.size : NAME_BYTES);
         while (cut.size < key.size && cut.size > 0 && (key.data[cut.size] & 0xC0) == 0x80) {
             cut.size--; /* do not split a UTF-8 character */
@@ -51,31 +51,31 @@ static void put_names(const struct key_set *keys, struct buffer *out) {
     }
 }
 
-void left_out_tell(const struct left_out *left_out, const struct cli *cli) {
+void skipped_keys_print(const struct skipped_keys *skipped_keys, const struct cli *cli) {
     for (size_t i = 0; i < REDIS_KINDS; i++) {
-        const struct key_set *keys = &left_out->keys[i];
+        const struct key_set *keys = &skipped_keys->keys[i];
         char count[UNITS_TEXT_SIZE];
         struct buffer names = {0};
         if (keys->count > 0) {
             put_names(keys, &names);
-            cli_note(cli, "skipped: %s (%s%s): %.*s%s", reasons[i].words,
-                     left_out->is_more[i] ? "more than " : "",
+            cli_note(cli, "skipped: %s (%s%s): %.*s%s", reasons[i].label,
+                     skipped_keys->is_more[i] ? "more than " : "",
                      units_format_count(keys->count, count), (int)names.size,
-                     (const char *)names.data, keys->count > NAMES_TOLD ? ", ..." : "");
+                     (const char *)names.data, keys->count > NAMES_SHOWN ? ", ..." : "");
         }
         buffer_free(&names);
     }
 }
 
-void left_out_put(const struct left_out *left_out, struct cli *cli) {
+void skipped_keys_put(const struct skipped_keys *skipped_keys, struct cli *cli) {
     struct buffer *out = &cli->out;
     json_open(out, "left_out", '{');
     for (size_t i = 0; i < REDIS_KINDS; i++) {
-        if (left_out->keys[i].count > 0) {
+        if (skipped_keys->keys[i].count > 0) {
             json_open(out, reasons[i].name, '{');
-            json_put_unsigned(out, "count", left_out->keys[i].count);
+            json_put_unsigned(out, "count", skipped_keys->keys[i].count);
             json_open(out, "first", '[');
-            put_names(&left_out->keys[i], out);
+            put_names(&skipped_keys->keys[i], out);
             json_close(out, ']');
             json_close(out, '}');
         }
@@ -83,8 +83,8 @@ void left_out_put(const struct left_out *left_out, struct cli *cli) {
     json_close(out, '}');
 }
 
-void left_out_free(struct left_out *left_out) {
+void skipped_keys_free(struct skipped_keys *skipped_keys) {
     for (size_t i = 0; i < REDIS_KINDS; i++) {
-        key_set_free(&left_out->keys[i]);
+        key_set_free(&skipped_keys->keys[i]);
     }
 }

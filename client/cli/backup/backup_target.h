@@ -39,40 +39,40 @@ int fetch_description(struct cli *cli, struct backup_manifest *manifest);
 
 /* Whether the argument is a backup target (a URL or a settings file) rather than the directory of a
  * single backup. */
-bool place_is_one(const char *word);
+bool target_is_url_or_file(const char *word);
 
-int place_open(const struct cli *cli, const char *place, struct store **store);
+int target_open(const struct cli *cli, const char *location, struct store **store);
 
 /* Reconnects with the configuration file in the `client` setting, if there is one. */
-int place_connect(struct cli *cli, const struct backup_settings *settings);
-/* Like place_connect(), and also gets the name under which the cluster's backups are stored. */
-int place_find_cluster(struct cli *cli, const struct backup_settings *settings,
-                       char cluster[BACKUPS_CLUSTER_SIZE]);
+int target_connect(struct cli *cli, const struct backup_settings *settings);
+/* Like target_connect(), and also gets the name under which the cluster's backups are stored. */
+int target_find_cluster(struct cli *cli, const struct backup_settings *settings,
+                        char cluster[BACKUPS_CLUSTER_SIZE]);
 
 /* Returns an ID for a target directory, which is the same on all hosts with the same settings, or 0
  * for S3. Nodes remember the ID of the archive's target, because an unmounted directory looks like
  * a new one. */
-uint64_t place_number(const struct store *store);
+uint64_t target_id(const struct store *store);
 /* Returns ERROR_IO if `number` identifies this directory but it contains no archive. */
-enum error_code place_check(struct store *store, uint64_t number, struct error *error);
-/* Runs place_check() with the ID that the cluster remembers. */
-int place_check_mounted(struct cli *cli, struct store *store);
+enum error_code target_check(struct store *store, uint64_t number, struct error *error);
+/* Runs target_check() with the ID that the cluster remembers. */
+int target_check_mounted(struct cli *cli, struct store *store);
 
-struct placed_backup {
+struct uploaded_backup {
     bool is_full; /* set by the caller: reuse no files of an earlier backup */
     char path[BACKUPS_PATH_SIZE];
     uint64_t taken_bytes;
 };
 
 /* Makes a backup and uploads it to the target. An incomplete backup is removed. */
-int place_put(struct cli *cli, struct store *store, const struct scratch *scratch,
-              const struct fetch_options *options, struct backup_manifest *manifest,
-              struct placed_backup *placed);
+int target_put(struct cli *cli, struct store *store, const struct scratch *scratch,
+               const struct fetch_options *options, struct backup_manifest *manifest,
+               struct uploaded_backup *uploaded);
 
 /* Checks that the cluster's existing backups are readable with the configured key, if any. */
-int place_check_key(const struct cli *cli, struct store *store, const char *cluster);
+int target_check_key(const struct cli *cli, struct store *store, const char *cluster);
 
-int place_list(struct cli *cli, const char *place);
+int target_list(struct cli *cli, const char *location);
 
 /* Downloads the target's newest or only backup, and compares it with its manifest. */
-int place_verify(struct cli *cli, const char *place, struct backup_manifest *manifest);
+int target_verify(struct cli *cli, const char *location, struct backup_manifest *manifest);
