@@ -32,7 +32,7 @@ enum { HPACK_STATUS_200 = 0x88, GRPC_PREFIX = 5 };
  * without remembering its request. */
 enum { STREAM_IS_READ = 2 };
 
-static void put_big(struct buffer *out, uint32_t value, unsigned bytes) {
+static void put_big_endian(struct buffer *out, uint32_t value, unsigned bytes) {
     for (unsigned i = bytes; i > 0; i--) {
         buffer_put_u8(out, (uint8_t)(value >> (8 * (i - 1))));
     }
@@ -40,10 +40,10 @@ static void put_big(struct buffer *out, uint32_t value, unsigned bytes) {
 
 static void put_frame_head(struct buffer *out, size_t size, uint8_t type, uint8_t flags,
                            uint32_t stream) {
-    put_big(out, (uint32_t)size, 3);
+    put_big_endian(out, (uint32_t)size, 3);
     buffer_put_u8(out, type);
     buffer_put_u8(out, flags);
-    put_big(out, stream, 4);
+    put_big_endian(out, stream, 4);
 }
 
 static unsigned greet(struct buffer *out, const char *token) {
@@ -51,7 +51,7 @@ static unsigned greet(struct buffer *out, const char *token) {
     buffer_append_slice(out, slice_of("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"));
     put_frame_head(out, 0, FRAME_SETTINGS, 0, 0);
     put_frame_head(out, 4, FRAME_WINDOW, 0, 0);
-    put_big(out, WINDOW_GRANTED, 4);
+    put_big_endian(out, WINDOW_GRANTED, 4);
     return 0;
 }
 
@@ -86,7 +86,7 @@ static void put_field_bytes(struct buffer *out, uint8_t field, struct slice byte
 
 /* Stores the size of the data from `start` on in the big-endian field of `bytes` bytes at
  * `place`. */
-static void set_big(struct buffer *out, size_t place, unsigned bytes, size_t start) {
+static void patch_length(struct buffer *out, size_t place, unsigned bytes, size_t start) {
     size_t size = out->size - start;
     for (unsigned i = 0; i < bytes; i++) {
         out->data[place + i] = (uint8_t)(size >> (8 * (bytes - 1 - i)));
@@ -98,19 +98,19 @@ static void ask(struct buffer *out, const struct request *request) {
     size_t at = out->size;
     put_frame_head(out, 0, FRAME_HEADERS, FLAG_END_HEADERS, stream);
     put_call(out, request->is_get);
-    set_big(out, at, 3, at + FRAME_HEAD);
+    patch_length(out, at, 3, at + FRAME_HEAD);
 
     at = out->size;
     put_frame_head(out, 0, FRAME_DATA, FLAG_END_STREAM, stream);
     buffer_put_u8(out, 0); /* not compressed */
-    put_big(out, 0, 4);
+    put_big_endian(out, 0, 4);
     size_t message = out->size;
     put_field_bytes(out, 1, slice_make(request->key, KEY_SIZE));
     if (!request->is_get) {
         put_field_bytes(out, 2, request->value);
     }
-    set_big(out, message - 4, 4, message);
-    set_big(out, at, 3, at + FRAME_HEAD);
+    patch_length(out, message - 4, 4, message);
+    patch_length(out, at, 3, at + FRAME_HEAD);
 }
 
 struct frame {

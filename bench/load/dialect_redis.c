@@ -32,7 +32,7 @@ static void ask(struct buffer *out, const struct request *request) {
 
 /* Finds the first reply in `in`, including array elements. The result is empty if it is
  * incomplete. */
-static enum error_code next_answer(struct slice in, struct slice *answer, struct error *error) {
+static enum error_code next_reply(struct slice in, struct slice *answer, struct error *error) {
     size_t at = 0;
     *answer = (struct slice){0};
     for (int64_t left = 1; left > 0; left--) {
@@ -63,7 +63,7 @@ static enum error_code take(struct slice in, size_t *used, uint64_t *n, struct b
     for (;;) {
         struct slice answer;
         struct slice rest = slice_make(in.data + *used, in.size - *used);
-        if (next_answer(rest, &answer, error) != ERROR_NONE) {
+        if (next_reply(rest, &answer, error) != ERROR_NONE) {
             return error->code;
         }
         if (answer.size == 0) {

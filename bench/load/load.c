@@ -17,9 +17,9 @@ struct connection {
     struct channel channel;
     struct buffer in;
     struct buffer out;
-    uint64_t n_due;      /* outstanding replies */
-    uint32_t n_asked;    /* requests since the connection was made */
-    uint64_t started_ns; /* start of the batch in flight */
+    uint64_t n_outstanding; /* outstanding replies */
+    uint32_t n_sent;        /* requests since the connection was made */
+    uint64_t started_ns;    /* start of the batch in flight */
 };
 
 struct load {
@@ -34,7 +34,7 @@ struct load {
     uint64_t n_started; /* batches */
     uint64_t n_keys_used;
     uint64_t started_ns;
-    uint64_t heard_ns; /* time of the last reply */
+    uint64_t last_reply_ns; /* time of the last reply */
     int epoll;
 };
 
@@ -60,7 +60,7 @@ static uint64_t next_number(struct load *load, const struct connection *connecti
     const struct load_options *options = load->options;
     if (options->has_own_keys && options->keys != KEYS_NEW) {
         uint64_t first = (uint64_t)(connection - load->connections) * options->n_keys;
-        return first + (options->keys == KEYS_EACH ? connection->n_asked
+        return first + (options->keys == KEYS_EACH ? connection->n_sent
                                                    : prng_below(&load->prng, options->n_keys));
     }
     switch (load->options->keys) {
@@ -96,7 +96,7 @@ static bool has_keys_left(const struct load *load) {
 
 static bool has_filled(const struct load_options *options, const struct connection *connection) {
     return options->has_own_keys && options->keys == KEYS_EACH &&
-           connection->n_asked == options->n_keys;
+           connection->n_sent == options->n_keys;
 }
 
 static void put_batch(struct load *load, struct connection *connection) {
@@ -111,14 +111,14 @@ static void put_batch(struct load *load, struct connection *connection) {
                                   .key = key,
                                   .value = slice_make(load->value, options->value_size),
                                   .ttl_s = is_get ? 0 : options->ttl_s,
-                                  .number = connection->n_asked++};
+                                  .number = connection->n_sent++};
         options->dialect->ask(&connection->out, &request);
         load->figures->requests++;
-        connection->n_due++;
+        connection->n_outstanding++;
     }
     if (options->behind.size > 0 && !is_get) {
         buffer_append_slice(&connection->out, options->behind);
-        connection->n_due++;
+        connection->n_outstanding++;
     }
 }
 
@@ -161,7 +161,8 @@ static enum error_code connect_one(struct load *load, struct connection *connect
     if (epoll_ctl(load->epoll, EPOLL_CTL_ADD, connection->channel.fd, &event) != 0) {
         return error_set_errno(error, errno, "epoll_ctl");
     }
-    connection->n_due = load->options->dialect->greet(&connection->out, load->options->token);
+    connection->n_outstanding =
+        load->options->dialect->greet(&connection->out, load->options->token);
     load->idle[load->n_idle++] = connection;
     return send_all(connection, error);
 }
@@ -181,14 +182,14 @@ static enum error_code receive(struct load *load, struct connection *connection,
         return error->code;
     }
     buffer_consume(in, used);
-    if (answers > connection->n_due) {
+    if (answers > connection->n_outstanding) {
         return error_set(error, ERROR_GENERIC, "the server answers more than it was asked");
     }
-    connection->n_due -= answers;
-    if (answers > 0 && connection->n_due == 0) {
-        load->heard_ns = now_ns();
-        histogram_add(&load->figures->batch_ns, load->heard_ns - connection->started_ns);
-        longest_note(&load->figures->longest, connection->started_ns, load->heard_ns);
+    connection->n_outstanding -= answers;
+    if (answers > 0 && connection->n_outstanding == 0) {
+        load->last_reply_ns = now_ns();
+        histogram_add(&load->figures->batch_ns, load->last_reply_ns - connection->started_ns);
+        longest_note(&load->figures->longest, connection->started_ns, load->last_reply_ns);
         load->n_busy--;
         if (!has_filled(load->options, connection)) {
             load->idle[load->n_idle++] = connection;
@@ -241,7 +242,7 @@ static int wait_for_events(const struct load *load, struct epoll_event *events) 
 
 static enum error_code run_connected(struct load *load, struct error *error) {
     struct epoll_event events[EVENTS];
-    load->started_ns = load->heard_ns = now_ns();
+    load->started_ns = load->last_reply_ns = now_ns();
     while (load->n_busy > 0 || !is_over(load, now_ns())) {
         if (start_batches(load, error) != ERROR_NONE) {
             return error->code;
@@ -252,11 +253,11 @@ static enum error_code run_connected(struct load *load, struct error *error) {
                 return error->code;
             }
         }
-        if (load->n_busy > 0 && now_ns() > load->heard_ns + silence_max_ns) {
+        if (load->n_busy > 0 && now_ns() > load->last_reply_ns + silence_max_ns) {
             return error_set(error, ERROR_GENERIC, "the server stopped responding");
         }
     }
-    load->figures->elapsed_ns = load->heard_ns - load->started_ns;
+    load->figures->elapsed_ns = load->last_reply_ns - load->started_ns;
     return ERROR_NONE;
 }
 

@@ -30,10 +30,10 @@ static struct {
     uint32_t *last; /* the last SET of each key; 0 for the initial load */
     struct prng prng;
     uint64_t peak_bytes;
-    pthread_t merger;
+    pthread_t compactor;
     atomic_bool must_stop;
     atomic_bool is_idle;
-    atomic_bool has_rest; /* The compaction thread found nothing to do. */
+    atomic_bool is_compacted; /* The compaction thread found nothing to do. */
 } bench = {.n_rows = 8000000, .n_sets = 3000000, .batch = 400000, .value_size = 100};
 
 static void usage(FILE *to) {
@@ -46,7 +46,7 @@ static void usage(FILE *to) {
           to);
 }
 
-static _Noreturn void give_up(const char *what, const struct error *error) {
+static _Noreturn void fail(const char *what, const struct error *error) {
     fprintf(stderr, "bench-rows: %s: %s\n", what, error != NULL ? error->message : "failed");
     exit(1);
 }
@@ -67,7 +67,7 @@ static double cpu_s(void) {
 }
 
 /* Returns a byte counter from /proc/self/io. */
-static double moved(const char *name) {
+static double io_bytes(const char *name) {
     char line[128];
     double bytes = 0;
     FILE *file = fopen("/proc/self/io", "r");
@@ -83,7 +83,7 @@ static double moved(const char *name) {
 }
 
 /* Returns the disk usage of the files. With `drop`, also evicts them from the page cache. */
-static uint64_t look_at_files(bool drop) {
+static uint64_t measure_files(bool drop) {
     uint64_t bytes = 0;
     DIR *dir = opendir(bench.dir);
     struct dirent *entry;
@@ -109,14 +109,14 @@ static uint64_t look_at_files(bool drop) {
 
 /* ---- rows ---- */
 
-static void *merge_on(void *unused) {
+static void *run_compactions(void *unused) {
     while (!bench.must_stop) {
         bool did = false;
         struct error error = {0};
         if (lsm_compact(bench.rows, bench.is_idle, &did, &error) != ERROR_NONE) {
-            give_up("merge", &error);
+            fail("merge", &error);
         }
-        bench.has_rest = !did && !lsm_manifest_is_stale(bench.rows);
+        bench.is_compacted = !did && !lsm_manifest_is_stale(bench.rows);
         if (!did) {
             (void)usleep(1000);
         }
@@ -135,21 +135,21 @@ static void run_sql(const char *sql) {
 static void open_rows(void) {
     struct error error = {0};
     if (sqlite3_open(bench.path, &bench.shard) != SQLITE_OK) {
-        give_up(bench.path, NULL);
+        fail(bench.path, NULL);
     }
     run_sql("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL");
     struct lsm_options options = {
         .path = bench.path, .shard = bench.shard, .filter_bytes = 64 * MIB, .file_bytes = 64 * MIB};
     if (lsm_open(&bench.rows, &options, &error) != ERROR_NONE) {
-        give_up("open", &error);
+        fail("open", &error);
     }
     bench.must_stop = false;
-    (void)pthread_create(&bench.merger, NULL, merge_on, NULL);
+    (void)pthread_create(&bench.compactor, NULL, run_compactions, NULL);
 }
 
 static void close_rows(void) {
     bench.must_stop = true;
-    (void)pthread_join(bench.merger, NULL);
+    (void)pthread_join(bench.compactor, NULL);
     lsm_close(bench.rows);
     (void)sqlite3_close(bench.shard);
 }
@@ -158,18 +158,18 @@ static void end_flush(void) {
     struct error error = {0};
     run_sql("BEGIN IMMEDIATE");
     if (lsm_manifest_write(bench.rows, &error) != ERROR_NONE) {
-        give_up("list", &error);
+        fail("list", &error);
     }
     run_sql("COMMIT");
     lsm_manifest_end(bench.rows, true);
-    (void)look_at_files(false);
+    (void)measure_files(false);
 }
 
 static void flush(void) {
     struct error error = {0};
     lsm_flush_begin(bench.rows);
     if (lsm_flush_write(bench.rows, &error) != ERROR_NONE) {
-        give_up("commit", &error);
+        fail("commit", &error);
     }
     end_flush();
     while (lsm_compaction_is_behind(bench.rows)) {
@@ -181,10 +181,10 @@ static void flush(void) {
 }
 
 /* Waits until compaction has nothing left to do. */
-static void rest(bool is_idle) {
+static void wait_for_compaction(bool is_idle) {
     bench.is_idle = is_idle;
-    bench.has_rest = false;
-    while (!bench.has_rest) {
+    bench.is_compacted = false;
+    while (!bench.is_compacted) {
         if (lsm_manifest_is_stale(bench.rows)) {
             end_flush();
         }
@@ -226,10 +226,10 @@ static void load(void) {
             flush();
         }
     }
-    rest(true);
+    wait_for_compaction(true);
     printf("load: %.1f s, %.2f us of processor and %.0f B written for each row, %.0f MB\n",
            now_s() - begun, (cpu_s() - cpu) / (double)bench.n_rows * 1e6,
-           moved("write_bytes") / (double)bench.n_rows, (double)look_at_files(false) / 1e6);
+           io_bytes("write_bytes") / (double)bench.n_rows, (double)measure_files(false) / 1e6);
     (void)fflush(stdout);
 }
 
@@ -237,7 +237,7 @@ static void overwrite(void) {
     double sets = (double)bench.n_sets;
     double begun = now_s();
     double cpu = cpu_s();
-    double written = moved("write_bytes");
+    double written = io_bytes("write_bytes");
     double longest = 0;
     bench.peak_bytes = 0;
     for (uint64_t i = 1; i <= bench.n_sets; i++) {
@@ -250,12 +250,12 @@ static void overwrite(void) {
     }
     printf(
         "SETs: %.0f/s, %.0f B written and %.2f us of processor for each, longest commit %.2f s\n",
-        sets / (now_s() - begun), (moved("write_bytes") - written) / sets,
+        sets / (now_s() - begun), (io_bytes("write_bytes") - written) / sets,
         (cpu_s() - cpu) / sets * 1e6, longest);
-    rest(false);
+    wait_for_compaction(false);
     printf("with merges: %.0f/s, %.0f B, %.2f us; %.0f MB, at most %.0f\n",
-           sets / (now_s() - begun), (moved("write_bytes") - written) / sets,
-           (cpu_s() - cpu) / sets * 1e6, (double)look_at_files(false) / 1e6,
+           sets / (now_s() - begun), (io_bytes("write_bytes") - written) / sets,
+           (cpu_s() - cpu) / sets * 1e6, (double)measure_files(false) / 1e6,
            (double)bench.peak_bytes / 1e6);
     (void)fflush(stdout);
 }
@@ -264,7 +264,7 @@ static void get(const char *name, uint64_t first) {
     struct buffer value = {0};
     double begun = now_s();
     double cpu = cpu_s();
-    double in = moved("read_bytes");
+    double in = io_bytes("read_bytes");
     unsigned wrong = 0;
     for (unsigned i = 0; i < GETS; i++) {
         char text[KEY_SIZE + 1];
@@ -274,13 +274,13 @@ static void get(const char *name, uint64_t first) {
         value.size = 0;
         if (lsm_get(bench.rows, place_of(first + key, text), false, &kept, &error) != ERROR_NONE ||
             (kept != NULL && lsm_get_value(bench.rows, &kept, &value, &error) != ERROR_NONE)) {
-            give_up(name, &error);
+            fail(name, &error);
         }
         wrong += first > 0 ? kept != NULL
                            : !slice_equal(buffer_slice(&value), value_of(key, bench.last[key]));
     }
     printf("%d GETs, %s: %.2f s, %.2f s of processor, %.0f MB read, %u wrong\n", GETS, name,
-           now_s() - begun, cpu_s() - cpu, (moved("read_bytes") - in) / 1e6, wrong);
+           now_s() - begun, cpu_s() - cpu, (io_bytes("read_bytes") - in) / 1e6, wrong);
     (void)fflush(stdout);
     buffer_free(&value);
 }
@@ -333,7 +333,7 @@ int main(int argc, char **argv) {
     load();
     overwrite();
     close_rows();
-    (void)look_at_files(true);
+    (void)measure_files(true);
     open_rows();
     get("cold", 0);
     get("warm", 0);

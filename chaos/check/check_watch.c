@@ -26,7 +26,7 @@ struct watch_check {
     size_t n;
     const struct op **writes; /* by key: the only write of this key, or NULL */
     uint32_t *n_writes;       /* by key */
-    bool *was_told;           /* by key */
+    bool *was_reported;       /* by key */
 };
 
 static void add_change(struct stretch *stretch, const struct op *change) {
@@ -82,7 +82,7 @@ static void on_change(struct watch_check *check, struct stretch *stretch, const 
         stretch->newest_start = write->start;
         stretch->newest = write;
     }
-    check->was_told[change->key] = true;
+    check->was_reported[change->key] = true;
     if (change->arg - 1 > stretch->complete) {
         stretch->complete = change->arg - 1;
     }
@@ -144,7 +144,7 @@ static void check_duplicates(struct watch_check *check, const struct stretch *st
 
 /* --- watches against each other --------------------------------------------------------------- */
 
-static size_t first_behind(const struct stretch *stretch, int64_t index) {
+static size_t first_after(const struct stretch *stretch, int64_t index) {
     size_t low = 0;
     size_t high = stretch->n;
     while (low < high) {
@@ -166,10 +166,10 @@ static bool are_same(const struct op *a, const struct op *b) {
 static void compare(struct watch_check *check, const struct stretch *a, const struct stretch *b) {
     int64_t from = a->ready->arg > b->ready->arg ? a->ready->arg : b->ready->arg;
     int64_t to = a->complete < b->complete ? a->complete : b->complete;
-    size_t i = first_behind(a, from);
-    size_t k = first_behind(b, from);
-    size_t i_end = first_behind(a, to);
-    size_t k_end = first_behind(b, to);
+    size_t i = first_after(a, from);
+    size_t k = first_after(b, from);
+    size_t i_end = first_after(a, to);
+    size_t k_end = first_after(b, to);
     while (i < i_end && k < k_end && are_same(a->changes[i], b->changes[k])) {
         i++;
         k++;
@@ -212,11 +212,11 @@ static void check_end(struct watch_check *check, const struct stretch *stretch) 
                      op->project == stretch->ready->project && op->outcome == OUTCOME_OK;
         write = is_it ? op : NULL;
     }
-    bool is_told = write == NULL || write->start <= stretch->ready->end;
-    for (size_t i = stretch->n; i > 0 && !is_told; i--) {
-        is_told = stretch->changes[i - 1]->key == last;
+    bool is_reported = write == NULL || write->start <= stretch->ready->end;
+    for (size_t i = stretch->n; i > 0 && !is_reported; i--) {
+        is_reported = stretch->changes[i - 1]->key == last;
     }
-    if (!is_told) {
+    if (!is_reported) {
         report_pair(check->report, history, stretch->ready, write,
                     "the watch that began with the first line never told of the last write");
     }
@@ -269,7 +269,7 @@ static void check_all(struct watch_check *check) {
     for (uint32_t key = 1; key <= history->texts.n; key++) {
         const struct op *write = check->writes[key];
         if (write != NULL && write->kind == OP_SET && write->outcome == OUTCOME_OK &&
-            !check->was_told[key]) {
+            !check->was_reported[key]) {
             check_missed(check, write);
             missed++;
         }
@@ -289,7 +289,7 @@ void check_watch(const struct history *history, struct report *report) {
     report->units_are = "watches";
     check.writes = mem_zalloc((size_t)history->texts.n + 1, sizeof(const struct op *));
     check.n_writes = mem_zalloc((size_t)history->texts.n + 1, sizeof *check.n_writes);
-    check.was_told = mem_zalloc((size_t)history->texts.n + 1, sizeof *check.was_told);
+    check.was_reported = mem_zalloc((size_t)history->texts.n + 1, sizeof *check.was_reported);
     for (size_t i = 0; i < history->n; i++) {
         const struct op *op = &history->ops[i];
         if (op->workload == WORKLOAD_WATCH && is_write(op)) {
@@ -306,6 +306,6 @@ void check_watch(const struct history *history, struct report *report) {
     mem_free(check.stretches);
     mem_free(check.writes);
     mem_free(check.n_writes);
-    mem_free(check.was_told);
+    mem_free(check.was_reported);
     mem_free(told);
 }

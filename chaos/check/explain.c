@@ -40,7 +40,7 @@ static bool is_violation(struct shrinking *shrinking, const struct window *windo
 }
 
 /* Returns the history as of `until`. Operations that end later have an unknown outcome. */
-static struct window cut_at(const struct op *const *ops, size_t n, uint64_t until) {
+static struct window prefix_at(const struct op *const *ops, size_t n, uint64_t until) {
     struct window window = {.ops = mem_zalloc(n + 1, sizeof *window.ops), .until = until};
     for (size_t i = 0; i < n; i++) {
         bool is_open = ops[i]->end > until;
@@ -66,7 +66,8 @@ static int by_time(const void *left, const void *right) {
 }
 
 /* Finds the shortest failing prefix. Binary search works, because longer prefixes also fail. */
-static struct window cut(struct shrinking *shrinking, const struct op *const *ops, size_t n) {
+static struct window shortest_failing_prefix(struct shrinking *shrinking,
+                                             const struct op *const *ops, size_t n) {
     uint64_t *ends = mem_zalloc(n + 1, sizeof *ends);
     struct search_result result;
     size_t n_ends = 0;
@@ -80,7 +81,7 @@ static struct window cut(struct shrinking *shrinking, const struct op *const *op
     size_t high = n_ends > 0 ? n_ends - 1 : 0;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        struct window window = cut_at(ops, n, ends[middle]);
+        struct window window = prefix_at(ops, n, ends[middle]);
         if (is_violation(shrinking, &window, &result)) {
             high = middle;
         } else {
@@ -88,15 +89,15 @@ static struct window cut(struct shrinking *shrinking, const struct op *const *op
         }
         mem_free(window.ops);
     }
-    struct window window = cut_at(ops, n, n_ends > 0 ? ends[high] : TIME_NEVER);
+    struct window window = prefix_at(ops, n, n_ends > 0 ? ends[high] : TIME_NEVER);
     mem_free(ends);
     return window;
 }
 
 /* Also removes the operations that may depend on removed ones. Returns false if that would remove
  * the failing operation. */
-static bool close_under_need(const struct shrinking *shrinking, const struct window *window,
-                             bool *out) {
+static bool remove_dependents(const struct shrinking *shrinking, const struct window *window,
+                              bool *out) {
     size_t *queue = mem_zalloc(window->n + 1, sizeof *queue);
     size_t n = 0;
     bool is_fine = true;
@@ -128,7 +129,7 @@ static bool try_without(struct shrinking *shrinking, struct window *window, size
     for (size_t i = from; i < window->n && i < from + size; i++) {
         out[i] = window->ops[i].end != window->until;
     }
-    if (close_under_need(shrinking, window, out)) {
+    if (remove_dependents(shrinking, window, out)) {
         rest.ops = mem_zalloc(window->n + 1, sizeof *rest.ops);
         for (size_t i = 0; i < window->n; i++) {
             if (!out[i]) {
@@ -147,7 +148,7 @@ static bool try_without(struct shrinking *shrinking, struct window *window, size
     return true;
 }
 
-static void thin_out(struct shrinking *shrinking, struct window *window) {
+static void minimize(struct shrinking *shrinking, struct window *window) {
     if (window->n > SHRINK_OPS) {
         return;
     }
@@ -214,8 +215,8 @@ void explain_violation(const struct model *model, const struct model_context *co
     struct shrinking shrinking = {
         .model = model, .context = context, .limits = *limits, .steps_left = limits->steps};
     struct search_result result;
-    struct window window = cut(&shrinking, ops, n);
-    thin_out(&shrinking, &window);
+    struct window window = shortest_failing_prefix(&shrinking, ops, n);
+    minimize(&shrinking, &window);
     shrinking.steps_left = limits->steps;
     (void)is_violation(&shrinking, &window, &result);
     qsort(window.ops, window.n, sizeof *window.ops, op_by_start);

@@ -16,7 +16,7 @@ struct store {
     /* For a single key, its version if a read has revealed it, and otherwise an exclusive lower
      * bound. */
     uint64_t version;
-    uint32_t is_told;
+    uint32_t is_version_known;
     /* A key has had a TTL since the last clear, so counts may include expired keys. */
     uint32_t had_ttl;
 };
@@ -34,9 +34,9 @@ static struct slice text_of(const struct model_context *context, uint32_t number
 
 /* --- time ------------------------------------------------------------------------------------- */
 
-struct life {
-    uint64_t may_go;  /* earliest expiry, in ns */
-    uint64_t must_go; /* latest expiry, in ns */
+struct expiry_range {
+    uint64_t earliest; /* earliest expiry, in ns */
+    uint64_t latest;   /* latest expiry, in ns */
 };
 
 static uint64_t add_time(uint64_t time, uint64_t more) {
@@ -54,24 +54,25 @@ static bool is_in_doubt(const struct model_context *context, uint64_t from, uint
     return false;
 }
 
-static struct life life_of(const struct model_context *context, uint32_t ttl_by) {
+static struct expiry_range expiry_range_of(const struct model_context *context, uint32_t ttl_by) {
     const struct op *op = &context->history->ops[ttl_by - 1];
     uint64_t ttl = (uint64_t)op->arg * UINT64_C(1000000);
     uint64_t least = (uint64_t)((double)ttl * (1 - context->drift));
     uint64_t most = (uint64_t)((double)ttl * (1 + context->drift));
     least = least > context->early_ns ? least - context->early_ns : 0;
-    struct life life = {.may_go = op->start + least, .must_go = TIME_NEVER};
+    struct expiry_range expiry_range = {.earliest = op->start + least, .latest = TIME_NEVER};
     if (!is_unknown(op)) {
-        life.must_go = add_time(add_time(op->end, most), context->late_ns);
+        expiry_range.latest = add_time(add_time(op->end, most), context->late_ns);
     }
-    if (is_in_doubt(context, op->start, life.may_go, DOUBT_WALLS_COUNT)) {
-        life.may_go = op->start;
+    if (is_in_doubt(context, op->start, expiry_range.earliest, DOUBT_WALLS_COUNT)) {
+        expiry_range.earliest = op->start;
     }
-    if (is_in_doubt(context, op->start, life.must_go, DOUBT_WRONG_CLOCKS)) {
-        life = (struct life){.may_go = op->start, .must_go = TIME_NEVER};
+    if (is_in_doubt(context, op->start, expiry_range.latest, DOUBT_WRONG_CLOCKS)) {
+        expiry_range = (struct expiry_range){.earliest = op->start, .latest = TIME_NEVER};
     }
-    life.must_go = life.must_go > context->late_from ? life.must_go : context->late_from;
-    return life;
+    expiry_range.latest =
+        expiry_range.latest > context->late_from ? expiry_range.latest : context->late_from;
+    return expiry_range;
 }
 
 /* If one leader has served both operations, only its own monotonic clock has measured the TTL. */
@@ -89,7 +90,7 @@ static bool has_overdue(const struct model_context *context, const struct store 
                         const struct op *op) {
     for (unsigned i = 0; i < MODEL_KEYS; i++) {
         uint32_t ttl_by = store->cells[i].ttl_by;
-        if (ttl_by != 0 && (op->start > life_of(context, ttl_by).must_go ||
+        if (ttl_by != 0 && (op->start > expiry_range_of(context, ttl_by).latest ||
                             is_late_under_one_leader(context, ttl_by, op))) {
             return true;
         }
@@ -102,7 +103,7 @@ static bool expire(const struct model_context *context, unsigned i, uint64_t now
                    struct model_state *next) {
     struct cell cell;
     memcpy(&cell, &next->words[i], sizeof cell);
-    if (cell.ttl_by == 0 || now < life_of(context, cell.ttl_by).may_go) {
+    if (cell.ttl_by == 0 || now < expiry_range_of(context, cell.ttl_by).earliest) {
         return false;
     }
     next->words[i] = 0;
@@ -112,7 +113,7 @@ static bool expire(const struct model_context *context, unsigned i, uint64_t now
 /* --- results ---------------------------------------------------------------------------------- */
 
 /* A nil result, as for a failed condition, counts as 0. */
-static bool counts(const struct op *op, int64_t number) {
+static bool matches_count(const struct op *op, int64_t number) {
     return is_unknown(op) || op->out.integer == number;
 }
 
@@ -130,7 +131,7 @@ static bool parse(const struct model_context *context, uint32_t value, int64_t *
 static bool finds(const struct model_context *context, const struct op *op, uint32_t value) {
     int64_t number;
     if (op->out.type == VALUE_INTEGER) {
-        return parse(context, value, &number) && counts(op, number);
+        return parse(context, value, &number) && matches_count(op, number);
     }
     return is_unknown(op) || value == (op->out.type == VALUE_TEXT ? op->out.text : 0);
 }
@@ -138,12 +139,12 @@ static bool finds(const struct model_context *context, const struct op *op, uint
 /* The first read of a version defines it. It must exceed all earlier versions. */
 static bool finds_version(const struct op *op, struct store *store, uint32_t value) {
     uint64_t version = (uint64_t)op->result;
-    if (value == 0 || store->is_told == 1) {
+    if (value == 0 || store->is_version_known == 1) {
         return version == (value == 0 ? 0 : store->version);
     }
     bool is_later = version > store->version;
     store->version = version;
-    store->is_told = 1;
+    store->is_version_known = 1;
     return is_later;
 }
 
@@ -151,7 +152,7 @@ static bool finds_version(const struct op *op, struct store *store, uint32_t val
 
 static void put(struct store *store, struct cell *cell, uint32_t value, uint32_t ttl_by) {
     *cell = (struct cell){.value = value, .ttl_by = ttl_by};
-    store->is_told = 0;
+    store->is_version_known = 0;
 }
 
 static struct cell *cell_of(const struct model_context *context, struct store *store,
@@ -168,7 +169,7 @@ static bool set_if(struct store *store, struct cell *cell, const struct op *op, 
     if (is_met) {
         put(store, cell, op->in.text, ttl_by(op));
     }
-    return counts(op, is_met);
+    return matches_count(op, is_met);
 }
 
 static bool add(const struct model_context *context, struct cell *cell, const struct op *op) {
@@ -197,17 +198,17 @@ static bool write_at(const struct model_context *context, struct cell *cell, con
     int64_t size = (int64_t)value.size;
     cell->value = texts_add(&context->history->texts, buffer_slice(&value));
     buffer_free(&value);
-    return counts(op, size);
+    return matches_count(op, size);
 }
 
 static bool persist(struct cell *cell, const struct op *op) {
     bool had_one = cell->ttl_by != 0;
     cell->ttl_by = 0;
-    return counts(op, had_one);
+    return matches_count(op, had_one);
 }
 
-static bool tells_ttl(const struct cell *cell, const struct op *op) {
-    return cell->ttl_by != 0 ? op->out.integer >= 0 : counts(op, cell->value != 0 ? -1 : -2);
+static bool matches_ttl(const struct cell *cell, const struct op *op) {
+    return cell->ttl_by != 0 ? op->out.integer >= 0 : matches_count(op, cell->value != 0 ? -1 : -2);
 }
 
 /* RENAME, RENAMENX and COPY. */
@@ -221,7 +222,7 @@ static bool move(const struct model_context *context, struct store *store, const
     if (is_met && op->kind != OP_COPY) {
         put(store, from, 0, 0);
     }
-    return counts(op, is_met);
+    return matches_count(op, is_met);
 }
 
 static int64_t count_keys(const struct store *store) {
@@ -252,18 +253,18 @@ static bool on_keys(const struct model_context *context, struct store *store, co
         }
     }
     if (step == 1) {
-        return op->kind == OP_MGET || counts(op, n_there);
+        return op->kind == OP_MGET || matches_count(op, n_there);
     }
     bool is_met = op->kind == OP_MSET || n_there == 0;
     for (unsigned i = 0; i < n && is_met; i++) {
         put(store, cells[i], (uint32_t)value_list_at(history, &op->in, i * step + 1), 0);
     }
-    return op->kind == OP_MSET || counts(op, is_met);
+    return op->kind == OP_MSET || matches_count(op, is_met);
 }
 
 /* Applies the operation, and returns whether its result matches the model. */
-static bool carry_out(const struct model_context *context, struct store *store,
-                      const struct op *op) {
+static bool apply_op(const struct model_context *context, struct store *store,
+                     const struct op *op) {
     struct cell none = {0};
     struct cell *cell = op->key != 0 ? cell_of(context, store, op->key) : &none;
     uint32_t old = cell->value;
@@ -293,18 +294,18 @@ static bool carry_out(const struct model_context *context, struct store *store,
         if (old == op->other) {
             put(store, cell, 0, 0);
         }
-        return counts(op, old == op->other);
+        return matches_count(op, old == op->other);
     case OP_GETDEL:
         put(store, cell, 0, 0);
         return finds(context, op, old);
     case OP_GETEX:
     case OP_EXPIRE:
         cell->ttl_by = old != 0 ? ttl_by(op) : 0;
-        return op->kind == OP_GETEX ? finds(context, op, old) : counts(op, old != 0);
+        return op->kind == OP_GETEX ? finds(context, op, old) : matches_count(op, old != 0);
     case OP_PERSIST:
         return persist(cell, op);
     case OP_TTL:
-        return tells_ttl(cell, op);
+        return matches_ttl(cell, op);
     case OP_ADD:
         return add(context, cell, op);
     case OP_APPEND:
@@ -312,7 +313,7 @@ static bool carry_out(const struct model_context *context, struct store *store,
     case OP_SETRANGE:
         return write_at(context, cell, op, 0);
     case OP_STRLEN:
-        return counts(op, (int64_t)text.size);
+        return matches_count(op, (int64_t)text.size);
     case OP_GETRANGE:
         text.size = text.size <= (size_t)op->arg ? text.size : (size_t)op->arg + 1;
         return finds_text(context, op, text);
@@ -321,7 +322,7 @@ static bool carry_out(const struct model_context *context, struct store *store,
     case OP_COPY:
         return move(context, store, op);
     case OP_COUNT:
-        return counts(op, count_keys(store)) ||
+        return matches_count(op, count_keys(store)) ||
                (store->had_ttl && op->out.integer > count_keys(store) &&
                 op->out.integer <= MODEL_KEYS);
     case OP_CLEAR:
@@ -343,7 +344,7 @@ static enum step store_step(const struct model_context *context, const struct op
                             struct model_state *next) {
     struct store store;
     memcpy(&store, next, sizeof store);
-    if ((!is_unknown(op) && has_overdue(context, &store, op)) || !carry_out(context, &store, op)) {
+    if ((!is_unknown(op) && has_overdue(context, &store, op)) || !apply_op(context, &store, op)) {
         return STEP_NO;
     }
     for (unsigned i = 0; i < MODEL_KEYS && context->is_project; i++) {
@@ -385,7 +386,7 @@ static bool leaves(const struct op *op, uint32_t *value) {
 }
 
 /* Whether the effect or result of `op` may depend on this value. */
-static bool rests_on(const struct op *op, uint32_t value) {
+static bool depends_on(const struct op *op, uint32_t value) {
     switch (op->kind) {
     case OP_SET:
     case OP_MSET:
@@ -412,7 +413,7 @@ static bool store_aids(const struct model_context *context, const struct op *a,
         (a->key != b->key && a->key != 0 && b->key != 0)) {
         return false;
     }
-    return !leaves(a, &value) || rests_on(b, value);
+    return !leaves(a, &value) || depends_on(b, value);
 }
 
 static void store_describe(const struct model_context *context, const struct model_state *state,
@@ -432,9 +433,9 @@ static void store_describe(const struct model_context *context, const struct mod
         buffer_printf(&keys, "\"%.*s\"", (int)(value.size < 40 ? value.size : 40),
                       (const char *)value.data);
         if (cell->ttl_by != 0) {
-            struct life life = life_of(context, cell->ttl_by);
+            struct expiry_range expiry_range = expiry_range_of(context, cell->ttl_by);
             buffer_printf(&keys, ", not gone before %" PRIu64 " ns, gone behind %" PRIu64 " ns",
-                          life.may_go, life.must_go);
+                          expiry_range.earliest, expiry_range.latest);
         }
     }
     if (keys.size == 0) {

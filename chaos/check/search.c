@@ -38,7 +38,7 @@ struct pair {
 
 /* The next alternative to try. Calls come first, then spontaneous changes, then unknown
  * operations. */
-struct place {
+struct alternative {
     size_t call;
     size_t pass;
     size_t maybe;
@@ -48,7 +48,7 @@ struct frame {
     struct entry *call; /* This or `maybe` was placed. Both are NULL for a spontaneous change. */
     struct maybe *maybe;
     bool is_only_way;
-    struct place next; /* the alternative to try after backtracking */
+    struct alternative next; /* the alternative to try after backtracking */
     struct model_state before;
 };
 
@@ -327,7 +327,7 @@ static void place_known(struct search *search, struct entry *call, size_t tried,
                         const struct model_state *next) {
     struct frame *frame = push(search);
     frame->call = call;
-    frame->next = (struct place){.call = tried + 1};
+    frame->next = (struct alternative){.call = tried + 1};
     frame->is_only_way = is_only_way;
     search->state = *next;
     search->placed[0] ^= call->mark[0];
@@ -407,7 +407,7 @@ static bool place_pass(struct search *search, size_t i, uint64_t now) {
         !remember(search, search->placed, search->used, &next)) {
         return false;
     }
-    push(search)->next = (struct place){.call = SIZE_MAX, .pass = i + 1};
+    push(search)->next = (struct alternative){.call = SIZE_MAX, .pass = i + 1};
     search->state = next;
     return true;
 }
@@ -432,7 +432,7 @@ static bool place_maybe(struct search *search, size_t i) {
     }
     struct frame *frame = push(search);
     frame->maybe = maybe;
-    frame->next = (struct place){.call = SIZE_MAX, .pass = SIZE_MAX, .maybe = i + 1};
+    frame->next = (struct alternative){.call = SIZE_MAX, .pass = SIZE_MAX, .maybe = i + 1};
     search->state = next;
     memcpy(search->placed, placed, sizeof placed);
     search->used = used;
@@ -441,7 +441,7 @@ static bool place_maybe(struct search *search, size_t i) {
 }
 
 /* Undoes the last step. The frame is valid until the next push. */
-static const struct frame *take_back(struct search *search) {
+static const struct frame *undo_step(struct search *search) {
     const struct frame *frame = &search->frames[--search->depth];
     search->state = frame->before;
     if (frame->call != NULL) {
@@ -466,7 +466,7 @@ static const struct frame *take_back(struct search *search) {
     return frame;
 }
 
-static bool has_like_before(const struct search *search, size_t i) {
+static bool has_earlier_equivalent(const struct search *search, size_t i) {
     for (size_t k = 0; search->model->alike != NULL && k < i; k++) {
         if (!search->maybes[k].used &&
             search->model->alike(search->maybes[k].op, search->maybes[i].op)) {
@@ -479,7 +479,8 @@ static bool has_like_before(const struct search *search, size_t i) {
 /* Places an unknown operation from the i-th on that began before `until`. */
 static bool place_any_maybe(struct search *search, size_t i, uint64_t until) {
     for (; i < search->n_maybes && search->maybes[i].start <= until; i++) {
-        if (!search->maybes[i].used && !has_like_before(search, i) && place_maybe(search, i)) {
+        if (!search->maybes[i].used && !has_earlier_equivalent(search, i) &&
+            place_maybe(search, i)) {
             return true;
         }
     }
@@ -508,23 +509,24 @@ static void note_dead_end(struct search *search, const struct entry *blocked) {
 }
 
 /* Takes one step. Returns false if no alternative is left. */
-static bool forward(struct search *search, const struct place *place) {
+static bool forward(struct search *search, const struct alternative *alternative) {
     const struct entry *first_return = find_candidates(search);
-    if (place->call == 0 && place->pass == 0 && place->maybe == 0 && place_pure(search)) {
+    if (alternative->call == 0 && alternative->pass == 0 && alternative->maybe == 0 &&
+        place_pure(search)) {
         return true;
     }
     order_candidates(search);
-    for (size_t i = place->call; i < search->n_candidates; i++) {
+    for (size_t i = alternative->call; i < search->n_candidates; i++) {
         if (place_candidate(search, i)) {
             return true;
         }
     }
-    for (size_t i = place->pass; i < search->model->n_passes; i++) {
+    for (size_t i = alternative->pass; i < search->model->n_passes; i++) {
         if (place_pass(search, i, first_return->at)) {
             return true;
         }
     }
-    if (place_any_maybe(search, place->maybe, first_return->at)) {
+    if (place_any_maybe(search, alternative->maybe, first_return->at)) {
         return true;
     }
     note_dead_end(search, first_return);
@@ -532,11 +534,11 @@ static bool forward(struct search *search, const struct place *place) {
 }
 
 /* Backtracks to the next alternative. Returns false if there is none. */
-static bool backward(struct search *search, struct place *place) {
+static bool backward(struct search *search, struct alternative *alternative) {
     while (search->depth > 0) {
-        const struct frame *frame = take_back(search);
+        const struct frame *frame = undo_step(search);
         if (!frame->is_only_way) {
-            *place = frame->next;
+            *alternative = frame->next;
             return true;
         }
     }
@@ -549,14 +551,14 @@ static bool is_over(const struct search *search) {
 }
 
 static enum verdict run(struct search *search) {
-    struct place place = {0};
+    struct alternative alternative = {0};
     while (search->head.next != NULL) {
         if (is_over(search)) {
             return VERDICT_UNDECIDED;
         }
-        if (forward(search, &place)) {
-            place = (struct place){0};
-        } else if (!backward(search, &place)) {
+        if (forward(search, &alternative)) {
+            alternative = (struct alternative){0};
+        } else if (!backward(search, &alternative)) {
             return VERDICT_VIOLATION;
         }
     }

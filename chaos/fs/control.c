@@ -38,7 +38,7 @@ static void answer_status(const struct disk *disk, char *answer) {
 }
 
 /* Executes the commands that have numeric arguments. */
-static bool carry_out_numbers(struct disk *disk, const char *line, char *answer) {
+static bool execute_numeric(struct disk *disk, const char *line, char *answer) {
     struct faults *faults = &disk->faults;
     uint64_t first;
     unsigned write_ms;
@@ -58,10 +58,10 @@ static bool carry_out_numbers(struct disk *disk, const char *line, char *answer)
     return true;
 }
 
-static void carry_out(struct disk *disk, const char *line, char *answer) {
+static void execute(struct disk *disk, const char *line, char *answer) {
     struct faults *faults = &disk->faults;
     (void)snprintf(answer, LINE_SIZE, "ok");
-    if (carry_out_numbers(disk, line, answer)) {
+    if (execute_numeric(disk, line, answer)) {
         return;
     }
     if (strcmp(line, "readonly") == 0) {
@@ -94,7 +94,7 @@ static bool serve(struct control *control, int connection) {
         (void)snprintf(answer, sizeof answer, "ok");
     } else {
         pthread_mutex_lock(&control->disk->lock);
-        carry_out(control->disk, line, answer);
+        execute(control->disk, line, answer);
         pthread_mutex_unlock(&control->disk->lock);
     }
     size_t length = strlen(answer);

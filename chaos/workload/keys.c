@@ -31,8 +31,8 @@ static void begin_op(struct client *client, const char *op, const struct target 
     op_text(client, "k", target->key);
 }
 
-static void carry_out(struct client *client, const struct target *target, const struct words *words,
-                      bool is_write) {
+static void execute(struct client *client, const struct target *target, const struct words *words,
+                    bool is_write) {
     op_invoke(client);
     link_command(client->link, target->project_name, words, is_write, &client->answer);
     op_end(client);
@@ -61,7 +61,7 @@ static void end_with_number(struct client *client) {
 static void do_get(struct client *client, const struct target *target) {
     struct words words = words_make(2, (const char *const[]){"GET", target->key});
     begin_op(client, "get", target);
-    carry_out(client, target, &words, false);
+    execute(client, target, &words, false);
     end_with_value(client, &client->answer.value);
     op_done(client);
 }
@@ -69,7 +69,7 @@ static void do_get(struct client *client, const struct target *target) {
 static void do_delete(struct client *client, const struct target *target) {
     struct words words = words_make(2, (const char *const[]){"DEL", target->key});
     begin_op(client, "delete", target);
-    carry_out(client, target, &words, true);
+    execute(client, target, &words, true);
     end_with_number(client);
     op_done(client);
 }
@@ -80,7 +80,7 @@ static void do_set(struct client *client, const struct target *target) {
     unique_value(client, value, sizeof value);
     op_text(client, "v", value);
     struct words words = words_make(3, (const char *const[]){"SET", target->key, value});
-    carry_out(client, target, &words, true);
+    execute(client, target, &words, true);
     op_done(client);
 }
 
@@ -130,7 +130,7 @@ const struct workload_kind workload_register = {
 static void get_counter(struct client *client, const struct target *target) {
     struct words words = words_make(2, (const char *const[]){"GET", target->key});
     begin_op(client, "get", target);
-    carry_out(client, target, &words, false);
+    execute(client, target, &words, false);
     if (client->answer.outcome == ANSWER_OK && client->answer.value.type == ANSWER_NIL) {
         op_nil(client, "v");
     } else {
@@ -150,7 +150,7 @@ static void step_counter(struct client *client) {
     begin_op(client, "add", &target);
     op_integer(client, "v", 1);
     if (link_is_library(client->link) || client_below(client, 2) == 0) {
-        carry_out(client, &target, &words, true);
+        execute(client, &target, &words, true);
     } else {
         op_invoke(client);
         once_command(client, &sessions[target.project], target.project_name, &words);
@@ -198,7 +198,7 @@ static bool do_get_version(struct client *client, const struct target *target, s
     struct words words = words_make(2, (const char *const[]){"GETVER", target->key});
     const struct answer_value *value = &client->answer.value;
     begin_op(client, "getver", target);
-    carry_out(client, target, &words, false);
+    execute(client, target, &words, false);
     *seen = (struct seen){0};
     if (client->answer.outcome == ANSWER_OK && value->type == ANSWER_NIL) {
         op_nil(client, "v");
@@ -250,7 +250,7 @@ static void do_compare_and_set(struct client *client, const struct target *targe
     words_add_text(&words, target->key);
     words_add_text(&words, value);
     add_condition(client, &words, by_version, seen, version, sizeof version);
-    carry_out(client, target, &words, true);
+    execute(client, target, &words, true);
     if (client->answer.outcome == ANSWER_OK) {
         op_integer(client, "v", client->answer.value.type == ANSWER_NIL ? 0 : 1);
     }
@@ -338,7 +338,7 @@ static void set_large(struct client *client, const struct target *target) {
     op_text(client, "v", name);
     struct words words = words_make(2, (const char *const[]){"SET", target->key});
     words_add(&words, data, size);
-    carry_out(client, target, &words, true);
+    execute(client, target, &words, true);
     op_done(client);
     mem_free(data);
 }
@@ -348,7 +348,7 @@ static void get_large(struct client *client, const struct target *target) {
     struct answer_value *value = &client->answer.value;
     char name[120];
     begin_op(client, "get", target);
-    carry_out(client, target, &words, false);
+    execute(client, target, &words, false);
     if (client->answer.outcome == ANSWER_OK && value->type == ANSWER_TEXT) {
         name_value(value->data, value->size, name, sizeof name);
         op_text(client, "v", name);

@@ -163,7 +163,7 @@ struct run {
 
 /* Divides the clients by weight. Each workload gets its minimum, so the total may exceed the
  * request. */
-static void share_out(struct run *run, const struct arguments *arguments) {
+static void distribute_clients(struct run *run, const struct arguments *arguments) {
     unsigned wanted = run->load.n_clients;
     unsigned weights = 0;
     for (unsigned i = 0; i < KINDS; i++) {
@@ -231,7 +231,7 @@ int main(int argc, char **argv) {
         .load = {.via = VIA_MIXED, .seed = 1, .rate = 1000, .n_clients = 48, .timeout_ms = 5000}};
     struct arguments arguments = {.finish_s = 60};
     parse_options(&run.load, &arguments, argc, argv);
-    share_out(&run, &arguments);
+    distribute_clients(&run, &arguments);
     run.load.record = record_open(arguments.history);
     if (run.load.record == NULL) {
         return 2;

@@ -24,7 +24,7 @@ static bool open_session(struct client *client, struct once *once, const char *p
 }
 
 /* Whether the error applies only to this attempt, so that the write should be retried. */
-static bool is_of_attempt(const struct answer *answer) {
+static bool is_retryable(const struct answer *answer) {
     static const char *const prefixes[] = {"NOLEADER", "BUSY", "NOSPACE", "cannot connect",
                                            "connection lost"};
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++) {
@@ -37,7 +37,7 @@ static bool is_of_attempt(const struct answer *answer) {
 
 void once_command(struct client *client, struct once *once, const char *project,
                   const struct words *words) {
-    uint64_t give_up = clock_now() + PATIENCE_S * UINT64_C(1000000000);
+    uint64_t deadline = clock_now() + PATIENCE_S * UINT64_C(1000000000);
     char number[32];
     bool is_open = false; /* whether an attempt may have had its effect */
     if (!open_session(client, once, project)) {
@@ -52,8 +52,8 @@ void once_command(struct client *client, struct once *once, const char *project,
     for (;;) {
         link_command(client->link, project, &numbered, true, &client->answer);
         is_open = is_open || client->answer.outcome == ANSWER_UNKNOWN;
-        if (client->answer.outcome == ANSWER_OK || !is_of_attempt(&client->answer) ||
-            clock_now() > give_up) {
+        if (client->answer.outcome == ANSWER_OK || !is_retryable(&client->answer) ||
+            clock_now() > deadline) {
             break;
         }
         link_move(client->link);
@@ -63,7 +63,7 @@ void once_command(struct client *client, struct once *once, const char *project,
         once->id[0] = '\0';
     }
     if (client->answer.outcome == ANSWER_FAIL && is_open &&
-        (is_of_attempt(&client->answer) || once->id[0] == '\0')) {
+        (is_retryable(&client->answer) || once->id[0] == '\0')) {
         client->answer.outcome = ANSWER_UNKNOWN; /* An earlier attempt may have taken effect. */
     }
 }

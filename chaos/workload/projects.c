@@ -6,34 +6,34 @@
 #include "base/mem.h"
 #include "chaos/workload/load.h"
 
-struct place {
+struct target {
     uint32_t unit;
     char project[64];
 };
 
-static struct place place_of(const struct client *client, uint32_t unit) {
-    struct place place = {.unit = unit};
-    project_name(client->group, unit, place.project, sizeof place.project);
-    return place;
+static struct target target_of(const struct client *client, uint32_t unit) {
+    struct target target = {.unit = unit};
+    project_name(client->group, unit, target.project, sizeof target.project);
+    return target;
 }
 
 static void begin_projects(struct client *client) {
     client->link = client_open_link(client);
 }
 
-static void begin_op(struct client *client, const char *op, const struct place *place,
+static void begin_op(struct client *client, const char *op, const struct target *target,
                      const char *key) {
     op_begin(client, op);
-    op_integer(client, "p", place->unit);
+    op_integer(client, "p", target->unit);
     if (key != NULL) {
         op_text(client, "k", key);
     }
 }
 
-static void carry_out(struct client *client, const struct place *place, const struct words *words,
-                      bool is_write) {
+static void execute(struct client *client, const struct target *target, const struct words *words,
+                    bool is_write) {
     op_invoke(client);
-    link_command(client->link, place->project, words, is_write, &client->answer);
+    link_command(client->link, target->project, words, is_write, &client->answer);
     op_end(client);
 }
 
@@ -48,22 +48,22 @@ static void key_name(struct client *client, unsigned keys, char *key, size_t siz
     (void)snprintf(key, size, "k%" PRIu64, client_below(client, keys));
 }
 
-static void do_delete(struct client *client, const struct place *place, const char *key) {
+static void do_delete(struct client *client, const struct target *target, const char *key) {
     struct words words = words_make(2, (const char *const[]){"DEL", key});
-    begin_op(client, "delete", place, key);
-    carry_out(client, place, &words, true);
+    begin_op(client, "delete", target, key);
+    execute(client, target, &words, true);
     end_with_number(client);
 }
 
 /* Reads only the latest projects, because older ones were checked while they were in use. */
 static void finish_latest(struct client *client,
-                          void (*look)(struct client *, const struct place *)) {
+                          void (*look)(struct client *, const struct target *)) {
     uint32_t n = arena_units(client->group);
     uint32_t first = n > 4 * client->group->kind->slots ? n - 4 * client->group->kind->slots : 0;
     for (uint32_t unit = first + client->index; unit < n; unit += client->group->n_clients) {
-        struct place place = place_of(client, unit);
+        struct target target = target_of(client, unit);
         do {
-            look(client, &place);
+            look(client, &target);
         } while (client->answer.outcome != ANSWER_OK && client_tries_again(client));
     }
 }
@@ -72,20 +72,20 @@ static void finish_latest(struct client *client,
 
 enum { CLEAR_KEYS = 5 };
 
-static void clear_set(struct client *client, const struct place *place, const char *key) {
+static void clear_set(struct client *client, const struct target *target, const char *key) {
     char value[64];
-    begin_op(client, "set", place, key);
+    begin_op(client, "set", target, key);
     unique_value(client, value, sizeof value);
     op_text(client, "v", value);
     struct words words = words_make(3, (const char *const[]){"SET", key, value});
-    carry_out(client, place, &words, true);
+    execute(client, target, &words, true);
     op_done(client);
 }
 
-static void clear_get(struct client *client, const struct place *place, const char *key) {
+static void clear_get(struct client *client, const struct target *target, const char *key) {
     struct words words = words_make(2, (const char *const[]){"GET", key});
-    begin_op(client, "get", place, key);
-    carry_out(client, place, &words, false);
+    begin_op(client, "get", target, key);
+    execute(client, target, &words, false);
     if (client->answer.outcome == ANSWER_OK && client->answer.value.type == ANSWER_NIL) {
         op_nil(client, "v");
     } else if (client->answer.outcome == ANSWER_OK) {
@@ -94,35 +94,35 @@ static void clear_get(struct client *client, const struct place *place, const ch
     op_done(client);
 }
 
-static void clear_count(struct client *client, const struct place *place) {
+static void clear_count(struct client *client, const struct target *target) {
     struct words words = words_make(1, (const char *const[]){"DBSIZE"});
-    begin_op(client, "count", place, NULL);
-    carry_out(client, place, &words, false);
+    begin_op(client, "count", target, NULL);
+    execute(client, target, &words, false);
     end_with_number(client);
 }
 
-static void clear_all(struct client *client, const struct place *place) {
+static void clear_all(struct client *client, const struct target *target) {
     struct words words = words_make(1, (const char *const[]){"FLUSHDB"});
-    begin_op(client, "clear", place, NULL);
-    carry_out(client, place, &words, true);
+    begin_op(client, "clear", target, NULL);
+    execute(client, target, &words, true);
     op_done(client);
 }
 
 static void step_clear(struct client *client) {
-    struct place place = place_of(client, arena_take(client));
+    struct target target = target_of(client, arena_take(client));
     uint64_t dice = client_below(client, 20);
     char key[16];
     key_name(client, CLEAR_KEYS, key, sizeof key);
     if (dice < 8) {
-        clear_set(client, &place, key);
+        clear_set(client, &target, key);
     } else if (dice < 15) {
-        clear_get(client, &place, key);
+        clear_get(client, &target, key);
     } else if (dice < 16) {
-        do_delete(client, &place, key);
+        do_delete(client, &target, key);
     } else if (dice < 18) {
-        clear_count(client, &place);
+        clear_count(client, &target);
     } else {
-        clear_all(client, &place);
+        clear_all(client, &target);
     }
 }
 
@@ -146,12 +146,12 @@ const struct workload_kind workload_clear = {
 
 enum { QUOTA_KEYS = 8, QUOTA_BYTES = 20000, QUOTA_VALUE = 6000 };
 
-static void quota_open(struct client *client, const struct place *place) {
+static void quota_open(struct client *client, const struct target *target) {
     char bytes[16];
     (void)snprintf(bytes, sizeof bytes, "%d", QUOTA_BYTES);
     struct words words =
-        words_make(5, (const char *const[]){"PROJECT", "CREATE", place->project, "QUOTA", bytes});
-    begin_op(client, "open", place, NULL);
+        words_make(5, (const char *const[]){"PROJECT", "CREATE", target->project, "QUOTA", bytes});
+    begin_op(client, "open", target, NULL);
     op_integer(client, "v", QUOTA_BYTES);
     op_invoke(client);
     link_admin(client->link, &words, true, &client->answer);
@@ -159,15 +159,15 @@ static void quota_open(struct client *client, const struct place *place) {
     op_done(client);
 }
 
-static void quota_set(struct client *client, const struct place *place, const char *key) {
+static void quota_set(struct client *client, const struct target *target, const char *key) {
     size_t size = 1 + (size_t)client_below(client, QUOTA_VALUE);
     char *data = mem_alloc(size);
     memset(data, 'q', size);
     struct words words = words_make(2, (const char *const[]){"SET", key});
     words_add(&words, data, size);
-    begin_op(client, "set", place, key);
+    begin_op(client, "set", target, key);
     op_integer(client, "v", (int64_t)size);
-    carry_out(client, place, &words, true);
+    execute(client, target, &words, true);
     op_done(client);
     mem_free(data);
 }
@@ -182,9 +182,9 @@ static int64_t field_of(const struct answer_value *map, const char *name) {
     return -1;
 }
 
-static void quota_info(struct client *client, const struct place *place) {
-    struct words words = words_make(3, (const char *const[]){"PROJECT", "INFO", place->project});
-    begin_op(client, "info", place, NULL);
+static void quota_info(struct client *client, const struct target *target) {
+    struct words words = words_make(3, (const char *const[]){"PROJECT", "INFO", target->project});
+    begin_op(client, "info", target, NULL);
     op_invoke(client);
     link_admin(client->link, &words, false, &client->answer);
     op_end(client);
@@ -204,20 +204,20 @@ static void step_quota(struct client *client) {
     if (!arena_take_open(client, &unit, &must_open)) {
         return;
     }
-    struct place place = place_of(client, unit);
+    struct target target = target_of(client, unit);
     if (must_open) {
-        quota_open(client, &place);
+        quota_open(client, &target);
         arena_opened(client, unit, client->answer.outcome == ANSWER_OK);
         return;
     }
     uint64_t dice = client_below(client, 20);
     key_name(client, QUOTA_KEYS, key, sizeof key);
     if (dice < 13) {
-        quota_set(client, &place, key);
+        quota_set(client, &target, key);
     } else if (dice < 16) {
-        do_delete(client, &place, key);
+        do_delete(client, &target, key);
     } else {
-        quota_info(client, &place);
+        quota_info(client, &target);
     }
 }
 
@@ -226,9 +226,9 @@ static void finish_quota(struct client *client) {
     struct arena *arena = &client->group->arena;
     for (unsigned i = client->index; i < client->group->kind->slots;
          i += client->group->n_clients) {
-        struct place place = place_of(client, arena->slots[i].unit);
+        struct target target = target_of(client, arena->slots[i].unit);
         while (arena->slots[i].is_open) {
-            quota_info(client, &place);
+            quota_info(client, &target);
             if (client->answer.outcome == ANSWER_OK || !client_tries_again(client)) {
                 break;
             }
@@ -263,7 +263,7 @@ static void add_gets(struct words *commands, char keys[ACCOUNTS][8]) {
     }
 }
 
-static void bank_open(struct client *client, const struct place *place) {
+static void bank_open(struct client *client, const struct target *target) {
     char keys[ACCOUNTS][8];
     int64_t balances[ACCOUNTS];
     struct words words = {0};
@@ -274,9 +274,9 @@ static void bank_open(struct client *client, const struct place *place) {
         words_add_text(&words, keys[i]);
         words_add_text(&words, "100");
     }
-    begin_op(client, "open", place, NULL);
+    begin_op(client, "open", target, NULL);
     op_list(client, "v", balances, ACCOUNTS);
-    carry_out(client, place, &words, true);
+    execute(client, target, &words, true);
     op_done(client);
 }
 
@@ -301,17 +301,17 @@ static void end_with_balances(struct client *client, const struct answer *answer
 }
 
 /* Reads all accounts atomically, with a transaction or MGET. */
-static void bank_read_over(struct client *client, const struct place *place, const char *op,
+static void bank_read_over(struct client *client, const struct target *target, const char *op,
                            struct link *link) {
     char keys[ACCOUNTS][8];
     struct words commands[ACCOUNTS];
     add_gets(commands, keys);
     struct link *own = client->link;
     client->link = link; /* the history names its node */
-    begin_op(client, op, place, NULL);
+    begin_op(client, op, target, NULL);
     op_invoke(client);
     if (client_below(client, 2) == 0) {
-        link_transaction(link, place->project, commands, ACCOUNTS, NULL, NULL, 0, false,
+        link_transaction(link, target->project, commands, ACCOUNTS, NULL, NULL, 0, false,
                          &client->answer);
     } else {
         struct words words = {0};
@@ -319,7 +319,7 @@ static void bank_read_over(struct client *client, const struct place *place, con
         for (unsigned i = 0; i < ACCOUNTS; i++) {
             words_add_text(&words, keys[i]);
         }
-        link_command(link, place->project, &words, false, &client->answer);
+        link_command(link, target->project, &words, false, &client->answer);
     }
     client->link = own;
     op_end(client);
@@ -327,8 +327,8 @@ static void bank_read_over(struct client *client, const struct place *place, con
     op_done(client);
 }
 
-static void bank_read(struct client *client, const struct place *place) {
-    bank_read_over(client, place, "read", client->link);
+static void bank_read(struct client *client, const struct target *target) {
+    bank_read_over(client, target, "read", client->link);
 }
 
 struct transfer {
@@ -346,15 +346,15 @@ static struct transfer random_transfer(struct client *client) {
     return transfer;
 }
 
-static void begin_transfer(struct client *client, const struct place *place,
+static void begin_transfer(struct client *client, const struct target *target,
                            const struct transfer *transfer) {
-    begin_op(client, "transfer", place, transfer->from);
+    begin_op(client, "transfer", target, transfer->from);
     op_text(client, "to", transfer->to);
     op_integer(client, "amount", transfer->amount);
 }
 
 /* Updates both accounts with ATOMIC, which returns the new balances. */
-static void transfer_atomically(struct client *client, const struct place *place,
+static void transfer_atomically(struct client *client, const struct target *target,
                                 const struct transfer *transfer) {
     char less[32];
     char more[32];
@@ -363,9 +363,9 @@ static void transfer_atomically(struct client *client, const struct place *place
     struct words words = words_make(11, (const char *const[]){"ATOMIC", "SUM", transfer->from, less,
                                                               "SUM", transfer->to, more, "GET",
                                                               transfer->from, "GET", transfer->to});
-    begin_transfer(client, place, transfer);
+    begin_transfer(client, target, transfer);
     op_invoke(client);
-    link_command(client->link, place->project, &words, true, &client->answer);
+    link_command(client->link, target->project, &words, true, &client->answer);
     op_end(client);
     const struct answer_value *value = &client->answer.value;
     if (client->answer.outcome == ANSWER_OK) {
@@ -382,16 +382,16 @@ static void transfer_atomically(struct client *client, const struct place *place
 }
 
 /* Runs DECRBY and INCRBY in an unconditional transaction, which returns both balances. */
-static void transfer_blindly(struct client *client, const struct place *place,
+static void transfer_blindly(struct client *client, const struct target *target,
                              const struct transfer *transfer) {
     char amount[32];
     (void)snprintf(amount, sizeof amount, "%" PRId64, transfer->amount);
     struct words commands[2] = {
         words_make(3, (const char *const[]){"DECRBY", transfer->from, amount}),
         words_make(3, (const char *const[]){"INCRBY", transfer->to, amount})};
-    begin_transfer(client, place, transfer);
+    begin_transfer(client, target, transfer);
     op_invoke(client);
-    link_transaction(client->link, place->project, commands, 2, NULL, NULL, 0, true,
+    link_transaction(client->link, target->project, commands, 2, NULL, NULL, 0, true,
                      &client->answer);
     op_end(client);
     const struct answer_value *value = &client->answer.value;
@@ -410,12 +410,12 @@ struct watched {
     uint64_t versions[2];
 };
 
-static bool watch_by_version(struct client *client, const struct place *place,
+static bool watch_by_version(struct client *client, const struct target *target,
                              const char *const *keys, struct watched *watched) {
     for (int i = 0; i < 2; i++) {
         struct words words = words_make(2, (const char *const[]){"GETVER", keys[i]});
         const struct answer_value *value = &client->answer.value;
-        link_command(client->link, place->project, &words, false, &client->answer);
+        link_command(client->link, target->project, &words, false, &client->answer);
         if (client->answer.outcome != ANSWER_OK || value->type != ANSWER_ARRAY ||
             value->size != 2) {
             return false;
@@ -427,26 +427,26 @@ static bool watch_by_version(struct client *client, const struct place *place,
 }
 
 /* WATCH belongs to the connection, so the transfer must fail if the connection breaks. */
-static bool watch_by_connection(struct client *client, const struct place *place,
+static bool watch_by_connection(struct client *client, const struct target *target,
                                 const char *const *keys, struct watched *watched) {
     struct words words = words_make(3, (const char *const[]){"WATCH", keys[0], keys[1]});
-    link_command(client->link, place->project, &words, false, &client->answer);
+    link_command(client->link, target->project, &words, false, &client->answer);
     for (int i = 0; i < 2 && client->answer.outcome == ANSWER_OK; i++) {
         words = words_make(2, (const char *const[]){"GET", keys[i]});
-        link_command(client->link, place->project, &words, false, &client->answer);
+        link_command(client->link, target->project, &words, false, &client->answer);
         watched->balances[i] = answer_number(&client->answer.value, -1000000);
     }
     return client->answer.outcome == ANSWER_OK;
 }
 
-static void transfer_watched(struct client *client, const struct place *place,
+static void transfer_watched(struct client *client, const struct target *target,
                              const struct transfer *transfer) {
     const char *keys[2] = {transfer->from, transfer->to};
     struct watched watched = {0};
     bool by_library = link_is_library(client->link);
     char texts[2][32];
-    if (!(by_library ? watch_by_version(client, place, keys, &watched)
-                     : watch_by_connection(client, place, keys, &watched))) {
+    if (!(by_library ? watch_by_version(client, target, keys, &watched)
+                     : watch_by_connection(client, target, keys, &watched))) {
         link_move(client->link); /* This also clears the watched keys. */
         return;
     }
@@ -457,10 +457,10 @@ static void transfer_watched(struct client *client, const struct place *place,
         (void)snprintf(texts[i], sizeof texts[i], "%" PRId64, balances[i]);
         commands[i] = words_make(3, (const char *const[]){"SET", keys[i], texts[i]});
     }
-    begin_transfer(client, place, transfer);
+    begin_transfer(client, target, transfer);
     op_list(client, "v", balances, 2);
     op_invoke(client);
-    link_transaction(client->link, place->project, commands, 2, keys, watched.versions,
+    link_transaction(client->link, target->project, commands, 2, keys, watched.versions,
                      by_library ? 2 : 0, true, &client->answer);
     if (client->answer.outcome == ANSWER_OK && client->answer.value.type == ANSWER_NIL) {
         answer_fail(&client->answer, ANSWER_FAIL, "a watched account had changed");
@@ -475,25 +475,25 @@ static void step_bank(struct client *client) {
     if (!arena_take_open(client, &unit, &must_open)) {
         return;
     }
-    struct place place = place_of(client, unit);
+    struct target target = target_of(client, unit);
     struct bank_client *own = client->own;
     if (must_open) {
-        bank_open(client, &place);
+        bank_open(client, &target);
         arena_opened(client, unit, client->answer.outcome == ANSWER_OK);
         return;
     }
     struct transfer transfer = random_transfer(client);
     uint64_t dice = client_below(client, 20);
     if (dice < 3) {
-        transfer_atomically(client, &place, &transfer);
+        transfer_atomically(client, &target, &transfer);
     } else if (dice < 6) {
-        transfer_blindly(client, &place, &transfer);
+        transfer_blindly(client, &target, &transfer);
     } else if (dice < 12) {
-        transfer_watched(client, &place, &transfer);
+        transfer_watched(client, &target, &transfer);
     } else if (dice < 17) {
-        bank_read(client, &place);
+        bank_read(client, &target);
     } else {
-        bank_read_over(client, &place, "peek", own->any);
+        bank_read_over(client, &target, "peek", own->any);
     }
 }
 
@@ -517,9 +517,9 @@ static void finish_bank(struct client *client) {
     struct arena *arena = &client->group->arena;
     for (unsigned i = client->index; i < client->group->kind->slots;
          i += client->group->n_clients) {
-        struct place place = place_of(client, arena->slots[i].unit);
+        struct target target = target_of(client, arena->slots[i].unit);
         while (arena->slots[i].is_open) {
-            bank_read(client, &place);
+            bank_read(client, &target);
             if (client->answer.outcome == ANSWER_OK || !client_tries_again(client)) {
                 break;
             }

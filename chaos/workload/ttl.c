@@ -10,7 +10,7 @@
 enum { WATCHED = 4 /* live keys per client */ };
 enum { PROBED_TTL_MS = 50, PROBE_DELAY_MS = 3 };
 
-struct story {
+struct ttl_key {
     uint32_t unit;
     int64_t ttl_ms;   /* the last TTL set; 0 for none */
     uint64_t set_at;  /* in ns; 0 until the key is set */
@@ -18,13 +18,13 @@ struct story {
 };
 
 /* The keys of all clients in the group. Any client reads an entry, but only its owner writes it. */
-struct stories {
+struct ttl_keys {
     pthread_mutex_t lock;
-    struct story list[CLIENTS_MAX][WATCHED];
+    struct ttl_key list[CLIENTS_MAX][WATCHED];
     unsigned n;
 };
 
-static struct stories all = {.lock = PTHREAD_MUTEX_INITIALIZER};
+static struct ttl_keys all = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static void begin_op(struct client *client, const char *op, uint32_t unit, char *project,
                      size_t project_size, char *key, size_t key_size) {
@@ -36,8 +36,8 @@ static void begin_op(struct client *client, const char *op, uint32_t unit, char 
     op_text(client, "k", key);
 }
 
-static void carry_out(struct client *client, const char *project, const struct words *words,
-                      bool is_write) {
+static void execute(struct client *client, const char *project, const struct words *words,
+                    bool is_write) {
     op_invoke(client);
     link_command(client->link, project, words, is_write, &client->answer);
     op_end(client);
@@ -48,7 +48,7 @@ static void read_key(struct client *client, uint32_t unit) {
     char key[32];
     begin_op(client, "get", unit, project, sizeof project, key, sizeof key);
     struct words words = words_make(2, (const char *const[]){"GET", key});
-    carry_out(client, project, &words, false);
+    execute(client, project, &words, false);
     const struct answer_value *value = &client->answer.value;
     if (client->answer.outcome == ANSWER_OK && value->type == ANSWER_NIL) {
         op_nil(client, "v");
@@ -58,31 +58,31 @@ static void read_key(struct client *client, uint32_t unit) {
     op_done(client);
 }
 
-static void set_key(struct client *client, struct story *story) {
+static void set_key(struct client *client, struct ttl_key *ttl_key) {
     static const int64_t ttls[] = {5, 20, 50, 200, 500, 1000, 2000, 4000, 8000};
     char project[64];
     char key[32];
     char value[64];
     char ttl[32];
-    story->ttl_ms = ttls[client_below(client, sizeof ttls / sizeof *ttls)];
-    begin_op(client, "set", story->unit, project, sizeof project, key, sizeof key);
+    ttl_key->ttl_ms = ttls[client_below(client, sizeof ttls / sizeof *ttls)];
+    begin_op(client, "set", ttl_key->unit, project, sizeof project, key, sizeof key);
     unique_value(client, value, sizeof value);
-    (void)snprintf(ttl, sizeof ttl, "%" PRId64, story->ttl_ms);
+    (void)snprintf(ttl, sizeof ttl, "%" PRId64, ttl_key->ttl_ms);
     op_text(client, "v", value);
-    op_integer(client, "ttl", story->ttl_ms);
+    op_integer(client, "ttl", ttl_key->ttl_ms);
     struct words words = words_make(5, (const char *const[]){"SET", key, value, "PX", ttl});
-    carry_out(client, project, &words, true);
+    execute(client, project, &words, true);
     op_done(client);
-    story->set_at = clock_now();
+    ttl_key->set_at = clock_now();
     /* Random reads would rarely fall into the first milliseconds after the expiry. */
-    if (story->ttl_ms <= PROBED_TTL_MS) {
-        (void)usleep((useconds_t)(story->ttl_ms + PROBE_DELAY_MS) * 1000);
-        read_key(client, story->unit);
+    if (ttl_key->ttl_ms <= PROBED_TTL_MS) {
+        (void)usleep((useconds_t)(ttl_key->ttl_ms + PROBE_DELAY_MS) * 1000);
+        read_key(client, ttl_key->unit);
     }
 }
 
 /* PEXPIRE, PERSIST or DEL. */
-static void change_key(struct client *client, struct story *story) {
+static void change_key(struct client *client, struct ttl_key *ttl_key) {
     char project[64];
     char key[32];
     char ttl[32];
@@ -92,29 +92,29 @@ static void change_key(struct client *client, struct story *story) {
              dice < 3   ? "expire"
              : dice < 4 ? "persist"
                         : "delete",
-             story->unit, project, sizeof project, key, sizeof key);
+             ttl_key->unit, project, sizeof project, key, sizeof key);
     words_add_text(&words, dice < 3 ? "PEXPIRE" : dice < 4 ? "PERSIST" : "DEL");
     words_add_text(&words, key);
     if (dice < 3) {
-        story->ttl_ms = 100 + (int64_t)client_below(client, 5000);
-        (void)snprintf(ttl, sizeof ttl, "%" PRId64, story->ttl_ms);
-        op_integer(client, "ttl", story->ttl_ms);
+        ttl_key->ttl_ms = 100 + (int64_t)client_below(client, 5000);
+        (void)snprintf(ttl, sizeof ttl, "%" PRId64, ttl_key->ttl_ms);
+        op_integer(client, "ttl", ttl_key->ttl_ms);
         words_add_text(&words, ttl);
     } else if (dice == 3) {
-        story->ttl_ms = 2000; /* Keep reading the persistent key for this long. */
+        ttl_key->ttl_ms = 2000; /* Keep reading the persistent key for this long. */
     }
-    carry_out(client, project, &words, true);
+    execute(client, project, &words, true);
     if (client->answer.outcome == ANSWER_OK) {
         op_integer(client, "v", answer_number(&client->answer.value, -1));
     }
     op_done(client);
-    story->was_changed = true;
-    story->set_at = clock_now();
+    ttl_key->was_changed = true;
+    ttl_key->set_at = clock_now();
 }
 
-static bool is_over(const struct story *story) {
-    return story->set_at != 0 &&
-           clock_now() - story->set_at > (uint64_t)(story->ttl_ms + 6500) * UINT64_C(1000000);
+static bool is_over(const struct ttl_key *ttl_key) {
+    return ttl_key->set_at != 0 &&
+           clock_now() - ttl_key->set_at > (uint64_t)(ttl_key->ttl_ms + 6500) * UINT64_C(1000000);
 }
 
 static uint32_t any_unit(struct client *client) {
@@ -126,15 +126,15 @@ static uint32_t any_unit(struct client *client) {
 }
 
 static void step_ttl(struct client *client) {
-    struct story *story = &((struct story *)client->own)[client_below(client, WATCHED)];
-    if (story->set_at == 0) {
-        set_key(client, story);
-    } else if (is_over(story)) {
+    struct ttl_key *ttl_key = &((struct ttl_key *)client->own)[client_below(client, WATCHED)];
+    if (ttl_key->set_at == 0) {
+        set_key(client, ttl_key);
+    } else if (is_over(ttl_key)) {
         (void)pthread_mutex_lock(&all.lock);
-        *story = (struct story){.unit = arena_take(client)};
+        *ttl_key = (struct ttl_key){.unit = arena_take(client)};
         (void)pthread_mutex_unlock(&all.lock);
-    } else if (!story->was_changed && client_below(client, 25) == 0) {
-        change_key(client, story);
+    } else if (!ttl_key->was_changed && client_below(client, 25) == 0) {
+        change_key(client, ttl_key);
     } else {
         read_key(client, any_unit(client));
     }
@@ -145,7 +145,7 @@ static void begin_ttl(struct client *client) {
     (void)pthread_mutex_lock(&all.lock);
     client->own = all.list[client->index];
     for (unsigned i = 0; i < WATCHED; i++) {
-        all.list[client->index][i] = (struct story){.unit = arena_take(client)};
+        all.list[client->index][i] = (struct ttl_key){.unit = arena_take(client)};
     }
     all.n = client->index + 1 > all.n ? client->index + 1 : all.n;
     (void)pthread_mutex_unlock(&all.lock);
@@ -154,9 +154,9 @@ static void begin_ttl(struct client *client) {
 /* Reads each of the client's current keys one last time. */
 static void finish_ttl(struct client *client) {
     for (unsigned i = 0; i < WATCHED; i++) {
-        const struct story *story = &((struct story *)client->own)[i];
+        const struct ttl_key *ttl_key = &((struct ttl_key *)client->own)[i];
         do {
-            read_key(client, story->unit);
+            read_key(client, ttl_key->unit);
         } while (client->answer.outcome != ANSWER_OK && client_tries_again(client));
     }
 }

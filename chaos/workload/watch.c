@@ -25,8 +25,8 @@ struct watcher {
     char project_name[64];
     bool is_watcher;
     atomic_bool has_seen_end;
-    uint64_t told_progress_at; /* when progress was last recorded, in ns */
-    int64_t progress;          /* progress that is not recorded yet, or 0 */
+    uint64_t progress_recorded_at; /* when progress was last recorded, in ns */
+    int64_t progress;              /* progress that is not recorded yet, or 0 */
     /* Through the library. */
     ikv_project *handle;
     ikv_watch *watch;
@@ -35,17 +35,17 @@ struct watcher {
     redisContext *context;
     uint64_t heard_at;
     uint64_t move_at;
-    int64_t complete; /* All events up to this index are recorded. */
-    int64_t partial;  /* an index that is partly recorded, or 0 */
-    unsigned told;    /* recorded events of that index */
-    unsigned to_skip; /* recorded events that will be repeated */
-    bool is_ready;    /* has begun, and had no gap since */
-    unsigned gone;    /* consecutive nodes that replied with -GONE */
+    int64_t complete;    /* All events up to this index are recorded. */
+    int64_t partial;     /* an index that is partly recorded, or 0 */
+    unsigned n_recorded; /* recorded events of that index */
+    unsigned to_skip;    /* recorded events that will be repeated */
+    bool is_ready;       /* has begun, and had no gap since */
+    unsigned gone;       /* consecutive nodes that replied with -GONE */
 };
 
 /* --- recording events ------------------------------------------------------------------------- */
 
-static void tell(struct client *client, const char *what, int64_t index) {
+static void begin_event(struct client *client, const char *what, int64_t index) {
     const struct watcher *own = client->own;
     op_event(client, what);
     op_integer(client, "p", own->project);
@@ -54,21 +54,22 @@ static void tell(struct client *client, const char *what, int64_t index) {
     }
 }
 
-static void tell_progress(struct client *client, bool now) {
+static void record_progress(struct client *client, bool now) {
     struct watcher *own = client->own;
     uint64_t time = clock_now();
-    if (own->progress == 0 || (!now && time - own->told_progress_at < SECOND_NS / 4)) {
+    if (own->progress == 0 || (!now && time - own->progress_recorded_at < SECOND_NS / 4)) {
         return;
     }
-    tell(client, "progress", own->progress);
+    begin_event(client, "progress", own->progress);
     op_told(client);
     own->progress = 0;
-    own->told_progress_at = time;
+    own->progress_recorded_at = time;
 }
 
-static void tell_change(struct client *client, int64_t index, struct slice kind, struct slice key) {
+static void record_change(struct client *client, int64_t index, struct slice kind,
+                          struct slice key) {
     struct watcher *own = client->own;
-    tell(client, "change", index);
+    begin_event(client, "change", index);
     op_bytes(client, "k", key);
     op_bytes(client, "kind", kind);
     op_told(client);
@@ -85,24 +86,24 @@ static void on_event(void *data, const ikv_event *event) {
     struct watcher *own = client->own;
     switch (event->type) {
     case IKV_EVENT_READY:
-        tell(client, "ready", (int64_t)event->index);
+        begin_event(client, "ready", (int64_t)event->index);
         op_told(client);
         return;
     case IKV_EVENT_CHANGE:
-        tell_change(client, (int64_t)event->index, slice_make(event->kind.data, event->kind.size),
-                    slice_make(event->key.data, event->key.size));
+        record_change(client, (int64_t)event->index, slice_make(event->kind.data, event->kind.size),
+                      slice_make(event->key.data, event->key.size));
         return;
     case IKV_EVENT_PROGRESS:
         own->progress = (int64_t)event->index;
-        tell_progress(client, false);
+        record_progress(client, false);
         return;
     case IKV_EVENT_GAP:
         own->progress = 0;
-        tell(client, "gap", -1);
+        begin_event(client, "gap", -1);
         op_told(client);
         return;
     default:
-        tell(client, "end", -1);
+        begin_event(client, "end", -1);
         op_told(client);
         return;
     }
@@ -110,7 +111,7 @@ static void on_event(void *data, const ikv_event *event) {
 
 /* --- over RESP -------------------------------------------------------------------------------- */
 
-static void let_go(struct client *client) {
+static void disconnect(struct client *client) {
     struct watcher *own = client->own;
     if (own->context != NULL) {
         redisFree(own->context);
@@ -118,7 +119,7 @@ static void let_go(struct client *client) {
     }
     own->node = (own->node + 1) % client->load->nodes.n;
     /* The events of an incomplete index are repeated. */
-    own->to_skip = own->told;
+    own->to_skip = own->n_recorded;
 }
 
 static redisReply *call(redisContext *context, int argc, const char **argv) {
@@ -132,14 +133,14 @@ static bool is_error(const redisReply *reply, const char *prefix) {
 
 static void on_gap(struct client *client) {
     struct watcher *own = client->own;
-    tell_progress(client, true);
-    tell(client, "gap", -1);
+    record_progress(client, true);
+    begin_event(client, "gap", -1);
     op_told(client);
     own->is_ready = false;
     own->gone = 0;
     own->complete = 0;
     own->partial = 0;
-    own->told = 0;
+    own->n_recorded = 0;
     own->to_skip = 0;
 }
 
@@ -147,7 +148,7 @@ static void on_gap(struct client *client) {
 static void on_gone(struct client *client) {
     struct watcher *own = client->own;
     own->gone++;
-    let_go(client);
+    disconnect(client);
     if (own->is_ready && own->gone >= 2 * client->load->nodes.n) {
         on_gap(client);
     }
@@ -170,13 +171,13 @@ static bool begin_watch(struct client *client) {
     if (is_good && !own->is_ready) {
         own->is_ready = true;
         own->complete = reply->element[2]->integer;
-        tell(client, "ready", own->complete);
+        begin_event(client, "ready", own->complete);
         op_told(client);
     }
     own->gone = is_good ? 0 : own->gone;
     freeReplyObject(reply);
     if (!is_good) {
-        let_go(client);
+        disconnect(client);
     }
     return is_good;
 }
@@ -198,7 +199,7 @@ static void connect_watch(struct client *client) {
         freeReplyObject(reply);
     }
     if (!is_good) {
-        let_go(client);
+        disconnect(client);
         return;
     }
     own->heard_at = clock_now();
@@ -211,16 +212,16 @@ static void on_change(struct client *client, int64_t index, const redisReply *re
     if (index > own->partial) {
         own->complete = index - 1 > own->complete ? index - 1 : own->complete;
         own->partial = index;
-        own->told = 0;
+        own->n_recorded = 0;
         own->to_skip = 0;
     }
     if (own->to_skip > 0) {
         own->to_skip--;
         return;
     }
-    own->told++;
-    tell_change(client, index, slice_make(reply->element[2]->str, (size_t)reply->element[2]->len),
-                slice_make(reply->element[3]->str, (size_t)reply->element[3]->len));
+    own->n_recorded++;
+    record_change(client, index, slice_make(reply->element[2]->str, (size_t)reply->element[2]->len),
+                  slice_make(reply->element[3]->str, (size_t)reply->element[3]->len));
 }
 
 static void on_message(struct client *client, const redisReply *reply) {
@@ -231,7 +232,7 @@ static void on_message(struct client *client, const redisReply *reply) {
                     reply->element[3]->type == REDIS_REPLY_STRING;
     own->heard_at = clock_now();
     if (!is_event) {
-        let_go(client); /* This is -GONE or an invalid reply, so try another node. */
+        disconnect(client); /* This is -GONE or an invalid reply, so try another node. */
         return;
     }
     int64_t index = reply->element[1]->integer;
@@ -242,27 +243,27 @@ static void on_message(struct client *client, const redisReply *reply) {
     if (index > own->complete) {
         own->complete = index;
         own->partial = 0;
-        own->told = 0;
+        own->n_recorded = 0;
         own->to_skip = 0;
     }
     own->progress = own->complete;
-    tell_progress(client, false);
+    record_progress(client, false);
 }
 
 /* Processes the received events, waiting up to 50 ms for them. */
-static void listen_to(struct client *client) {
+static void receive_events(struct client *client) {
     struct watcher *own = client->own;
     struct pollfd poll_fd = {.fd = own->context->fd, .events = POLLIN};
     int n = poll(&poll_fd, 1, 50);
     uint64_t now = clock_now();
     if (n == 0 || (n < 0 && errno == EINTR)) {
         if (now - own->heard_at > SILENCE_S * SECOND_NS || now > own->move_at) {
-            let_go(client);
+            disconnect(client);
         }
         return;
     }
     if (redisBufferRead(own->context) != REDIS_OK) {
-        let_go(client);
+        disconnect(client);
         return;
     }
     void *reply = NULL;
@@ -273,7 +274,7 @@ static void listen_to(struct client *client) {
         reply = NULL;
     }
     if (own->context != NULL && (own->context->err != 0 || now > own->move_at)) {
-        let_go(client);
+        disconnect(client);
     }
 }
 
@@ -287,7 +288,7 @@ static void watch_step(struct client *client) {
             (void)poll(NULL, 0, 100);
         }
     } else {
-        listen_to(client);
+        receive_events(client);
     }
 }
 
@@ -379,7 +380,7 @@ static void end_watch(struct client *client) {
         redisFree(own->context);
     }
     if (own->is_watcher) {
-        tell_progress(client, true);
+        record_progress(client, true);
     }
     mem_free(own);
 }

@@ -29,7 +29,7 @@ struct counter {
 struct worker {
     pthread_t thread;
     int number;
-    atomic_int under_way;
+    atomic_int in_flight;
 };
 
 struct one {
@@ -77,7 +77,7 @@ static void note_addition(struct counter *counter, int error, const char *messag
 static void added(void *data, ikv_reply *reply) {
     struct one *one = data;
     note_addition(one->counter, ikv_reply_error(reply), ikv_reply_message(reply));
-    atomic_fetch_sub(&one->worker->under_way, 1);
+    atomic_fetch_sub(&one->worker->in_flight, 1);
     free(one);
 }
 
@@ -86,12 +86,12 @@ static void add_async(struct worker *worker, struct counter *counter) {
     CHECK(one != NULL);
     *one = (struct one){worker, counter};
     atomic_fetch_add(&counter->begun, 1);
-    atomic_fetch_add(&worker->under_way, 1);
+    atomic_fetch_add(&worker->in_flight, 1);
     int error =
         ikv_increment_async(counter->project, ikv_text("counter"), 1, DEADLINE_MS, added, one);
     if (error != IKV_OK) {
         note_addition(counter, error, "not sent");
-        atomic_fetch_sub(&worker->under_way, 1);
+        atomic_fetch_sub(&worker->in_flight, 1);
         free(one);
     }
 }
@@ -141,14 +141,14 @@ static void *run(void *data) {
         if (pause_us > 0 || i % 16 == 0) {
             call(i, counter);
             usleep(pause_us);
-        } else if (atomic_load(&worker->under_way) < WINDOW) {
+        } else if (atomic_load(&worker->in_flight) < WINDOW) {
             add_async(worker, counter);
         } else {
             usleep(200);
             i--;
         }
     }
-    while (atomic_load(&worker->under_way) > 0) {
+    while (atomic_load(&worker->in_flight) > 0) {
         usleep(1000);
     }
     return NULL;

@@ -55,7 +55,7 @@ static void wait_for(const char *what, atomic_int *value) {
     }
 }
 
-static bool may_go_on(void) {
+static bool should_continue(void) {
     struct pollfd input = {.fd = STDIN_FILENO, .events = POLLIN};
     return poll(&input, 1, 0) == 0;
 }
@@ -71,7 +71,7 @@ int main(int argc, char **argv) {
     wait_for("the watch to be ready", &ready);
     long long writes = 0;
     uint64_t version = 0;
-    while (may_go_on()) {
+    while (should_continue()) {
         int64_t sum = 0;
         CHECK_OK(ikv_increment(project, ikv_text("watch:me"), 1, 30000, &sum));
         CHECK_OK(ikv_set(project, ikv_text("not:me"), ikv_text("x"), NULL, 30000, NULL));

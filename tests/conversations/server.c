@@ -49,7 +49,7 @@ static void begin(bool is_secured) {
     t.host.credentials = is_secured ? &credentials : NULL;
 }
 
-static struct result carry_out(struct op *op) {
+static struct result execute(struct op *op) {
     struct result result = {0};
     if (op->is_write) {
         batch_begin(&f.batch, now_ms, LIMIT_QUOTA_DEFAULT);
@@ -70,10 +70,10 @@ static struct result carry_out(struct op *op) {
 }
 
 /* Executes operations in the order in which the session submitted them. */
-static void carry_out_all(void) {
+static void execute_all(void) {
     do {
         for (unsigned i = 0; i < t.n_ops; i++) {
-            complete(i, carry_out(t.ops[i]));
+            complete(i, execute(t.ops[i]));
         }
         t.n_ops = 0;
         session_host_begin_turn(&t.host);
@@ -81,7 +81,7 @@ static void carry_out_all(void) {
     } while (t.n_ops > 0);
 }
 
-static void let_time_pass(uint64_t ms) {
+static void advance_clock(uint64_t ms) {
     now_ms += ms;
     t.now_ms += ms;
     do {
@@ -107,7 +107,7 @@ static void listen_somewhere(void) {
     fflush(stdout);
 }
 
-static void take_connection(void) {
+static void accept_connection(void) {
     unsigned i = 2;
     while (sessions[i] != NULL) {
         i++;
@@ -133,7 +133,7 @@ static bool serve(struct session *session, struct pollfd *polled) {
             return false;
         }
         session_input_filled(session, (size_t)n);
-        carry_out_all();
+        execute_all();
     }
     while (sent >= 0 && output_peek(output, &part, 1) > 0) {
         sent = send(polled->fd, part.data, part.size, MSG_DONTWAIT | MSG_NOSIGNAL);
@@ -162,12 +162,12 @@ int main(int argc, char **argv) {
             if (fgets(line, sizeof line, stdin) == NULL) {
                 break;
             }
-            let_time_pass(strtoull(line, NULL, 10));
+            advance_clock(strtoull(line, NULL, 10));
             puts("done");
             fflush(stdout);
         }
         if (sockets[1].revents != 0) {
-            take_connection();
+            accept_connection();
         }
         for (unsigned i = 2; i < 2 + CONNECTIONS; i++) {
             if (sessions[i] != NULL && sockets[i].revents != 0 &&

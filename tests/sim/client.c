@@ -20,7 +20,7 @@ const struct client_options *clients_options(void) {
     return &options;
 }
 
-static void client_plan(struct client *client, uint64_t after_ns);
+static void client_schedule(struct client *client, uint64_t after_ns);
 static void client_drop(struct client *client);
 
 void client_forget(const struct generation *generation) {
@@ -71,7 +71,7 @@ static void on_deadline(void *data) {
     }
 }
 
-static void watch(struct client *client, uint64_t ns) {
+static void start_timeout(struct client *client, uint64_t ns) {
     struct deadline *deadline = sim_alloc(sizeof *deadline);
     *deadline = (struct deadline){client, client->epoch, client->n_done};
     kernel_at(kernel_now() + ns, NULL, on_deadline, deadline);
@@ -193,7 +193,7 @@ static void client_connect(struct client *client) {
     client->sent_to = 0;
     client->epoch++;
     line_open(client->line, node);
-    watch(client, CONNECT_TIMEOUT_S * SIM_S);
+    start_timeout(client, CONNECT_TIMEOUT_S * SIM_S);
 }
 
 /* Closes the connection. The outcome of operations in flight becomes unknown. */
@@ -217,7 +217,7 @@ static void client_drop(struct client *client) {
         }
     }
     client->n_pending = 0;
-    client_plan(client, kernel_delay(50 * SIM_MS));
+    client_schedule(client, kernel_delay(50 * SIM_MS));
 }
 
 static void on_up(void *data) {
@@ -228,7 +228,7 @@ static void on_up(void *data) {
             owner_set_level(client);
         }
         line_write(client->line, &client->out);
-        watch(client, options.patience_ns);
+        start_timeout(client, options.patience_ns);
     }
     if (client->follows) {
         if (cluster_options()->auth) {
@@ -236,7 +236,7 @@ static void on_up(void *data) {
         }
         client_ask(client, PENDING_META, "CLUSTER REDIRECT ON");
     }
-    client_plan(client, 0);
+    client_schedule(client, 0);
 }
 
 static void on_done(void *data) {
@@ -249,7 +249,7 @@ static void on_done(void *data) {
         return;
     }
     if (client->n_pending < PENDING_MAX) {
-        client_plan(client, kernel_delay(options.think_ns));
+        client_schedule(client, kernel_delay(options.think_ns));
     }
 }
 
@@ -257,7 +257,7 @@ static void on_down(void *data) {
     client_drop(data);
 }
 
-static void client_go_on(void *data) {
+static void client_continue(void *data) {
     struct client *client = data;
     client->idle_planned = false;
     if (stopped) {
@@ -276,13 +276,13 @@ static void client_go_on(void *data) {
         model_send(client);
     }
     line_write(client->line, &client->out);
-    watch(client, options.patience_ns);
+    start_timeout(client, options.patience_ns);
 }
 
-static void client_plan(struct client *client, uint64_t after_ns) {
+static void client_schedule(struct client *client, uint64_t after_ns) {
     if (!client->idle_planned) {
         client->idle_planned = true;
-        kernel_at(kernel_now() + after_ns, NULL, client_go_on, client);
+        kernel_at(kernel_now() + after_ns, NULL, client_continue, client);
     }
 }
 
@@ -305,7 +305,7 @@ void clients_start(const struct client_options *wanted) {
         client->numbers_writes = !client->is_owner && kernel_chance(options.numbering);
         client->follows = !client->is_owner && kernel_random(5) == 0;
         owner_start(client);
-        client_plan(client, kernel_delay(100 * SIM_MS));
+        client_schedule(client, kernel_delay(100 * SIM_MS));
     }
 }
 

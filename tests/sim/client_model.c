@@ -75,7 +75,7 @@ void generation_release(struct generation *generation) {
     }
 }
 
-static void project_turn(struct project *project) {
+static void project_rotate(struct project *project) {
     struct generation *old = project->now;
     project->now = generation_new(project);
     old->closed = true;
@@ -109,7 +109,7 @@ static struct value value_of(struct history *history, const struct line_value *r
 }
 
 /* `reply` is NULL if the outcome is unknown. */
-static void note_op(struct pending *pending, const struct line_value *reply) {
+static void record_op(struct pending *pending, const struct line_value *reply) {
     struct history *history = &pending->generation->history;
     struct op *op = &pending->op;
     op->number = history->n + 1;
@@ -156,7 +156,7 @@ static void send_new(struct client *client) {
     send_op(client, &wanted);
 }
 
-static void send_again(struct client *client) {
+static void resend(struct client *client) {
     client->has_retry = false;
     client->bound = client->retry.generation;
     client_log_in(client, client->bound->name);
@@ -193,12 +193,12 @@ static void bind_with_session(struct client *client) {
     client_ask(client, PENDING_SESSION, "ONCE OPEN");
 }
 
-static void numbering_send(struct client *client) {
+static void send_idempotent(struct client *client) {
     if (client->n_pending > 0) {
         return;
     }
     if (client->has_retry) {
-        send_again(client);
+        resend(client);
         return;
     }
     if (client->bound == NULL) {
@@ -207,13 +207,13 @@ static void numbering_send(struct client *client) {
     }
     send_new(client);
     if (client->bound->history.n >= clients_options()->n_per_check) {
-        project_turn(client->project);
+        project_rotate(client->project);
     }
 }
 
 void model_send(struct client *client) {
     if (client->numbers_writes) {
-        numbering_send(client);
+        send_idempotent(client);
         return;
     }
     if (client->bound == NULL) {
@@ -229,23 +229,23 @@ void model_send(struct client *client) {
         send_new(client);
     }
     if (client->bound->history.n >= clients_options()->n_per_check) {
-        project_turn(client->project);
+        project_rotate(client->project);
     }
 }
 
-static bool may_err(enum op_kind kind) {
+static bool may_return_error(enum op_kind kind) {
     return kind == OP_ADD || kind == OP_RENAME || kind == OP_RENAMENX;
 }
 
 void model_lost(struct pending *pending) {
-    note_op(pending, NULL);
+    record_op(pending, NULL);
     generation_release(pending->generation);
 }
 
 /* Handles errors that apply only to this attempt. The write is retried, or recorded with an unknown
  * outcome if the session is gone. */
-static bool is_about_attempt(struct client *client, struct pending *pending,
-                             const struct line_value *reply) {
+static bool handle_attempt_error(struct client *client, struct pending *pending,
+                                 const struct line_value *reply) {
     if (pending->number == 0) {
         return false;
     }
@@ -271,19 +271,19 @@ static bool is_about_attempt(struct client *client, struct pending *pending,
 
 void model_answered(struct client *client, struct pending *pending,
                     const struct line_value *reply) {
-    if (is_about_attempt(client, pending, reply)) {
+    if (handle_attempt_error(client, pending, reply)) {
         return;
     }
     if (line_is_error(reply, "UNCERTAIN")) {
         cover("uncertain outcomes");
-        note_op(pending, NULL);
+        record_op(pending, NULL);
     } else if (client_is_redirected(client, reply)) {
         client->n_since++; /* A redirect counts as progress. */
     } else if (reply->kind == LINE_ERROR && !reply_is_refusal(reply) &&
-               !may_err((enum op_kind)pending->op.kind)) {
+               !may_return_error((enum op_kind)pending->op.kind)) {
         client_fail(client, "unexpected error", reply);
     } else if (reply->kind != LINE_ERROR || !reply_is_refusal(reply)) {
-        note_op(pending, reply);
+        record_op(pending, reply);
     }
     generation_release(pending->generation);
 }

@@ -154,8 +154,8 @@ static bool may_see(const struct owned *owned, uint64_t sequence, uint64_t refle
 
 static const char *const level_names[] = {"linearizable", "session", "eventual", "bounded"};
 
-static void owner_saw(struct client *client, struct pending *pending,
-                      const struct line_value *reply) {
+static void check_owner_read(struct client *client, struct pending *pending,
+                             const struct line_value *reply) {
     struct owned *owned = &client->owned[pending->key];
     bool good = false;
     char what[80] = "nil";
@@ -193,7 +193,7 @@ void owner_answered(struct client *client, struct pending *pending,
         line_is_error(reply, "NOPROJECT")) {
         /* This replica does not have the project yet, which is equivalent to a missing key. */
         const struct line_value nothing = {.kind = LINE_NIL};
-        owner_saw(client, pending, &nothing);
+        check_owner_read(client, pending, &nothing);
         return;
     }
     if (reply->kind == LINE_ERROR) {
@@ -209,7 +209,7 @@ void owner_answered(struct client *client, struct pending *pending,
         owned->attempts[pending->sequence].acknowledged = kernel_now();
         client->session_since = kernel_now();
     } else if (pending->kind == PENDING_READ) {
-        owner_saw(client, pending, reply);
+        check_owner_read(client, pending, reply);
         if (client->level == LEVEL_LINEARIZABLE) {
             client->session_since = pending->reflects;
         }

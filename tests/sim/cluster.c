@@ -223,7 +223,7 @@ void node_stop(struct node *node) {
     }
 }
 
-static void reread_file(void *data) {
+static void reload_config(void *data) {
     struct node *node = data;
     if (node->server != NULL) {
         struct config *fresh = sim_alloc(sizeof *fresh);
@@ -233,7 +233,7 @@ static void reread_file(void *data) {
     }
 }
 
-static bool has_read_files(const struct node *node) {
+static bool has_current_config(const struct node *node) {
     unsigned n = 0;
     for (unsigned i = 1; i <= options.n_nodes; i++) {
         bool known = config_find_node(node->server->local.config, i) != NULL;
@@ -246,8 +246,8 @@ void cluster_reread_files(void) {
     for (unsigned i = 1; i <= options.n_nodes; i++) {
         struct node *node = &nodes[i];
         if (node->listed && node->server != NULL && node->server->local.is_started &&
-            !has_read_files(node)) {
-            uv_loop_signal(node->process, reread_file, node);
+            !has_current_config(node)) {
+            uv_loop_signal(node->process, reload_config, node);
         }
     }
 }

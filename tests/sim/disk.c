@@ -101,7 +101,7 @@ static bool path_is_in(const char *path, const char *dir) {
 }
 
 /* Makes the first `most` pending changes in `dir` durable. */
-static void settle_dir(struct disk *disk, const char *dir, size_t most) {
+static void persist_dir_changes(struct disk *disk, const char *dir, size_t most) {
     size_t kept = 0;
     for (size_t i = 0; i < disk->n_pending; i++) {
         struct pending_name change = disk->pending[i];
@@ -207,14 +207,14 @@ int disk_sync_dir(struct disk *disk, const char *dir) {
         return -EIO;
     }
     disk_wait(disk, kernel_delay(disk->faults.sync_ns));
-    settle_dir(disk, dir, SIZE_MAX);
+    persist_dir_changes(disk, dir, SIZE_MAX);
     return 0;
 }
 
 static void make_root(struct disk *disk) {
     struct inode *root;
     (void)disk_create(disk, "/", true, &root);
-    settle_dir(disk, "/", SIZE_MAX);
+    persist_dir_changes(disk, "/", SIZE_MAX);
 }
 
 struct disk *disk_new(struct host *host) {
@@ -365,7 +365,7 @@ static void write_back(struct inode *inode, uint64_t sector) {
 
 /* A sync in progress covers the data that was written before it began. If that data is overwritten
  * meanwhile, the disk gets the old bytes and the page cache the new ones. */
-static void keep_promised(struct inode *inode, uint64_t from, uint64_t to) {
+static void write_back_syncing_sectors(struct inode *inode, uint64_t from, uint64_t to) {
     uint64_t first = from / DISK_SECTOR;
     uint64_t end = (to + DISK_SECTOR - 1) / DISK_SECTOR;
     for (uint64_t i = first; i < end && i < inode->n_sectors; i++) {
@@ -403,7 +403,7 @@ int disk_resize(struct disk *disk, struct inode *inode, uint64_t size) {
         return -ENOSPC;
     }
     if (size < inode->size) {
-        keep_promised(inode, size, inode->size);
+        write_back_syncing_sectors(inode, size, inode->size);
         zero_range(inode->data, inode->capacity, size, inode->size);
         mark_dirty(disk, inode, size, inode->size);
     }
@@ -420,14 +420,14 @@ int disk_punch_hole(struct disk *disk, struct inode *inode, uint64_t offset, uin
     uint64_t end = offset + size < inode->size ? offset + size : inode->size;
     if (offset < end) {
         cover("holes punched");
-        keep_promised(inode, offset, end);
+        write_back_syncing_sectors(inode, offset, end);
         zero_range(inode->data, inode->capacity, offset, end);
         mark_dirty(disk, inode, offset, end);
     }
     return 0;
 }
 
-static bool write_finds_no_room(struct disk *disk) {
+static bool write_hits_full_disk(struct disk *disk) {
     if (disk->full_after == 0 || --disk->full_after > 0) {
         return false;
     }
@@ -443,7 +443,7 @@ ssize_t disk_write(struct disk *disk, struct inode *inode, const void *data, siz
         cover("failed write");
         return -EIO;
     }
-    if (write_finds_no_room(disk)) {
+    if (write_hits_full_disk(disk)) {
         return -ENOSPC;
     }
     if (size > 4096 && kernel_random(200) == 0) {
@@ -456,7 +456,7 @@ ssize_t disk_write(struct disk *disk, struct inode *inode, const void *data, siz
         }
     }
     if (size > 0) {
-        keep_promised(inode, offset, offset + size);
+        write_back_syncing_sectors(inode, offset, offset + size);
         copy_in(inode, offset, data, size);
         mark_dirty(disk, inode, offset, offset + size);
     }
@@ -465,7 +465,7 @@ ssize_t disk_write(struct disk *disk, struct inode *inode, const void *data, siz
 
 /* Writes back the sectors that are dirty up to generation `to`. A failed sync writes only some of
  * them, and marks the rest as clean. */
-static void settle_sectors(struct inode *inode, uint32_t to, bool fails) {
+static void sync_sectors(struct inode *inode, uint32_t to, bool fails) {
     uint64_t from = inode->dirty_to;
     uint64_t end = inode->dirty_from;
     for (uint64_t i = inode->dirty_from; i < inode->dirty_to; i++) {
@@ -510,10 +510,10 @@ int disk_sync(struct disk *disk, struct inode *inode) {
         cover("failed sync");
         disk->forgot = true;
         disk->forgot_database = disk->forgot_database || inode->is_database;
-        settle_sectors(inode, generation, true);
+        sync_sectors(inode, generation, true);
         return -EIO;
     }
-    settle_sectors(inode, generation, false);
+    sync_sectors(inode, generation, false);
     /* A later sync may already have completed and recorded a newer size. */
     if (generation > inode->sync_ended) {
         inode->sync_ended = generation;
@@ -586,7 +586,7 @@ void disk_lose_power(struct disk *disk) {
         }
         size_t kept = survives >= 1 ? n : survives <= 0 ? 0 : (size_t)kernel_random(n + 1);
         cover(kept < n ? "power loss: names lost" : "power loss: names kept");
-        settle_dir(disk, dir, kept);
+        persist_dir_changes(disk, dir, kept);
         size_t left = 0;
         for (size_t i = 0; i < disk->n_pending; i++) {
             if (path_is_in(disk->pending[i].path, dir)) {

@@ -72,8 +72,8 @@ struct node_facts {
 
 static struct shard_facts shards[SIM_SHARDS];
 static struct node_facts node_facts[SIM_NODES + 1][SIM_SHARDS];
-static uint64_t emptied_at[SIM_NODES + 1]
-                          [SIM_SHARDS]; /* The commit index when the node's disk was wiped, or 0. */
+static uint64_t wiped_at[SIM_NODES + 1]
+                        [SIM_SHARDS]; /* The commit index when the node's disk was wiped, or 0. */
 static uint64_t n_checked;
 
 void invariants_start(unsigned n_shards) {
@@ -87,15 +87,15 @@ uint64_t invariants_checked(void) {
 void invariants_forget_node(const struct node *node) {
     memset(node_facts[node->id], 0, sizeof node_facts[node->id]);
     for (unsigned k = 0; k < SIM_SHARDS; k++) {
-        emptied_at[node->id][k] = shards[k].committed;
+        wiped_at[node->id][k] = shards[k].committed;
     }
 }
 
 /* A node that lost its disk has forgotten its votes. It must not participate until its old identity
  * has been removed. */
-static void check_emptied(const struct node *node, unsigned shard) {
+static void check_wiped(const struct node *node, unsigned shard) {
     const struct members *members = &shards[shard].members;
-    uint64_t emptied = emptied_at[node->id][shard];
+    uint64_t emptied = wiped_at[node->id][shard];
     if (emptied > 0 && (members->voters >> node->id & 1) != 0 && members->index <= emptied) {
         sim_fail("EMPTIED shard %u: node %u, whose disk was lost at entry %llu, takes part as the "
                  "voter that entry %llu names",
@@ -106,7 +106,7 @@ static void check_emptied(const struct node *node, unsigned shard) {
 void invariants_note_promise(const struct node *node, unsigned shard, uint64_t term,
                              uint64_t voted_for) {
     struct node_facts *facts = &node_facts[node->id][shard];
-    check_emptied(node, shard);
+    check_wiped(node, shard);
     if (term > facts->term) {
         facts->term = term;
         facts->voted_for = 0;
@@ -430,7 +430,7 @@ static void check_digest(struct shard_facts *facts, const struct node *node, uns
 /* ---- read replicas ---- */
 
 /* A read replica never votes or campaigns. */
-static void check_reader(const struct node *node, unsigned k) {
+static void check_read_replica(const struct node *node, unsigned k) {
     const struct group *group = shards_group(node->server->shards, k);
     if (group_role(group) != GROUP_FOLLOWER || raft_voted_for(&group->raft) != 0 ||
         (members_of(group).voters >> node->id & 1) != 0) {
@@ -496,8 +496,8 @@ void invariants_note_split(unsigned child, uint64_t config_index, struct slice c
     note_commit(&shards[child], split->index);
     origins_note_split(child, split->index, clock_ms);
     for (unsigned i = 1; i <= SIM_NODES; i++) {
-        uint64_t emptied = emptied_at[i][split->parent];
-        emptied_at[i][child] = emptied < split->index ? emptied : split->index;
+        uint64_t emptied = wiped_at[i][split->parent];
+        wiped_at[i][child] = emptied < split->index ? emptied : split->index;
     }
 }
 
@@ -538,12 +538,12 @@ static void check_shard(const struct node *node, unsigned k) {
     const struct group *group = shards_group(node->server->shards, k);
     const struct shard *shard = shards_get(node->server->shards, k);
     struct log_group_state state = log_state(shards_log(node->server->shards), k);
-    bool is_vacated = !group_is_started(group);
+    bool is_removed = !group_is_started(group);
     /* A rebuild would otherwise hide bugs that corrupt files. */
     if (shard_is_quarantined(shard) && !node->is_rotten && !node->damaged) {
         sim_fail("CORRUPT shard %u: node %u reports corruption that was not injected", k, node->id);
     }
-    if (own->process != node->process->number || is_vacated) {
+    if (own->process != node->process->number || is_removed) {
         own->process = node->process->number;
         own->commit = 0;
         own->applied = 0;
@@ -552,7 +552,7 @@ static void check_shard(const struct node *node, unsigned k) {
         own->led_term = 0;
         own->changing = 0;
     }
-    if (is_vacated) {
+    if (is_removed) {
         return;
     }
     uint64_t term = raft_current_term(&group->raft);
@@ -605,7 +605,7 @@ static void check_shard(const struct node *node, unsigned k) {
     }
     note_commit(facts, commit);
     if (node->reads) {
-        check_reader(node, k);
+        check_read_replica(node, k);
     }
     /* A scenario may make the node report an applied index of 0. */
     uint64_t applied = shard->state.applied_index;

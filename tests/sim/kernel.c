@@ -219,7 +219,7 @@ uint64_t host_to_real(const struct host *host, uint64_t ns) {
 
 /* ---- threads ---- */
 
-static void *stack_take(void) {
+static void *stack_acquire(void) {
     if (kernel.n_stacks > 0) {
         return kernel.stacks[--kernel.n_stacks];
     }
@@ -231,7 +231,7 @@ static void *stack_take(void) {
     return stack;
 }
 
-static void stack_give(void *stack) {
+static void stack_release(void *stack) {
 #if HAVE_ASAN
     __asan_unpoison_memory_region((char *)stack + 4096, STACK_SIZE - 4096);
 #endif
@@ -262,12 +262,12 @@ static void enter_thread(struct thread *thread) {
 }
 
 /* Switches to the scheduler, and returns when the thread is resumed. */
-static void leave_thread(struct thread *thread, bool for_good) {
+static void leave_thread(struct thread *thread, bool is_exiting) {
 #if HAVE_ASAN
-    __sanitizer_start_switch_fiber(for_good ? NULL : &thread->fake_stack, kernel.scheduler_bottom,
+    __sanitizer_start_switch_fiber(is_exiting ? NULL : &thread->fake_stack, kernel.scheduler_bottom,
                                    kernel.scheduler_size);
 #else
-    (void)for_good;
+    (void)is_exiting;
 #endif
     if (_setjmp(thread->resume) == 0) {
         _longjmp(kernel.scheduler, 1);
@@ -282,7 +282,7 @@ static void process_finish(struct process *process);
 /* The thread itself stays until its process ends: a timeout may still point to it. */
 static void thread_release_stack(struct thread *thread) {
     if (thread->stack != NULL) {
-        stack_give(thread->stack);
+        stack_release(thread->stack);
         thread->stack = NULL;
     }
 }
@@ -316,7 +316,7 @@ static void thread_entry(void) {
 struct thread *thread_start(struct process *process, void (*main)(void *data), void *data) {
     struct thread *thread = sim_alloc(sizeof *thread);
     thread->process = process;
-    thread->stack = stack_take();
+    thread->stack = stack_acquire();
     thread->main = main;
     thread->data = data;
     getcontext(&thread->context);

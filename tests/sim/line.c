@@ -120,7 +120,7 @@ static bool take_value(struct line *line, struct slice in, size_t *at) {
     return true;
 }
 
-static void hand_out(struct line *line) {
+static void deliver_replies(struct line *line) {
     size_t at = 0;
     while (line->up) {
         size_t end = at;
@@ -150,7 +150,7 @@ void line_close(struct line *line) {
     line->out_at = 0;
 }
 
-static void go_down(struct line *line) {
+static void disconnect(struct line *line) {
     line_close(line);
     line->events.down(line->data);
 }
@@ -178,9 +178,9 @@ static void on_readable(struct line *line) {
             break;
         }
     }
-    hand_out(line);
+    deliver_replies(line);
     if (end && line->up) {
-        go_down(line);
+        disconnect(line);
     } else if (line->up && line->events.done != NULL) {
         line->events.done(line->data);
     }
@@ -201,7 +201,7 @@ static void on_event(void *data, enum net_event event) {
         break;
     case NET_REFUSED:
     case NET_BROKEN:
-        go_down(line);
+        disconnect(line);
         break;
     }
 }

@@ -41,7 +41,7 @@ struct request {
     unsigned node;
 };
 
-static void give_change(void *data) {
+static void submit_change(void *data) {
     struct request request = *(struct request *)data;
     struct server *server = cluster_node(request.at)->server;
     struct error error = {0};
@@ -57,7 +57,7 @@ static void give_change(void *data) {
     change_again_at = kernel_now() + (code == ERROR_NONE ? 5 + kernel_random(60) : 1) * SIM_S;
 }
 
-static void change_now_and_then(enum cluster_change kind) {
+static void repeat_change(enum cluster_change kind) {
     unsigned at = cluster_some_member();
     if (kernel_now() < change_again_at || at == subject || cluster_node(at)->server == NULL) {
         return;
@@ -65,7 +65,7 @@ static void change_now_and_then(enum cluster_change kind) {
     struct request *request = sim_alloc(sizeof *request);
     *request = (struct request){.at = at, .kind = kind, .node = subject};
     change_again_at = kernel_now() + SIM_S;
-    uv_loop_signal(cluster_node(at)->process, give_change, request);
+    uv_loop_signal(cluster_node(at)->process, submit_change, request);
 }
 
 /* Whether the node has this role in every shard's committed configuration, as its leader sees
@@ -174,7 +174,7 @@ static void retire(void) {
 }
 
 /* Adds the removed node again, with its old data directory. */
-static void take_back(void) {
+static void add_again(void) {
     change = CHANGE_ADDING;
     change_again_at = 0;
     sim_log("n%u is to be taken back", subject);
@@ -183,14 +183,14 @@ static void take_back(void) {
 
 /* ---- a change that the next leader does not know of ---- */
 
-static bool is_under_way(void) {
+static bool is_in_progress(void) {
     return !healing && (change == CHANGE_ADDING || change == CHANGE_REMOVING);
 }
 
 /* With an even number of voters, the quorum after this change may be disjoint from the quorum after
  * a change by the next leader. */
 void members_on_proposal(const struct node *leader) {
-    if (!is_under_way() || kernel_random(4) != 0) {
+    if (!is_in_progress() || kernel_random(4) != 0) {
         return;
     }
     uint64_t side = bit_of(leader->id);
@@ -202,7 +202,7 @@ void members_on_proposal(const struct node *leader) {
 
 /* Delays the new leader's first commit, before which it must not change the membership. */
 void members_on_election(const struct node *leader) {
-    if (!is_under_way() || kernel_random(2) != 0) {
+    if (!is_in_progress() || kernel_random(2) != 0) {
         return;
     }
     sim_log("n%u leads now, and the others' disks are slow", leader->id);
@@ -229,21 +229,21 @@ void members_watch(bool may_begin) {
             change = CHANGE_NONE;
             return;
         }
-        change_now_and_then(CLUSTER_ADD);
+        repeat_change(CLUSTER_ADD);
         return;
     case CHANGE_REMOVING:
         if (is_everywhere(ABSENT)) {
             note_removed();
             return;
         }
-        change_now_and_then(CLUSTER_REMOVE);
+        repeat_change(CLUSTER_REMOVE);
         return;
     case CHANGE_LINGERING:
         if (kernel_now() < linger_until && !healing) {
             return;
         }
         if (!healing && kernel_random(2) == 0) {
-            take_back();
+            add_again();
         } else {
             change = CHANGE_STOPPING;
             if (kernel_random(2) == 0) {

@@ -21,12 +21,12 @@ static bool is_consensus(const struct peer_message *message) {
 enum { TERMS = 4096 };
 
 /* The terms in which each node has sent a leadership probe. */
-static bool asked_in[SIM_NODES + 1][SIM_SHARDS][TERMS];
+static bool probed_in[SIM_NODES + 1][SIM_SHARDS][TERMS];
 
-static struct raft_wire last_said[SIM_NODES + 1];
+static struct raft_wire last_sent[SIM_NODES + 1];
 
 const struct raft_wire *messages_last_of(const struct node *node) {
-    return &last_said[node->id];
+    return &last_sent[node->id];
 }
 
 /* A node may confirm a leader only for a term in which that leader sent a probe. Otherwise it might
@@ -37,15 +37,16 @@ static void note_probe(const struct node *node, uint64_t to, unsigned shard,
         return;
     }
     if (wire->kind == PEER_MESSAGE_PROBE) {
-        asked_in[node->id][shard][wire->term] = true;
-    } else if (wire->kind == PEER_MESSAGE_PROBE_ACK && !asked_in[to][shard][wire->term]) {
+        probed_in[node->id][shard][wire->term] = true;
+    } else if (wire->kind == PEER_MESSAGE_PROBE_ACK && !probed_in[to][shard][wire->term]) {
         sim_fail("PROBE shard %u: node %u confirms node %u in term %llu, in which that did not ask",
                  shard, node->id, (unsigned)to, (unsigned long long)wire->term);
     }
 }
 
 /* A follower acknowledges only entries that its log has reported as durable. */
-static void check_held(const struct node *node, unsigned shard, const struct raft_wire *wire) {
+static void check_ack_is_durable(const struct node *node, unsigned shard,
+                                 const struct raft_wire *wire) {
     if (node->server == NULL) {
         return;
     }
@@ -69,9 +70,9 @@ static void note_promise(struct node *node, uint64_t to, const struct peer_messa
     if (!raft_wire_decode(message->type, message->header, &wire)) {
         sim_fail("MESSAGE node %u sends what nobody can read", node->id);
     }
-    last_said[node->id] = wire;
+    last_sent[node->id] = wire;
     note_probe(node, to, message->group, &wire);
-    check_held(node, message->group, &wire);
+    check_ack_is_durable(node, message->group, &wire);
     bool votes = false;
     uint64_t voted_for = 0;
     if (wire.kind == PEER_MESSAGE_VOTE) {

@@ -224,7 +224,7 @@ static void slow_links(void) {
 
 /* Delays the path from a follower to a leader by seconds, but not the reverse path. The follower
  * keeps its leader, queries the outcomes of forwarded writes, and gets many replies at once. */
-static void late_path(void) {
+static void delay_path(void) {
     unsigned to = some_leader()->id;
     unsigned from = 1 + (unsigned)kernel_random(n_nodes());
     if (from != to) {
@@ -298,37 +298,38 @@ static void repair_disk(void *data) {
 
 /* During a slow sync, the other voters may commit an entry that this node applies before its log
  * has begun to write it. This waits for that moment and then ends the process. */
-struct hunt {
+struct crash_trigger {
     struct node *node;
     uint64_t until;
     uint64_t given[SIM_SHARDS]; /* last entry when the current sync may have begun */
 };
 
-static bool is_ahead_of_log(struct hunt *hunt, unsigned k) {
-    const struct group *group = shards_group(hunt->node->server->shards, k);
-    if (libraft_stored(&group->raft) >= hunt->given[k]) {
-        hunt->given[k] = group_last(group);
+static bool is_ahead_of_log(struct crash_trigger *crash_trigger, unsigned k) {
+    const struct group *group = shards_group(crash_trigger->node->server->shards, k);
+    if (libraft_stored(&group->raft) >= crash_trigger->given[k]) {
+        crash_trigger->given[k] = group_last(group);
     }
-    return shards_get(hunt->node->server->shards, k)->state.applied_index > hunt->given[k];
+    return shards_get(crash_trigger->node->server->shards, k)->state.applied_index >
+           crash_trigger->given[k];
 }
 
-static void go_on_hunting(void *data) {
-    struct hunt *hunt = data;
-    struct node *node = hunt->node;
-    bool over = healing || kernel_now() >= hunt->until || node->state != NODE_UP ||
+static void poll_crash_trigger(void *data) {
+    struct crash_trigger *crash_trigger = data;
+    struct node *node = crash_trigger->node;
+    bool over = healing || kernel_now() >= crash_trigger->until || node->state != NODE_UP ||
                 damage_after_stop == node->id || node->server == NULL ||
                 !node->server->local.is_started;
     for (unsigned k = 0; !over && k < shards_count(node->server->shards); k++) {
-        if (is_ahead_of_log(hunt, k)) {
+        if (is_ahead_of_log(crash_trigger, k)) {
             cover("killed ahead of the log");
             kill_node(node, false);
             over = true;
         }
     }
     if (over) {
-        sim_free(hunt);
+        sim_free(crash_trigger);
     } else {
-        kernel_at(kernel_now() + SIM_MS, NULL, go_on_hunting, hunt);
+        kernel_at(kernel_now() + SIM_MS, NULL, poll_crash_trigger, crash_trigger);
     }
 }
 
@@ -348,9 +349,9 @@ static void stall(struct node *node) {
     if (node->state == NODE_UP && kernel_random(4) != 0) {
         disk->faults.stall = 1;
         disk->faults.stall_ns = 400 * SIM_MS;
-        struct hunt *hunt = sim_alloc(sizeof *hunt);
-        *hunt = (struct hunt){.node = node, .until = kernel_now() + 4 * SIM_S};
-        go_on_hunting(hunt);
+        struct crash_trigger *crash_trigger = sim_alloc(sizeof *crash_trigger);
+        *crash_trigger = (struct crash_trigger){.node = node, .until = kernel_now() + 4 * SIM_S};
+        poll_crash_trigger(crash_trigger);
     }
     kernel_at(kernel_now() + kernel_delay(4 * SIM_S), NULL, repair_disk, disk);
 }
@@ -375,12 +376,12 @@ static void bad_disk(struct node *node, enum fault fault) {
 /* ---- lost and corrupt disks ---- */
 
 /* Without `join = yes`, an empty node starts once all others have accepted it. */
-static bool is_let_in(const struct node *blank) {
+static bool is_accepted(const struct node *blank) {
     return blank->server != NULL && blank->server->local.is_started &&
            (!blank->joins || cluster_is_met_by_all(blank));
 }
 
-static void tell_replace(void *data) {
+static void request_replacement(void *data) {
     struct node *node = data;
     struct error error = {0};
     if (node->server == NULL) {
@@ -388,7 +389,7 @@ static void tell_replace(void *data) {
     }
     /* If the node was accepted, but all nodes that knew of its replacement have since died, it must
      * be added instead. */
-    bool is_in = is_let_in(cluster_node(replaced));
+    bool is_in = is_accepted(cluster_node(replaced));
     enum error_code code = membership_change(
         node->server->membership, is_in ? CLUSTER_ADD : CLUSTER_REPLACE, replaced, &error);
     cover(is_in ? "nodes added by an operator" : "nodes replaced by an operator");
@@ -492,10 +493,10 @@ static void watch_replacement(void) {
         return;
     }
     if (kernel_now() >= replace_again_at) {
-        struct node *teller = cluster_node(cluster_some_member());
-        if (teller != node && teller->server != NULL && teller->server->local.is_started) {
+        struct node *gateway = cluster_node(cluster_some_member());
+        if (gateway != node && gateway->server != NULL && gateway->server->local.is_started) {
             replace_again_at = kernel_now() + SIM_S;
-            uv_loop_signal(teller->process, tell_replace, teller);
+            uv_loop_signal(gateway->process, request_replacement, gateway);
         }
     }
 }
@@ -507,7 +508,7 @@ static bool may_touch(const struct node *node) {
     return damage_after_stop != node->id;
 }
 
-static void strike(enum fault fault) {
+static void inject_fault(enum fault fault) {
     struct node *node = some_node();
     if (!may_touch(node)) {
         return;
@@ -543,7 +544,7 @@ static void strike(enum fault fault) {
         break;
     case FAULT_SLOW:
         if (kernel_random(2) == 0) {
-            late_path();
+            delay_path();
         } else {
             slow_links();
         }
@@ -599,7 +600,7 @@ static void strike(enum fault fault) {
     }
 }
 
-static void strike_some(void *data) {
+static void inject_random_fault(void *data) {
     (void)data;
     uint64_t n = 0;
     enum fault chosen = FAULTS;
@@ -609,13 +610,13 @@ static void strike_some(void *data) {
         }
     }
     if (chosen != FAULTS && !healing) {
-        strike(chosen);
+        inject_fault(chosen);
     }
 }
 
 static void next_fault(void *data) {
     if (!healing) {
-        strike_some(data);
+        inject_random_fault(data);
         kernel_at(kernel_now() + kernel_delay(mean_ns), NULL, next_fault, NULL);
     }
 }
@@ -626,7 +627,7 @@ void nemesis_on_split(struct node *node) {
         node->process->die_by_power = true;
         node->process->die_after_ios = 1 + kernel_random(80);
     } else if (kinds != 0 && kernel_random(4) == 0) {
-        kernel_at(kernel_now() + kernel_delay(2 * SIM_MS), NULL, strike_some, NULL);
+        kernel_at(kernel_now() + kernel_delay(2 * SIM_MS), NULL, inject_random_fault, NULL);
     }
 }
 

@@ -42,7 +42,7 @@ struct endpoint {
     unsigned attempts;
     uint64_t attempts_since;
     size_t unacknowledged;
-    bool wants_room;
+    bool wants_writable;
     struct segment *flying; /* segments in propagation, which arrive in order */
     struct segment **last_flying;
 
@@ -93,7 +93,7 @@ static bool path_is_cut(unsigned from, unsigned to) {
 }
 
 /* Returns the time to transmit a segment, during which later segments wait. */
-static uint64_t path_entry(unsigned from, unsigned to, size_t size) {
+static uint64_t transmit_delay(unsigned from, unsigned to, size_t size) {
     const struct net_path *path = &paths[from][to];
     uint64_t delay = path->latency_ns / 5 + kernel_delay(path->latency_ns);
     if (path->bytes_per_s > 0) {
@@ -103,7 +103,7 @@ static uint64_t path_entry(unsigned from, unsigned to, size_t size) {
 }
 
 static uint64_t path_delay(unsigned from, unsigned to, size_t size) {
-    return path_entry(from, to, size) + paths[from][to].distance_ns;
+    return transmit_delay(from, to, size) + paths[from][to].distance_ns;
 }
 
 static bool is_peer_link(const struct endpoint *endpoint) {
@@ -111,7 +111,7 @@ static bool is_peer_link(const struct endpoint *endpoint) {
            endpoint->other->port >= PEER_PORT_MIN;
 }
 
-static uint64_t give_up_after(const struct endpoint *endpoint) {
+static uint64_t timeout_ns(const struct endpoint *endpoint) {
     return is_peer_link(endpoint) ? PEER_GIVE_UP : GIVE_UP;
 }
 
@@ -170,7 +170,7 @@ static void maybe_free(struct endpoint *endpoint) {
     }
 }
 
-static void tell(struct endpoint *endpoint, enum net_event event) {
+static void notify(struct endpoint *endpoint, enum net_event event) {
     if (endpoint->owned && endpoint->on_event != NULL) {
         endpoint->on_event(endpoint->data, event);
     }
@@ -180,29 +180,30 @@ static void endpoint_break(struct endpoint *endpoint) {
     if (!endpoint->broken) {
         endpoint->broken = true;
         drop_segments(endpoint);
-        tell(endpoint, NET_BROKEN);
+        notify(endpoint, NET_BROKEN);
     }
 }
 
-struct planned {
+struct scheduled {
     struct endpoint *endpoint;
     void (*run)(struct endpoint *endpoint);
 };
 
-static void run_planned(void *data) {
-    struct planned planned = *(struct planned *)data;
+static void run_scheduled(void *data) {
+    struct scheduled scheduled = *(struct scheduled *)data;
     sim_free(data);
-    planned.run(planned.endpoint);
-    planned.endpoint->n_events--;
-    maybe_free(planned.endpoint);
+    scheduled.run(scheduled.endpoint);
+    scheduled.endpoint->n_events--;
+    maybe_free(scheduled.endpoint);
 }
 
 /* The endpoint stays at least until `run` has returned. */
-static void plan(struct endpoint *endpoint, uint64_t at, void (*run)(struct endpoint *endpoint)) {
-    struct planned *planned = sim_alloc(sizeof *planned);
-    *planned = (struct planned){endpoint, run};
+static void schedule(struct endpoint *endpoint, uint64_t at,
+                     void (*run)(struct endpoint *endpoint)) {
+    struct scheduled *scheduled = sim_alloc(sizeof *scheduled);
+    *scheduled = (struct scheduled){endpoint, run};
     endpoint->n_events++;
-    kernel_at(at, NULL, run_planned, planned);
+    kernel_at(at, NULL, run_scheduled, scheduled);
 }
 
 /* Handles a TCP reset from the other side. */
@@ -211,13 +212,13 @@ static void on_reset(struct endpoint *endpoint) {
         endpoint_break(endpoint);
     } else if (!endpoint->broken) {
         endpoint->broken = true;
-        tell(endpoint, NET_REFUSED);
+        notify(endpoint, NET_REFUSED);
     }
 }
 
 static void send_reset(unsigned from, struct endpoint *to) {
     if (!path_is_cut(from, to->host)) {
-        plan(to, kernel_now() + path_delay(from, to->host, 0), on_reset);
+        schedule(to, kernel_now() + path_delay(from, to->host, 0), on_reset);
     }
 }
 
@@ -258,7 +259,7 @@ static void arrive(struct endpoint *sender, struct segment *segment) {
         receiver->arrived_size += segment->size;
         receiver->end_arrived = receiver->end_arrived || segment->end;
         kernel_mix(segment->size);
-        tell(receiver, NET_READABLE);
+        notify(receiver, NET_READABLE);
     }
     sim_free(segment->data);
     sim_free(segment);
@@ -290,7 +291,7 @@ static void on_entry(struct endpoint *sender) {
         segment->next = NULL;
         *sender->last_flying = segment;
         sender->last_flying = &segment->next;
-        plan(sender, kernel_now() + distance_ns, on_landing);
+        schedule(sender, kernel_now() + distance_ns, on_landing);
     } else {
         arrive(sender, segment);
     }
@@ -307,25 +308,26 @@ static void try_send(struct endpoint *sender) {
         sender->sending = false;
         drop_segments(sender);
         /* Deferred, so that the callback does not run inside a call by the owner. */
-        plan(sender, kernel_now(), endpoint_break);
+        schedule(sender, kernel_now(), endpoint_break);
         return;
     }
     double drop = sender->host == receiver->host ? 0 : paths[sender->host][receiver->host].drop;
     bool lost = path_is_cut(sender->host, receiver->host) || (drop > 0 && kernel_chance(drop));
     if (!lost) {
-        uint64_t at = kernel_now() + path_entry(sender->host, receiver->host, sender->first->size);
-        plan(sender, at, on_entry);
+        uint64_t at =
+            kernel_now() + transmit_delay(sender->host, receiver->host, sender->first->size);
+        schedule(sender, at, on_entry);
         return;
     }
     cover("dropped segment");
-    if (kernel_now() - sender->attempts_since > give_up_after(sender)) {
+    if (kernel_now() - sender->attempts_since > timeout_ns(sender)) {
         cover("connection timed out");
         sender->sending = false;
         drop_segments(sender);
-        plan(sender, kernel_now(), endpoint_break);
+        schedule(sender, kernel_now(), endpoint_break);
         return;
     }
-    plan(sender, kernel_now() + retry_delay(sender->attempts++), try_send);
+    schedule(sender, kernel_now() + retry_delay(sender->attempts++), try_send);
 }
 
 static void push_segment(struct endpoint *sender, const uint8_t *data, size_t size, bool end) {
@@ -349,7 +351,7 @@ size_t net_send(struct endpoint *endpoint, const void *data, size_t size) {
     }
     size_t room = WINDOW > endpoint->unacknowledged ? WINDOW - endpoint->unacknowledged : 0;
     size_t taken = size < room ? size : room;
-    endpoint->wants_room = taken < size;
+    endpoint->wants_writable = taken < size;
     const uint8_t *from = data;
     for (size_t left = taken; left > 0;) {
         size_t part = left < SEGMENT_MAX ? left : SEGMENT_MAX;
@@ -373,9 +375,9 @@ static void on_acknowledged(struct endpoint *receiver) {
     if (sender != NULL) {
         sender->heard_at = kernel_now();
         sender->unacknowledged -= n < sender->unacknowledged ? n : sender->unacknowledged;
-        if (sender->wants_room && !sender->broken) {
-            sender->wants_room = false;
-            tell(sender, NET_WRITABLE);
+        if (sender->wants_writable && !sender->broken) {
+            sender->wants_writable = false;
+            notify(sender, NET_WRITABLE);
         }
     }
     try_acknowledge(receiver);
@@ -393,18 +395,19 @@ static void try_acknowledge(struct endpoint *receiver) {
     }
     receiver->acking = true;
     if (!path_is_cut(receiver->host, sender->host)) {
-        plan(receiver, kernel_now() + path_delay(receiver->host, sender->host, 0), on_acknowledged);
+        schedule(receiver, kernel_now() + path_delay(receiver->host, sender->host, 0),
+                 on_acknowledged);
         return;
     }
     if (receiver->ack_attempts == 0) {
         receiver->ack_since = kernel_now();
     }
-    if (kernel_now() - receiver->ack_since > give_up_after(receiver)) {
+    if (kernel_now() - receiver->ack_since > timeout_ns(receiver)) {
         cover("connection timed out");
-        plan(sender, kernel_now(), endpoint_break);
+        schedule(sender, kernel_now(), endpoint_break);
         return;
     }
-    plan(receiver, kernel_now() + retry_delay(receiver->ack_attempts++), on_ack_retry);
+    schedule(receiver, kernel_now() + retry_delay(receiver->ack_attempts++), on_ack_retry);
 }
 
 size_t net_receive(struct endpoint *endpoint, void *data, size_t size, bool *end) {
@@ -448,13 +451,13 @@ static void keep_alive(struct endpoint *endpoint) {
         endpoint_break(endpoint);
         return;
     }
-    plan(endpoint, kernel_now() + KEEPALIVE_INTERVAL, keep_alive);
+    schedule(endpoint, kernel_now() + KEEPALIVE_INTERVAL, keep_alive);
 }
 
 static void begin_keepalive(struct endpoint *endpoint) {
     if (is_peer_link(endpoint)) {
         endpoint->heard_at = kernel_now();
-        plan(endpoint, kernel_now() + KEEPALIVE_INTERVAL, keep_alive);
+        schedule(endpoint, kernel_now() + KEEPALIVE_INTERVAL, keep_alive);
     }
 }
 
@@ -494,7 +497,7 @@ static void on_connect_answer(struct endpoint *dialer) {
     if (!dialer->broken) {
         dialer->connected = true;
         begin_keepalive(dialer);
-        tell(dialer, NET_CONNECTED);
+        notify(dialer, NET_CONNECTED);
     }
 }
 
@@ -512,8 +515,8 @@ static void try_connect(struct endpoint *dialer) {
             endpoint_break(dialer);
             return;
         }
-        plan(dialer, kernel_now() + (SIM_S << (dialer->attempts < 4 ? dialer->attempts : 4)),
-             try_connect);
+        schedule(dialer, kernel_now() + (SIM_S << (dialer->attempts < 4 ? dialer->attempts : 4)),
+                 try_connect);
         dialer->attempts++;
         return;
     }
@@ -522,14 +525,14 @@ static void try_connect(struct endpoint *dialer) {
     if (listener == NULL) {
         acceptor->owned = false;
         maybe_free(acceptor);
-        plan(dialer, back, on_reset);
+        schedule(dialer, back, on_reset);
         return;
     }
     dialer->attempts = 0;
     acceptor->connected = true;
     acceptor->process = listener->process;
     begin_keepalive(acceptor);
-    plan(dialer, back, on_connect_answer);
+    schedule(dialer, back, on_connect_answer);
     listener->accept(listener->data, acceptor);
 }
 
@@ -541,7 +544,7 @@ struct endpoint *net_connect(unsigned from, struct process *process, unsigned to
     dialer->other = acceptor;
     acceptor->other = dialer;
     net_adopt(dialer, process, on_event, data);
-    plan(dialer, kernel_now() + path_delay(from, to, 0), try_connect);
+    schedule(dialer, kernel_now() + path_delay(from, to, 0), try_connect);
     return dialer;
 }
 

@@ -8,7 +8,7 @@
 #include "node/machine/codec/command.h"
 #include "tests/sim/cluster.h"
 
-struct place {
+struct logged_write {
     struct command_origin origin; /* node 0 marks a free slot */
     unsigned shard;
     uint64_t index; /* the entry's log index */
@@ -21,30 +21,30 @@ static struct newest {
 } newest[SIM_SHARDS];
 
 /* A hash table with open addressing that is at most half full. */
-static struct place *places;
-static uint64_t n_places; /* a power of two, or 0 */
-static uint64_t n_taken;
+static struct logged_write *slots;
+static uint64_t n_slots; /* a power of two, or 0 */
+static uint64_t n_used;
 
-static bool is_same(const struct place *a, const struct place *b) {
+static bool is_same(const struct logged_write *a, const struct logged_write *b) {
     return a->origin.sequence == b->origin.sequence && a->origin.boot == b->origin.boot &&
            a->origin.node == b->origin.node && a->shard == b->shard;
 }
 
-static struct place *find(const struct place *wanted) {
+static struct logged_write *find(const struct logged_write *wanted) {
     uint64_t hash = wanted->origin.sequence * 0x9E3779B97F4A7C15U ^
                     (wanted->origin.boot + wanted->origin.node) * 0xC2B2AE3D27D4EB4FU;
-    uint64_t at = (hash ^ hash >> 32) & (n_places - 1);
-    while (places[at].origin.node != 0 && !is_same(&places[at], wanted)) {
-        at = (at + 1) & (n_places - 1);
+    uint64_t at = (hash ^ hash >> 32) & (n_slots - 1);
+    while (slots[at].origin.node != 0 && !is_same(&slots[at], wanted)) {
+        at = (at + 1) & (n_slots - 1);
     }
-    return &places[at];
+    return &slots[at];
 }
 
 static void grow(void) {
-    struct place *old = places;
-    uint64_t n_old = n_places;
-    n_places = n_old == 0 ? 4096 : 2 * n_old;
-    places = sim_alloc(n_places * sizeof *places);
+    struct logged_write *old = slots;
+    uint64_t n_old = n_slots;
+    n_slots = n_old == 0 ? 4096 : 2 * n_old;
+    slots = sim_alloc(n_slots * sizeof *slots);
     for (uint64_t i = 0; i < n_old; i++) {
         if (old[i].origin.node != 0) {
             *find(&old[i]) = old[i];
@@ -53,18 +53,19 @@ static void grow(void) {
     sim_free(old);
 }
 
-static void note(const struct place *place) {
-    if (2 * n_taken >= n_places) {
+static void note(const struct logged_write *logged_write) {
+    if (2 * n_used >= n_slots) {
         grow();
     }
-    struct place *there = find(place);
+    struct logged_write *there = find(logged_write);
     if (there->origin.node == 0) {
-        *there = *place;
-        n_taken++;
-    } else if (there->index != place->index) {
+        *there = *logged_write;
+        n_used++;
+    } else if (there->index != logged_write->index) {
         sim_fail("TWICE shard %u: entries %llu and %llu both carry write %llu of node %u",
-                 place->shard, (unsigned long long)there->index, (unsigned long long)place->index,
-                 (unsigned long long)place->origin.sequence, place->origin.node);
+                 logged_write->shard, (unsigned long long)there->index,
+                 (unsigned long long)logged_write->index,
+                 (unsigned long long)logged_write->origin.sequence, logged_write->origin.node);
     }
 }
 
@@ -76,7 +77,7 @@ void origins_note_committed(unsigned shard, uint64_t index, struct slice entry) 
     struct command_batch batch;
     struct command command;
     struct error error = {0};
-    struct place place = {.shard = shard, .index = index};
+    struct logged_write logged_write = {.shard = shard, .index = index};
     if (command_batch_decode(entry, &batch, &error) != ERROR_NONE) {
         sim_fail("ENTRY shard %u: %llu is no batch: %s", shard, (unsigned long long)index,
                  error.message);
@@ -87,14 +88,14 @@ void origins_note_committed(unsigned shard, uint64_t index, struct slice entry) 
     }
     newest[shard] = (struct newest){index, batch.time_ms};
     for (unsigned i = 0; i < batch.count; i++) {
-        if (command_batch_next(&batch, &place.origin, &command, &error) != ERROR_NONE) {
+        if (command_batch_next(&batch, &logged_write.origin, &command, &error) != ERROR_NONE) {
             sim_fail("ENTRY shard %u: command %u of %llu: %s", shard, i, (unsigned long long)index,
                      error.message);
         }
         /* A script's effects are proposed again if they were not applied. */
-        if (place.origin.node != 0 && command.kind != COMMAND_FENCE &&
+        if (logged_write.origin.node != 0 && command.kind != COMMAND_FENCE &&
             command.kind != COMMAND_SCRIPT) {
-            note(&place);
+            note(&logged_write);
         }
     }
 }

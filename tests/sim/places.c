@@ -7,7 +7,8 @@
 #include "tests/sim/uv.h"
 
 static unsigned replicas;
-static uint64_t sent_away; /* nodes that an operator ever removed or replaced; node n is bit n */
+static uint64_t
+    removed_nodes; /* nodes that an operator ever removed or replaced; node n is bit n */
 
 void places_start(void) {
     replicas = cluster_options()->replicas;
@@ -80,7 +81,7 @@ static bool has_voters_of(const struct placement *map, unsigned shard) {
            (shard != 0 || n_members == cluster_count_members());
 }
 
-static bool has_its_share(const struct node *node, const struct placement *map) {
+static bool has_assigned_replicas(const struct node *node, const struct placement *map) {
     const struct placement_node *placed = placement_find(map, node->id);
     if (!is_serving(node) || !locator_map(node->server->locator)->is_enabled || placed == NULL ||
         shards_count(node->server->shards) < map->n_shards || placed->health != PLACEMENT_UP ||
@@ -113,7 +114,7 @@ bool places_are_settled(void) {
         is_settled = has_voters_of(map, k);
     }
     for (unsigned i = 1; i <= cluster_options()->n_nodes && is_settled; i++) {
-        is_settled = !cluster_node(i)->member || has_its_share(cluster_node(i), map);
+        is_settled = !cluster_node(i)->member || has_assigned_replicas(cluster_node(i), map);
     }
     return is_settled;
 }
@@ -165,7 +166,7 @@ bool places_let_go(const struct node *node) {
 }
 
 void places_on_sent_away(const struct node *node) {
-    sent_away |= (uint64_t)1 << node->id;
+    removed_nodes |= (uint64_t)1 << node->id;
 }
 
 /* A shard drops below three voters only if an operator removes a node. */
@@ -175,7 +176,7 @@ void places_check_change(unsigned shard, uint64_t voters_before, uint64_t voters
         return;
     }
     cover("replicas that left a shard");
-    if (__builtin_popcountll(voters) < LIMIT_REPLICAS_MIN && (gone & sent_away) == 0) {
+    if (__builtin_popcountll(voters) < LIMIT_REPLICAS_MIN && (gone & removed_nodes) == 0) {
         sim_fail("FEWER shard %u goes from the voters %llx to %llx", shard,
                  (unsigned long long)voters_before, (unsigned long long)voters);
     }
@@ -183,7 +184,7 @@ void places_check_change(unsigned shard, uint64_t voters_before, uint64_t voters
 
 /* ---- faults ---- */
 
-static void drain_or_take_back(void *data) {
+static void toggle_drain(void *data) {
     struct server *server = ((struct node *)data)->server;
     unsigned subject = cluster_some_member();
     struct error error = {0};
@@ -220,6 +221,6 @@ void places_strike(void) {
     } else if (what < 3) {
         lose(node, what == 1);
     } else if (node->server != NULL) {
-        uv_loop_signal(node->process, drain_or_take_back, node);
+        uv_loop_signal(node->process, toggle_drain, node);
     }
 }

@@ -96,7 +96,7 @@ static void plan_upgrades(uint64_t seed, struct plan *plan, const struct run_lim
 }
 
 /* Some seeds use `replicas = 3`. Moves take seconds, so those runs are longer. */
-static void plan_places(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
+static void plan_placement(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
     const uint64_t bit = (uint64_t)1 << FAULT_PLACES;
     struct prng prng;
     prng_seed(&prng, seed ^ 0x706c6163);
@@ -249,7 +249,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
         plan.clients.n_model = limits->clients;
         plan.clients.n_owners = 1;
     }
-    plan_places(seed, &plan, limits);
+    plan_placement(seed, &plan, limits);
     plan_members(seed, &plan, limits);
     plan_upgrades(seed, &plan, limits);
     plan_splits(seed, &plan, limits);

@@ -240,7 +240,7 @@ static void on_timer(uv_timer_t *timer) {
 
 /* On some nodes, many scripts run almost to their time limit. Meanwhile connections break, leaders
  * change, and gateways query the outcomes. */
-static void plan(struct sandboxes *all, struct sandbox *sandbox) {
+static void schedule(struct sandboxes *all, struct sandbox *sandbox) {
     bool is_slow = all->is_slow && kernel_random(4) == 0;
     uint64_t delay_ns =
         is_slow ? (SLOW_MS + kernel_random(SLOW_MS)) * SIM_MS : kernel_delay(2 * SIM_MS);
@@ -291,7 +291,7 @@ void sandboxes_begin(struct sandboxes *all, unsigned affinity, void *work, struc
     buffer_consume(frame, sizeof(uint32_t));
     *sandbox = (struct sandbox){.work = work, .frame = *frame, .asks = kernel_random(8) == 0};
     *frame = (struct buffer){0};
-    plan(all, sandbox);
+    schedule(all, sandbox);
 }
 
 /* The sandbox already has the requested key, so this exercises only the round trip. */
@@ -300,7 +300,7 @@ void sandboxes_tell(struct sandboxes *all, void *work, struct buffer *frame) {
     ASSERT(sandbox != NULL && frame->size > sizeof(uint32_t));
     buffer_free(frame);
     cover("scripts that ask for a key");
-    plan(all, sandbox);
+    schedule(all, sandbox);
 }
 
 void sandboxes_end(struct sandboxes *all, void *work) {
@@ -323,7 +323,7 @@ void sandboxes_kill(struct sandboxes *all, void *work, bool hard) {
     (void)hard;
 }
 
-static void say(struct sandbox *sandbox, struct sandbox_event *event) {
+static void produce_reply(struct sandbox *sandbox, struct sandbox_event *event) {
     struct batch *batch = mem_zalloc(1, sizeof *batch);
     read_batch(buffer_slice(&sandbox->frame), batch);
     if (sandbox->asks && batch->n_rows > 0) {
@@ -345,7 +345,7 @@ bool sandboxes_take(struct sandboxes *all, struct sandbox_event *event) {
         if (sandbox->work != NULL && sandbox->due_ns <= kernel_now()) {
             *event = (struct sandbox_event){.kind = SANDBOX_SAYS, .work = sandbox->work};
             sandbox->due_ns = UINT64_MAX; /* until it gets a reply or is stopped */
-            say(sandbox, event);
+            produce_reply(sandbox, event);
             return true;
         }
     }

@@ -25,7 +25,7 @@ static struct scenario {
     unsigned n_seeds;
 } scenarios[SCENARIOS_MAX];
 static unsigned n_scenarios;
-static unsigned present_seed;
+static unsigned current_seed;
 
 void scenario_add(const char *name, void (*run)(void), unsigned n_seeds) {
     ASSERT(n_scenarios < SCENARIOS_MAX);
@@ -35,7 +35,7 @@ void scenario_add(const char *name, void (*run)(void), unsigned n_seeds) {
 /* ---- running scenarios ---- */
 
 unsigned scenario_seed(void) {
-    return present_seed;
+    return current_seed;
 }
 
 static void run_here(const struct scenario *scenario, uint64_t seed) {
@@ -44,7 +44,7 @@ static void run_here(const struct scenario *scenario, uint64_t seed) {
     sim_tell_failures(command, true);
     /* A limit on real time would fail correct scenarios on a busy machine. */
     (void)setrlimit(RLIMIT_CPU, &(struct rlimit){.rlim_cur = LIMIT_S, .rlim_max = LIMIT_S});
-    present_seed = (unsigned)seed;
+    current_seed = (unsigned)seed;
     memory_install();
     kernel_start(seed);
     vfs_install();
@@ -179,22 +179,22 @@ void part_network(uint64_t side) {
     }
 }
 
-struct errand {
+struct node_task {
     void (*work)(void *data);
     void *data;
     bool done;
 };
 
-static void run_errand(void *data) {
-    struct errand *errand = data;
-    errand->work(errand->data);
-    errand->done = true;
+static void run_node_task(void *data) {
+    struct node_task *node_task = data;
+    node_task->work(node_task->data);
+    node_task->done = true;
 }
 
 void run_in_node(struct node *node, void (*work)(void *data), void *data) {
-    struct errand errand = {.work = work, .data = data};
-    uv_loop_signal(node->process, run_errand, &errand);
-    UNTIL(errand.done);
+    struct node_task node_task = {.work = work, .data = data};
+    uv_loop_signal(node->process, run_node_task, &node_task);
+    UNTIL(node_task.done);
 }
 
 struct arrival {

@@ -9,7 +9,8 @@
 #define LATER (5 * SIM_S)
 
 /* Whether the token may have expired by the time `at`. */
-static bool may_be_over(const struct token *token, uint64_t at, const struct token_clocks *clocks) {
+static bool may_be_expired(const struct token *token, uint64_t at,
+                           const struct token_clocks *clocks) {
     if (token->ttl_ms == 0) {
         return false;
     }
@@ -17,8 +18,8 @@ static bool may_be_over(const struct token *token, uint64_t at, const struct tok
     return token->asked < clocks->early_until || at + EARLIER >= token->asked + least;
 }
 
-static bool must_be_over(const struct token *token, uint64_t at,
-                         const struct token_clocks *clocks) {
+static bool must_be_expired(const struct token *token, uint64_t at,
+                            const struct token_clocks *clocks) {
     if (token->ttl_ms == 0 || at < clocks->strict_from) {
         return false;
     }
@@ -33,14 +34,14 @@ const char *token_judge(const struct token *token, const struct token_use *use,
         if (use->called > token->ended) {
             return "a token works that was ended before";
         }
-        if (must_be_over(token, use->called, clocks)) {
+        if (must_be_expired(token, use->called, clocks)) {
             return "a token works although its time is over";
         }
         return use->writes && token->reads_only ? "a token that only reads has written" : NULL;
     case TOKEN_NOPERM:
         return use->writes && token->reads_only ? NULL : "a token lacks a right that it was given";
     case TOKEN_REFUSED:
-        return use->returned >= token->ends_from || may_be_over(token, use->returned, clocks)
+        return use->returned >= token->ends_from || may_be_expired(token, use->returned, clocks)
                    ? NULL
                    : "a valid token was refused";
     }

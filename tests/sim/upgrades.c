@@ -13,13 +13,14 @@ static unsigned old_level;
 static unsigned new_level = MACHINE_LEVEL_MAX;
 static bool enabled;
 static bool healing;
-static bool is_ordered; /* Immediate finalization was requested, so no node rolls back. */
+static bool
+    is_finalize_requested; /* Immediate finalization was requested, so no node rolls back. */
 /* Finalization AFTER_MS after the last upgrade was requested, so no node rolls back. */
 static bool is_timed;
 /* The timer has run out once. Nodes that are added later do not undo that. */
-static bool has_been_time;
+static bool has_timer_expired;
 static uint64_t upgraded_at[SIM_NODES + 1]; /* when each node last started with a newer release */
-static uint64_t order_again_at;
+static uint64_t request_again_at;
 
 /* Returns the level of the calling node's release. The simulator itself uses the new level. */
 uint32_t release_level(void) {
@@ -45,7 +46,7 @@ void upgrades_start(bool wanted) {
 }
 
 void upgrades_on_start(struct node *node) {
-    bool may_go_back = !healing && !is_ordered && !is_timed;
+    bool may_go_back = !healing && !is_finalize_requested && !is_timed;
     bool changes = may_go_back ? kernel_random(2) == 0 : node->release == old_level;
     if (!enabled || node->starts == 1 || !changes) {
         return;
@@ -70,7 +71,7 @@ static bool all_are_new(void) {
     return true;
 }
 
-static void give_order(void *data) {
+static void send_level_request(void *data) {
     struct node *node = data;
     struct error error = {0};
     struct buffer reply = {0};
@@ -90,7 +91,7 @@ static void give_order(void *data) {
         return;
     }
     cover(request.kind == LEVEL_RAISE ? "feature levels ordered" : "feature levels that wait");
-    is_ordered = is_ordered || request.kind == LEVEL_RAISE;
+    is_finalize_requested = is_finalize_requested || request.kind == LEVEL_RAISE;
     is_timed = is_timed || request.kind == LEVEL_AFTER;
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         cluster_node(i)->release = new_level; /* including nodes that join later */
@@ -100,7 +101,7 @@ static void give_order(void *data) {
 void upgrades_strike(void) {
     struct node *node = cluster_node(cluster_some_member());
     if (node->server != NULL && kernel_random(3) == 0) {
-        uv_loop_signal(node->process, give_order, node);
+        uv_loop_signal(node->process, send_level_request, node);
     } else {
         node_stop(node);
     }
@@ -109,7 +110,7 @@ void upgrades_strike(void) {
 /* ---- invariants ---- */
 
 /* Whether the finalization timer has run out. Only current members count. */
-static bool is_time(const struct node *node) {
+static bool is_finalize_due(const struct node *node) {
     struct group_server servers[LIMIT_NODES];
     unsigned n = group_servers(shards_group(node->server->shards, 0), servers);
     uint64_t newest = 0;
@@ -121,12 +122,13 @@ static bool is_time(const struct node *node) {
 }
 
 void upgrades_check(const struct node *node) {
-    if (!enabled || is_ordered || has_been_time) {
+    if (!enabled || is_finalize_requested || has_timer_expired) {
         return;
     }
-    has_been_time = shards_is_leader(node->server->shards, 0) && is_time(node);
+    has_timer_expired = shards_is_leader(node->server->shards, 0) && is_finalize_due(node);
     for (unsigned i = 0; i < shards_count(node->server->shards); i++) {
-        if (shards_get(node->server->shards, i)->state.level == new_level && !is_time(node)) {
+        if (shards_get(node->server->shards, i)->state.level == new_level &&
+            !is_finalize_due(node)) {
             sim_fail("LEVEL node %u uses level %u of shard %u before its time", node->id, new_level,
                      i);
         }
@@ -161,12 +163,12 @@ void upgrades_watch(void) {
         struct node *node = cluster_node(i);
         if (node->listed && node->release == old_level) {
             node_stop(node);
-            order_again_at = kernel_now() + kernel_random(5 * SIM_S);
+            request_again_at = kernel_now() + kernel_random(5 * SIM_S);
         }
     }
     struct node *node = cluster_node(cluster_some_member());
-    if (kernel_now() >= order_again_at && node->server != NULL) {
-        order_again_at = kernel_now() + SIM_S;
-        uv_loop_signal(node->process, give_order, node);
+    if (kernel_now() >= request_again_at && node->server != NULL) {
+        request_again_at = kernel_now() + SIM_S;
+        uv_loop_signal(node->process, send_level_request, node);
     }
 }

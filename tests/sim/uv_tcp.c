@@ -265,7 +265,7 @@ int uv_try_write(uv_stream_t *stream, const uv_buf_t bufs[], unsigned n) {
     return sent > 0 ? (int)sent : UV_EAGAIN;
 }
 
-static void go_on_writing(struct handle *handle) {
+static void continue_writing(struct handle *handle) {
     for (struct write *write = handle->writes; write != NULL; write = write->next) {
         if (write->done) {
             continue;
@@ -304,7 +304,7 @@ int uv_write(uv_write_t *request, uv_stream_t *stream, const uv_buf_t bufs[], un
     }
     *handle->writes_end = write;
     handle->writes_end = &write->next;
-    go_on_writing(handle);
+    continue_writing(handle);
     if (handle->writes->done) {
         uv_handle_ready(handle);
     }
@@ -313,7 +313,7 @@ int uv_write(uv_write_t *request, uv_stream_t *stream, const uv_buf_t bufs[], un
 
 static void poll_writes(struct handle *handle) {
     uv_handle_t *uv = handle->uv;
-    go_on_writing(handle);
+    continue_writing(handle);
     while (uv_own(uv) == handle && !handle->closing && handle->writes != NULL &&
            handle->writes->done) {
         struct write *write = handle->writes;

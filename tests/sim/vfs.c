@@ -54,7 +54,7 @@ static struct disk *disk_here(void) {
 
 /* ---- state shared between connections ---- */
 
-static struct shared *shared_take(struct inode *inode) {
+static struct shared *shared_acquire(struct inode *inode) {
     struct process *process = process_current();
     struct shared *shared = process->shm;
     while (shared != NULL && shared->inode != inode) {
@@ -77,7 +77,7 @@ static void shm_drop(struct shared *shared) {
     }
 }
 
-static void shared_give(struct shared *shared) {
+static void shared_release(struct shared *shared) {
     if (--shared->refs > 0) {
         return;
     }
@@ -105,7 +105,7 @@ static int sim_close(sqlite3_file *file) {
     if (f->shared != NULL) {
         (void)sim_shm_unmap(file, 0);
         (void)sim_unlock(file, NO_LOCK);
-        shared_give(f->shared);
+        shared_release(f->shared);
     }
     if (f->delete_on_close) {
         (void)disk_unlink(f->disk, f->path);
@@ -360,7 +360,7 @@ static int sim_open(sqlite3_vfs *vfs, sqlite3_filename name, sqlite3_file *file,
     inode_ref(f->inode);
     snprintf(f->path, sizeof f->path, "%s", name);
     f->delete_on_close = (flags & SQLITE_OPEN_DELETEONCLOSE) != 0;
-    f->shared = (flags & SQLITE_OPEN_MAIN_DB) != 0 ? shared_take(f->inode) : NULL;
+    f->shared = (flags & SQLITE_OPEN_MAIN_DB) != 0 ? shared_acquire(f->inode) : NULL;
     f->base.pMethods = &io_methods;
     if (out_flags != NULL) {
         *out_flags = flags;

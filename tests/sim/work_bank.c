@@ -15,7 +15,7 @@ struct bank {
     enum stage stage;
     unsigned from;
     unsigned to;
-    int64_t had[2];
+    int64_t balances[2];
     int64_t amount;
     bool by_version;
     bool by_script;
@@ -25,12 +25,12 @@ struct bank {
     bool refused;        /* One of the commands in flight was refused. */
     uint64_t least;      /* number of transfers that the current audit must see */
     unsigned number;
-    int64_t n_moved;  /* this worker's acknowledged script transfers */
-    int64_t n_unsure; /* its script transfers with an unknown outcome */
+    int64_t n_moved;     /* this worker's acknowledged script transfers */
+    int64_t n_uncertain; /* its script transfers with an unknown outcome */
 };
 
 /* Transfer counts over all workers. */
-static uint64_t n_carried_out;
+static uint64_t n_applied;
 static uint64_t n_unknown;
 
 static void bank_init(struct worker *worker, unsigned number) {
@@ -106,7 +106,7 @@ static void bank_act(struct worker *worker) {
         worker_ask(worker, "EXEC");
         return;
     case BANK_COUNT:
-        bank->least = n_carried_out;
+        bank->least = n_applied;
         worker_ask(worker, "MULTI");
         worker_ask(worker, "GET a0");
         worker_ask(worker, "MGET a1 a2");
@@ -124,25 +124,25 @@ static int64_t number_of(const struct worker *worker, const struct line_value *v
     return strtoll((const char *)value->text.data, NULL, 10);
 }
 
-static void transferred(struct bank *bank, const struct line_value *value) {
+static void check_transfer(struct bank *bank, const struct line_value *value) {
     const struct line_value *taken = value + 1;
     if (value->kind == LINE_NIL) {
         cover("transactions in conflict");
         return;
     }
     if (value->kind != LINE_ARRAY || value->integer != 3 ||
-        taken[0].integer != bank->had[0] - bank->amount ||
-        taken[1].integer != bank->had[1] + bank->amount) {
+        taken[0].integer != bank->balances[0] - bank->amount ||
+        taken[1].integer != bank->balances[1] + bank->amount) {
         worker_fail(&bank->worker, "a transaction went on although what it watches had changed",
                     value);
     }
-    n_carried_out++;
+    n_applied++;
     cover(bank->by_version ? "transactions by versions carried out" : "transactions carried out");
 }
 
 /* The reply has the versions of three keys, and then the value and version of both accounts. Any
  * later write changes a version, so the next transfer can reuse these values. */
-static void moved_by_atomic(struct bank *bank, const struct line_value *value) {
+static void check_atomic_transfer(struct bank *bank, const struct line_value *value) {
     const struct line_value *from = value + 4;
     const struct line_value *to = value + 7;
     if (value->kind == LINE_INTEGER && (value->integer == 1 || value->integer == 7)) {
@@ -151,36 +151,36 @@ static void moved_by_atomic(struct bank *bank, const struct line_value *value) {
     }
     if (value->kind != LINE_ARRAY || value->integer != 5 || value[1].integer != from[2].integer ||
         value[2].integer != to[2].integer ||
-        number_of(&bank->worker, &from[1]) != bank->had[0] - bank->amount ||
-        number_of(&bank->worker, &to[1]) != bank->had[1] + bank->amount) {
+        number_of(&bank->worker, &from[1]) != bank->balances[0] - bank->amount ||
+        number_of(&bank->worker, &to[1]) != bank->balances[1] + bank->amount) {
         worker_fail(&bank->worker, "an atomic write went on although what it checks had changed",
                     value);
     }
-    bank->had[0] -= bank->amount;
-    bank->had[1] += bank->amount;
+    bank->balances[0] -= bank->amount;
+    bank->balances[1] += bank->amount;
     bank->versions[0] = value[1].integer;
     bank->versions[1] = value[2].integer;
     bank->stage = kernel_random(2) == 0 ? BANK_EXEC : BANK_WATCH;
-    n_carried_out++;
+    n_applied++;
     cover("atomic writes carried out");
 }
 
 /* Only the last element of a script's reply is predictable. It counts the transfers of this worker
  * that took effect. */
-static void moved(struct bank *bank, const struct line_value *value) {
+static void check_script_transfer(struct bank *bank, const struct line_value *value) {
     if (value->kind != LINE_ARRAY || value->integer != 3) {
         worker_fail(&bank->worker, "a script answers something else", value);
     }
     bank->n_moved++;
-    if (value[3].integer < bank->n_moved || value[3].integer > bank->n_moved + bank->n_unsure) {
+    if (value[3].integer < bank->n_moved || value[3].integer > bank->n_moved + bank->n_uncertain) {
         worker_fail(&bank->worker, "a script took effect twice, or one that was refused did",
                     &value[3]);
     }
-    n_carried_out++;
+    n_applied++;
     cover("transfers by scripts");
 }
 
-static void counted(const struct bank *bank, const struct line_value *value) {
+static void check_total(const struct bank *bank, const struct line_value *value) {
     const struct line_value *at = value + 1;
     if (value->kind != LINE_ARRAY || value->integer != 4) {
         worker_fail(&bank->worker, "a transaction that reads", value);
@@ -191,7 +191,7 @@ static void counted(const struct bank *bank, const struct line_value *value) {
     if (sum != (int64_t)ACCOUNTS * EACH) {
         worker_fail(&bank->worker, "money was made or lost", &at[5]);
     }
-    if (n < (int64_t)bank->least || n > (int64_t)(n_carried_out + n_unknown) + 3) {
+    if (n < (int64_t)bank->least || n > (int64_t)(n_applied + n_unknown) + 3) {
         worker_fail(&bank->worker, "a transfer was lost or carried out twice", &at[5]);
     }
     cover("transactions that read");
@@ -203,7 +203,7 @@ static void bank_reply(struct worker *worker, unsigned at, const struct line_val
         bool is_end = bank->stage == BANK_EXEC && at == bank->last;
         if (is_end && line_is_error(value, "UNCERTAIN")) {
             n_unknown++;
-            bank->n_unsure++;
+            bank->n_uncertain++;
         }
         bool is_too_early = line_is_error(value, "ERR 'atomic' needs feature level");
         if (!worker_is_refusal(value) && !line_is_error(value, "EXECABORT") && !is_too_early) {
@@ -219,7 +219,7 @@ static void bank_reply(struct worker *worker, unsigned at, const struct line_val
         if (at > 0 && !bank->refused) {
             /* GETVER returns the value and its version. */
             bool is_pair = bank->by_version && value->kind == LINE_ARRAY;
-            bank->had[at - 1] = number_of(worker, is_pair ? value + 1 : value);
+            bank->balances[at - 1] = number_of(worker, is_pair ? value + 1 : value);
             bank->versions[at - 1] = is_pair ? value[2].integer : 0;
         }
         if (at == 2 && !bank->refused) {
@@ -230,11 +230,11 @@ static void bank_reply(struct worker *worker, unsigned at, const struct line_val
         if (at == bank->last) {
             bank->stage = BANK_WATCH;
             if (value->kind != LINE_ERROR && bank->by_script) {
-                moved(bank, value);
+                check_script_transfer(bank, value);
             } else if (value->kind != LINE_ERROR && bank->by_atomic) {
-                moved_by_atomic(bank, value);
+                check_atomic_transfer(bank, value);
             } else if (value->kind != LINE_ERROR) {
-                transferred(bank, value);
+                check_transfer(bank, value);
             }
         }
         return;
@@ -242,7 +242,7 @@ static void bank_reply(struct worker *worker, unsigned at, const struct line_val
         if (at == 5) {
             bank->stage = BANK_WATCH;
             if (value->kind == LINE_ARRAY) {
-                counted(bank, value);
+                check_total(bank, value);
             }
         }
         return;
@@ -252,7 +252,7 @@ static void bank_reply(struct worker *worker, unsigned at, const struct line_val
 static void bank_down(struct worker *worker) {
     struct bank *bank = (struct bank *)worker;
     if (bank->stage == BANK_EXEC) {
-        bank->n_unsure++;
+        bank->n_uncertain++;
         n_unknown++;
     }
     bank->stage = bank->stage == BANK_OPEN ? BANK_OPEN : BANK_WATCH;

@@ -12,7 +12,7 @@ enum { EVENTS_MAX = 60000, MOVES_ON = 80 /* A reader changes nodes once in this 
 
 struct expected {
     bool is_delete;
-    bool is_maybe; /* The session was lost, so the outcome is unknown. */
+    bool is_uncertain; /* The session was lost, so the outcome is unknown. */
     uint32_t key;
 };
 
@@ -46,7 +46,7 @@ static void writer_act(struct worker *worker) {
     /* A key is set once and deleted at most once. */
     struct expected *event = &expected[n_expected++];
     const struct expected *before = n_expected > 1 ? &expected[n_expected - 2] : NULL;
-    if (before != NULL && !before->is_delete && !before->is_maybe && kernel_random(4) == 0) {
+    if (before != NULL && !before->is_delete && !before->is_uncertain && kernel_random(4) == 0) {
         *event = (struct expected){.is_delete = true, .key = before->key};
         worker_ask_once(worker, "DEL s-%u", event->key);
     } else {
@@ -68,7 +68,7 @@ static void writer_reply(struct worker *worker, unsigned at, const struct line_v
 
 static void writer_answered(struct worker *worker, const struct line_value *value) {
     if (value == NULL) {
-        expected[n_expected - 1].is_maybe = true;
+        expected[n_expected - 1].is_uncertain = true;
     } else if (line_is_error(value, "QUOTA")) {
         n_expected--; /* This reply is final, so the write will never be applied. */
         worker->n_since++;
@@ -82,13 +82,13 @@ static void writer_answered(struct worker *worker, const struct line_value *valu
 struct feed_reader {
     struct worker worker;
     bool watching;
-    bool has_place; /* The next event must be expected[next]. */
+    bool has_position; /* The next event must be expected[next]. */
     uint64_t next;
     bool has_complete;
-    uint64_t complete; /* index up to which everything was seen */
-    uint64_t partial;  /* a later index whose events were partly seen, or 0 */
-    unsigned n_seen;   /* events of that index, over all connections */
-    unsigned n_told;   /* events of that index on this connection */
+    uint64_t complete;   /* index up to which everything was seen */
+    uint64_t partial;    /* a later index whose events were partly seen, or 0 */
+    unsigned n_seen;     /* events of that index, over all connections */
+    unsigned n_received; /* events of that index on this connection */
 };
 
 static void reader_init(struct worker *worker, unsigned number) {
@@ -111,8 +111,8 @@ static void reader_act(struct worker *worker) {
 }
 
 /* Accepts a gap in the events. */
-static void lose_place(struct feed_reader *reader) {
-    reader->has_place = false;
+static void lose_position(struct feed_reader *reader) {
+    reader->has_position = false;
     reader->next = 0; /* the next replica may be further behind than this one was */
     reader->has_complete = false;
     reader->partial = 0;
@@ -124,7 +124,7 @@ static void begin_watch(struct feed_reader *reader, const struct line_value *val
         reader->watching = false;
         if (line_is_error(value, "GONE")) {
             if (kernel_random(2) == 0) {
-                lose_place(reader); /* Otherwise, try the history of another node. */
+                lose_position(reader); /* Otherwise, try the history of another node. */
             }
         } else if (!worker_is_refusal(value)) {
             worker_fail(&reader->worker, "WATCHKEYS", value);
@@ -140,7 +140,7 @@ static void begin_watch(struct feed_reader *reader, const struct line_value *val
         worker_fail(&reader->worker, "resumes at another index", &value[3]);
     }
     cover(reader->has_complete ? "watches resumed" : "watches begun");
-    reader->n_told = 0;
+    reader->n_received = 0;
     reader->has_complete = true;
     reader->complete = index;
 }
@@ -149,14 +149,14 @@ static bool is_event(const struct expected *event, const struct line_value *kind
     return event->key == key && line_is(kind, event->is_delete ? "del" : "set");
 }
 
-static void saw(struct feed_reader *reader, const struct line_value *kind,
-                const struct line_value *name) {
+static void check_event(struct feed_reader *reader, const struct line_value *kind,
+                        const struct line_value *name) {
     uint32_t key = (uint32_t)strtoul((const char *)name->text.data + 2, NULL, 10);
     uint64_t at = reader->next;
     /* At a known position, only events with an unknown outcome may be skipped. Otherwise any later
      * event may arrive. */
     while (at < n_expected && !is_event(&expected[at], kind, key) &&
-           (!reader->has_place || expected[at].is_maybe)) {
+           (!reader->has_position || expected[at].is_uncertain)) {
         at++;
     }
     if (at == n_expected || !is_event(&expected[at], kind, key)) {
@@ -167,7 +167,7 @@ static void saw(struct feed_reader *reader, const struct line_value *kind,
             reader->next < n_expected && expected[reader->next].is_delete ? "del" : "set",
             reader->next < n_expected ? expected[reader->next].key : 0);
     }
-    reader->has_place = true;
+    reader->has_position = true;
     reader->next = at + 1;
     reader->worker.n_since++;
     cover("events of a watch checked");
@@ -194,7 +194,7 @@ static void reader_pushed(struct worker *worker, const struct line_value *value)
         return;
     }
     bool goes_on = is_progress || index > reader->partial;
-    if (goes_on && reader->partial > 0 && reader->n_told < reader->n_seen) {
+    if (goes_on && reader->partial > 0 && reader->n_received < reader->n_seen) {
         worker_fail(worker, "resumed without the events of an index that was not complete",
                     value + 2);
     }
@@ -207,13 +207,13 @@ static void reader_pushed(struct worker *worker, const struct line_value *value)
         reader->complete = reader->partial > 0 ? reader->partial : reader->complete;
         reader->partial = index;
         reader->n_seen = 0;
-        reader->n_told = 0;
+        reader->n_received = 0;
     }
-    if (++reader->n_told <= reader->n_seen) {
+    if (++reader->n_received <= reader->n_seen) {
         return; /* The event is repeated after a reconnect within its index. */
     }
-    reader->n_seen = reader->n_told;
-    saw(reader, value + 3, value + 4);
+    reader->n_seen = reader->n_received;
+    check_event(reader, value + 3, value + 4);
     if (kernel_random(MOVES_ON) == 0) {
         worker_move_on(worker);
     }
@@ -232,11 +232,11 @@ static void reader_down(struct worker *worker) {
 static bool reader_is_done(struct worker *worker) {
     const struct feed_reader *reader = (const struct feed_reader *)worker;
     uint64_t end = n_expected;
-    while (end > 0 && expected[end - 1].is_maybe) {
+    while (end > 0 && expected[end - 1].is_uncertain) {
         end--;
     }
     /* A reader without a position may have started after the last event. */
-    return reader->next >= end || !reader->has_place;
+    return reader->next >= end || !reader->has_position;
 }
 
 const struct worker_kind worker_feed_writer = {.size = sizeof(struct feed_writer),

@@ -11,23 +11,23 @@
 
 enum { TOKENS_MAX = 8192, VALID_TOKENS = 5, NEW_TOKENS = 8, TOKEN_ID_AT = 4, TOKEN_ID = 16 };
 
-enum errand {
-    ERRAND_NONE,
-    ERRAND_CREATE,
-    ERRAND_INFO,
-    ERRAND_QUOTA,
-    ERRAND_ADD,
-    ERRAND_REVOKE,
-    ERRAND_TOKENS,
-    ERRAND_DELETE,
-    ERRAND_LIST
+enum operation {
+    ADMIN_NONE,
+    ADMIN_CREATE,
+    ADMIN_INFO,
+    ADMIN_QUOTA,
+    ADMIN_ADD,
+    ADMIN_REVOKE,
+    ADMIN_TOKENS,
+    ADMIN_DELETE,
+    ADMIN_LIST
 };
 
 enum place_state {
     PLACE_EMPTY,
     PLACE_NEW, /* Its tokens are withheld until it is verified to be empty. */
     PLACE_USED,
-    PLACE_GOING /* Its deletion was requested. */
+    PLACE_DELETING /* Its deletion was requested. */
 };
 
 struct place {
@@ -37,12 +37,13 @@ struct place {
     unsigned n_lives; /* projects that have had this name */
     uint64_t life;
     int64_t quota;
-    bool unsure; /* a command whose outcome is unknown may still change the project of this name */
+    bool is_uncertain; /* a command whose outcome is unknown may still change the project of this
+                          name */
 };
 
 struct admin {
     struct worker worker;
-    enum errand errand; /* the operation in flight */
+    enum operation operation; /* the operation in flight */
     struct place *place;
     uint64_t called;
     int64_t quota;               /* to be set */
@@ -117,7 +118,7 @@ static unsigned count_valid(const struct place *place) {
 }
 
 /* Returns a random token whose revocation has not been acknowledged, or NULL. */
-static struct project_token *some_unended(const struct place *place) {
+static struct project_token *pick_unrevoked(const struct place *place) {
     struct project_token *chosen = NULL;
     uint64_t n = 0;
     for (size_t i = 0; i < n_tokens; i++) {
@@ -135,7 +136,7 @@ static void take_new_name(struct place *place) {
     snprintf(place->name, sizeof place->name, "shop-%u-%u", (unsigned)(place - places),
              place->n_names++);
     place->n_lives = 0;
-    place->unsure = false;
+    place->is_uncertain = false;
 }
 
 static void admin_init(struct worker *worker, unsigned number) {
@@ -167,7 +168,7 @@ static int64_t draw_quota(void) {
 
 static void create(struct admin *admin) {
     char words[48];
-    admin->errand = ERRAND_CREATE;
+    admin->operation = ADMIN_CREATE;
     admin->quota = draw_quota();
     admin->makes_token = n_tokens < TOKENS_MAX && kernel_random(3) > 0;
     if (admin->makes_token) {
@@ -181,14 +182,14 @@ static void create(struct admin *admin) {
 }
 
 static void revoke(struct admin *admin) {
-    admin->token = some_unended(admin->place);
+    admin->token = pick_unrevoked(admin->place);
     if (admin->token == NULL) {
-        admin->errand = ERRAND_TOKENS;
+        admin->operation = ADMIN_TOKENS;
         worker_ask(&admin->worker, "PROJECT TOKEN LIST %s", admin->place->name);
         return;
     }
     struct token *facts = &admin->token->facts;
-    admin->errand = ERRAND_REVOKE;
+    admin->operation = ADMIN_REVOKE;
     admin->facts = *facts;
     facts->ends_from = facts->ends_from == TOKEN_NEVER ? kernel_now() : facts->ends_from;
     worker_ask(&admin->worker, "PROJECT TOKEN REVOKE %s %.*s", admin->place->name, TOKEN_ID,
@@ -196,8 +197,8 @@ static void revoke(struct admin *admin) {
 }
 
 static void delete_project(struct admin *admin) {
-    admin->errand = ERRAND_DELETE;
-    admin->place->state = PLACE_GOING;
+    admin->operation = ADMIN_DELETE;
+    admin->place->state = PLACE_DELETING;
     for (size_t i = 0; i < n_tokens; i++) {
         struct token *facts = &tokens[i].facts;
         if (tokens[i].life == admin->place->life && facts->ends_from == TOKEN_NEVER) {
@@ -214,17 +215,17 @@ static void administer(struct admin *admin) {
     if (choice == 0) {
         delete_project(admin);
     } else if (choice == 1) {
-        admin->errand = ERRAND_QUOTA;
+        admin->operation = ADMIN_QUOTA;
         admin->quota = draw_quota();
         worker_ask(&admin->worker, "PROJECT SET-QUOTA %s %lld", name, (long long)admin->quota);
     } else if (choice < 5) {
-        admin->errand = ERRAND_INFO;
+        admin->operation = ADMIN_INFO;
         worker_ask(&admin->worker, "PROJECT INFO %s", name);
     } else if (choice < 8) {
-        admin->errand = ERRAND_TOKENS;
+        admin->operation = ADMIN_TOKENS;
         worker_ask(&admin->worker, "PROJECT TOKEN LIST %s", name);
     } else if (count_valid(admin->place) < VALID_TOKENS && n_tokens < TOKENS_MAX) {
-        admin->errand = ERRAND_ADD;
+        admin->operation = ADMIN_ADD;
         draw_token(admin, words);
         worker_ask(&admin->worker, "PROJECT TOKEN ADD %s %s", name, words);
     } else {
@@ -239,7 +240,7 @@ static void list(struct admin *admin) {
         memset(admin->seen, 0, sizeof admin->seen);
         admin->splits_done = slot_map_steps(splits_known()) / 3;
     }
-    admin->errand = ERRAND_LIST;
+    admin->operation = ADMIN_LIST;
     worker_ask(&admin->worker, "PROJECT LIST CURSOR %s COUNT %u", admin->cursor,
                1 + (unsigned)kernel_random(60));
 }
@@ -261,13 +262,13 @@ static void admin_act(struct worker *worker) {
         create(admin);
         return;
     case PLACE_NEW:
-        admin->errand = ERRAND_INFO;
+        admin->operation = ADMIN_INFO;
         worker_ask(worker, "PROJECT INFO %s", admin->place->name);
         return;
     case PLACE_USED:
         administer(admin);
         return;
-    case PLACE_GOING:
+    case PLACE_DELETING:
         delete_project(admin);
         return;
     }
@@ -290,7 +291,7 @@ static void created(struct admin *admin, const struct line_value *value) {
 
 static void check_info(struct admin *admin, const struct line_value *value) {
     struct place *place = admin->place;
-    if (!place->unsure && line_field(value, "quota_bytes") != place->quota) {
+    if (!place->is_uncertain && line_field(value, "quota_bytes") != place->quota) {
         worker_fail(&admin->worker, "another quota than was set", value);
     }
     if (place->state == PLACE_NEW) {
@@ -330,7 +331,7 @@ static void check_tokens(const struct admin *admin, const struct line_value *val
         }
     }
     /* When TOKEN ADD ends without an answer, the token may be there although its text is lost. */
-    if (value->integer != n_known && !admin->place->unsure) {
+    if (value->integer != n_known && !admin->place->is_uncertain) {
         worker_fail(&admin->worker, "a token that nobody has made", value);
     }
     cover("lists of tokens checked");
@@ -338,7 +339,7 @@ static void check_tokens(const struct admin *admin, const struct line_value *val
 
 static void deleted(struct admin *admin, const struct line_value *value) {
     struct place *place = admin->place;
-    if (value->integer != 1 && !place->unsure) {
+    if (value->integer != 1 && !place->is_uncertain) {
         worker_fail(&admin->worker, "the project to be deleted was not there", value);
     }
     for (size_t i = 0; i < n_tokens; i++) {
@@ -347,7 +348,7 @@ static void deleted(struct admin *admin, const struct line_value *value) {
         }
     }
     place->state = PLACE_EMPTY;
-    if (place->unsure) {
+    if (place->is_uncertain) {
         take_new_name(place);
     }
 }
@@ -358,7 +359,7 @@ static void check_list(const struct admin *admin) {
         unsigned expected = state == PLACE_EMPTY ? 0 : 1;
         /* Each split may repeat a project in the listing. */
         unsigned n_moves = splits_known()->n_splits - admin->splits_done;
-        if (state != PLACE_GOING &&
+        if (state != PLACE_DELETING &&
             (admin->seen[i] < expected || admin->seen[i] > expected * (1 + n_moves))) {
             sim_fail("WORKLOAD admin: a whole walk by PROJECT LIST showed %s %u times, not %u",
                      places[i].name, admin->seen[i], expected);
@@ -383,20 +384,20 @@ static void listed(struct admin *admin, const struct line_value *value) {
 }
 
 /* Handles a command with an unknown outcome. */
-static void lost(struct admin *admin) {
-    switch (admin->errand) {
-    case ERRAND_CREATE:
+static void handle_unknown_outcome(struct admin *admin) {
+    switch (admin->operation) {
+    case ADMIN_CREATE:
         take_new_name(admin->place);
         break;
-    case ERRAND_QUOTA:
-    case ERRAND_ADD:
-    case ERRAND_DELETE:
-        admin->place->unsure = true;
+    case ADMIN_QUOTA:
+    case ADMIN_ADD:
+    case ADMIN_DELETE:
+        admin->place->is_uncertain = true;
         break;
     default:
         break; /* The command changes nothing, or only a token that is never reissued. */
     }
-    admin->errand = ERRAND_NONE;
+    admin->operation = ADMIN_NONE;
 }
 
 static void admin_reply(struct worker *worker, unsigned at, const struct line_value *value) {
@@ -407,45 +408,45 @@ static void admin_reply(struct worker *worker, unsigned at, const struct line_va
             worker_fail(worker, "unexpected error", value);
         }
         if (line_is_error(value, "UNCERTAIN")) {
-            lost(admin);
+            handle_unknown_outcome(admin);
         }
-        admin->errand = ERRAND_NONE;
+        admin->operation = ADMIN_NONE;
         return;
     }
-    switch (admin->errand) {
-    case ERRAND_CREATE:
+    switch (admin->operation) {
+    case ADMIN_CREATE:
         created(admin, value);
         break;
-    case ERRAND_INFO:
+    case ADMIN_INFO:
         check_info(admin, value);
         break;
-    case ERRAND_QUOTA:
+    case ADMIN_QUOTA:
         admin->place->quota = admin->quota;
         break;
-    case ERRAND_ADD:
+    case ADMIN_ADD:
         note_token(admin, value);
         break;
-    case ERRAND_REVOKE:
+    case ADMIN_REVOKE:
         judge(admin, &admin->facts, value->integer == 1, value);
         admin->token->facts.ended = kernel_now();
         break;
-    case ERRAND_TOKENS:
+    case ADMIN_TOKENS:
         check_tokens(admin, value);
         break;
-    case ERRAND_DELETE:
+    case ADMIN_DELETE:
         deleted(admin, value);
         break;
-    case ERRAND_LIST:
+    case ADMIN_LIST:
         listed(admin, value);
         break;
-    case ERRAND_NONE:
+    case ADMIN_NONE:
         worker_fail(worker, "a reply that it did not ask for", value);
     }
-    admin->errand = ERRAND_NONE;
+    admin->operation = ADMIN_NONE;
 }
 
 static void admin_down(struct worker *worker) {
-    lost((struct admin *)worker);
+    handle_unknown_outcome((struct admin *)worker);
 }
 
 const struct worker_kind worker_projects = {.size = sizeof(struct admin),

@@ -118,8 +118,8 @@ static void holder_act(struct worker *worker) {
 
 /* ---- replies ---- */
 
-static void judge(const struct holder *holder, const struct token *token, bool writes,
-                  enum token_answer answer, const struct line_value *value) {
+static void check_token_use(const struct holder *holder, const struct token *token, bool writes,
+                            enum token_answer answer, const struct line_value *value) {
     const struct token_use use = {
         .writes = writes, .called = holder->called, .returned = kernel_now(), .answer = answer};
     projects_judge(&holder->worker, token, &use, value);
@@ -147,8 +147,8 @@ static void changed(struct holder *holder, enum asked asked, const struct line_v
         return;
     }
     if (asked == ASKED_AUTH) {
-        judge(holder, &holder->wanted->facts, false, is_wrong ? TOKEN_REFUSED : TOKEN_SERVED,
-              value);
+        check_token_use(holder, &holder->wanted->facts, false,
+                        is_wrong ? TOKEN_REFUSED : TOKEN_SERVED, value);
     }
     if (!is_wrong) {
         holder->now = holder->wanted;
@@ -178,7 +178,7 @@ static void worked(struct holder *holder, enum asked asked, const struct line_va
         worker_fail(&holder->worker, "unexpected error", value);
     }
     enum token_answer answer = is_refused ? TOKEN_REFUSED : is_noperm ? TOKEN_NOPERM : TOKEN_SERVED;
-    judge(holder, &holder->now->facts, asked != ASKED_GET, answer, value);
+    check_token_use(holder, &holder->now->facts, asked != ASKED_GET, answer, value);
     if (asked == ASKED_GET && answer == TOKEN_SERVED) {
         check_value(holder, value);
     }

@@ -16,9 +16,9 @@ static unsigned n_workers;
 static bool stopped;
 static uint64_t n_operations;
 
-static void plan(struct worker *worker, uint64_t after_ns);
+static void schedule(struct worker *worker, uint64_t after_ns);
 
-static bool is_under_way(const struct worker *worker) {
+static bool is_in_flight(const struct worker *worker) {
     return worker->n_answered < worker->n_asked;
 }
 
@@ -52,7 +52,7 @@ void worker_ask(struct worker *worker, const char *format, ...) {
     line_send(worker->line, "%s", text);
 }
 
-static void send_numbered(struct worker *worker) {
+static void send_idempotent(struct worker *worker) {
     worker->must_send_again = false;
     worker_ask(worker, "ONCE %s %llu DONE %llu %s", worker->session,
                (unsigned long long)worker->number, (unsigned long long)worker->number,
@@ -66,12 +66,12 @@ void worker_ask_once(struct worker *worker, const char *format, ...) {
     va_end(arguments);
     ASSERT(size > 0 && (size_t)size < sizeof worker->numbered && worker->session[0] != '\0');
     worker->number++;
-    send_numbered(worker);
+    send_idempotent(worker);
 }
 
 /* ---- replies ---- */
 
-static void numbered_answered(struct worker *worker, const struct line_value *value) {
+static void idempotent_answered(struct worker *worker, const struct line_value *value) {
     if (worker_is_refusal(value)) {
         worker->must_send_again = true;
         return;
@@ -100,7 +100,7 @@ static void login_answered(struct worker *worker, const struct line_value *value
 static void on_reply(void *data, const struct line_value *value) {
     struct worker *worker = data;
     worker->heard_at = kernel_now();
-    if (!is_under_way(worker)) {
+    if (!is_in_flight(worker)) {
         if (worker->kind->pushed == NULL) {
             worker_fail(worker, "a reply that it did not ask for", value);
         }
@@ -112,13 +112,13 @@ static void on_reply(void *data, const struct line_value *value) {
     worker->n_since += value->kind != LINE_ERROR ? 1 : 0;
     if (at < worker->n_hidden) {
         login_answered(worker, value);
-    } else if (worker->numbered[0] != '\0' && !is_under_way(worker)) {
-        numbered_answered(worker, value);
+    } else if (worker->numbered[0] != '\0' && !is_in_flight(worker)) {
+        idempotent_answered(worker, value);
     } else {
         worker->kind->reply(worker, at - worker->n_hidden, value);
     }
-    if (line_is_up(worker->line) && !is_under_way(worker)) {
-        plan(worker, kernel_delay(options.think_ns));
+    if (line_is_up(worker->line) && !is_in_flight(worker)) {
+        schedule(worker, kernel_delay(options.think_ns));
     }
 }
 
@@ -136,7 +136,7 @@ static void on_down(void *data) {
     if (worker->kind->down != NULL) {
         worker->kind->down(worker);
     }
-    plan(worker, kernel_delay(50 * SIM_MS));
+    schedule(worker, kernel_delay(50 * SIM_MS));
 }
 
 void worker_move_on(struct worker *worker) {
@@ -144,7 +144,7 @@ void worker_move_on(struct worker *worker) {
     on_down(worker);
 }
 
-static void watch(struct worker *worker, uint64_t ns);
+static void start_timeout(struct worker *worker, uint64_t ns);
 
 struct deadline {
     struct worker *worker;
@@ -157,19 +157,19 @@ static void on_deadline(void *data) {
     struct deadline deadline = *(struct deadline *)data;
     struct worker *worker = deadline.worker;
     sim_free(data);
-    bool waits = is_under_way(worker) || !line_is_up(worker->line) || worker->listens;
+    bool waits = is_in_flight(worker) || !line_is_up(worker->line) || worker->listens;
     if (worker->epoch != deadline.epoch || !waits) {
         return;
     }
     if (worker->heard_at != deadline.heard_at) {
-        watch(worker, deadline.ns);
+        start_timeout(worker, deadline.ns);
         return;
     }
     line_close(worker->line);
     on_down(worker);
 }
 
-static void watch(struct worker *worker, uint64_t ns) {
+static void start_timeout(struct worker *worker, uint64_t ns) {
     struct deadline *deadline = sim_alloc(sizeof *deadline);
     *deadline = (struct deadline){worker, ns, worker->epoch, worker->heard_at};
     kernel_at(kernel_now() + ns, NULL, on_deadline, deadline);
@@ -184,7 +184,7 @@ static void begin_turn(struct worker *worker) {
 static void on_up(void *data) {
     struct worker *worker = data;
     begin_turn(worker);
-    plan(worker, 0);
+    schedule(worker, 0);
 }
 
 static void log_in(struct worker *worker) {
@@ -201,11 +201,11 @@ static void log_in(struct worker *worker) {
     worker->n_hidden = worker->n_asked;
 }
 
-static void go_on(void *data) {
+static void continue_work(void *data) {
     struct worker *worker = data;
     worker->planned = false;
     bool rests = stopped && !worker->must_send_again && !worker->listens;
-    if (rests || is_under_way(worker)) {
+    if (rests || is_in_flight(worker)) {
         return;
     }
     if (!line_is_up(worker->line)) {
@@ -213,7 +213,7 @@ static void go_on(void *data) {
         worker->epoch++;
         worker->node = cluster_some_member();
         line_open(worker->line, worker->node);
-        watch(worker, CONNECT_TIMEOUT_S * SIM_S);
+        start_timeout(worker, CONNECT_TIMEOUT_S * SIM_S);
         return;
     }
     begin_turn(worker);
@@ -224,17 +224,17 @@ static void go_on(void *data) {
     bool waits = cluster_options()->auth && worker->n_hidden > 0;
     if (worker->must_send_again && !waits) {
         cover("workload writes sent again");
-        send_numbered(worker);
+        send_idempotent(worker);
     } else if (!waits) {
         worker->kind->act(worker);
     }
-    watch(worker, worker->listens ? LISTEN_TIMEOUT_S * SIM_S : options.patience_ns);
+    start_timeout(worker, worker->listens ? LISTEN_TIMEOUT_S * SIM_S : options.patience_ns);
 }
 
-static void plan(struct worker *worker, uint64_t after_ns) {
+static void schedule(struct worker *worker, uint64_t after_ns) {
     if (!worker->planned) {
         worker->planned = true;
-        kernel_at(kernel_now() + after_ns, NULL, go_on, worker);
+        kernel_at(kernel_now() + after_ns, NULL, continue_work, worker);
     }
 }
 
@@ -249,7 +249,7 @@ static void add(const struct worker_kind *kind, unsigned n) {
         worker->line = line_new(&events, worker);
         kind->init(worker, i);
         workers[n_workers++] = worker;
-        plan(worker, kernel_delay(100 * SIM_MS));
+        schedule(worker, kernel_delay(100 * SIM_MS));
     }
 }
 
@@ -278,7 +278,7 @@ void workloads_stop(void) {
 bool workloads_are_idle(void) {
     for (unsigned i = 0; i < n_workers; i++) {
         struct worker *worker = workers[i];
-        if (worker->must_send_again || (is_under_way(worker) && !worker->listens) ||
+        if (worker->must_send_again || (is_in_flight(worker) && !worker->listens) ||
             (worker->kind->is_done != NULL && !worker->kind->is_done(worker))) {
             return false;
         }

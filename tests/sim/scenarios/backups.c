@@ -19,7 +19,7 @@ static void write_values(unsigned n) {
     }
 }
 
-static void found_node(void) {
+static void bootstrap_node(void) {
     found_cluster((struct cluster_options){.snapshot_log_bytes = 64 * KIB, .trailing_entries = 1});
     settle_levels();
     node = leader_of(0);
@@ -50,7 +50,7 @@ static void expect_released(void) {
 
 /* With the second seed, the file system has no hard links. */
 SCENARIO_SEEDS(an_unfinished_backup_releases_its_files, 2) {
-    found_node();
+    bootstrap_node();
     node->host->disk->lacks_links = scenario_seed() == 2;
     write_values(1);
 
@@ -104,7 +104,7 @@ static bool reports(const char *text) {
 }
 
 SCENARIO(a_verified_backup_clears_failures_and_survives_a_power_loss) {
-    found_node();
+    bootstrap_node();
     for (unsigned host = 0; host < 33; host++) {
         EXPECT_ANSWER("OK", 1, "CLUSTER BACKUP TROUBLE BACKUP host%u full", host);
         run_for_ms(1);
@@ -138,7 +138,7 @@ static bool retains_log(void) {
 }
 
 SCENARIO_SEEDS(archive_retention_survives_a_power_loss, 4) {
-    found_node();
+    bootstrap_node();
     report_to(7);
     lose_power();
     EXPECT(retains_log());
@@ -151,7 +151,7 @@ SCENARIO_SEEDS(archive_retention_survives_a_power_loss, 4) {
 }
 
 SCENARIO(archive_retention_is_saved_after_a_disk_error) {
-    found_node();
+    bootstrap_node();
     run_for_ms(15000); /* The node is idle, so the next disk call belongs to the command. */
     for (unsigned forgets = 0; forgets < 2; forgets++) {
         node->host->disk->fails_after = 1;
@@ -169,7 +169,7 @@ SCENARIO(archive_retention_is_saved_after_a_disk_error) {
 }
 
 SCENARIO_SEEDS(archive_retention_ends_at_its_limit_or_before_the_disk_is_full, 2) {
-    found_node();
+    bootstrap_node();
     report_to(7);
     EXPECT(retains_log());
     uint64_t first = first_index();

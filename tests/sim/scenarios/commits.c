@@ -105,7 +105,7 @@ static void run_quietly(enum job_kind kind) {
 }
 
 /* Runs all steps of a flush except the last. */
-static void write_commit(void) {
+static void write_flush(void) {
     run_quietly(JOB_BEGIN_FLUSH);
     run_quietly(JOB_WRITE_FLUSH);
 }
@@ -117,7 +117,7 @@ static void submit_end(void) {
 }
 
 /* Starts the last step of the flush, in which the worker thread blocks on the disk. */
-static void end_commit(void) {
+static void end_flush(void) {
     submit_end();
     lone_disk()->faults.holds = true;
     workers_flush(workers, false);
@@ -130,9 +130,9 @@ static void end_commit(void) {
  * flush. */
 static void jobs_end_in_their_order(void) {
     struct buffer get = {0};
-    write_commit();
+    write_flush();
     submit_sets("a", 0, 1);
-    end_commit();
+    end_flush();
     submit_gets("b", 0, 1, &get);
     workers_flush(workers, true);
     wait_ended(2);
@@ -145,9 +145,9 @@ static void jobs_end_in_their_order(void) {
 
 static void the_last_write_stays(void) {
     struct buffer get = {0};
-    write_commit();
+    write_flush();
     submit_sets("a", 0, 1);
-    end_commit();
+    end_flush();
     wait_ended(1);
     submit_sets("b", 0, 1);
     workers_flush(workers, false); /* This job is queued after the flush. */
@@ -169,13 +169,13 @@ static void what_was_in_memory_is_read_there(void) {
     submit_sets("a", 0, OLD);
     workers_flush(workers, true);
     wait_ended(1);
-    write_commit();
+    write_flush();
     submit_end();
     workers_flush(workers, true);
     wait_ended(2);
-    write_commit();
+    write_flush();
     submit_sets("b", 0, 1);
-    end_commit();
+    end_flush();
     wait_ended(3);
     submit_sets("c", GETS_MAX - 100, GETS_MAX + 100);
     workers_flush(workers, true);

@@ -36,7 +36,7 @@ static void write_large(unsigned node, const char *command, size_t size) {
 }
 
 /* Leaves the keys `cold` and `other` in different blocks, in no cache, and in no log. */
-static void found_with_cold_data(struct cluster_options options) {
+static void bootstrap_with_cold_data(struct cluster_options options) {
     options.snapshot_log_bytes = 64 * KIB;
     options.trailing_entries = 2;
     found_cluster(options);
@@ -125,7 +125,7 @@ static void expect_readiness(const struct node *node, bool can_serve, bool is_re
 }
 
 SCENARIO_SEEDS(a_read_of_a_corrupt_leader_is_answered_by_its_successor, 2) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     corrupt_cold_key(leader);
     EXPECT_ANSWER(COLD, scenario_seed() == 1 ? leader->id : other_node(leader->id, 0)->id,
@@ -136,7 +136,7 @@ SCENARIO_SEEDS(a_read_of_a_corrupt_leader_is_answered_by_its_successor, 2) {
 }
 
 SCENARIO_SEEDS(a_write_that_halts_a_corrupt_leader_gets_its_result, 2) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     corrupt_cold_key(leader);
     struct talk *talk = talk_to(scenario_seed() == 1 ? leader->id : other_node(leader->id, 0)->id);
@@ -150,7 +150,7 @@ SCENARIO_SEEDS(a_write_that_halts_a_corrupt_leader_gets_its_result, 2) {
 }
 
 SCENARIO(a_compaction_of_a_corrupt_file_leads_to_a_rebuild) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *node = other_node(leader_of(0)->id, 0);
     corrupt_cold_key(node);
     for (unsigned i = 0; i < 40 && replica_of(node)->stats.corruptions == 0; i++) {
@@ -162,7 +162,7 @@ SCENARIO(a_compaction_of_a_corrupt_file_leads_to_a_rebuild) {
 }
 
 SCENARIO(a_corrupt_replica_still_votes_and_forwards_requests) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     struct node *node = other_node(leader->id, 0);
     lose_messages(is_snapshot);
@@ -185,7 +185,7 @@ SCENARIO(a_corrupt_replica_still_votes_and_forwards_requests) {
 }
 
 SCENARIO(a_corrupt_replica_passes_on_the_entries_that_only_it_has) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     struct node *node = other_node(leader->id, 0);
     struct node *behind = other_node(leader->id, node->id);
@@ -203,7 +203,7 @@ SCENARIO(a_corrupt_replica_passes_on_the_entries_that_only_it_has) {
 
 /* With the second seed, the rebuild has to restore the quorum. */
 SCENARIO_SEEDS(the_log_of_a_corrupt_replica_that_has_halted_is_bounded, 2) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     struct node *node = other_node(leader->id, 0);
     /* The limit below counts only new entries, so the node must truncate the old ones first. */
@@ -230,7 +230,7 @@ SCENARIO_SEEDS(the_log_of_a_corrupt_replica_that_has_halted_is_bounded, 2) {
 
 SCENARIO_SEEDS(corrupt_files_stay_and_serve_if_no_healthy_copy_exists, 2) {
     unsigned n = scenario_seed() == 1 ? 1 : 3;
-    found_with_cold_data((struct cluster_options){.n_nodes = n});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = n});
     for (unsigned id = 1; id <= n; id++) {
         corrupt_cold_key(cluster_node(id));
     }
@@ -252,7 +252,7 @@ SCENARIO_SEEDS(corrupt_files_stay_and_serve_if_no_healthy_copy_exists, 2) {
 }
 
 SCENARIO(a_node_with_a_corrupt_database_starts_and_forwards_requests) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *node = cluster_node(2);
     lose_messages(is_rebuild_request);
     restart_with_corrupt_database(node);
@@ -265,7 +265,7 @@ SCENARIO(a_node_with_a_corrupt_database_starts_and_forwards_requests) {
 }
 
 SCENARIO(a_corrupt_database_is_rebuilt_without_a_quorum) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 2});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 2});
     stop(cluster_node(1));
     restart_with_corrupt_database(cluster_node(2));
     start(cluster_node(1));
@@ -279,7 +279,7 @@ static void create_file(void *path) {
 /* The second seed leaves an empty file. */
 SCENARIO_SEEDS(a_missing_database_counts_as_corrupt_and_its_data_files_stay, 2) {
     static const char legacy_file[] = "/data/shard-0.db-rows-0";
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *node = cluster_node(2);
     run_in_node(node, create_file, (void *)legacy_file);
     run_in_node(node, create_file, (void *)"/data/empty");
@@ -298,7 +298,7 @@ SCENARIO_SEEDS(a_missing_database_counts_as_corrupt_and_its_data_files_stay, 2) 
 }
 
 SCENARIO(the_rebuild_of_a_corrupt_replica_survives_power_losses) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3, .scrub_interval_ms = 500});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3, .scrub_interval_ms = 500});
     struct node *node = other_node(leader_of(0)->id, 0);
     unsigned crashes = 0;
     for (bool has_crashed = true; has_crashed; crashes++) {
@@ -321,7 +321,7 @@ SCENARIO(the_rebuild_of_a_corrupt_replica_survives_power_losses) {
 }
 
 SCENARIO(a_corrupt_replica_is_deleted_if_its_replacement_does_not_fit) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *node = other_node(leader_of(0)->id, 0);
     char command[32];
     for (unsigned i = 0; i < 10; i++) {
@@ -351,7 +351,7 @@ SCENARIO(a_corrupt_replica_is_deleted_if_its_replacement_does_not_fit) {
 }
 
 SCENARIO(both_shards_of_a_split_replace_a_shared_corrupt_file) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *node = other_node(leader_of(0)->id, 0);
     delay_compactions_after_splits(600 * SIM_S);
     UNTIL(strcmp(ask(1, "CLUSTER ISOLATE default"), "1") == 0);
@@ -434,7 +434,7 @@ SCENARIO(the_log_may_hold_a_child_that_only_a_corrupt_database_lists) {
 
 /* With the second seed no snapshot arrives at first, and the leader has to serve again. */
 SCENARIO_SEEDS(a_busy_corrupt_leader_is_rebuilt_from_a_read_replica, 2) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 2, .n_founders = 1});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 2, .n_founders = 1});
     struct node *leader = cluster_node(1);
     struct node *reader = cluster_node(2);
     reader->listed = true;
@@ -469,7 +469,7 @@ static bool is_request_to_leader(unsigned from, unsigned to, const struct peer_m
 }
 
 SCENARIO(a_follower_rebuilds_a_corrupt_replica_if_the_leader_makes_no_offer) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *node = other_node(leader_of(0)->id, 0);
     lose_messages(is_request_to_leader);
     corrupt_cold_key(node);
@@ -478,7 +478,7 @@ SCENARIO(a_follower_rebuilds_a_corrupt_replica_if_the_leader_makes_no_offer) {
 }
 
 SCENARIO(a_corrupt_database_is_rebuilt_by_a_peer_that_has_flushed_less) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 2});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 2});
     struct node *node = leader_of(0);
     struct node *source = other_node(node->id, 0);
     replica_of(source)->options.snapshot_log_bytes = GIB;
@@ -497,7 +497,7 @@ SCENARIO(a_corrupt_database_is_rebuilt_by_a_peer_that_has_flushed_less) {
 /* With the second seed, two of five replicas survive, and both are corrupt. */
 SCENARIO_SEEDS(a_corrupt_survivor_serves_eventual_reads_of_its_intact_data, 2) {
     unsigned survivors = scenario_seed();
-    found_with_cold_data((struct cluster_options){.n_nodes = 2 * survivors + 1});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 2 * survivors + 1});
     for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
         if (id <= survivors) {
             corrupt_cold_key(cluster_node(id));
@@ -516,7 +516,7 @@ SCENARIO_SEEDS(a_corrupt_survivor_serves_eventual_reads_of_its_intact_data, 2) {
 }
 
 SCENARIO(a_corrupt_database_does_not_count_as_a_voter_in_a_replacement) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     lose_messages(is_rebuild_request);
     restart_with_corrupt_database(cluster_node(1));
     run_for_ms(2000);
@@ -527,7 +527,7 @@ SCENARIO(a_corrupt_database_does_not_count_as_a_voter_in_a_replacement) {
 }
 
 SCENARIO(a_node_with_a_corrupt_database_still_refuses_a_peer_that_lost_its_disk) {
-    found_with_cold_data((struct cluster_options){.n_nodes = 3});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *wiped = cluster_node(2);
     lose_messages(is_rebuild_request);
     restart_with_corrupt_database(cluster_node(1));

@@ -7,7 +7,7 @@
 
 enum { IDLE_FLUSH_MS = 30000 };
 
-static void found_node(void) {
+static void bootstrap_node(void) {
     found_cluster((struct cluster_options){0});
     settle_levels();
 }
@@ -23,7 +23,7 @@ static void lose_power(void) {
 }
 
 SCENARIO_SEEDS(deleted_keys_stay_deleted, 2) {
-    found_node();
+    bootstrap_node();
     EXPECT_ANSWER("OK", 1, "MSET a 1 b 2 c 333 d 4");
     run_for_ms(IDLE_FLUSH_MS);
     EXPECT_ANSWER("OK", 1, "RENAME a b");
@@ -35,7 +35,7 @@ SCENARIO_SEEDS(deleted_keys_stay_deleted, 2) {
 
 SCENARIO_SEEDS(deleted_projects_and_tokens_stay_deleted, 2) {
     char id[17];
-    found_node();
+    bootstrap_node();
     EXPECT(begins(ask(1, "PROJECT CREATE deleted TOKEN READWRITE"), "ikv_"));
     EXPECT(begins(ask(1, "PROJECT CREATE revoked TOKEN READWRITE"), "ikv_"));
     EXPECT(begins(ask(1, "PROJECT CREATE expired TOKEN READWRITE EXPIRES %d", IDLE_FLUSH_MS - 1000),

@@ -160,7 +160,7 @@ SCENARIO(late_words_are_no_fresh_contact) {
 
 /* Heartbeats are aligned regardless of a shard's last write, so that all shards share socket writes
  * and wake-ups. */
-static void look_at_next_heartbeat(void *data) {
+static void check_next_heartbeat(void *data) {
     struct node *node = data;
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t next_ms = group_tick(shards_group(node->server->shards, 0), now_ms);
@@ -174,7 +174,7 @@ SCENARIO(heartbeats_keep_to_common_moments) {
     for (unsigned i = 0; i < 20; i++) {
         write_entries(leader, 1, 10);
         run_for_ms(HEARTBEAT_MS + 7);
-        run_in_node(leader, look_at_next_heartbeat, leader);
+        run_in_node(leader, check_next_heartbeat, leader);
     }
 }
 
@@ -359,7 +359,7 @@ SCENARIO_SEEDS(a_follower_that_lost_what_it_acknowledged, 3) {
 
 /* ---- snapshots and log truncation ---- */
 
-static struct cluster_options that_cuts(unsigned trailing) {
+static struct cluster_options truncating_options(unsigned trailing) {
     struct cluster_options options = three;
     options.snapshot_log_bytes = 64 * KIB;
     options.trailing_entries = trailing;
@@ -368,7 +368,7 @@ static struct cluster_options that_cuts(unsigned trailing) {
 
 /* Heartbeats and new entries arrive during the installation. */
 SCENARIO_SEEDS(a_snapshot_where_the_log_was_cut, 3) {
-    found_cluster(that_cuts(5));
+    found_cluster(truncating_options(5));
     struct node *leader = leader_of(0);
     struct node *follower = other_node(leader->id, 0);
     part_network(bit(follower));
@@ -385,7 +385,7 @@ SCENARIO_SEEDS(a_snapshot_where_the_log_was_cut, 3) {
 
 /* The crash can come at any step, including between replacing the state and resetting the log. */
 SCENARIO_SEEDS(a_crash_while_a_snapshot_is_installed, 8) {
-    found_cluster(that_cuts(1));
+    found_cluster(truncating_options(1));
     struct node *leader = leader_of(0);
     struct node *follower = other_node(leader->id, 0);
     node_kill(follower, false); /* After a mere partition, the entries could still arrive. */

@@ -42,7 +42,7 @@ SCENARIO(five_nodes_do_without_two) {
 
 /* Messages wait in the sockets of a busy node. It may consider its peers silent only after it has
  * polled the sockets. */
-static void look_late(void *data) {
+static void tick_late(void *data) {
     struct node *node = data;
     struct group *group = shards_group(node->server->shards, 0);
     enum group_role role = group_role(group);
@@ -62,8 +62,8 @@ SCENARIO(busy_nodes_do_not_take_others_for_silent) {
     settle_levels(); /* A follower does not campaign while it persists entries. */
     struct node *leader = leader_of(0);
     run_for_ms(200);
-    run_in_node(other_node(leader->id, 0), look_late, other_node(leader->id, 0));
-    run_in_node(leader, look_late, leader);
+    run_in_node(other_node(leader->id, 0), tick_late, other_node(leader->id, 0));
+    run_in_node(leader, tick_late, leader);
 }
 
 /* A node grants no vote in a term that is not durable. */

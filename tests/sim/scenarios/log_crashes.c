@@ -161,7 +161,7 @@ static void append_some(unsigned group) {
     }
 }
 
-static void do_something(void) {
+static void random_operation(void) {
     unsigned g = (unsigned)kernel_random(GROUPS);
     struct log_group_state state = log_state(opened, g);
     uint64_t die = kernel_random(100);
@@ -189,7 +189,7 @@ static void do_something(void) {
     }
 }
 
-static void live(void *data) {
+static void run_until_crash(void *data) {
     struct error error;
     (void)data;
     if (open_log(had_log, &error) != ERROR_NONE) {
@@ -202,7 +202,7 @@ static void live(void *data) {
     expect_explained();
     while (n_steps + 50 < STEPS_MAX) {
         for (uint64_t n = 1 + kernel_random(8); n > 0; n--) {
-            do_something();
+            random_operation();
         }
         log_kick(opened);
         (void)uv_run(&loop, UV_RUN_NOWAIT);
@@ -252,7 +252,7 @@ SCENARIO_SEEDS(a_log_keeps_every_promise, 30) {
         disk->faults.sync_error = kernel_random(4) == 0 ? 0.03 : 0;
         uint64_t soon = kernel_random(2) == 0 ? 30 : 600;
         enum death death = kernel_random(3) == 0 ? DIES_ALONE : DIES_OF_POWER;
-        (void)process_run(live, NULL, 1 + kernel_random(soon), death);
+        (void)process_run(run_until_crash, NULL, 1 + kernel_random(soon), death);
     }
     disk->faults.sync_error = 0;
     run_to_death(fill_segments, NULL);

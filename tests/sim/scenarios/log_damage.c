@@ -59,7 +59,7 @@ struct outcome {
     struct log_group_state states[GROUPS];
 };
 
-static void look(void *data) {
+static void inspect_log(void *data) {
     struct outcome *outcome = data;
     outcome->code = open_log(outcome->must_exist, &outcome->error);
     for (unsigned g = 0; g < GROUPS && outcome->code == ERROR_NONE; g++) {
@@ -87,7 +87,7 @@ static struct outcome start_as(bool must_exist) {
             memcpy(kept[n++].data, inode_bytes(name->inode), name->inode->size);
         }
     }
-    run_to_death(look, &outcome);
+    run_to_death(inspect_log, &outcome);
     for (unsigned i = 0; i < n; i++) {
         struct inode *inode = disk_find(disk, kept[i].path);
         if (inode != NULL && inode->size == kept[i].size) {
@@ -257,7 +257,7 @@ SCENARIO(log_repair_refuses_a_foreign_segment_and_an_impossible_name) {
 
 /* ---- missing files ---- */
 
-static struct inode *take_away(const char *name) {
+static struct inode *remove_file(const char *name) {
     char path[DISK_PATH];
     snprintf(path, sizeof path, LOG_DIR "/%s", name);
     struct inode *inode = file_called(name);
@@ -280,7 +280,7 @@ SCENARIO(missing_segments) {
     for (uint32_t number = 1; number <= 4; number++) {
         char name[LOG_SEGMENT_NAME];
         log_segment_name(number, name);
-        struct inode *taken = take_away(name);
+        struct inode *taken = remove_file(name);
         expect_corrupt(number == 1 ? "entry 1 of shard 0" : name);
         put_back(name, taken);
         EXPECT(start().code == ERROR_NONE);
@@ -288,7 +288,7 @@ SCENARIO(missing_segments) {
     for (uint32_t number = 1; number <= 4; number++) {
         char name[LOG_SEGMENT_NAME];
         log_segment_name(number, name);
-        (void)take_away(name);
+        (void)remove_file(name);
     }
     EXPECT(start().code == ERROR_CORRUPT);
     EXPECT(start_as(false).code == ERROR_CORRUPT); /* the boot counter was lost as well */
@@ -298,7 +298,7 @@ SCENARIO(missing_segments) {
  * interrupted first start, which has acknowledged nothing. */
 SCENARIO(missing_record_of_the_newest_segment) {
     run_to_death(write_segments, NULL);
-    (void)take_away("newest");
+    (void)remove_file("newest");
     expect_corrupt("/newest, which names the newest log segment, is missing");
     EXPECT(start_as(false).code == ERROR_NONE);
     EXPECT(start().code == ERROR_NONE);
@@ -312,7 +312,7 @@ SCENARIO(damaged_record_of_the_newest_segment) {
         EXPECT(start().code == ERROR_NONE);
         *byte_of("newest", at) ^= 0x10;
         *byte_of("newest", LOG_BLOCK + at) ^= 0x10; /* segment 3 */
-        struct inode *taken = take_away("0000000000000004.seg");
+        struct inode *taken = remove_file("0000000000000004.seg");
         expect_corrupt("0000000000000004.seg is missing");
         put_back("0000000000000004.seg", taken);
         *byte_of("newest", LOG_BLOCK + at) ^= 0x10;
@@ -467,7 +467,7 @@ static void add_spare(const char *path, uint64_t size) {
     EXPECT(disk_resize(lone_disk(), inode, size) == 0);
 }
 
-static void run_short_of_room(void *data) {
+static void run_low_on_space(void *data) {
     (void)data;
     open_sound_log();
     EXPECT(!has_name("spare-00000070") && has_name("spare-00000072"));
@@ -481,7 +481,7 @@ SCENARIO(log_repair_removes_unusable_and_excess_spares) {
     add_spare(LOG_DIR "/spare-00000070", LOG_BLOCK);
     add_spare(LOG_DIR "/spare-00000071", LIMIT_SEGMENT_SIZE_MIN);
     add_spare(LOG_DIR "/spare-00000072", LIMIT_SEGMENT_SIZE_MIN);
-    run_to_death(run_short_of_room, NULL);
+    run_to_death(run_low_on_space, NULL);
     EXPECT(start().states[0].last == 20);
 }
 
@@ -498,7 +498,7 @@ SCENARIO(log_repair_refuses_an_only_segment_that_was_zeroed) {
     run_to_death(write_segments, NULL);
     for (uint32_t number = 1; number < 4; number++) {
         log_segment_name(number, name);
-        (void)take_away(name);
+        (void)remove_file(name);
     }
     memset(segment_byte(4, LOG_BLOCK), 0, LIMIT_SEGMENT_SIZE_MIN - LOG_BLOCK);
     expect_corrupt("but is empty");
@@ -649,19 +649,20 @@ SCENARIO(what_was_accepted_waits_for_space) {
     EXPECT(process_run(wait_for_space, NULL, 0, DIES_ALONE));
 }
 
-static void cut_first_entry(struct log_request *request) {
+static void truncate_first_entry(struct log_request *request) {
     log_cut(opened, 0, 1);
     set_true(request->data);
 }
 
 /* A segment may hold entries that the log thread has written but not yet reported to the loop. It
  * must not be considered empty. */
-static void cut_while_written(void *data) {
+static void truncate_while_written(void *data) {
     static const size_t sizes[] = {64 * KIB, 100, LIMIT_SEGMENT_SIZE_MIN - 16 * KIB};
     bool cut = false;
     bool done = false;
-    struct log_request requests[] = {
-        {.done = cut_first_entry, .data = &cut}, {0}, {.done = on_request_done, .data = &done}};
+    struct log_request requests[] = {{.done = truncate_first_entry, .data = &cut},
+                                     {0},
+                                     {.done = on_request_done, .data = &done}};
     (void)data;
     open_sound_log();
     for (unsigned i = 0; i < 3; i++) {
@@ -680,7 +681,7 @@ static void cut_while_written(void *data) {
 }
 
 SCENARIO(a_segment_stays_for_entries_not_yet_told) {
-    EXPECT(process_run(cut_while_written, NULL, 0, DIES_ALONE));
+    EXPECT(process_run(truncate_while_written, NULL, 0, DIES_ALONE));
 }
 
 static void recycle_with_failures(void *data) {

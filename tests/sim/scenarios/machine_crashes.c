@@ -17,7 +17,7 @@ static uint64_t digests[ENTRIES + 1];
 static struct {
     uint64_t applied;
     uint64_t flushed; /* must survive any crash */
-} had;
+} progress;
 
 /* ---- the entries ---- */
 
@@ -85,7 +85,7 @@ static enum error_code try_apply_up_to(uint64_t last) {
                                             .kind = MACHINE_COMMANDS,
                                             .payload = buffer_slice(&batches[i])};
     }
-    had.applied = last > had.applied ? last : had.applied;
+    progress.applied = last > progress.applied ? last : progress.applied;
     enum error_code code = machine_apply(f.machine, entries, n, NULL, NULL, &f.error);
     for (unsigned i = 0; i < n; i++) {
         buffer_free(&batches[i]);
@@ -118,7 +118,7 @@ static void check(void) {
 
 static void begin_anew(void) {
     disk_wipe(lone_disk());
-    memset(&had, 0, sizeof had);
+    memset(&progress, 0, sizeof progress);
 }
 
 static void begin_with_digests(void) {
@@ -134,11 +134,11 @@ static uint64_t lost;
 /* All flushed entries must be present, and no entry may be partly applied. */
 static void open_again(void) {
     open_machine();
-    EXPECT(applied_index() >= had.flushed && applied_index() <= had.applied);
-    kept += applied_index() - had.flushed;
-    lost += had.applied - applied_index();
-    had.applied = applied_index();
-    had.flushed = applied_index();
+    EXPECT(applied_index() >= progress.flushed && applied_index() <= progress.applied);
+    kept += applied_index() - progress.flushed;
+    lost += progress.applied - applied_index();
+    progress.applied = applied_index();
+    progress.flushed = applied_index();
     check();
 }
 
@@ -152,11 +152,11 @@ static enum error_code try_flush(void) {
     enum error_code code = machine_write_flush(f.machine, &f.error);
     enum error_code ended = machine_end_flush(f.machine, code == ERROR_NONE, &f.error);
     code = code == ERROR_NONE ? ended : code;
-    had.flushed = code == ERROR_NONE ? index : had.flushed;
+    progress.flushed = code == ERROR_NONE ? index : progress.flushed;
     return code;
 }
 
-static enum error_code try_merge(void) {
+static enum error_code try_compact(void) {
     bool is_idle = kernel_random(2) == 0;
     bool did = true;
     enum error_code code = ERROR_NONE;
@@ -182,17 +182,17 @@ static enum error_code try_export(void) {
     uint64_t index = applied_index();
     enum error_code code = machine_export(f.machine, "/exported", &f.error);
     if (code == ERROR_NONE) {
-        had.flushed = index;
+        progress.flushed = index;
         check_file("/exported", index);
     }
     return code;
 }
 
 /* Converts to the legacy format and back, as a downgrade and an upgrade do. */
-static void change_form(void) {
+static void convert_format(void) {
     uint64_t index = applied_index();
     must_work(machine_close_to_file(f.machine, &f.error));
-    had.flushed = index;
+    progress.flushed = index;
     check_file(f.path, index);
     fixture_open(&f);
     EXPECT(applied_index() == index);
@@ -231,9 +231,9 @@ static void install(void) {
     f.machine = own;
     if (last <= ENTRIES && last > applied_index()) {
         machine_close(own);
-        had.applied = last; /* The peer may have reached this index in an earlier process. */
+        progress.applied = last; /* The peer may have reached this index in an earlier process. */
         must_work(machine_replace(&f.options, "/staged", &f.error));
-        had.flushed = last;
+        progress.flushed = last;
         fixture_open(&f);
         EXPECT(applied_index() == last);
     }
@@ -244,18 +244,18 @@ static void work_on_files(void) {
     if (pick < 20) {
         must_work(try_flush());
     } else if (pick < 40) {
-        must_work(try_merge());
+        must_work(try_compact());
     } else if (pick < 42) {
         must_work(try_export());
     } else if (pick < 43) {
-        change_form();
+        convert_format();
     } else if (pick < 44) {
         install();
     }
 }
 
 /* Works until the process crashes, which happens during or soon after startup. */
-static void live(void *data) {
+static void run_until_crash(void *data) {
     struct disk *disk = lone_disk();
     (void)data;
     open_again();
@@ -287,7 +287,7 @@ SCENARIO_SEEDS(a_machine_keeps_every_promise, 2) {
         if (kernel_random(2) == 0) { /* Otherwise, a start with many syncs might never succeed. */
             disk->faults.database_sync_error = 0;
         }
-        if (process_run(live, NULL, calls, is_lucky ? DIES_ALONE : DIES_OF_POWER)) {
+        if (process_run(run_until_crash, NULL, calls, is_lucky ? DIES_ALONE : DIES_OF_POWER)) {
             begin_anew();
         } else {
             failed_syncs += died_of("fsync") ? 1 : 0;
@@ -302,7 +302,7 @@ static void create(void *data) {
     process_kill(process_current(), "power loss");
 }
 
-static void look_at_new(void *data) {
+static void check_new_database(void *data) {
     (void)data;
     begin_machine();
     EXPECT(machine_exists(&f.options));
@@ -335,7 +335,7 @@ SCENARIO_SEEDS(power_fails_while_a_database_is_created, 5) {
     for (unsigned i = 0; i < 10; i++) {
         begin_anew();
         EXPECT(!process_run(create, &created, 0, DIES_OF_POWER));
-        run_whole(look_at_new, NULL);
+        run_whole(check_new_database, NULL);
     }
 }
 
@@ -397,7 +397,7 @@ static void fill_after(uint64_t writes, bool stays_full) {
     lone_disk()->stays_full = stays_full;
 }
 
-static void make_room(void) {
+static void free_space(void) {
     lone_disk()->full_after = 0;
 }
 
@@ -406,7 +406,7 @@ static unsigned try_until_it_works(enum error_code (*work)(void)) {
     for (unsigned refused = 0;; refused++) {
         fill_after(refused, refused % 2 == 0);
         enum error_code code = work();
-        make_room();
+        free_space();
         EXPECT(machine_state(f.machine).digest == digests[applied_index()]);
         if (code == ERROR_NONE) {
             return refused;
@@ -420,7 +420,7 @@ static unsigned try_until_it_works(enum error_code (*work)(void)) {
 }
 
 static void work_on_full_disk(void *data) {
-    static enum error_code (*const works[])(void) = {try_flush, try_merge, try_export};
+    static enum error_code (*const works[])(void) = {try_flush, try_compact, try_export};
     unsigned refused[3] = {0};
     (void)data;
     open_machine();
@@ -450,17 +450,17 @@ static void write_small_files_on_full_disk(void *data) {
         fill_after(writes, true);
         enum error_code code = machine_flush(f.machine, &f.error);
         EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
-        make_room();
+        free_space();
         must_work(machine_flush(f.machine, &f.error));
         fill_after(writes / 2, true);
-        code = try_merge();
+        code = try_compact();
         EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
         refused_merges += code == ERROR_NOSPACE;
-        make_room();
+        free_space();
     }
     EXPECT(refused_merges > 0);
     uint64_t digest = machine_state(f.machine).digest;
-    must_work(try_merge());
+    must_work(try_compact());
     fixture_reopen(&f);
     must_work(machine_check(f.machine, &f.error));
     EXPECT(machine_state(f.machine).digest == digest);
@@ -479,7 +479,7 @@ static unsigned open_on_full_disk(void) {
     for (uint64_t writes = 0; f.machine == NULL; writes++) {
         fill_after(writes, true);
         enum error_code code = machine_open(&f.machine, &f.options, &f.error);
-        make_room();
+        free_space();
         must_work(code == ERROR_NOSPACE ? ERROR_NONE : code);
         refused += code == ERROR_NOSPACE ? 1 : 0;
     }
@@ -491,7 +491,7 @@ static void write_old_form_on_full_disk(uint64_t index) {
     for (uint64_t writes = 0; code != ERROR_NONE; writes++) {
         fill_after(writes, true);
         code = machine_close_to_file(f.machine, &f.error);
-        make_room();
+        free_space();
         f.machine = NULL;
         EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
         if (code != ERROR_NONE) {
@@ -501,7 +501,7 @@ static void write_old_form_on_full_disk(uint64_t index) {
     }
 }
 
-static void change_form_on_full_disk(void *data) {
+static void convert_on_full_disk(void *data) {
     (void)data;
     EXPECT(open_on_full_disk() > 2);
     apply_up_to(500);
@@ -518,7 +518,7 @@ static void change_form_on_full_disk(void *data) {
 
 SCENARIO(a_disk_is_full_while_a_machine_opens_or_changes_its_form) {
     begin_with_digests();
-    run_whole(change_form_on_full_disk, NULL);
+    run_whole(convert_on_full_disk, NULL);
 }
 
 static void make_legacy_file(void *data) {
@@ -566,7 +566,7 @@ SCENARIO(each_failing_call_of_a_conversion_loses_nothing) {
 
 /* ---- snapshots ---- */
 
-static void flush_and_merge_all(void) {
+static void flush_and_compact_all(void) {
     bool did = true;
     must_work(machine_flush(f.machine, &f.error));
     while (did) {
@@ -585,7 +585,7 @@ static void read_old_files(void *data) {
     must_work(machine_export_begin(f.machine, &export, &f.error));
     for (uint64_t last = 400; last <= 1200; last += 100) {
         apply_up_to(last);
-        flush_and_merge_all();
+        flush_and_compact_all();
     }
     EXPECT(machine_export_about(export).index == 300);
     EXPECT(machine_export_about(export).term == term_of(300));
@@ -605,7 +605,7 @@ SCENARIO(a_snapshot_stays_as_it_was) {
 /* ---- idempotency sessions ---- */
 
 /* Includes retries, a result that fills a page, and sessions that open and close. */
-static void make_numbered_writes(uint64_t round) {
+static void make_idempotent_writes(uint64_t round) {
     begin();
     for (uint64_t i = 0; i < 50; i++) {
         add_incr(&f.batch, 1, 1 + round * 30 + i, 0, "n");
@@ -616,21 +616,21 @@ static void make_numbered_writes(uint64_t round) {
     add_close(round == 6 ? 2 : 9 + (unsigned)round);
 }
 
-static void write_numbered_on_full_disk(void *data) {
+static void write_idempotent_on_full_disk(void *data) {
     unsigned refused = 0;
     (void)data;
     open_machine();
     open_session(1, TTL_MS);
     open_session(2, TTL_MS);
     for (uint64_t round = 0; round < 12; round++) {
-        make_numbered_writes(round);
+        make_idempotent_writes(round);
         fixture_apply_only(&f);
         struct machine_state before = machine_state(f.machine);
         enum error_code code = ERROR_NOSPACE;
         for (uint64_t writes = 0; code != ERROR_NONE; writes++) {
             fill_after(writes, round % 2 == 0);
             code = machine_flush(f.machine, &f.error);
-            make_room();
+            free_space();
             EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
             EXPECT(machine_state(f.machine).digest == before.digest);
             EXPECT(machine_state(f.machine).next_expiry_ms == before.next_expiry_ms);
@@ -647,7 +647,7 @@ static void write_numbered_on_full_disk(void *data) {
 
 /* Each disk write fails in turn, and the stored results must be complete in the end. */
 SCENARIO(sessions_survive_failed_flushes) {
-    run_whole(write_numbered_on_full_disk, NULL);
+    run_whole(write_idempotent_on_full_disk, NULL);
 }
 
 static void expire_sessions_on_full_disk(void *data) {
@@ -670,7 +670,7 @@ static void expire_sessions_on_full_disk(void *data) {
         uint64_t digest = machine_state(f.machine).digest;
         fill_after(0, true);
         EXPECT(machine_flush(f.machine, &f.error) == ERROR_NOSPACE);
-        make_room();
+        free_space();
         fixture_reopen(&f);
         fixture_recount(&f);
         EXPECT(machine_state(f.machine).digest == digest);

@@ -138,21 +138,21 @@ SCENARIO(the_log_waits_for_a_commit) {
 SCENARIO(a_snapshot_to_a_follower) {
     found_cluster(small);
     struct node *leader = leader_of(0);
-    struct node *away = other_node(leader->id, 0);
-    part_network((uint64_t)1 << away->id);
+    struct node *lagging = other_node(leader->id, 0);
+    part_network((uint64_t)1 << lagging->id);
     run_for_ms(6000); /* The leader stops retaining entries for the follower. */
     fill(300);
     EXPECT(first_of(leader) > 10);
     part_network(0);
-    UNTIL(shard_of(away)->stats.snapshots_installed == 1);
+    UNTIL(shard_of(lagging)->stats.snapshots_installed == 1);
     settle_cluster();
     EXPECT(shard_snapshot_pins(shard_of(leader)) == 0);
     uint64_t got = shard_snapshot_hold(shard_of(leader)).index;
     fill(300);
     run_for_ms(200);
     EXPECT(first_of(leader) > got + 100); /* The follower has caught up. */
-    node_kill(away, true);                /* the installed state survives */
-    node_start(away);
+    node_kill(lagging, true);             /* the installed state survives */
+    node_start(lagging);
     fill(10);
     settle_cluster();
 }
@@ -162,11 +162,11 @@ SCENARIO(a_snapshot_to_a_follower) {
 SCENARIO(one_snapshot_does_for_a_follower_that_takes_its_time) {
     found_cluster(small);
     struct node *leader = leader_of(0);
-    struct node *away = other_node(leader->id, 0);
-    part_network((uint64_t)1 << away->id);
+    struct node *lagging = other_node(leader->id, 0);
+    part_network((uint64_t)1 << lagging->id);
     run_for_ms(6000);
     fill(300);
-    hold_jobs(away, true);
+    hold_jobs(lagging, true);
     part_network(0);
     UNTIL(shard_of(leader)->stats.snapshots_sent == 1);
     uint64_t got = shard_snapshot_hold(shard_of(leader)).index;
@@ -177,9 +177,9 @@ SCENARIO(one_snapshot_does_for_a_follower_that_takes_its_time) {
     UNTIL(shard_snapshot_pins(shard_of(leader)) == 0);
     EXPECT(shard_snapshot_hold(shard_of(leader)).index == got &&
            shard_snapshot_hold(shard_of(leader)).until_ms > 0);
-    hold_jobs(away, false);
+    hold_jobs(lagging, false);
     settle_cluster();
-    EXPECT(shard_of(away)->stats.snapshots_installed == 1);
+    EXPECT(shard_of(lagging)->stats.snapshots_installed == 1);
 }
 
 struct backup {
@@ -235,7 +235,7 @@ SCENARIO(a_snapshot_has_what_was_applied_before) {
     UNTIL(shard_snapshot_pins(shard) == 0);
 }
 
-static void expect_log_to_be_cut(const struct node *node) {
+static void expect_log_truncation(const struct node *node) {
     uint64_t before = first_of(node);
     fill(200);
     UNTIL(first_of(node) > before);
@@ -250,7 +250,7 @@ SCENARIO(a_snapshot_that_comes_to_nothing_is_let_go) {
     run_in_node(backup.node, begin_backup, &backup);
     UNTIL(backup.code == ERROR_NOSPACE);
     fail_jobs(backup.node, 0);
-    expect_log_to_be_cut(backup.node);
+    expect_log_truncation(backup.node);
     hold_jobs(backup.node, true);
     run_in_node(backup.node, need_snapshot, backup.node);
     /* The node is deposed before the snapshot exists. */
@@ -261,7 +261,7 @@ SCENARIO(a_snapshot_that_comes_to_nothing_is_let_go) {
     EXPECT(shard_snapshot_pins(shard_of(backup.node)) == 0);
     part_network(0);
     settle_cluster();
-    expect_log_to_be_cut(backup.node);
+    expect_log_truncation(backup.node);
 }
 
 static bool accepts(const struct node *node, struct snapshot_info info, int64_t later) {
@@ -312,7 +312,7 @@ static void begin_transfer(struct node *follower) {
     EXPECT(!shard_of(follower)->is_replacing);
 }
 
-static struct node *found_with_follower(void) {
+static struct node *bootstrap_with_follower(void) {
     found_cluster(small);
     settle_levels();
     return other_node(leader_of(0)->id, 0);
@@ -332,7 +332,7 @@ static void expect_caught_up_durably(struct node *node) {
 }
 
 SCENARIO(a_late_snapshot_does_not_replace_the_files_of_a_backup) {
-    struct backup backup = {.node = found_with_follower()};
+    struct backup backup = {.node = bootstrap_with_follower()};
     begin_transfer(backup.node);
     run_in_node(backup.node, begin_backup, &backup);
     expect_discarded(backup.node);
@@ -342,7 +342,7 @@ SCENARIO(a_late_snapshot_does_not_replace_the_files_of_a_backup) {
 }
 
 SCENARIO(a_late_snapshot_of_a_deposed_leader_is_discarded) {
-    struct node *node = found_with_follower();
+    struct node *node = bootstrap_with_follower();
     struct node *leader = leader_of(0);
     begin_transfer(node);
     hold_jobs(node, true);
@@ -357,7 +357,7 @@ SCENARIO(a_late_snapshot_of_a_deposed_leader_is_discarded) {
 }
 
 SCENARIO(a_late_snapshot_waits_for_a_flush) {
-    struct node *node = found_with_follower();
+    struct node *node = bootstrap_with_follower();
     (void)hold_flush(node, true);
     fill(1);
     UNTIL(hold_flush(node, true));
@@ -372,7 +372,7 @@ SCENARIO(a_late_snapshot_waits_for_a_flush) {
 
 /* The stop comes during the transfer, the verification or the installation. */
 SCENARIO_SEEDS(a_late_snapshot_arrives_while_the_node_stops, 3) {
-    struct node *node = found_with_follower();
+    struct node *node = bootstrap_with_follower();
     begin_transfer(node);
     UNTIL(scenario_seed() < 2 || shard_of(node)->is_replacing);
     UNTIL(scenario_seed() < 3 || has_file(node->host->disk, ".received"));
@@ -384,7 +384,7 @@ SCENARIO_SEEDS(a_late_snapshot_arrives_while_the_node_stops, 3) {
 }
 
 SCENARIO(a_late_snapshot_that_cannot_be_installed_stops_the_node) {
-    struct node *node = found_with_follower();
+    struct node *node = bootstrap_with_follower();
     fail_jobs(node, 1u << JOB_INSTALL);
     node->process->io_failed = true;
     begin_transfer(node);
@@ -394,7 +394,7 @@ SCENARIO(a_late_snapshot_that_cannot_be_installed_stops_the_node) {
 }
 
 SCENARIO(a_received_snapshot_that_is_corrupt_on_disk_is_discarded) {
-    struct node *node = found_with_follower();
+    struct node *node = bootstrap_with_follower();
     begin_transfer(node);
     hold_jobs(node, true);
     UNTIL(shard_of(node)->is_replacing);
@@ -409,7 +409,7 @@ SCENARIO(a_received_snapshot_that_is_corrupt_on_disk_is_discarded) {
 /* --- flush triggers --------------------------------------------------------------------------- */
 
 /* One command with many keys, or one that makes a value a little longer. */
-static void change_much(struct talk *talk, unsigned kind) {
+static void send_costly_write(struct talk *talk, unsigned kind) {
     static const char *const names[] = {"MSET", "DEL", "APPEND long"};
     static const uint8_t added[1024];
     char text[4000];
@@ -440,7 +440,7 @@ SCENARIO(what_a_crash_repeats_is_bounded) {
         unsigned commits = 0;
         for (unsigned i = 0; i < ROUNDS; i++) {
             uint64_t before_us = *replay_us;
-            change_much(talk, kind);
+            send_costly_write(talk, kind);
             largest_us = *replay_us > largest_us ? *replay_us : largest_us;
             commits += *replay_us < before_us ? 1 : 0;
         }
@@ -471,7 +471,7 @@ SCENARIO(a_full_cache_is_committed_early) {
 
 /* Overwrites the same keys repeatedly, pausing for `rest_ms` after each batch. Returns the longest
  * compaction step. */
-static uint64_t longest_merge_ms(struct talk *talk, unsigned together, uint64_t rest_ms) {
+static uint64_t longest_compaction_ms(struct talk *talk, unsigned together, uint64_t rest_ms) {
     enum { KEYS = 2000 };
     const struct shard *shard = shard_of(leader_of(0));
     uint64_t longest = 0;
@@ -493,9 +493,9 @@ static uint64_t longest_merge_ms(struct talk *talk, unsigned together, uint64_t 
 SCENARIO(merges_take_their_time_while_little_is_written) {
     found_cluster((struct cluster_options){.snapshot_log_bytes = 2 * MIB, .shard_cache = 32 * MIB});
     struct talk *talk = talk_to(leader_of(0)->id);
-    uint64_t calm_ms = longest_merge_ms(talk, 10, 10);
-    (void)longest_merge_ms(talk, 50, 5); /* The throttle adapts to the new rate. */
-    uint64_t busy_ms = longest_merge_ms(talk, 50, 5);
+    uint64_t calm_ms = longest_compaction_ms(talk, 10, 10);
+    (void)longest_compaction_ms(talk, 50, 5); /* The throttle adapts to the new rate. */
+    uint64_t busy_ms = longest_compaction_ms(talk, 50, 5);
     EXPECT(busy_ms > 0 && 2 * calm_ms > 3 * busy_ms);
 }
 

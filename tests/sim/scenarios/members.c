@@ -15,7 +15,7 @@ struct request {
     unsigned subject;
 };
 
-static void give(void *data) {
+static void submit_change(void *data) {
     const struct request *request = data;
     struct error error;
     if (membership_change(request->at->server->membership, request->kind, request->subject,
@@ -26,10 +26,11 @@ static void give(void *data) {
 
 static void change_members(struct node *at, enum cluster_change kind, unsigned subject) {
     struct request request = {.at = at, .kind = kind, .subject = subject};
-    run_in_node(at, give, &request);
+    run_in_node(at, submit_change, &request);
 }
 
-static bool is_there(const struct node *seen_by, const struct node *node, enum presence presence) {
+static bool has_presence(const struct node *seen_by, const struct node *node,
+                         enum presence presence) {
     return member_presence(group_of(seen_by, 0), node->id) == presence;
 }
 
@@ -54,17 +55,17 @@ SCENARIO(a_promoted_standby_votes) {
     EXPECT_ANSWER("OK", leader->id, "SET a 1");
     struct node *other = add_node(2);
     UNTIL(other->server != NULL && other->server->local.is_started &&
-          is_there(other, other, STANDBY));
+          has_presence(other, other, STANDBY));
     net_path(leader->id, other->id)->latency_ns = 200 * SIM_MS;
-    UNTIL(is_there(leader, other, VOTER));
+    UNTIL(has_presence(leader, other, VOTER));
     part_network(bit(other));
     run_for_ms(HEARTBEAT_MS);
-    EXPECT(is_there(other, other, STANDBY));
+    EXPECT(has_presence(other, other, STANDBY));
     node_kill(leader, true);
     node_start(leader);
     part_network(0);
     net_path(leader->id, other->id)->latency_ns = SIM_MS;
-    UNTIL(cluster_leader(0) == leader->id && is_there(other, other, VOTER));
+    UNTIL(cluster_leader(0) == leader->id && has_presence(other, other, VOTER));
     EXPECT_ANSWER("1", leader->id, "GET a");
 }
 
@@ -83,8 +84,8 @@ SCENARIO_SEEDS(a_change_waits_for_an_entry_of_its_term, 4) {
     found_cluster((struct cluster_options){.n_nodes = 5, .n_founders = 4});
     struct node *first = leader_of(0);
     struct node *fifth = add_node(5);
-    UNTIL(is_there(first, fifth, STANDBY));
-    UNTIL(is_there(first, fifth, VOTER));
+    UNTIL(has_presence(first, fifth, STANDBY));
+    UNTIL(has_presence(first, fifth, VOTER));
     part_network(bit(first) | bit(fifth));
     UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != first->id);
     struct node *next = cluster_node(cluster_leader(0));
@@ -97,7 +98,7 @@ SCENARIO_SEEDS(a_change_waits_for_an_entry_of_its_term, 4) {
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 1");
 }
 
-static void hand_over(void *data) {
+static void transfer_leadership(void *data) {
     struct node *node = data;
     EXPECT(group_transfer(shards_group(node->server->shards, 0), clock_monotonic_ms(), 0));
 }
@@ -107,8 +108,8 @@ SCENARIO(a_transfer_goes_to_a_voter) {
     found_cluster((struct cluster_options){.n_nodes = 3, .n_founders = 2});
     struct node *leader = leader_of(0);
     struct node *other = other_node(leader->id, 0);
-    struct node *standby = add_node(3);
-    UNTIL(is_there(leader, standby, STANDBY) &&
+    struct node *learner = add_node(3);
+    UNTIL(has_presence(leader, learner, STANDBY) &&
           group_match(group_of(leader, 0), 3) == group_last(group_of(leader, 0)));
     other->host->disk->faults.holds = true;
     struct talk *talk = talk_to(leader->id);
@@ -117,14 +118,14 @@ SCENARIO(a_transfer_goes_to_a_voter) {
         run_for_ms(2);
     }
     EXPECT(group_match(group_of(leader, 0), 3) > group_match(group_of(leader, 0), other->id));
-    EXPECT(is_there(leader, standby, STANDBY));
-    run_in_node(leader, hand_over, leader);
+    EXPECT(has_presence(leader, learner, STANDBY));
+    run_in_node(leader, transfer_leadership, leader);
     other->host->disk->faults.holds = false;
     UNTIL(cluster_leader(0) == other->id);
 }
 
 /* If only the first entry were truncated, libraft would assume that a new node needs nothing. */
-static void cut_first_entry(void *data) {
+static void truncate_first_entry(void *data) {
     struct node *node = data;
     struct server *server = node->server;
     struct group_server servers[LIMIT_NODES];
@@ -139,9 +140,9 @@ static void cut_first_entry(void *data) {
 SCENARIO(a_joining_node_needs_the_first_entry) {
     found_cluster((struct cluster_options){.n_nodes = 3, .n_founders = 2});
     struct node *leader = leader_of(0);
-    run_in_node(leader, cut_first_entry, leader);
+    run_in_node(leader, truncate_first_entry, leader);
     struct node *added = add_node(3);
-    UNTIL(is_there(leader, added, VOTER));
+    UNTIL(has_presence(leader, added, VOTER));
     added->member = true;
     settle_cluster();
 }
@@ -178,7 +179,7 @@ static void propose(void *data) {
     payload_unref(config);
 }
 
-static bool is_taken(struct node *leader, unsigned id, enum presence presence) {
+static bool is_accepted(struct node *leader, unsigned id, enum presence presence) {
     struct proposal proposal = {.leader = leader, .id = id, .presence = presence};
     run_in_node(leader, propose, &proposal);
     return proposal.taken;
@@ -190,16 +191,16 @@ SCENARIO(one_change_at_a_time) {
     struct node *other = other_node(first->id, 0);
     cluster_node(4)->listed = true;
     cluster_node(5)->listed = true;
-    EXPECT(!is_taken(other, 4, STANDBY));
-    EXPECT(!is_taken(first, first->id, STANDBY)); /* It must transfer its leadership first. */
-    EXPECT(!is_taken(first, first->id, ABSENT));
+    EXPECT(!is_accepted(other, 4, STANDBY));
+    EXPECT(!is_accepted(first, first->id, STANDBY)); /* It must transfer its leadership first. */
+    EXPECT(!is_accepted(first, first->id, ABSENT));
     for (unsigned i = 1; i <= 3; i++) {
         net_path(i, first->id)->latency_ns = 20 * SIM_MS;
     }
-    EXPECT(is_taken(first, 4, STANDBY));
-    EXPECT(!is_taken(first, 5, STANDBY));
+    EXPECT(is_accepted(first, 4, STANDBY));
+    EXPECT(!is_accepted(first, 5, STANDBY));
     UNTIL(!group_is_changing(group_of(first, 0)));
-    EXPECT(is_taken(first, 5, STANDBY));
+    EXPECT(is_accepted(first, 5, STANDBY));
 }
 
 SCENARIO(a_new_leader_commits_before_it_changes_members) {
@@ -212,9 +213,9 @@ SCENARIO(a_new_leader_commits_before_it_changes_members) {
     }
     EXPECT(cluster_transfer(0, next->id));
     UNTIL(cluster_leader(0) == next->id);
-    EXPECT(!is_taken(next, 4, STANDBY));
+    EXPECT(!is_accepted(next, 4, STANDBY));
     (void)leader_of(0);
-    EXPECT(is_taken(next, 4, STANDBY));
+    EXPECT(is_accepted(next, 4, STANDBY));
 }
 
 /* A learner that hears its leader rejects a pre-vote, even from a node that considers it a
@@ -223,16 +224,17 @@ SCENARIO(a_standby_keeps_its_leader) {
     found_cluster((struct cluster_options){.n_nodes = 3, .n_founders = 2});
     struct node *leader = leader_of(0);
     struct node *other = other_node(leader->id, 0);
-    struct node *standby = add_node(3);
-    UNTIL(standby->server != NULL && standby->server->local.is_started &&
-          is_there(standby, standby, STANDBY) && group_leader(group_of(standby, 0)) == leader->id);
+    struct node *learner = add_node(3);
+    UNTIL(learner->server != NULL && learner->server->local.is_started &&
+          has_presence(learner, learner, STANDBY) &&
+          group_leader(group_of(learner, 0)) == leader->id);
     struct raft_wire wire = {.kind = PEER_MESSAGE_VOTE,
                              .term = group_term(group_of(leader, 0)) + 1};
     wire.vote.candidate = other->id;
     wire.vote.last_index = group_last(group_of(other, 0));
     wire.vote.last_term = group_term(group_of(other, 0));
     wire.vote.pre_vote = true;
-    const struct raft_wire *answer = receive_wire(standby, other, &wire);
+    const struct raft_wire *answer = receive_wire(learner, other, &wire);
     EXPECT(answer->kind == PEER_MESSAGE_VOTE_RESULT && !answer->vote_result.granted);
 }
 
@@ -244,13 +246,13 @@ SCENARIO(a_replaced_node_does_not_take_itself_for_another) {
     struct node *first = leader_of(0);
     EXPECT_ANSWER("OK", first->id, "SET a 1");
     struct node *second = add_node(2);
-    UNTIL(is_there(first, second, VOTER));
+    UNTIL(has_presence(first, second, VOTER));
     second->member = true;
     settle_cluster();
     EXPECT(cluster_transfer(0, second->id));
     UNTIL(leader_of(0) == second);
     change_members(second, CLUSTER_REMOVE, first->id);
-    UNTIL(is_there(second, first, ABSENT));
+    UNTIL(has_presence(second, first, ABSENT));
     first->member = false;
     node_kill(first, true);
     disk_wipe(first->host->disk);
@@ -262,12 +264,12 @@ SCENARIO(a_replaced_node_does_not_take_itself_for_another) {
     change_members(second, CLUSTER_ADD, first->id);
     net_path(second->id, first->id)->latency_ns = 30 * SIM_MS;
     UNTIL(first->server != NULL && first->server->local.is_started &&
-          is_there(first, first, VOTER));
+          has_presence(first, first, VOTER));
     part_network(bit(first));
     run_for_ms(10 * ELECTION_MS);
     EXPECT(group_role(group_of(first, 0)) != GROUP_LEADER);
     part_network(0);
-    UNTIL(is_there(second, first, VOTER));
+    UNTIL(has_presence(second, first, VOTER));
     first->member = true;
     settle_cluster();
 }

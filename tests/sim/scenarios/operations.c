@@ -90,37 +90,37 @@ SCENARIO(writes_gather_behind_others) {
 SCENARIO(a_leader_dies_with_a_gathering_write) {
     found_cluster(three);
     struct node *leader = leader_of(0);
-    struct node *origin = other_node(leader->id, 0);
-    struct node *third = other_node(leader->id, origin->id);
-    EXPECT_ANSWER("OK", origin->id, "SET key before");
-    origin->host->disk->faults.holds = true;
+    struct node *gateway = other_node(leader->id, 0);
+    struct node *third = other_node(leader->id, gateway->id);
+    EXPECT_ANSWER("OK", gateway->id, "SET key before");
+    gateway->host->disk->faults.holds = true;
     third->host->disk->faults.holds = true;
     (void)send_sets(leader, "key", MANY);
     run_for_ms(5);
-    struct talk *write = talk_to(origin->id);
-    struct talk *read = talk_to(origin->id);
+    struct talk *write = talk_to(gateway->id);
+    struct talk *read = talk_to(gateway->id);
     talk_send(write, "SET key after");
     talk_send(read, "GET key");
     EXPECT_NEXT("before", read);
     node_kill(leader, false);
-    origin->host->disk->faults.holds = false;
+    gateway->host->disk->faults.holds = false;
     third->host->disk->faults.holds = false;
     EXPECT_NEXT("OK", write);
-    EXPECT_ANSWER("after", origin->id, "GET key");
+    EXPECT_ANSWER("after", gateway->id, "GET key");
 }
 
 /* Each write is applied and answered exactly once, however far it had been replicated. */
 SCENARIO_SEEDS(a_leader_dies_with_writes_in_flight, 6) {
     found_cluster(three);
     struct node *leader = leader_of(0);
-    struct node *origin = other_node(leader->id, 0);
-    struct talk *talk = send_sets(origin, "key", MANY);
+    struct node *gateway = other_node(leader->id, 0);
+    struct talk *talk = send_sets(gateway, "key", MANY);
     kernel_run_until(kernel_now() + kernel_random(4 * SIM_MS));
     node_kill(leader, kernel_random(2) == 0);
     expect_all_ok(talk, MANY);
     node_start(leader);
     settle_cluster();
-    EXPECT_ANSWER("40", origin->id, "DBSIZE");
+    EXPECT_ANSWER("40", gateway->id, "DBSIZE");
 }
 
 /* The old leader returns as a follower, learns that its writes were lost, and forwards them. */
@@ -165,15 +165,15 @@ SCENARIO(leadership_lost_and_regained) {
 SCENARIO(uncertain_only_at_the_deadline) {
     found_cluster(three);
     struct node *leader = leader_of(0);
-    struct node *origin = other_node(leader->id, 0);
-    struct talk *write = talk_to(origin->id);
-    struct talk *read = talk_to(origin->id);
-    struct talk *late = talk_to(origin->id);
-    net_path(leader->id, origin->id)->cut = true;
+    struct node *gateway = other_node(leader->id, 0);
+    struct talk *write = talk_to(gateway->id);
+    struct talk *read = talk_to(gateway->id);
+    struct talk *late = talk_to(gateway->id);
+    net_path(leader->id, gateway->id)->cut = true;
     talk_send(write, "SET key value");
     talk_send(read, "GET key");
     run_for_ms(5);
-    part_network(bit(origin));
+    part_network(bit(gateway));
     run_for_ms(1500);
     talk_send(late, "SET late value");
     run_for_ms(TIMEOUT_MS - 1600);
@@ -184,7 +184,7 @@ SCENARIO(uncertain_only_at_the_deadline) {
     part_network(0);
     settle_cluster();
     /* -NOLEADER means that the write had no effect. */
-    EXPECT_ANSWER("nil", origin->id, "GET late");
+    EXPECT_ANSWER("nil", gateway->id, "GET late");
 }
 
 /* --- connections ------------------------------------------------------------------------------ */
@@ -194,14 +194,14 @@ SCENARIO(uncertain_only_at_the_deadline) {
 SCENARIO_SEEDS(a_link_breaks_under_writes, 100) {
     found_cluster(three);
     struct node *leader = leader_of(0);
-    struct node *origin = other_node(leader->id, 0);
+    struct node *gateway = other_node(leader->id, 0);
     uint64_t term = group_term(shards_group(leader->server->shards, 0));
-    struct talk *talk = talk_to(origin->id);
+    struct talk *talk = talk_to(gateway->id);
     for (unsigned i = 0; i < MANY; i++) {
         talk_send(talk, "SET key-%u value NX", i);
         kernel_run_until(kernel_now() + kernel_random(200 * SIM_US));
         if (i % 10 == 5) {
-            (void)net_reset_some(leader->id, origin->id);
+            (void)net_reset_some(leader->id, gateway->id);
         }
     }
     expect_all_ok(talk, MANY);
@@ -220,11 +220,11 @@ static bool is_reply(unsigned from, unsigned to, const struct peer_message *mess
 SCENARIO(replies_are_lost) {
     found_cluster(three);
     struct node *leader = leader_of(0);
-    struct node *origin = other_node(leader->id, 0);
-    struct talk *refused = talk_to(origin->id);
-    struct talk *read = talk_to(origin->id);
+    struct node *gateway = other_node(leader->id, 0);
+    struct talk *refused = talk_to(gateway->id);
+    struct talk *read = talk_to(gateway->id);
     lose_messages(is_reply);
-    EXPECT_ANSWER("OK", origin->id, "SET key value NX");
+    EXPECT_ANSWER("OK", gateway->id, "SET key value NX");
     refuse_growth(leader, true);
     talk_send(refused, "SET other value NX");
     talk_send(read, "GET key");
@@ -244,8 +244,8 @@ SCENARIO(replies_are_lost) {
 SCENARIO(a_lost_refusal_keeps_the_order) {
     found_cluster(three);
     struct node *leader = leader_of(0);
-    struct node *origin = other_node(leader->id, 0);
-    struct talk *talk = talk_to(origin->id);
+    struct node *gateway = other_node(leader->id, 0);
+    struct talk *talk = talk_to(gateway->id);
     refuse_growth(leader, true);
     lose_messages(is_reply);
     talk_send(talk, "SET key first");
@@ -255,7 +255,7 @@ SCENARIO(a_lost_refusal_keeps_the_order) {
     EXPECT(begins(talk_answer(talk), "NOSPACE") || talk_answers(talk) == 1);
     lose_messages(NULL);
     EXPECT_NEXT("OK", talk);
-    EXPECT_ANSWER("second", origin->id, "GET key");
+    EXPECT_ANSWER("second", gateway->id, "GET key");
 }
 
 static bool is_forward(unsigned from, unsigned to, const struct peer_message *message) {
@@ -268,17 +268,17 @@ static bool is_forward(unsigned from, unsigned to, const struct peer_message *me
 SCENARIO(a_late_refusal_of_an_earlier_attempt) {
     found_cluster(three);
     struct node *leader = leader_of(0);
-    struct node *origin = other_node(leader->id, 0);
-    struct node *next = other_node(leader->id, origin->id);
-    struct talk *talk = talk_to(origin->id);
+    struct node *gateway = other_node(leader->id, 0);
+    struct node *next = other_node(leader->id, gateway->id);
+    struct talk *talk = talk_to(gateway->id);
     refuse_growth(leader, true);
-    net_path(leader->id, origin->id)->latency_ns = 400 * SIM_MS;
+    net_path(leader->id, gateway->id)->latency_ns = 400 * SIM_MS;
     talk_send(talk, "SET key value NX");
     run_for_ms(5);
     lose_messages(is_forward); /* the next attempt */
     EXPECT(cluster_transfer(0, next->id));
     run_for_ms(1000);
-    EXPECT(cluster_leader(0) == next->id && stats_of(origin).resent > 0);
+    EXPECT(cluster_leader(0) == next->id && stats_of(gateway).resent > 0);
     lose_messages(NULL);
     EXPECT_NEXT("OK", talk);
     EXPECT_ANSWER("value", next->id, "GET key");
@@ -288,19 +288,19 @@ SCENARIO(a_late_refusal_of_an_earlier_attempt) {
 
 /* Pipelines GETSET on one key, so that each reply reveals the previous write. Large writes use a
  * slower priority class than small ones. */
-static void expect_order(void (*trouble)(unsigned i)) {
+static void expect_order(void (*inject_fault)(unsigned i)) {
     found_cluster(three);
     struct talk *talk = talk_to(other_node(leader_of(0)->id, 0)->id);
     uint8_t *value = sim_alloc(FORWARD_NORMAL_MAX + 1);
     talk_send(talk, "SET key 99");
     for (unsigned i = 0; i < MANY; i++) {
-        bool is_large = trouble == NULL && i % 3 == 1;
+        bool is_large = inject_fault == NULL && i % 3 == 1;
         value[0] = (uint8_t)('0' + i / 10);
         value[1] = (uint8_t)('0' + i % 10);
         talk_send_value(talk, slice_make(value, is_large ? FORWARD_NORMAL_MAX + 1 : 2),
                         "GETSET key");
-        if (trouble != NULL) {
-            trouble(i);
+        if (inject_fault != NULL) {
+            inject_fault(i);
         }
     }
     EXPECT_NEXT("OK", talk);
@@ -339,10 +339,10 @@ SCENARIO_SEEDS(the_order_survives_a_leader, 6) {
  * flight. */
 static void abort_transfer(unsigned i) {
     struct node *leader = leader_of(0);
-    struct node *origin = other_node(leader->id, 0);
-    struct node *to = other_node(leader->id, origin->id);
+    struct node *gateway = other_node(leader->id, 0);
+    struct node *to = other_node(leader->id, gateway->id);
     if (i == 0) {
-        net_path(origin->id, leader->id)->latency_ns = 20 * SIM_MS;
+        net_path(gateway->id, leader->id)->latency_ns = 20 * SIM_MS;
         process_pause(to->process, SIM_S);
         EXPECT(cluster_transfer(0, to->id));
         run_for_ms(400);
@@ -430,14 +430,14 @@ SCENARIO(a_snapshot_hides_the_outcome) {
                                            .trailing_entries = 8,
                                            .request_timeout_ms = 30000});
     struct node *leader = leader_of(0);
-    struct node *origin = other_node(leader->id, 0);
-    struct talk *talk = talk_to(origin->id);
+    struct node *gateway = other_node(leader->id, 0);
+    struct talk *talk = talk_to(gateway->id);
     uint8_t value[8192] = {0};
     struct talk *filler = talk_to(leader->id);
-    net_path(leader->id, origin->id)->cut = true;
+    net_path(leader->id, gateway->id)->cut = true;
     talk_send(talk, "SET hidden value NX");
     run_for_ms(5);
-    part_network(bit(origin));
+    part_network(bit(gateway));
     run_for_ms(6000); /* The leader stops retaining entries for the gateway. */
     for (unsigned i = 0; i < 100; i++) {
         talk_send_value(filler, slice_make(value, sizeof value), "SET fill");
@@ -447,7 +447,7 @@ SCENARIO(a_snapshot_hides_the_outcome) {
     EXPECT(talk_answers(talk) == 0);
     part_network(0);
     EXPECT(begins(talk_answer(talk), "UNCERTAIN"));
-    EXPECT_ANSWER("value", origin->id, "GET hidden");
+    EXPECT_ANSWER("value", gateway->id, "GET hidden");
     settle_cluster();
 }
 
@@ -457,14 +457,14 @@ SCENARIO(a_script_before_a_fence_has_no_effect) {
     static const char counts[] = "EVAL add 1 n 1";
     found_cluster((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
-    struct node *origin = other_node(leader->id, 0);
-    struct talk *talk = talk_to(origin->id);
+    struct node *gateway = other_node(leader->id, 0);
+    struct talk *talk = talk_to(gateway->id);
     talk_send(talk, "%s", counts);
     EXPECT_NEXT("1", talk);
     hold_jobs(leader, true);
     talk_send(talk, "%s", counts);
     run_for_ms(20);
-    while (net_reset_some(leader->id, origin->id)) {
+    while (net_reset_some(leader->id, gateway->id)) {
     }
     run_for_ms(400);
     hold_jobs(leader, false);

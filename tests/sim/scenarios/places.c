@@ -18,7 +18,7 @@ enum { SHARD = 1 };
 
 static unsigned starved; /* the node whose messages are lost */
 
-static void found_placed(struct cluster_options options) {
+static void bootstrap_placed(struct cluster_options options) {
     options.replicas = 3;
     options.n_shards = options.n_shards == 0 ? 2 : options.n_shards;
     found_cluster(options);
@@ -40,7 +40,7 @@ static struct node *find_node(bool is_voter, unsigned a, unsigned b) {
     sim_fail("EXPECTED another node that %s", is_voter ? "votes" : "does not vote");
 }
 
-static struct node *far_node(void) {
+static struct node *node_without_replica(void) {
     return find_node(false, 0, 0);
 }
 
@@ -68,7 +68,7 @@ static void order(const char *change, const struct node *node) {
 /* --- placement -------------------------------------------------------------------------------- */
 
 SCENARIO(shards_are_spread_and_every_node_answers_for_all) {
-    found_placed((struct cluster_options){.n_nodes = 6, .n_shards = 5, .n_zones = 3});
+    bootstrap_placed((struct cluster_options){.n_nodes = 6, .n_shards = 5, .n_zones = 3});
     for (unsigned id = 1; id <= 6; id++) {
         EXPECT(strstr(ask(id, "INFO figures"), "shards_held:3\r\n") != NULL);
         for (unsigned k = 0; k < 5; k++) {
@@ -109,7 +109,7 @@ SCENARIO(replicas_count_once_all_nodes_say_the_same) {
 /* Only the node's own replica measures writes, so nothing would ever lower the estimate. */
 SCENARIO(a_gateway_that_loses_its_replica_does_not_throttle_copies) {
     static uint8_t value[512 << 10];
-    found_placed((struct cluster_options){.n_nodes = 4});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
     const struct node *gateway = follower();
     const struct route *route = &gateway->server->router->routes[SHARD];
     struct talk *talk = talk_in(gateway, SHARD);
@@ -127,10 +127,10 @@ SCENARIO(a_gateway_that_loses_its_replica_does_not_throttle_copies) {
 
 /* places_check_change() checks the number of voters. */
 SCENARIO_SEEDS(a_drained_leader_hands_its_shard_over_and_no_write_fails, 3) {
-    found_placed((struct cluster_options){.n_nodes = 5});
+    bootstrap_placed((struct cluster_options){.n_nodes = 5});
     struct node *drained = leader_of(SHARD);
-    struct talk *talks[] = {talk_in(drained, SHARD), talk_in(far_node(), SHARD),
-                            talk_in(find_node(false, far_node()->id, 0), SHARD)};
+    struct talk *talks[] = {talk_in(drained, SHARD), talk_in(node_without_replica(), SHARD),
+                            talk_in(find_node(false, node_without_replica()->id, 0), SHARD)};
     unsigned n = 0;
     order("DRAIN", drained);
     while (shard_has_anything(shards_get(drained->server->shards, SHARD))) {
@@ -150,17 +150,17 @@ SCENARIO_SEEDS(a_drained_leader_hands_its_shard_over_and_no_write_fails, 3) {
 
 /* move_rate throttles snapshots, but not entries. */
 SCENARIO(a_shard_with_a_short_log_moves_as_a_snapshot) {
-    found_placed((struct cluster_options){.n_nodes = 4});
-    struct node *taker = far_node();
-    EXPECT_OF("OK", talk_in(taker, SHARD), "SET a 1");
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
+    struct node *destination = node_without_replica();
+    EXPECT_OF("OK", talk_in(destination, SHARD), "SET a 1");
     run_for_ms(30000);
     order("DRAIN", follower());
-    UNTIL(votes(taker));
-    EXPECT(shards_get(taker->server->shards, SHARD)->stats.snapshots_installed == 1);
+    UNTIL(votes(destination));
+    EXPECT(shards_get(destination->server->shards, SHARD)->stats.snapshots_installed == 1);
 }
 
 SCENARIO(a_drain_that_is_taken_back_before_it_began_is_not_carried_out) {
-    found_placed((struct cluster_options){.n_nodes = 5});
+    bootstrap_placed((struct cluster_options){.n_nodes = 5});
     struct node *first = leader_of(0);
     struct node *drained = other_node(first->id, 0);
     struct node *teller = other_node(first->id, drained->id);
@@ -174,7 +174,7 @@ SCENARIO(a_drain_that_is_taken_back_before_it_began_is_not_carried_out) {
 }
 
 SCENARIO_SEEDS(a_lost_zone_is_made_up_for_and_welcome_back, 2) {
-    found_placed((struct cluster_options){
+    bootstrap_placed((struct cluster_options){
         .n_nodes = 6, .n_shards = 3, .n_zones = 3, .repair_after_ms = 10000});
     EXPECT_OF("OK", talk_in(cluster_node(1), SHARD), "SET a 1");
     node_kill(cluster_node(1), true);
@@ -205,8 +205,8 @@ static void remove_by(const struct node *teller, struct node *node) {
     node->member = false;
 }
 
-static struct node *found_four_with_one_drained(void) {
-    found_placed((struct cluster_options){.n_nodes = 4});
+static struct node *bootstrap_four_with_one_drained(void) {
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
     struct node *drained = follower();
     EXPECT_OF("OK", talk_in(drained, SHARD), "SET a 1");
     order("DRAIN", drained);
@@ -215,7 +215,7 @@ static struct node *found_four_with_one_drained(void) {
 }
 
 SCENARIO_SEEDS(a_removal_does_not_wait_for_a_drained_node_to_take_its_shards, 2) {
-    struct node *drained = found_four_with_one_drained();
+    struct node *drained = bootstrap_four_with_one_drained();
     remove_by(drained, leader_of(0));
     UNTIL(places_are_done());
     EXPECT(count_voters() == 2 && !votes(drained));
@@ -226,7 +226,7 @@ SCENARIO_SEEDS(a_removal_does_not_wait_for_a_drained_node_to_take_its_shards, 2)
 }
 
 SCENARIO(the_removal_of_the_last_node_that_is_not_drained_is_refused) {
-    struct node *drained = found_four_with_one_drained();
+    struct node *drained = bootstrap_four_with_one_drained();
     for (unsigned i = 0; i < 2; i++) {
         remove_by(drained, follower());
         UNTIL(places_are_done());
@@ -240,7 +240,7 @@ static bool plan_says(const struct node *node, const char *words) {
 }
 
 SCENARIO_SEEDS(the_plan_is_without_a_node_as_soon_as_that_is_out, 3) {
-    struct node *drained = found_four_with_one_drained();
+    struct node *drained = bootstrap_four_with_one_drained();
     struct node *removed = follower();
     remove_by(drained, removed);
     UNTIL(plan_says(drained, "leaving"));
@@ -249,7 +249,7 @@ SCENARIO_SEEDS(the_plan_is_without_a_node_as_soon_as_that_is_out, 3) {
 }
 
 SCENARIO(the_plan_tells_why_replicas_lack_and_when_it_may_be_old) {
-    struct node *drained = found_four_with_one_drained();
+    struct node *drained = bootstrap_four_with_one_drained();
     EXPECT(plan_says(drained, "waits, , "));
     remove_by(drained, follower());
     UNTIL(places_are_done());
@@ -259,7 +259,7 @@ SCENARIO(the_plan_tells_why_replicas_lack_and_when_it_may_be_old) {
 }
 
 SCENARIO_SEEDS(a_drain_counts_the_one_just_before_it, 3) {
-    found_placed((struct cluster_options){.n_nodes = 4});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
     const struct node *teller = cluster_node(1);
     EXPECT_ANSWER("OK", teller->id, "CLUSTER DRAIN 2");
     UNTIL(member_marks(shards_group(teller->server->shards, 0), 2).is_drained &&
@@ -267,17 +267,17 @@ SCENARIO_SEEDS(a_drain_counts_the_one_just_before_it, 3) {
     EXPECT(begins(ask(teller->id, "CLUSTER DRAIN 3"), "ERR only 2 nodes would be left"));
 }
 
-static bool is_for_the_taker(unsigned from, unsigned to, const struct peer_message *message) {
+static bool is_for_destination(unsigned from, unsigned to, const struct peer_message *message) {
     (void)from;
     return to == starved && message->group == SHARD;
 }
 
 SCENARIO(a_removal_in_the_middle_of_a_drain_leaves_the_drained_node_its_vote) {
-    found_placed((struct cluster_options){.n_nodes = 4});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
     struct node *drained = follower();
     struct node *dead = find_node(true, leader_of(SHARD)->id, drained->id);
-    starved = far_node()->id;
-    lose_messages(is_for_the_taker);
+    starved = node_without_replica()->id;
+    lose_messages(is_for_destination);
     order("DRAIN", drained);
     UNTIL(placement_assigns(locator_map(drained->server->locator), SHARD, starved));
     node_kill(dead, false);
@@ -289,7 +289,7 @@ SCENARIO(a_removal_in_the_middle_of_a_drain_leaves_the_drained_node_its_vote) {
 }
 
 SCENARIO(a_removal_that_waits_is_taken_back_while_its_node_leads_shard_0) {
-    struct node *away = found_four_with_one_drained();
+    struct node *away = bootstrap_four_with_one_drained();
     node_kill(away, false);
     run_for_ms(10000);
     struct node *leaving = leader_of(0);
@@ -309,9 +309,10 @@ SCENARIO(a_removal_that_waits_is_taken_back_while_its_node_leads_shard_0) {
 /* --- moves under adverse conditions ----------------------------------------------------------- */
 
 SCENARIO(replicas_move_off_two_full_nodes) {
-    found_placed((struct cluster_options){.n_nodes = 5});
+    bootstrap_placed((struct cluster_options){.n_nodes = 5});
     struct node *full[] = {leader_of(SHARD), follower()};
-    struct talk *talks[] = {talk_in(far_node(), 0), talk_in(far_node(), SHARD)};
+    struct talk *talks[] = {talk_in(node_without_replica(), 0),
+                            talk_in(node_without_replica(), SHARD)};
     EXPECT_OF("1", talks[SHARD], "INCR a");
     for (unsigned i = 0; i < 2; i++) {
         struct disk *disk = full[i]->host->disk;
@@ -326,27 +327,27 @@ SCENARIO(replicas_move_off_two_full_nodes) {
 }
 
 SCENARIO(a_busy_shard_moves_over_a_slow_link) {
-    found_placed((struct cluster_options){.n_nodes = 4, .trailing_entries = 4096});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4, .trailing_entries = 4096});
     struct node *leader = leader_of(SHARD);
-    struct node *taker = far_node();
+    struct node *destination = node_without_replica();
     struct talk *talk = talk_in(leader, SHARD);
-    net_path(leader->id, taker->id)->distance_ns = 300 * SIM_MS;
+    net_path(leader->id, destination->id)->distance_ns = 300 * SIM_MS;
     order("DRAIN", follower());
-    for (unsigned n = 0; !votes(taker); n++) {
+    for (unsigned n = 0; !votes(destination); n++) {
         EXPECT_OF("OK", talk, "SET a 1");
         EXPECT(n < 10000);
     }
     const struct group *group = group_of(leader, SHARD);
-    EXPECT(group_match(group, taker->id) + 64 < group_commit(group));
+    EXPECT(group_match(group, destination->id) + 64 < group_commit(group));
 }
 
 /* The first seed moves the leader's replica, and the second one a follower's. */
 SCENARIO_SEEDS(a_move_has_four_voters_only_until_the_promotion_commits, 2) {
-    found_placed((struct cluster_options){.n_nodes = 4});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
     struct node *drained = scenario_seed() == 1 ? leader_of(SHARD) : follower();
-    struct node *taker = far_node();
+    struct node *destination = node_without_replica();
     order("DRAIN", drained);
-    UNTIL(votes(taker));
+    UNTIL(votes(destination));
     UNTIL(!group_is_changing(group_of(leader_of(SHARD), SHARD)));
     EXPECT(count_voters() == 3 && !votes(drained));
 }
@@ -357,15 +358,15 @@ static bool is_receiving(const struct node *node) {
 
 SCENARIO(a_snapshot_that_restores_the_quorum_preempts_a_move) {
     thresholds_minimize();
-    found_placed((struct cluster_options){.n_nodes = 4, .trailing_entries = 1});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4, .trailing_entries = 1});
     struct node *leader = leader_of(SHARD);
     struct node *lagging = follower();
     struct node *drained = find_node(true, leader->id, lagging->id);
-    struct node *taker = far_node();
+    struct node *destination = node_without_replica();
     struct talk *talk = talk_in(leader, SHARD);
     leader->server->local.config->move_rate = THRESHOLD(SNAPSHOT_CHUNK) / 5;
     starved = lagging->id;
-    lose_messages(is_for_the_taker);
+    lose_messages(is_for_destination);
     run_for_ms(11 * cluster_options()->election_ms); /* The leader stops retaining its log. */
     node_kill(lagging, false);
     for (unsigned i = 0; i < 40; i++) {
@@ -374,19 +375,19 @@ SCENARIO(a_snapshot_that_restores_the_quorum_preempts_a_move) {
         EXPECT_NEXT("OK", talk);
     }
     order("DRAIN", drained);
-    UNTIL(is_receiving(taker));
+    UNTIL(is_receiving(destination));
     node_start(lagging);
     lose_messages(NULL);
     run_for_ms(2000);
-    EXPECT(is_receiving(taker));
+    EXPECT(is_receiving(destination));
     node_kill(drained, false);
     UNTIL(shards_get(lagging->server->shards, SHARD)->stats.snapshots_installed > 0);
     EXPECT_OF("OK", talk, "SET a 1");
-    EXPECT(shards_get(taker->server->shards, SHARD)->stats.snapshots_installed == 0);
+    EXPECT(shards_get(destination->server->shards, SHARD)->stats.snapshots_installed == 0);
 }
 
 SCENARIO(a_corrupt_database_that_has_moved_is_deleted_without_a_rebuild) {
-    found_placed((struct cluster_options){.n_nodes = 4, .repair_after_ms = 2000});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4, .repair_after_ms = 2000});
     struct node *node = follower();
     EXPECT_OF("OK", talk_in(node, SHARD), "SET a 1");
     node_stop(node);
@@ -420,9 +421,9 @@ SCENARIO(readiness_fails_if_only_this_node_cannot_reach_a_leader) {
 }
 
 SCENARIO(readiness_holds_while_one_shard_loses_its_quorum) {
-    found_placed((struct cluster_options){.n_nodes = 6, .n_shards = 4});
+    bootstrap_placed((struct cluster_options){.n_nodes = 6, .n_shards = 4});
     run_for_ms(2000);
-    struct node *far = far_node();
+    struct node *far = node_without_replica();
     node_kill(follower(), true);
     node_kill(leader_of(SHARD), true);
     for (unsigned i = 0; i < 100; i++) {
@@ -463,7 +464,7 @@ SCENARIO_SEEDS(two_of_five_voters_are_replaced_while_both_are_down, 2) {
 }
 
 SCENARIO(adding_a_wiped_node_is_refused_unless_it_is_being_replaced) {
-    found_placed((struct cluster_options){.n_nodes = 4});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
     lose_disk(cluster_node(4));
     node_start(cluster_node(4));
     run_for_ms(2000);
@@ -519,7 +520,7 @@ static bool is_later_entries(unsigned from, unsigned to, const struct peer_messa
 
 /* The stale node's configuration has three voters, including the deleted replica. */
 SCENARIO_SEEDS(an_emptied_replica_elects_nobody_who_lacks_what_it_had, 2) {
-    found_placed((struct cluster_options){.n_nodes = 5, .repair_after_ms = 2000});
+    bootstrap_placed((struct cluster_options){.n_nodes = 5, .repair_after_ms = 2000});
     struct node *old = follower();
     struct node *emptied = find_node(true, leader_of(SHARD)->id, old->id);
     node_kill(old, false);
@@ -550,7 +551,7 @@ SCENARIO_SEEDS(an_emptied_replica_elects_nobody_who_lacks_what_it_had, 2) {
 }
 
 SCENARIO_SEEDS(power_fails_while_a_replica_is_given_up, 8) {
-    found_placed((struct cluster_options){.n_nodes = 4});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
     struct node *drained = follower();
     EXPECT_OF("OK", talk_in(drained, SHARD), "SET a 1");
     UNTIL(shards_get(drained->server->shards, SHARD)->durable.keys == 1);
@@ -575,7 +576,7 @@ SCENARIO_SEEDS(power_fails_while_a_replica_is_given_up, 8) {
 /* Without the floor in its identity file, the emptied replica could elect a stale leader. */
 SCENARIO(a_replica_is_not_deleted_until_its_floor_is_saved) {
     struct inode *obstacle;
-    found_placed((struct cluster_options){.n_nodes = 4});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
     struct node *drained = follower();
     const struct shard *replica = shards_get(drained->server->shards, SHARD);
     EXPECT(disk_create(drained->host->disk, "/data/identity.tmp", true, &obstacle) == 0);
@@ -588,7 +589,7 @@ SCENARIO(a_replica_is_not_deleted_until_its_floor_is_saved) {
 }
 
 SCENARIO(a_replica_removal_that_fails_is_finished_after_a_restart) {
-    found_placed((struct cluster_options){.n_nodes = 4});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
     struct node *drained = follower();
     fail_jobs(drained, 1u << JOB_VACATE);
     drained->process->io_failed = true;
@@ -621,8 +622,9 @@ static bool is_forward(unsigned from, unsigned to, const struct peer_message *me
 
 /* Sends an INCR through a node without a replica, and drops the selected messages. */
 static struct talk *write_losing(lose_fn is_lost, uint64_t request_timeout_ms) {
-    found_placed((struct cluster_options){.n_nodes = 5, .request_timeout_ms = request_timeout_ms});
-    struct talk *talk = talk_in(far_node(), SHARD);
+    bootstrap_placed(
+        (struct cluster_options){.n_nodes = 5, .request_timeout_ms = request_timeout_ms});
+    struct talk *talk = talk_in(node_without_replica(), SHARD);
     EXPECT_OF("1", talk, "INCR a");
     lose_messages(is_lost);
     talk_send(talk, "INCR a");
@@ -679,9 +681,9 @@ SCENARIO(a_far_write_that_no_replica_remembers_is_uncertain) {
 /* --- reads and the change feed on a node without a replica ------------------------------------ */
 
 SCENARIO(a_far_session_read_is_not_overtaken_when_its_answer_is_lost) {
-    found_placed((struct cluster_options){.n_nodes = 4});
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
     struct talk *writer = talk_in(leader_of(SHARD), SHARD);
-    struct talk *reader = talk_in(far_node(), SHARD);
+    struct talk *reader = talk_in(node_without_replica(), SHARD);
     EXPECT_OF("OK", writer, "SET a 1");
     EXPECT_OF("OK", reader, "CONSISTENCY SESSION");
     for (unsigned i = 0; i < 8; i++) {
@@ -699,8 +701,8 @@ SCENARIO(a_far_session_read_is_not_overtaken_when_its_answer_is_lost) {
 }
 
 SCENARIO(the_way_from_a_far_replica_counts_as_age) {
-    found_placed((struct cluster_options){.n_nodes = 4});
-    struct node *far = far_node();
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
+    struct node *far = node_without_replica();
     struct talk *talk = talk_in(far, SHARD);
     EXPECT_OF("OK", talk, "SET a 1");
     EXPECT_OF("OK", talk, "CONSISTENCY EVENTUAL MAXSTALE 300");
@@ -727,8 +729,8 @@ static void expect_event(struct talk *watcher, const char *key) {
 }
 
 SCENARIO_SEEDS(a_watch_goes_on_while_its_shard_comes_and_goes, 2) {
-    found_placed((struct cluster_options){.n_nodes = 4});
-    struct node *node = far_node();
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
+    struct node *node = node_without_replica();
     struct talk *writer = talk_in(node, SHARD);
     struct talk *watcher = talk_in(node, SHARD);
     unsigned long long index = group_commit(group_of(leader_of(SHARD), SHARD));

@@ -17,7 +17,7 @@ struct request {
     bool taken;
 };
 
-static void give(void *data) {
+static void submit_change(void *data) {
     struct request *request = data;
     struct error error;
     request->taken = membership_change(request->at->server->membership, request->kind,
@@ -26,7 +26,7 @@ static void give(void *data) {
 
 static bool change_members(struct node *at, enum cluster_change kind, unsigned subject) {
     struct request request = {.at = at, .kind = kind, .subject = subject};
-    run_in_node(at, give, &request);
+    run_in_node(at, submit_change, &request);
     return request.taken;
 }
 
@@ -43,7 +43,7 @@ static void set_distance(const struct node *reader, uint64_t ms) {
     }
 }
 
-static bool has_all(const struct node *reader) {
+static bool is_caught_up(const struct node *reader) {
     const struct node *leader = leader_of(0);
     return reader->server != NULL && reader->server->local.is_started &&
            shards_get(reader->server->shards, 0)->state.applied_index >=
@@ -58,7 +58,7 @@ static struct node *add_reader(unsigned id) {
     set_distance(reader, FAR_MS);
     node_start(reader);
     UNTIL(change_members(leader_of(0), CLUSTER_ADD, id));
-    UNTIL(presence_of(leader_of(0), id) == STANDBY && has_all(reader));
+    UNTIL(presence_of(leader_of(0), id) == STANDBY && is_caught_up(reader));
     return reader;
 }
 
@@ -131,7 +131,7 @@ SCENARIO(a_reader_never_votes) {
 
 /* Makes a follower believe that its leader is dead, so that an election ends before the leader has
  * stepped down. */
-static void take_for_gone(void *data) {
+static void report_leader_dead(void *data) {
     const struct node *node = data;
     struct group *group = shards_group(node->server->shards, 0);
     group_peer_gone(group, clock_monotonic_ms(), group_leader(group));
@@ -151,8 +151,8 @@ SCENARIO_SEEDS(a_reader_knows_how_old_it_is, 5) {
     struct node *second = other_node(first->id, reader->id);
     struct node *third = cluster_node(1 + 2 + 3 - first->id - second->id);
     part_network(bit(first) | bit(reader));
-    run_in_node(second, take_for_gone, second);
-    run_in_node(third, take_for_gone, third);
+    run_in_node(second, report_leader_dead, second);
+    run_in_node(third, report_leader_dead, third);
     UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != first->id);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 2");
     run_for_ms(601);
@@ -174,22 +174,22 @@ SCENARIO_SEEDS(a_reader_knows_how_old_it_is, 5) {
     EXPECT(begins(talk_answer(near), "STALE"));
 }
 
-struct patience {
+struct level_wait {
     struct node *leader;
     unsigned node;
     bool waits;
 };
 
-static void ask_patience(void *data) {
-    struct patience *patience = data;
-    patience->waits =
-        upgrade_waits_for(observer_capture(patience->leader->server->observer), patience->node);
+static void query_level_wait(void *data) {
+    struct level_wait *level_wait = data;
+    level_wait->waits =
+        upgrade_waits_for(observer_capture(level_wait->leader->server->observer), level_wait->node);
 }
 
 static bool level_waits_for(struct node *leader, unsigned node) {
-    struct patience patience = {.leader = leader, .node = node};
-    run_in_node(leader, ask_patience, &patience);
-    return patience.waits;
+    struct level_wait level_wait = {.leader = leader, .node = node};
+    run_in_node(leader, query_level_wait, &level_wait);
+    return level_wait.waits;
 }
 
 /* Writes, membership changes and eventually finalization proceed without the read replica. */
@@ -217,7 +217,7 @@ SCENARIO_SEEDS(nobody_waits_for_a_reader, 3) {
     EXPECT(!level_waits_for(leader, reader->id));
     EXPECT(level_waits_for(leader, gone->id));
     node_start(reader);
-    UNTIL(has_all(reader));
+    UNTIL(is_caught_up(reader));
     EXPECT(level_waits_for(leader, reader->id));
 }
 
@@ -248,13 +248,13 @@ SCENARIO_SEEDS(a_reader_comes_back_with_old_data, 3) {
     for (unsigned i = 0; i < 5; i++) {
         EXPECT_ANSWER("OK", leader->id, "SET a %u", i);
     }
-    UNTIL(has_all(reader));
+    UNTIL(is_caught_up(reader));
     run_for_ms(300);
     node_kill(reader, true);
     reader->host->disk->faults.lies = false;
     uint64_t term = group_term(group_of(leader, 0));
     node_start(reader);
-    UNTIL(has_all(reader));
+    UNTIL(is_caught_up(reader));
     EXPECT(group_term(group_of(leader, 0)) == term);
     struct talk *near = read_at(reader, "EVENTUAL");
     talk_send(near, "GET a");
@@ -278,9 +278,9 @@ SCENARIO_SEEDS(a_slow_reader_gives_way, 2) {
     UNTIL(collector_status(leader->server->collector)->shards[0].snapshot.sending);
 
     (void)add_voter(4, leader);
-    EXPECT(!has_all(reader));
+    EXPECT(!is_caught_up(reader));
     for (unsigned i = 1; i < 5; i++) {
         net_path(i, reader->id)->bytes_per_s = 0;
     }
-    UNTIL(has_all(reader));
+    UNTIL(is_caught_up(reader));
 }

@@ -31,7 +31,7 @@ static void expect_eventual(const struct node *node, unsigned most_ms, const cha
 }
 
 /* Formats the CONSISTENCY arguments that continue this session on another connection. */
-static void take_position(struct talk *talk, char consistency[200]) {
+static void get_session_token(struct talk *talk, char consistency[200]) {
     talk_send(talk, "TOKEN");
     snprintf(consistency, 200, "SESSION %s", talk_answer(talk));
 }
@@ -133,7 +133,7 @@ SCENARIO(a_session_waits_for_what_it_has_seen) {
         part_network(id != behind->id ? bit(behind) : 0);
         talk_send(writer, "SET key by-%u", id);
         EXPECT_NEXT("OK", writer);
-        take_position(writer, consistency);
+        get_session_token(writer, consistency);
         struct talk *reader = reader_at(behind, consistency);
         talk_send(reader, "GET key");
         run_for_ms(300);
@@ -158,7 +158,7 @@ SCENARIO(a_session_never_goes_back) {
     struct talk *reader = reader_at(ahead, "SESSION");
     talk_send(reader, "GET key");
     EXPECT_NEXT("new", reader);
-    take_position(reader, consistency);
+    get_session_token(reader, consistency);
     struct talk *late = reader_at(behind, consistency);
     talk_send(late, "GET key");
     run_for_ms(TIMEOUT_MS - 100);
@@ -230,10 +230,10 @@ SCENARIO(reads_of_a_hanging_machine) {
 SCENARIO(reads_behind_a_stalled_machine) {
     found_cluster(three);
     struct node *leader = leader_of(0);
-    struct node *origin = other_node(leader->id, 0);
+    struct node *gateway = other_node(leader->id, 0);
     EXPECT_ANSWER("OK", leader->id, "SET key old");
     hold_jobs(leader, true);
-    EXPECT_ANSWER("OK", origin->id, "SET key new"); /* The gateway applies it. */
+    EXPECT_ANSWER("OK", gateway->id, "SET key new"); /* The gateway applies it. */
     struct talk *read = talk_to(leader->id);
     talk_send(read, "GET key");
     run_for_ms(5);

@@ -82,7 +82,7 @@ static uint64_t try_at(struct node *node, uint64_t now_ms) {
 }
 
 /* If a transfer fails, the leader tries another node, with backoff. */
-static void try_in_vain(void *data) {
+static void fail_transfer(void *data) {
     struct node *node = data;
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t first = try_at(node, now_ms);
@@ -99,7 +99,7 @@ SCENARIO(another_successor_is_tried) {
     struct node *leader = leader_of(0);
     run_for_ms(1000);
     set_full(leader, true);
-    run_in_node(leader, try_in_vain, leader);
+    run_in_node(leader, fail_transfer, leader);
     UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != leader->id);
 }
 

@@ -61,7 +61,7 @@ static bool voters_are_identified(const struct group *group) {
 }
 
 /* Unless `trailing_entries` is set, the log is truncated constantly. */
-static void found_parent(struct cluster_options options) {
+static void bootstrap_parent(struct cluster_options options) {
     if (options.trailing_entries == 0) {
         options.snapshot_log_bytes = 64 * KIB;
         options.trailing_entries = 1;
@@ -154,7 +154,7 @@ static void replace(struct node *node) {
 /* --- without faults --------------------------------------------------------------------------- */
 
 SCENARIO_SEEDS(a_split_needs_no_snapshot_and_the_child_is_led_where_its_parent_is, 3) {
-    found_parent((struct cluster_options){.n_nodes = 3});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(parent);
     plan_split(follower());
     UNTIL(cluster_shards() > child);
@@ -198,18 +198,18 @@ static void count_across_split(void) {
 }
 
 SCENARIO_SEEDS(pipelined_writes_keep_their_order_across_a_split, 3) {
-    found_parent((struct cluster_options){.n_nodes = 3, .trailing_entries = LONG_LOG});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3, .trailing_entries = LONG_LOG});
     count_across_split();
 }
 
 SCENARIO(a_split_does_not_wait_for_ever_for_a_parent_that_commits_with_each_tick) {
-    found_parent((struct cluster_options){0});
+    bootstrap_parent((struct cluster_options){0});
     count_across_split();
 }
 
 /* A node learns of the split from shard 0 while the parent still has its earlier writes. */
 SCENARIO_SEEDS(pipelined_writes_of_far_nodes_keep_their_order_across_a_split, 3) {
-    found_parent((struct cluster_options){
+    bootstrap_parent((struct cluster_options){
         .n_nodes = 5, .n_shards = 2, .replicas = 3, .trailing_entries = LONG_LOG});
     for (unsigned id = 1; id <= 5; id++) {
         net_path(id, leader_of(parent)->id)->distance_ns =
@@ -220,7 +220,7 @@ SCENARIO_SEEDS(pipelined_writes_of_far_nodes_keep_their_order_across_a_split, 3)
 
 SCENARIO(numbered_writes_and_versions_go_on_across_a_split) {
     char session[64];
-    found_parent((struct cluster_options){.n_nodes = 3});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3});
     struct talk *talk = talk_in(cluster_node(2), goes);
     talk_send(talk, "ONCE OPEN");
     snprintf(session, sizeof session, "%s", talk_answer(talk));
@@ -241,7 +241,7 @@ SCENARIO(numbered_writes_and_versions_go_on_across_a_split) {
 /* Libraries without split support read once from the leader, and assume that this covers the whole
  * initial shard. */
 SCENARIO(a_session_that_has_seen_the_parent_does_not_go_back_in_the_child) {
-    found_parent((struct cluster_options){.n_nodes = 3});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3});
     plan_split(cluster_node(1));
     expect_done();
     struct node *behind = other_node(leader_of(child)->id, leader_of(parent)->id);
@@ -261,7 +261,7 @@ static bool reports_split_done(const struct node *node) {
 
 /* A node can report a split as done before shard 0 has recorded that. */
 SCENARIO_SEEDS(the_next_split_is_accepted_once_a_split_is_reported_done, 8) {
-    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
     struct node *node = cluster_node(1 + scenario_seed() % 3);
     struct talk *talk = talk_in(node, stays);
     plan_split(node);
@@ -303,7 +303,7 @@ static bool lose_power_in_copy(unsigned call) {
 
 /* No peer can replace what the node loses. */
 SCENARIO(a_lone_node_loses_power_at_each_call_of_a_split) {
-    found_parent((struct cluster_options){0});
+    bootstrap_parent((struct cluster_options){0});
     plan_split(cluster_node(1));
     for (unsigned call = 1; lose_power_in_copy(call); call++) {
         EXPECT(call < SPLIT_CALLS);
@@ -311,7 +311,7 @@ SCENARIO(a_lone_node_loses_power_at_each_call_of_a_split) {
 }
 
 SCENARIO_SEEDS(a_forced_recovery_completes_an_interrupted_split, SPLIT_CALLS / 40) {
-    found_parent((struct cluster_options){0});
+    bootstrap_parent((struct cluster_options){0});
     plan_split(cluster_node(1));
     disaster_note_versions();
     (void)lose_power_at(cluster_node(1), 40 * scenario_seed() - 20);
@@ -322,7 +322,7 @@ SCENARIO_SEEDS(a_forced_recovery_completes_an_interrupted_split, SPLIT_CALLS / 4
 }
 
 SCENARIO_SEEDS(all_nodes_lose_power_at_some_call_of_a_split, SPLIT_CALLS / 20) {
-    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
     plan_split(cluster_node(1));
     (void)lose_power_at(leader_of(parent), 20 * scenario_seed());
     for (unsigned id = 1; id <= 3; id++) {
@@ -334,7 +334,7 @@ SCENARIO_SEEDS(all_nodes_lose_power_at_some_call_of_a_split, SPLIT_CALLS / 20) {
 
 /* The other nodes complete the split. */
 SCENARIO_SEEDS(the_leader_loses_power_at_some_call_of_a_split, SPLIT_CALLS / 20) {
-    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
     struct node *leader = leader_of(parent);
     plan_split(leader);
     (void)lose_power_at(leader, 20 * scenario_seed() - 10);
@@ -347,7 +347,7 @@ SCENARIO_SEEDS(the_leader_loses_power_at_some_call_of_a_split, SPLIT_CALLS / 20)
 
 static struct node *cut_off;
 
-static bool is_behind_entry(unsigned from, unsigned to, const struct peer_message *message) {
+static bool is_after_split_entry(unsigned from, unsigned to, const struct peer_message *message) {
     bool is_lost = scenario_seed() % 2 == 0 ? from == cut_off->id : to == cut_off->id;
     return is_lost && message->group == parent &&
            shard_has_proposed_split(shards_get(cut_off->server->shards, parent));
@@ -355,9 +355,9 @@ static bool is_behind_entry(unsigned from, unsigned to, const struct peer_messag
 
 /* Depending on the seed, either the entry or its acknowledgments are lost. */
 SCENARIO_SEEDS(the_leader_changes_at_the_entry_of_a_split, 4) {
-    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
     cut_off = leader_of(parent);
-    lose_messages(is_behind_entry);
+    lose_messages(is_after_split_entry);
     plan_split(cut_off);
     UNTIL(shard_has_proposed_split(shards_get(cut_off->server->shards, parent)));
     run_for_ms(20);
@@ -372,29 +372,29 @@ SCENARIO_SEEDS(the_leader_changes_at_the_entry_of_a_split, 4) {
 /* --- lagging replicas ------------------------------------------------------------------------- */
 
 SCENARIO_SEEDS(a_replica_that_was_away_for_a_split_gets_both_shards, 4) {
-    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
-    struct node *away = follower();
-    kill_for_long(away);
+    bootstrap_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    struct node *offline = follower();
+    kill_for_long(offline);
     plan_split(leader_of(0));
     expect_keys(leader_of(0));
     write_much(leader_of(0), stays);
     write_much(leader_of(0), goes);
-    restart(away);
+    restart(offline);
     expect_done();
-    EXPECT(snapshots_of(away, parent) > 0 && snapshots_of(away, child) > 0);
+    EXPECT(snapshots_of(offline, parent) > 0 && snapshots_of(offline, child) > 0);
 }
 
 SCENARIO_SEEDS(a_snapshot_from_before_a_split_is_under_way, 4) {
-    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
-    struct node *away = follower();
-    kill_for_long(away);
+    bootstrap_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    struct node *offline = follower();
+    kill_for_long(offline);
     write_much(leader_of(parent), stays);
-    restart(away);
-    hold_jobs(away, true);
-    UNTIL(shards_get(away->server->shards, parent)->is_replacing);
+    restart(offline);
+    hold_jobs(offline, true);
+    UNTIL(shards_get(offline->server->shards, parent)->is_replacing);
     plan_split(leader_of(parent));
     expect_keys(leader_of(parent));
-    hold_jobs(away, false);
+    hold_jobs(offline, false);
     expect_done();
 }
 
@@ -415,7 +415,7 @@ static void read_child(void *data) {
 /* The node hears of the split from shard 0 and joins the child with an empty replica. When its
  * parent catches up, that replica is reset, but it must keep its term. */
 SCENARIO_SEEDS(power_fails_while_a_late_split_replaces_an_empty_child, 6) {
-    found_parent(
+    bootstrap_parent(
         (struct cluster_options){.n_nodes = 3, .n_shards = 2, .trailing_entries = LONG_LOG});
     struct node *late = other_node(leader_of(0)->id, leader_of(parent)->id);
     cut_off = late;
@@ -445,7 +445,7 @@ SCENARIO_SEEDS(power_fails_while_a_late_split_replaces_an_empty_child, 6) {
 
 /* The node has opened the parent's files for a child that it never gets to create. */
 SCENARIO(a_node_that_misses_a_split_closes_the_files_it_had_prepared) {
-    found_parent(
+    bootstrap_parent(
         (struct cluster_options){.n_nodes = 3, .n_shards = 2, .trailing_entries = LONG_LOG});
     cut_off = other_node(leader_of(0)->id, leader_of(parent)->id);
     const struct shard *replica = shards_get(cut_off->server->shards, parent);
@@ -462,8 +462,8 @@ SCENARIO(a_node_that_misses_a_split_closes_the_files_it_had_prepared) {
 
 /* One voter has applied the entry and has the child. The second has acknowledged the entry and is
  * down. The third needs entries that are truncated. All messages of the child are dropped. */
-static void split_with_one_child(struct node *leader, struct node *acked, struct node *away) {
-    node_kill(away, true);
+static void split_with_one_child(struct node *leader, struct node *acked, struct node *offline) {
+    node_kill(offline, true);
     write_much(leader, stays);
     lose_messages(is_of_child);
     plan_split(leader);
@@ -476,12 +476,12 @@ static void split_with_one_child(struct node *leader, struct node *acked, struct
 
 /* If the other two voters got snapshots of the parent, the child would be lost with this disk. */
 SCENARIO_SEEDS(the_only_node_with_the_child_of_a_split_loses_its_disk, 4) {
-    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
     struct node *leader = leader_of(parent);
     struct node *acked = follower();
-    struct node *away = other_node(leader->id, acked->id);
-    split_with_one_child(leader, acked, away);
-    restart(away);
+    struct node *offline = other_node(leader->id, acked->id);
+    split_with_one_child(leader, acked, offline);
+    restart(offline);
     struct talk *talk = talk_in(leader, stays);
     for (unsigned i = 0; i < 12; i++) {
         send_large(talk, "SET large");
@@ -498,21 +498,21 @@ SCENARIO_SEEDS(the_only_node_with_the_child_of_a_split_loses_its_disk, 4) {
 
 /* The voter that was down can neither catch up with the parent nor learn of the child from it. */
 SCENARIO_SEEDS(a_split_ends_with_a_majority_of_which_one_needs_a_snapshot, 4) {
-    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3, .n_shards = 1 + scenario_seed() % 2});
     struct node *leader = leader_of(parent);
     struct node *acked = follower();
-    struct node *away = other_node(leader->id, acked->id);
-    split_with_one_child(leader, acked, away);
+    struct node *offline = other_node(leader->id, acked->id);
+    split_with_one_child(leader, acked, offline);
     lose_messages(NULL);
-    restart(away);
-    expect_keys(away);
+    restart(offline);
+    expect_keys(offline);
     restart(acked);
     expect_done();
 }
 
 /* The node would learn of the child from its own replica, or from any operation on the project. */
 SCENARIO(a_node_that_has_not_heard_of_a_split_lists_no_part_of_the_projects) {
-    found_parent((struct cluster_options){.n_nodes = 3});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(parent);
     struct node *late = follower();
     hold_entries(late, true);
@@ -529,7 +529,7 @@ SCENARIO(a_node_that_has_not_heard_of_a_split_lists_no_part_of_the_projects) {
 
 /* After a restart, the node is unaware of its child until the parent has replayed the entry. */
 SCENARIO(a_watch_follows_its_project_to_the_child_of_a_split_that_is_replayed) {
-    found_parent((struct cluster_options){.n_nodes = 3, .trailing_entries = LONG_LOG});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3, .trailing_entries = LONG_LOG});
     struct node *node = follower();
     plan_split(node);
     UNTIL(has_child(node));
@@ -554,7 +554,7 @@ static bool is_of_child_and_to(unsigned from, unsigned to, const struct peer_mes
 
 /* The child's initial configuration names the lost data directory, whose votes are forgotten. */
 SCENARIO_SEEDS(a_replaced_node_replays_the_entry_of_a_split, 4) {
-    found_parent((struct cluster_options){
+    bootstrap_parent((struct cluster_options){
         .n_nodes = 3, .n_shards = 1 + scenario_seed() % 2, .trailing_entries = LONG_LOG});
     plan_split(cluster_node(1));
     expect_done();
@@ -574,7 +574,7 @@ SCENARIO_SEEDS(a_replaced_node_replays_the_entry_of_a_split, 4) {
 /* --- disks and shard 0 ------------------------------------------------------------------------ */
 
 SCENARIO(a_split_waits_for_room) {
-    found_parent((struct cluster_options){.n_nodes = 3});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3});
     plan_split(cluster_node(1));
     fill_disks(true);
     run_for_ms(3000);
@@ -584,7 +584,7 @@ SCENARIO(a_split_waits_for_room) {
 }
 
 SCENARIO_SEEDS(the_disk_is_full_from_some_write_of_a_split_on, SPLIT_CALLS / 10) {
-    found_parent((struct cluster_options){0});
+    bootstrap_parent((struct cluster_options){0});
     struct node *node = cluster_node(1);
     struct disk *disk = node->host->disk;
     plan_split(node);
@@ -607,7 +607,7 @@ static bool is_of_shard_0(unsigned from, unsigned to, const struct peer_message 
 
 /* Restarted nodes find the child through their replica of the parent. */
 SCENARIO_SEEDS(a_split_that_is_planned_needs_no_majority_of_shard_0, 3) {
-    found_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
+    bootstrap_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
     plan_split(cluster_node(1));
     for (unsigned id = 1; id <= 3; id++) {
         UNTIL(shards_slots(cluster_node(id)->server->shards)->n_splits > 0);
@@ -627,7 +627,7 @@ SCENARIO_SEEDS(a_split_that_is_planned_needs_no_majority_of_shard_0, 3) {
 /* A compaction step can outlast a split's wait, and the next step can follow at once. */
 SCENARIO(files_are_opened_for_the_child_beside_a_merge) {
     static const uint8_t value[1024];
-    found_parent((struct cluster_options){
+    bootstrap_parent((struct cluster_options){
         .trailing_entries = LONG_LOG, .snapshot_log_bytes = 4 * MIB, .shard_cache = 32 * MIB});
     const struct node *leader = leader_of(parent);
     const struct shard *shard = shards_get(leader->server->shards, parent);
@@ -651,7 +651,7 @@ static bool is_root_consensus(unsigned from, unsigned to, const struct peer_mess
 }
 
 SCENARIO(a_node_learns_of_a_missed_split_while_shard_0_has_no_quorum) {
-    found_parent((struct cluster_options){.n_nodes = 4, .n_shards = 2, .replicas = 3});
+    bootstrap_parent((struct cluster_options){.n_nodes = 4, .n_shards = 2, .replicas = 3});
     struct node *absent = cluster_node(1);
     while (!locator_is_remote(absent->server->locator, parent)) {
         absent = cluster_node(absent->id + 1);

@@ -17,7 +17,7 @@ static bool has_low_disk(void *data, unsigned number) {
     return false;
 }
 
-static void tell_clock(void *data, unsigned number, struct group_clock *clock) {
+static void get_clock(void *data, unsigned number, struct group_clock *clock) {
     (void)data;
     (void)number;
     *clock = (struct group_clock){0};
@@ -31,7 +31,7 @@ static struct group *new_group(void) {
         .log = opened,
         .heartbeat_ms = 50,
         .election_ms = 500,
-        .port = {.send = send_nothing, .disk_low = has_low_disk, .clock = tell_clock}};
+        .port = {.send = send_nothing, .disk_low = has_low_disk, .clock = get_clock}};
     return group_new(&options);
 }
 
@@ -115,7 +115,7 @@ SCENARIO(logs_that_do_not_fit_are_refused) {
 }
 
 /* Only the first of the two bootstrap records survived. */
-static void start_half_founded(void *data) {
+static void start_half_bootstrapped(void *data) {
     (void)data;
     begin_log(1);
     EXPECT(group_is_blank(new_group()));
@@ -148,7 +148,7 @@ static void start_joining(void *data) {
     die();
 }
 
-static void hear(struct group *group, const struct raft_wire *wire) {
+static void receive(struct group *group, const struct raft_wire *wire) {
     struct buffer header = {0};
     raft_wire_encode(&header, wire);
     struct peer_message message = {.type = wire->kind, .header = buffer_slice(&header)};
@@ -177,15 +177,15 @@ static void start_joining_others(void *data) {
             group_begin_joining(group);
         }
         EXPECT(group_start(group, 1000, 0, 0, 0, (struct slice){0}, &error) == ERROR_NONE);
-        hear(group, &leads);
-        hear(group, &hands_over);
+        receive(group, &leads);
+        receive(group, &hands_over);
         EXPECT((group_elections(group) == 0) == joins);
     }
     die();
 }
 
 SCENARIO(what_a_replica_is_when_it_starts) {
-    run_to_death(start_half_founded, NULL);
+    run_to_death(start_half_bootstrapped, NULL);
     disk_wipe(lone_disk());
     run_to_death(start_joining, NULL);
     disk_wipe(lone_disk());

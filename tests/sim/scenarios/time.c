@@ -42,7 +42,7 @@ static long ttl_of(const struct node *node, const char *key) {
     return strtol(ask(node->id, "PTTL %s", key), NULL, 10);
 }
 
-static void step_walls(uint64_t ms) {
+static void step_wall_clocks(uint64_t ms) {
     for (unsigned id = 1; id <= 3; id++) {
         host_get(id)->wall_offset_ms += ms;
     }
@@ -151,7 +151,7 @@ SCENARIO(the_whole_cluster_was_down) {
     EXPECT_ANSWER("OK", leader->id, "SET long value PX 7200000");
     run_for_ms(100);
     kill_all();
-    step_walls(HOUR_MS);
+    step_wall_clocks(HOUR_MS);
     start_all();
     expect_gone("short");
     long ttl_ms = ttl_of(leader_of(0), "long");
@@ -163,11 +163,11 @@ SCENARIO(the_whole_cluster_was_down) {
 SCENARIO(walls_that_were_stepped_before_all_were_down) {
     found_cluster(three);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET key value PX 600000");
-    step_walls(HOUR_MS);
+    step_wall_clocks(HOUR_MS);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET other value");
     run_for_ms(3000);
     kill_all();
-    step_walls(60000);
+    step_wall_clocks(60000);
     start_all();
     UNTIL(cluster_leader(0) != 0);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET other value");
@@ -214,7 +214,7 @@ SCENARIO(a_herd_is_gone_after_all_were_down) {
     EXPECT_ANSWER("OK", leader->id, "SET first value PX 60000");
     set_herd(leader, time_ms_of(leader) + 120000);
     kill_all();
-    step_walls(HOUR_MS);
+    step_wall_clocks(HOUR_MS);
     start_all();
     snprintf(last, sizeof last, "herd-%d", HERD - 1);
     expect_gone(last);
@@ -271,7 +271,7 @@ SCENARIO(time_leaps_while_a_node_is_away) {
     UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != 3);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 2");
     uint64_t before_ms = time_ms_of(cluster_node(3));
-    step_walls(HOUR_MS);
+    step_wall_clocks(HOUR_MS);
     for (unsigned id = 1; id <= 2; id++) {
         node_kill(cluster_node(id), true);
         node_start(cluster_node(id));
@@ -302,7 +302,7 @@ SCENARIO_SEEDS(slew_returns_to_corrected_wall_clocks, 2) {
     found_cluster(three);
     settle_levels();
     struct node *leader = leader_of(0);
-    step_walls((uint64_t)(sign * 300));
+    step_wall_clocks((uint64_t)(sign * 300));
     uint64_t previous_ms = 0;
     for (unsigned i = 0; i < 5000; i++) {
         run_for_ms(1);
@@ -341,7 +341,7 @@ SCENARIO_SEEDS(slew_ignores_one_wrong_clock, 8) {
 SCENARIO(slew_waits_for_its_feature_level) {
     upgrades_set_level(MACHINE_LEVEL_5);
     found_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
-    step_walls(1000);
+    step_wall_clocks(1000);
     run_for_ms(30000);
     EXPECT(lag_ms_of(leader_of(0)) >= 990);
 }

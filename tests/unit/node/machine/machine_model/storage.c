@@ -84,7 +84,7 @@ static void end_flush(struct storage *storage) {
     forget_flushed(storage);
 }
 
-static void go_on_with_flush(struct storage *storage) {
+static void continue_flush(struct storage *storage) {
     struct machine *machine = storage->fixture->machine;
     if (!machine_is_flushing(machine)) {
         storage->begun = machine_state(machine);
@@ -98,7 +98,7 @@ static void go_on_with_flush(struct storage *storage) {
 
 /* ---- files ---- */
 
-static void merge(struct storage *storage) {
+static void compact(struct storage *storage) {
     struct fixture *fixture = storage->fixture;
     bool did = false;
     check(storage, machine_compact(fixture->machine, below(2) == 0, &did, &fixture->error),
@@ -111,7 +111,7 @@ static void merge(struct storage *storage) {
 }
 
 /* An export holds the state of the last flush before it began, regardless of later changes. */
-static void go_on_with_export(struct storage *storage) {
+static void continue_export(struct storage *storage) {
     struct fixture *fixture = storage->fixture;
     char path[2 * FIXTURE_PATH_SIZE];
     struct machine_options options = fixture->options;
@@ -201,11 +201,11 @@ void storage_step(struct storage *storage) {
     } else if (pick < 10) {
         convert(storage);
     } else if (pick < 20) {
-        go_on_with_export(storage);
+        continue_export(storage);
     } else if (pick < 100) {
-        merge(storage);
+        compact(storage);
     } else if (pick < 200) {
-        go_on_with_flush(storage);
+        continue_flush(storage);
     } else if (pick < 220) {
         (void)machine_tidy(storage->fixture->machine);
     }
