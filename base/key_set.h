@@ -1,4 +1,6 @@
-/* A set of keys that iterates in insertion order. */
+/* A set of keys that iterates in insertion order. It does not use base/hash_table.h, because
+ * imports keep millions of keys within a memory limit, and this layout needs no allocation per key.
+ */
 #pragma once
 
 #include "base/bytes.h"

@@ -311,34 +311,26 @@ static enum error_code need(const struct line *line, enum field field, struct er
 
 /* --- operation numbers ------------------------------------------------------------------------ */
 
-static size_t seen_place(const struct history *history, uint64_t number) {
-    size_t mask = history->slots - 1;
-    size_t at = (size_t)(number * UINT64_C(0x9e3779b97f4a7c15) >> 20) & mask;
-    while (history->seen[at] != 0 && history->ops[history->seen[at] - 1].number != number) {
-        at = (at + 1) & mask;
-    }
-    return at;
-}
+/* The nodes are separate from the operations, which move when their array grows. */
+struct seen_op {
+    struct hash_node node;
+    size_t index;
+};
 
-static void seen_grow(struct history *history) {
-    mem_free(history->seen);
-    history->slots = history->slots == 0 ? 1024 : 2 * history->slots;
-    history->seen = mem_zalloc(history->slots, sizeof *history->seen);
-    for (size_t i = 0; i < history->n; i++) {
-        if (history->ops[i].number != 0) {
-            history->seen[seen_place(history, history->ops[i].number)] = i + 1;
-        }
-    }
+/* Different numbers have different hashes. */
+static uint64_t hash_number(uint64_t number) {
+    return __builtin_bswap64(number * UINT64_C(0x9e3779b97f4a7c15));
 }
 
 static struct op *find_op(struct history *history, uint64_t number) {
-    size_t at = history->slots == 0 ? 0 : seen_place(history, number);
-    return history->slots == 0 || history->seen[at] == 0 ? NULL
-                                                         : &history->ops[history->seen[at] - 1];
+    const struct seen_op *seen =
+        HASH_FIND(struct seen_op, &history->seen, node, hash_number(number));
+    return seen != NULL ? &history->ops[seen->index] : NULL;
 }
 
 static uint64_t memory_of(const struct history *history) {
-    return history->capacity * sizeof *history->ops + history->slots * sizeof *history->seen +
+    return history->capacity * sizeof *history->ops + hash_table_memory(&history->seen) +
+           history->seen.count * sizeof(struct seen_op) +
            history->numbers_capacity * sizeof *history->numbers + history->texts.bytes;
 }
 
@@ -352,10 +344,9 @@ void history_add(struct history *history, const struct op *op) {
     history->ops[history->n].at = (uint32_t)history->n;
     history->n++;
     if (op->number != 0) {
-        if (2 * history->n >= history->slots) {
-            seen_grow(history);
-        }
-        history->seen[seen_place(history, op->number)] = history->n;
+        struct seen_op *seen = mem_alloc(sizeof *seen);
+        seen->index = history->n - 1;
+        hash_table_insert(&history->seen, &seen->node, hash_number(op->number));
     }
 }
 
@@ -632,7 +623,10 @@ enum error_code history_read(struct history *history, const char *path, enum wor
 void history_free(struct history *history) {
     mem_free(history->ops);
     mem_free(history->numbers);
-    mem_free(history->seen);
+    HASH_EACH(struct seen_op, seen, &history->seen, node) {
+        mem_free(seen);
+    }
+    hash_table_free(&history->seen);
     texts_free(&history->texts);
     *history = (struct history){0};
 }

@@ -173,8 +173,7 @@ struct history {
     size_t n_numbers;
     size_t numbers_capacity;
     struct texts texts;
-    uint64_t *seen; /* hash table from an operation's number to its index + 1 */
-    size_t slots;
+    struct hash_table seen; /* finds an operation by its number */
     uint64_t lines;
     uint64_t memory_max; /* in bytes; 0 for unlimited */
 };

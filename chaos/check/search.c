@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/hash_table.h"
 #include "base/mem.h"
 
 enum { FEW = 64 /* This many unknown operations are tracked in a bit set. */ };
@@ -60,7 +61,7 @@ struct candidate {
 
 /* The writes and reads of one value. */
 struct zone {
-    uint32_t text; /* 0: empty */
+    struct hash_node node; /* its hash is the number of the text */
     unsigned writers;
     uint64_t first_end;  /* earliest end of a read, or NEVER */
     uint64_t last_start; /* latest start of a read, or 0 */
@@ -75,14 +76,16 @@ struct search {
     struct entry *entries;
     struct candidate *candidates;
     size_t n_candidates;
-    struct zone *zones; /* hash table */
-    size_t n_zones;
+    struct zone *zones;
+    struct hash_table zones_by_text;
     struct maybe *maybes; /* by start */
     size_t n_known;
     size_t n_maybes;
     struct frame *frames;
     size_t depth;
     size_t capacity;
+    /* Open addressing instead of base/hash_table.h, because the memory per pair limits the search.
+     */
     struct pair *pairs;
     size_t slots;
     size_t n_pairs;
@@ -102,20 +105,18 @@ static uint64_t mix(uint64_t x) {
 /* --- zones ------------------------------------------------------------------------------------ */
 
 static struct zone *zone_of(const struct search *search, uint32_t text) {
-    size_t at = (size_t)mix(text) & (search->n_zones - 1);
-    while (search->zones[at].text != 0 && search->zones[at].text != text) {
-        at = (at + 1) & (search->n_zones - 1);
-    }
-    return &search->zones[at];
+    return HASH_FIND(struct zone, &search->zones_by_text, node, text);
 }
 
-static void zone_add(const struct search *search, uint32_t text, const struct op_times *reader) {
-    struct zone *zone = text != 0 ? zone_of(search, text) : NULL;
-    if (zone == NULL) {
+static void zone_add(struct search *search, uint32_t text, const struct op_times *reader) {
+    if (text == 0) {
         return;
     }
-    if (zone->text == 0) {
-        *zone = (struct zone){.text = text, .first_end = NEVER};
+    struct zone *zone = zone_of(search, text);
+    if (zone == NULL) {
+        zone = &search->zones[search->zones_by_text.count];
+        zone->first_end = NEVER;
+        hash_table_insert(&search->zones_by_text, &zone->node, text);
     }
     if (reader == NULL) {
         zone->writers++;
@@ -126,11 +127,7 @@ static void zone_add(const struct search *search, uint32_t text, const struct op
 }
 
 static void find_zones(struct search *search, const struct op_times *times, size_t n) {
-    search->n_zones = 16;
-    while (search->n_zones < 4 * n) {
-        search->n_zones *= 2;
-    }
-    search->zones = mem_zalloc(search->n_zones, sizeof *search->zones);
+    search->zones = mem_zalloc(2 * n + 1, sizeof *search->zones);
     for (size_t i = 0; i < n; i++) {
         zone_add(search, times[i].writes, NULL);
         zone_add(search, times[i].reads, &times[i]);
@@ -144,6 +141,7 @@ static uint64_t end_of(const struct search *search, const struct op_times *times
         return times->end;
     }
     const struct zone *zone = zone_of(search, times->writes);
+    ASSERT(zone != NULL);
     return zone->writers == 1 && zone->first_end >= times->start ? zone->first_end : times->end;
 }
 
@@ -576,6 +574,7 @@ void search_run(const struct model *model, const struct model_context *context,
     mem_free(search.entries);
     mem_free(search.candidates);
     mem_free(search.zones);
+    hash_table_free(&search.zones_by_text);
     mem_free(search.maybes);
     mem_free(search.frames);
     mem_free(search.pairs);

@@ -3,17 +3,14 @@
 
 #include <stdint.h>
 
-#include "base/bytes.h"
+#include "base/hash_table.h"
 
 /* A zeroed struct is empty. Numbers begin with 1. */
 struct texts {
-    struct slice *list; /* `n` strings, indexed by number - 1 */
+    struct text **list; /* of `n`, by number - 1 */
     uint32_t n;
     uint32_t capacity;
-    uint32_t *table; /* hash to number, 0: empty */
-    uint32_t slots;
-    uint8_t *block; /* memory for the bytes; blocks are chained through their first word */
-    size_t block_used;
+    struct hash_table table;
     uint64_t bytes; /* all memory in use */
 };
 

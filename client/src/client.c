@@ -39,7 +39,7 @@ static void client_free(ikv_client *client) {
     options_release(&client->options);
     free(client->default_name);
     free(client->default_token);
-    free(client->identities);
+    hash_table_free(&client->identities);
     free(client->topology.slots.splits);
     free(client->read_buffer);
     close_fd(client->wake_fd);

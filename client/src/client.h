@@ -19,6 +19,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
+#include "base/hash_table.h"
 #include "base/limits.h"
 #include "base/list.h"
 #include "base/prng.h"
@@ -106,9 +107,7 @@ struct ikv_client {
     unsigned corked;
     bool closing;
     unsigned n_watches;
-    struct identity **identities; /* hash table */
-    size_t n_identities;
-    size_t identity_slots; /* number of hash buckets: a power of two, or 0 */
+    struct hash_table identities;
     uint64_t next_identity;
     int wake_fd;
 

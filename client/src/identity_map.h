@@ -3,19 +3,10 @@
  * The map also serves as a set of nonzero integers. */
 #pragma once
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
-
-struct identity_slot {
-    uint64_t name; /* 0 marks an empty slot */
-    uint64_t identity;
-};
+#include "base/hash_table.h"
 
 struct identity_map {
-    struct identity_slot *slots;
-    size_t count;
-    size_t capacity; /* a power of two, or 0 */
+    struct hash_table table;
 };
 
 /* Returns 0 if the name is not in the map. */

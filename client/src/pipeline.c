@@ -123,8 +123,9 @@ static bool put_reset(struct connection *connection) {
 }
 
 static bool put_authorise(struct connection *connection, const struct identity *identity) {
-    if (connection->authorised.count >= TOKENS_MAX && connection->authorising.count == 0 &&
-        connection->priming.count == 0 && !put_reset(connection)) {
+    if (connection->authorised.table.count >= TOKENS_MAX &&
+        connection->authorising.table.count == 0 && connection->priming.table.count == 0 &&
+        !put_reset(connection)) {
         return false;
     }
     identity_map_remove(&connection->authorised, identity->name_id);

@@ -7,51 +7,11 @@
 #include "client/src/url.h"
 #include "protocol/slot.h"
 
-static uint64_t hash_text(uint64_t hash, const char *text) {
-    for (; *text != '\0'; text++) {
-        hash = (hash ^ (unsigned char)*text) * 0x100000001B3u;
-    }
-    return hash;
-}
-
-/* Hashes only the name, so that all identities of a project share a bucket. */
-static uint64_t hash_of(const char *name) {
-    uint64_t hash = hash_text(0xCBF29CE484222325u, name);
-    return hash ^ (hash >> 29);
-}
-
 static bool is_same(const struct identity *identity, const char *name, const char *token) {
     if (strcmp(identity->name, name) != 0 || (identity->token == NULL) != (token == NULL)) {
         return false;
     }
     return token == NULL || strcmp(identity->token, token) == 0;
-}
-
-static struct identity **chain_of(ikv_client *client, const char *name) {
-    return &client->identities[hash_of(name) & (client->identity_slots - 1)];
-}
-
-static bool grow(ikv_client *client) {
-    size_t slots = client->identity_slots > 0 ? client->identity_slots * 2 : 64;
-    struct identity **old = client->identities;
-    size_t old_slots = client->identity_slots;
-    struct identity **table = calloc(slots, sizeof(struct identity *));
-    if (table == NULL) {
-        return old != NULL; /* the old table still works, with longer chains */
-    }
-    client->identities = table;
-    client->identity_slots = slots;
-    for (size_t i = 0; i < old_slots; i++) {
-        while (old[i] != NULL) {
-            struct identity *identity = old[i];
-            struct identity **chain = chain_of(client, identity->name);
-            old[i] = identity->next;
-            identity->next = *chain;
-            *chain = identity;
-        }
-    }
-    free(old);
-    return true;
 }
 
 static struct identity *identity_new(const char *name, const char *token) {
@@ -76,12 +36,10 @@ static struct identity *identity_new(const char *name, const char *token) {
 /* Finds or creates an identity and returns a new reference, or NULL if out of memory. The caller
  * must hold the client's mutex. */
 static struct identity *intern(ikv_client *client, const char *name, const char *token) {
-    if (client->n_identities >= client->identity_slots && !grow(client)) {
-        return NULL;
-    }
-    struct identity **chain = chain_of(client, name);
+    /* The hash omits the token, so that the search visits all identities of the project. */
+    uint64_t hash = hash_bytes(slice_of(name));
     uint64_t name_id = 0;
-    for (struct identity *at = *chain; at != NULL; at = at->next) {
+    HASH_EACH_MATCH(struct identity, at, &client->identities, node, hash) {
         if (is_same(at, name, token)) {
             at->refs++;
             return at;
@@ -92,9 +50,7 @@ static struct identity *intern(ikv_client *client, const char *name, const char 
     if (identity != NULL) {
         identity->id = client->next_identity++;
         identity->name_id = name_id != 0 ? name_id : identity->id;
-        identity->next = *chain;
-        *chain = identity;
-        client->n_identities++;
+        hash_table_insert(&client->identities, &identity->node, hash);
     }
     return identity;
 }
@@ -104,12 +60,7 @@ static void release(ikv_client *client, struct identity *identity) {
     if (--identity->refs > 0) {
         return;
     }
-    struct identity **at = chain_of(client, identity->name);
-    while (*at != identity) {
-        at = &(*at)->next;
-    }
-    *at = identity->next;
-    client->n_identities--;
+    hash_table_remove(&client->identities, &identity->node);
     free(identity->token);
     free(identity);
 }

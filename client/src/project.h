@@ -7,7 +7,7 @@
  * so connections can remember which identities they have authorized. The client's mutex protects
  * the table of identities. */
 struct identity {
-    struct identity *next; /* next identity in the same hash bucket */
+    struct hash_node node;
     uint64_t id;
     uint64_t name_id; /* shared by all identities with the same project name */
     uint64_t refs;

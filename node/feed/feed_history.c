@@ -8,7 +8,6 @@
 #include "node/lsm/row/digest.h"
 
 enum {
-    BUCKETS_MIN = 64,
     BLOCK_BYTES_MIN = 512,
     BLOCKS_PER_PROJECT = 8,  /* the minimum, unless blocks would be below BLOCK_BYTES_MIN */
     FORGOTTEN_PART = 256,    /* bytes of history per column of history->forgotten */
@@ -28,8 +27,6 @@ void feed_history_init(struct feed_history *history, size_t bytes) {
     if (bytes == 0) {
         return;
     }
-    history->n_buckets = BUCKETS_MIN;
-    history->buckets = mem_zalloc(history->n_buckets, sizeof *history->buckets);
     history->n_forgotten = 1;
     while (history->n_forgotten * 2 <= bytes / FORGOTTEN_PART) {
         history->n_forgotten *= 2;
@@ -46,8 +43,8 @@ void feed_history_bound(struct feed_history *history, size_t bytes) {
 
 void feed_history_free(struct feed_history *history) {
     feed_history_restart(history, history->begins);
-    ASSERT(history->n_projects == 0 && history->bytes == 0);
-    mem_free(history->buckets);
+    ASSERT(history->projects.count == 0 && history->bytes == 0);
+    hash_table_free(&history->projects);
     mem_free(history->forgotten);
 }
 
@@ -57,31 +54,14 @@ static struct slice name_of(const struct feed_project *project) {
     return slice_make(project->name, project->name_size);
 }
 
-static struct feed_project **place_of(const struct feed_history *history, uint64_t hash,
-                                      struct slice name) {
-    struct feed_project **place = &history->buckets[hash & (history->n_buckets - 1)];
-    while (*place != NULL && !((*place)->hash == hash && slice_equal(name_of(*place), name))) {
-        place = &(*place)->next_in_bucket;
-    }
-    return place;
-}
-
-static void grow_buckets(struct feed_history *history) {
-    struct feed_project **old = history->buckets;
-    size_t n_old = history->n_buckets;
-    history->n_buckets *= 2;
-    history->buckets = mem_zalloc(history->n_buckets, sizeof *history->buckets);
-    for (size_t i = 0; i < n_old; i++) {
-        struct feed_project *next;
-        for (struct feed_project *project = old[i]; project != NULL; project = next) {
-            next = project->next_in_bucket;
-            struct feed_project **place =
-                &history->buckets[project->hash & (history->n_buckets - 1)];
-            project->next_in_bucket = *place;
-            *place = project;
+static struct feed_project *find_project(const struct feed_history *history, uint64_t hash,
+                                         struct slice name) {
+    HASH_EACH_MATCH(struct feed_project, project, &history->projects, node, hash) {
+        if (slice_equal(name_of(project), name)) {
+            return project;
         }
     }
-    mem_free(old);
+    return NULL;
 }
 
 /* Each of the two rows is indexed by its own half of the hash. */
@@ -95,7 +75,7 @@ static void forget(struct feed_history *history, const struct feed_project *proj
         history->forgotten_until = project->dropped;
     }
     for (unsigned i = 0; i < 2; i++) {
-        uint64_t *index = forgotten_at(history, project->hash, i);
+        uint64_t *index = forgotten_at(history, project->node.hash, i);
         *index = project->dropped > *index ? project->dropped : *index;
     }
 }
@@ -108,24 +88,19 @@ static uint64_t forgotten_index(const struct feed_history *history, uint64_t has
 
 struct feed_project *feed_history_project(struct feed_history *history, struct slice name) {
     uint64_t hash = digest_seed(name);
-    struct feed_project *project = *place_of(history, hash, name);
+    struct feed_project *project = find_project(history, hash, name);
     if (project != NULL) {
         return project;
-    }
-    if (history->n_projects == history->n_buckets) {
-        grow_buckets(history);
     }
     project = mem_zalloc(1, sizeof *project + name.size);
     list_init(&project->link);
     list_init(&project->blocks);
-    project->hash = hash;
     project->dropped = forgotten_index(history, hash);
     project->name_size = name.size;
     if (name.size > 0) {
         memcpy(project->name, name.data, name.size);
     }
-    *place_of(history, hash, name) = project;
-    history->n_projects++;
+    hash_table_insert(&history->projects, &project->node, hash);
     return project;
 }
 
@@ -134,14 +109,13 @@ void feed_history_settle(struct feed_history *history, struct feed_project *proj
         return;
     }
     forget(history, project);
-    *place_of(history, project->hash, name_of(project)) = project->next_in_bucket;
-    history->n_projects--;
+    hash_table_remove(&history->projects, &project->node);
     mem_free(project);
 }
 
 uint64_t feed_history_oldest(const struct feed_history *history, struct slice name) {
     uint64_t hash = digest_seed(name);
-    const struct feed_project *project = *place_of(history, hash, name);
+    const struct feed_project *project = find_project(history, hash, name);
     uint64_t dropped = project != NULL ? project->dropped : forgotten_index(history, hash);
     return dropped > history->begins ? dropped : history->begins;
 }
@@ -333,32 +307,21 @@ static void move_project(struct feed_history *from, struct feed_history *to,
                          struct feed_project *project) {
     size_t bytes = project->bytes;
     set_project_size(from, project, 0);
-    from->n_projects--;
-    if (to->n_projects++ == to->n_buckets) {
-        grow_buckets(to);
-    }
-    project->next_in_bucket = NULL;
-    *place_of(to, project->hash, name_of(project)) = project;
+    hash_table_remove(&from->projects, &project->node);
+    hash_table_insert(&to->projects, &project->node, project->node.hash);
     set_project_size(to, project, bytes);
 }
 
 void feed_history_move(struct feed_history *from, struct feed_history *to, uint64_t index,
                        bool (*should_move)(const void *data, struct slice project),
                        const void *data) {
-    ASSERT(to->n_projects == 0);
+    ASSERT(to->projects.count == 0);
     to->begins = at_most(from->begins, index);
     to->dropped = at_most(from->dropped, index);
     copy_forgotten(from, to, index);
-    for (size_t i = 0; i < from->n_buckets; i++) {
-        struct feed_project **place = &from->buckets[i];
-        while (*place != NULL) {
-            struct feed_project *project = *place;
-            if (should_move(data, name_of(project))) {
-                *place = project->next_in_bucket;
-                move_project(from, to, project);
-            } else {
-                place = &project->next_in_bucket;
-            }
+    HASH_EACH(struct feed_project, project, &from->projects, node) {
+        if (should_move(data, name_of(project))) {
+            move_project(from, to, project);
         }
     }
     LIST_EACH_SAFE(struct feed_block, block, &from->aged, aged) {
@@ -371,15 +334,12 @@ void feed_history_move(struct feed_history *from, struct feed_history *to, uint6
 /* --- exporting to other nodes ----------------------------------------------------------------- */
 
 static void export_gaps(const struct feed_history *history, uint64_t after, struct buffer *out) {
-    for (size_t i = 0; i < history->n_buckets; i++) {
-        for (const struct feed_project *project = history->buckets[i]; project != NULL;
-             project = project->next_in_bucket) {
-            if (project->dropped > after) {
-                const struct machine_event gap = {.index = project->dropped,
-                                                  .kind = MACHINE_EVENT_UNKNOWN};
-                machine_event_put_project(out, name_of(project));
-                machine_event_copy(out, &gap, true);
-            }
+    HASH_EACH(const struct feed_project, project, &history->projects, node) {
+        if (project->dropped > after) {
+            const struct machine_event gap = {.index = project->dropped,
+                                              .kind = MACHINE_EVENT_UNKNOWN};
+            machine_event_put_project(out, name_of(project));
+            machine_event_copy(out, &gap, true);
         }
     }
 }

@@ -17,6 +17,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
+#include "base/hash_table.h"
 #include "base/list.h"
 #include "node/machine/keyspace/events.h"
 
@@ -29,11 +30,10 @@ enum {
 struct feed_audience;
 
 struct feed_project {
-    struct feed_project *next_in_bucket;
+    struct hash_node node;
     struct list_node link;          /* in history->by_size, while it has events */
     struct list_node blocks;        /* oldest first */
     struct feed_audience *audience; /* set by the feed; keeps this entry alive */
-    uint64_t hash;
     uint64_t dropped; /* events up to this index may be missing, see feed_history_oldest() */
     size_t bytes;     /* memory of the events and this entry; 0 without events */
     size_t name_size;
@@ -60,9 +60,7 @@ struct feed_history {
     struct list_node aged;                /* blocks, least recently written first */
     struct list_node by_size[FEED_SIZES]; /* projects by size class */
     unsigned largest;                     /* no project has a higher size class */
-    struct feed_project **buckets;
-    size_t n_buckets; /* a power of two */
-    size_t n_projects;
+    struct hash_table projects;
     uint64_t *forgotten; /* evicted indexes of projects without an entry, in two rows */
     size_t n_forgotten;  /* cells per row; a power of two */
 };

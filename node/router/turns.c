@@ -4,9 +4,8 @@
 
 struct turns_line {
     struct list_node link;
-    struct turns_line *next; /* in its bucket */
-    uint64_t project;
-    int64_t credit; /* bytes that it may still send in this turn */
+    struct hash_node node; /* its hash is op.project */
+    int64_t credit;        /* bytes that it may still send in this turn */
     struct list_node ops;
 };
 
@@ -15,41 +14,30 @@ void turns_init(struct turns *turns) {
     list_init(&turns->lines);
 }
 
-/* Where the project's line hangs in its bucket, or would. */
-static struct turns_line **find(struct turns *turns, uint64_t project) {
-    struct turns_line **at = &turns->buckets[project % TURNS_BUCKETS];
-    while (*at != NULL && (*at)->project != project) {
-        at = &(*at)->next;
-    }
-    return at;
-}
-
 bool turns_has(const struct turns *turns, uint64_t project) {
-    const struct turns_line *line = turns->buckets[project % TURNS_BUCKETS];
-    while (line != NULL && line->project != project) {
-        line = line->next;
-    }
-    return line != NULL;
+    return HASH_FIND(struct turns_line, &turns->by_project, node, project) != NULL;
 }
 
 static struct turns_line *line_of(struct turns *turns, uint64_t project) {
-    struct turns_line **at = find(turns, project);
-    if (*at == NULL) {
-        struct turns_line *line = mem_zalloc(1, sizeof *line);
-        line->project = project;
+    struct turns_line *line = HASH_FIND(struct turns_line, &turns->by_project, node, project);
+    if (line == NULL) {
+        line = mem_zalloc(1, sizeof *line);
         line->credit = TURNS_QUANTUM;
         list_init(&line->ops);
         list_push(&turns->lines, &line->link);
-        *at = line;
+        hash_table_insert(&turns->by_project, &line->node, project);
     }
-    return *at;
+    return line;
 }
 
 static void drop_if_empty(struct turns *turns, struct turns_line *line) {
     if (list_empty(&line->ops)) {
-        *find(turns, line->project) = line->next;
+        hash_table_remove(&turns->by_project, &line->node);
         list_remove(&line->link);
         mem_free(line);
+        if (turns_is_empty(turns)) {
+            hash_table_free(&turns->by_project);
+        }
     }
 }
 

@@ -8,20 +8,18 @@
  * Pure. Threads: loop thread only. */
 #pragma once
 
+#include "base/hash_table.h"
 #include "node/router/op.h"
 
 enum {
     TURNS_QUANTUM = 8192,
-    TURNS_OP_BYTES = 2048, /* a small operation costs the processors no less than so many bytes cost
-                            * the log and the links */
-    TURNS_BUCKETS = 256
+    TURNS_OP_BYTES = 2048 /* a small operation costs the processors no less than so many bytes cost
+                           * the log and the links */
 };
 
-struct turns_line;
-
 struct turns {
-    struct list_node lines;                    /* the first one's turn it is; none is empty */
-    struct turns_line *buckets[TURNS_BUCKETS]; /* the same by op.project */
+    struct list_node lines;       /* the first one's turn it is; none is empty */
+    struct hash_table by_project; /* the same by op.project */
 };
 
 void turns_init(struct turns *turns);

@@ -24,7 +24,8 @@ struct entry {
 };
 static_assert(sizeof(struct entry) == PROJECT_LIMITS_ENTRY, "as documented");
 
-/* A hash table with linear probing. Entries are removed only when the table is rebuilt. */
+/* The entries are stored inline with linear probing, and idle ones stay until the table is rebuilt.
+ * Unlike with base/hash_table.h, a project that becomes active thus needs no allocation. */
 struct project_limits {
     unsigned max_connections;
     uint64_t interval_ns; /* between two tokens; 0 without a rate limit */

@@ -4,11 +4,11 @@
 #include "base/mem.h"
 #include "node/lsm/row/digest.h"
 
-enum { CAPACITY_MIN = 4, BUCKETS_MIN = 16 };
+enum { CAPACITY_MIN = 4 };
 
 /* A group exists as long as it has rows. */
 struct due_group {
-    struct due_group *next_in_bucket;
+    struct hash_node node;
     uint64_t project;
     uint64_t epoch;
     uint32_t due_at; /* as in struct kept_row */
@@ -90,54 +90,32 @@ static void heap_remove(struct due_heap *heap, uint32_t *position) {
 
 /* ---- groups ---- */
 
-/* Returns the link that points to the group, or the end of its bucket. */
-static struct due_group **link_to(const struct expiry_heap *due, uint64_t project, uint64_t epoch) {
-    struct due_group **link =
-        &due->buckets[digest_mix(project ^ (epoch << 32)) & (due->n_buckets - 1)];
-    while (*link != NULL && ((*link)->project != project || (*link)->epoch != epoch)) {
-        link = &(*link)->next_in_bucket;
-    }
-    return link;
+static uint64_t hash_of(uint64_t project, uint64_t epoch) {
+    return digest_mix(project ^ (epoch << 32));
 }
 
 static struct due_group *find_group(const struct expiry_heap *due, uint64_t project,
                                     uint64_t epoch) {
-    return due->n_groups > 0 ? *link_to(due, project, epoch) : NULL;
-}
-
-static void grow_buckets(struct expiry_heap *due) {
-    struct due_group **old = due->buckets;
-    size_t n_old = due->n_buckets;
-    due->n_buckets = n_old == 0 ? BUCKETS_MIN : 2 * n_old;
-    due->buckets = mem_zalloc(due->n_buckets, sizeof due->buckets[0]);
-    for (size_t i = 0; i < n_old; i++) {
-        while (old[i] != NULL) {
-            struct due_group *group = old[i];
-            old[i] = group->next_in_bucket;
-            group->next_in_bucket = NULL;
-            *link_to(due, group->project, group->epoch) = group;
+    uint64_t hash = hash_of(project, epoch);
+    HASH_EACH_MATCH(struct due_group, group, &due->all_groups, node, hash) {
+        if (group->project == project && group->epoch == epoch) {
+            return group;
         }
     }
-    mem_free(old);
+    return NULL;
 }
 
 static struct due_group *add_group(struct expiry_heap *due, uint64_t project, uint64_t epoch) {
-    if (due->n_groups++ == due->n_buckets) {
-        grow_buckets(due);
-    }
     struct due_group *group = mem_zalloc(1, sizeof *group);
     group->project = project;
     group->epoch = epoch;
-    *link_to(due, project, epoch) = group;
+    hash_table_insert(&due->all_groups, &group->node, hash_of(project, epoch));
     due->groups.holds_groups = true;
     return group;
 }
 
-static void free_group(struct expiry_heap *due, struct due_group **link) {
-    struct due_group *group = *link;
-    ASSERT(group != NULL);
-    *link = group->next_in_bucket;
-    due->n_groups--;
+static void free_group(struct expiry_heap *due, struct due_group *group) {
+    hash_table_remove(&due->all_groups, &group->node);
     mem_free(group->rows.entries);
     mem_free(group);
 }
@@ -151,19 +129,17 @@ static void reorder_group(struct expiry_heap *due, struct due_group *group) {
         heap_remove(&due->groups, &group->due_at);
     }
     if (group->rows.count == 0) {
-        free_group(due, link_to(due, group->project, group->epoch));
+        free_group(due, group);
     }
 }
 
 /* ---- the index ---- */
 
 void expiry_heap_free(struct expiry_heap *due) {
-    for (size_t i = 0; i < due->n_buckets; i++) {
-        while (due->buckets[i] != NULL) {
-            free_group(due, &due->buckets[i]);
-        }
+    HASH_EACH(struct due_group, group, &due->all_groups, node) {
+        free_group(due, group);
     }
-    mem_free(due->buckets);
+    hash_table_free(&due->all_groups);
     mem_free(due->groups.entries);
     *due = (struct expiry_heap){0};
 }

@@ -6,9 +6,9 @@
 
 #include <stddef.h>
 
+#include "base/hash_table.h"
 #include "node/lsm/row/row.h"
 
-struct due_group;
 struct due_heap_entry;
 
 struct due_heap {
@@ -20,10 +20,8 @@ struct due_heap {
 
 /* A zero-initialized index is empty. */
 struct expiry_heap {
-    struct due_heap groups;     /* all that have not been cleared */
-    struct due_group **buckets; /* all, by project and epoch */
-    size_t n_buckets;
-    size_t n_groups;
+    struct due_heap groups;       /* all that have not been cleared */
+    struct hash_table all_groups; /* by project and epoch */
 };
 
 void expiry_heap_free(struct expiry_heap *due);

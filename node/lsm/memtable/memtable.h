@@ -22,7 +22,9 @@ enum { ROW_KEPT_MAX = 64 << 10 };
 
 /* The struct must not move between memtable_init() and memtable_free(). */
 struct memtable {
-    struct kept_row **buckets; /* grow one at a time: linear hashing (Litwin, 1980) */
+    /* Unlike base/hash_table.h, this table grows one bucket at a time (linear hashing; Litwin,
+     * 1980), because rehashing millions of rows at once would stall the shard. */
+    struct kept_row **buckets;
     size_t n_buckets;
     size_t round; /* buckets when the round of splitting began, a power of two */
     size_t count;
