@@ -8,6 +8,7 @@
 
 #include "node/local/local_node.h"
 #include "node/metrics/status.h"
+#include "node/sessions/host.h"
 
 struct ledger;
 

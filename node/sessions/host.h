@@ -10,9 +10,9 @@
 #include "base/limits.h"
 #include "base/list.h"
 #include "node/feed/channel_index.h"
+#include "node/metrics/bounds.h"
 #include "node/process/memory_ceiling.h"
 #include "node/sessions/auth/logins.h"
-#include "node/sessions/bounds.h"
 #include "protocol/slot_map.h"
 
 struct audit_log;
@@ -222,19 +222,6 @@ struct session_port {
     /* A bound was reached, and a line about it is due; may be NULL. `project` may be empty. */
     void (*on_bound)(void *data, enum bound bound, const char *peer, struct slice project,
                      const char *text);
-};
-
-struct session_stats {
-    uint64_t connections; /* sessions made so far */
-    uint64_t rejected;    /* connections refused for max_connections; counted by the shell */
-    uint64_t commands;
-    uint64_t errors; /* error replies */
-    uint64_t bytes_in;
-    uint64_t bytes_out;
-    uint64_t stalled;  /* closed in the middle of a command; counted by the shell */
-    uint64_t foreign;  /* closed at the first sign of HTTP or another protocol */
-    uint64_t insecure; /* closed over TLS: failed handshakes, plaintext; counted by the shell */
-    uint64_t bad_certificates; /* of these, clients without a good certificate; by the shell too */
 };
 
 struct reply_slot;

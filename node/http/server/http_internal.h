@@ -17,6 +17,7 @@
 #include "node/http/server/sign_outs.h"
 #include "node/http/server/socket_uv.h"
 #include "node/metrics/metrics.h"
+#include "node/sessions/host.h"
 
 enum {
     HTTP_SMALL = 16 * 1024,  /* headers and bodies up to this size need no http_hold() */

@@ -20,6 +20,7 @@
 
 #include "base/bytes.h"
 #include "base/limits.h"
+#include "node/metrics/client_stats.h"
 
 struct logins;
 
@@ -28,22 +29,6 @@ enum {
     LOGINS_WAIT_MAX_MS = 600000, /* however many fail at once, after this long one may try again */
     LOGINS_KNOWN_MS = 3600000,   /* so long a kind that succeeded is known */
     LOGINS_PER_ADDRESS = 10
-};
-
-enum login_kind { LOGIN_PROJECT, LOGIN_SERVICE, LOGIN_ADMIN, LOGIN_CERTIFICATE, LOGIN_NAMED };
-enum { LOGIN_KINDS = 5 };
-
-enum login_outcome {
-    LOGIN_GOOD,
-    LOGIN_WRONG,
-    LOGIN_THROTTLED, /* refused unseen */
-    LOGIN_UNKNOWN    /* no answer: neither good nor wrong */
-};
-enum { LOGIN_RESULTS = 3 }; /* those that are counted: all but LOGIN_UNKNOWN */
-
-/* Since the process started. */
-struct logins_stats {
-    uint64_t counts[LOGIN_KINDS][LOGIN_RESULTS];
 };
 
 /* A login under way. */

@@ -1,4 +1,4 @@
-#include "node/sessions/bounds.h"
+#include "node/metrics/bounds.h"
 
 #include "base/assert.h"
 
