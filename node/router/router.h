@@ -4,7 +4,7 @@
  * certainly was not carried out; with -UNCERTAIN when nobody can tell. It is never carried out
  * twice. Two writes of one node to one project take effect in the order in which they came, and a
  * read with `after_writes` sees those before it; reads under way together are concurrent. Projects
- * that send more than their shard takes do so by turns, see node/router/turns.h.
+ * that send more than their shard takes do so by turns, see node/router/fair_queue.h.
  *
  * How the outcome of a write is known although the leader died: a write carries (node, boot,
  * sequence) into the log. The node that took it from the client applies the log as well, and sees

@@ -2,10 +2,10 @@
 #pragma once
 
 #include "node/router/commit_delay.h"
+#include "node/router/fair_queue.h"
 #include "node/router/forward.h"
 #include "node/router/outcomes.h"
 #include "node/router/router.h"
-#include "node/router/turns.h"
 
 enum {
     ROUTER_REMOTE_READS = 1 << 17,   /* reads for other nodes under way */

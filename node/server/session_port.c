@@ -5,7 +5,7 @@
 #include "node/cluster/placement/plan.h"
 #include "node/cluster/relay/census.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/auth/audit.h"
+#include "node/sessions/audit.h"
 #include "os/clock.h"
 
 static uint64_t now_us(void *data) {

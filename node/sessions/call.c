@@ -10,7 +10,7 @@
 #include "node/metrics/requests.h"
 #include "node/metrics/status.h"
 #include "node/router/op.h"
-#include "node/sessions/auth/audit.h"
+#include "node/sessions/audit.h"
 #include "node/sessions/auth/redaction.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/reply_memory.h"

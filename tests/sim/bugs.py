@@ -471,7 +471,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "op->state != OP_FORWARDED"),
     "gathering-is-refused": (
         "a write whose time is over is called not carried out, and then proposed",
-        "scenario/a_gathering_write", "node/router/router_late.c",
+        "scenario/a_gathering_write", "node/router/router_timeouts.c",
         "op->deadline_ms <= now_ms && op->state != OP_BATCHED", "op->deadline_ms <= now_ms"),
     "one-project-floods": (
         "a project's flood goes on its way at once although others use the shard",
@@ -503,12 +503,12 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    bool is_kept = is_awaited &&\n"),
     "far-read-overtakes": (
         "a far node answers a session's read while the one before it may be sent again",
-        "scenario/not_overtaken", "node/router/router_far.c",
+        "scenario/not_overtaken", "node/router/router_remote.c",
         "        if (op->state != OP_ANSWERED) {\n            return;\n",
         "        if (op->state != OP_ANSWERED) {\n            continue;\n"),
     "far-way-is-no-age": (
         "the way from another node's replica does not count for MAXSTALE",
-        "scenario/counts_as_age", "node/router/router_far.c",
+        "scenario/counts_as_age", "node/router/router_remote.c",
         "reply->age_ms + (router_now(route->router) - op->sent_ms);", "reply->age_ms;"),
     "far-events-twice": (
         "a node that gets a shard tells events again that it had from another one",

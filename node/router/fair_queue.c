@@ -1,4 +1,4 @@
-#include "node/router/turns.h"
+#include "node/router/fair_queue.h"
 
 #include "base/mem.h"
 

@@ -1,4 +1,4 @@
-#include "node/sessions/auth/audit.h"
+#include "node/sessions/audit.h"
 
 #include <inttypes.h>
 #include <stdio.h>
