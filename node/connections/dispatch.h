@@ -26,6 +26,7 @@
  * Threads: the loop thread. */
 #pragma once
 
+#include "node/connections/session_lifetime.h"
 #include "node/sessions/host.h"
 #include "node/sessions/output.h"
 

@@ -1,4 +1,5 @@
-/* How sessions, and what they share, come and go. */
+#include "node/connections/session_lifetime.h"
+
 #include <stdio.h>
 
 #include "base/assert.h"

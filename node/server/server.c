@@ -11,9 +11,9 @@
 #include "node/history/slow_log.h"
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/auth/keyring.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/pubsub/publish.h"
+#include "node/sessions/sign_in.h"
 
 enum {
     STOP_TRANSFER_MS = 3000, /* how long a shutdown waits for leadership transfers */
@@ -218,7 +218,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
     }
     session_host_init(&server->sessions, &limits, &port);
     server->sessions.logins = logins_new(config->login_failures, seed);
-    server->sessions.keyring = keyring_new(&server->sessions);
+    session_host_open_keyring(&server->sessions);
     server->sessions.audit = audit_log_new();
     server->sessions.slow_log = slow_log_new(config->node_id);
     server->sessions.busy_keys = busy_keys_new(clock_monotonic_ms());

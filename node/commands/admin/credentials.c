@@ -114,7 +114,8 @@ void verb_credential_list(struct call *call) {
         struct call_step *step = mem_zalloc(1, sizeof *step);
         step->done = write_list;
         step->blocks = true;
-        keyring_prepare_read(call->session, step);
+        keyring_encode_read(call->session->host->keyring, &step->command);
+        step->shard = 0;
         call_submit_step(call, step);
     }
 }

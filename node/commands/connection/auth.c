@@ -4,11 +4,11 @@
 #include "node/commands/connection/auth.h"
 #include "node/commands/handlers.h"
 #include "node/metrics/status.h"
-#include "node/sessions/auth/keyring.h"
 #include "node/sessions/auth/logins.h"
 #include "node/sessions/auth/redaction.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
+#include "node/sessions/sign_in.h"
 #include "protocol/resp.h"
 
 /* The Redis version whose behavior the server implements. */
@@ -213,7 +213,7 @@ static void finish_named(struct auth_step *step, struct session *session,
                          const struct named_credential *found, struct buffer *out) {
     record_outcome(step, session, found != NULL ? LOGIN_GOOD : LOGIN_WRONG);
     if (found != NULL) {
-        keyring_sign_in(session, found);
+        session_sign_in(session, found);
         reply_success(session, step->greets ? &step->hello : NULL, out);
     } else {
         resp_write_error(out, error_prefix(ERROR_WRONGPASS), error_describe(ERROR_WRONGPASS));
@@ -240,7 +240,8 @@ static void authenticate_named(struct call *call, struct auth_step *step) {
     const struct named_credential *found = find_named(step);
     if (found == NULL && session_has_level(session, command_rule_of(COMMAND_CREDENTIALS)->level)) {
         step->base.done = on_leader_table;
-        keyring_prepare_read(session, &step->base);
+        keyring_encode_read(session->host->keyring, &step->base.command);
+        step->base.shard = 0;
         call_submit_step(call, &step->base);
         return;
     }

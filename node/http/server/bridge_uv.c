@@ -4,9 +4,10 @@
 
 #include "node/connections/listener_uv.h"
 #include "node/connections/loop_phase_uv.h"
+#include "node/connections/session_lifetime.h"
 #include "node/http/server/fiber.h"
-#include "node/sessions/auth/keyring.h"
 #include "node/sessions/reply_memory.h"
+#include "node/sessions/sign_in.h"
 
 enum {
     /* Large values are fed in parts, so that heartbeats leave between them. A session gets FEED_MAX
@@ -76,7 +77,7 @@ struct tunnel {
 static void introduce_named(struct session *session, const struct identity *who) {
     const struct named_credential *found = keyring_find(session->host->keyring, who->token);
     if (found != NULL) {
-        keyring_sign_in(session, found);
+        session_sign_in(session, found);
     } else if (!keyring_is_loaded(session->host->keyring)) {
         session_drop(session, "this node has not loaded the credentials yet");
     } else {

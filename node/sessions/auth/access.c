@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/lsm/row/digest.h"
-#include "node/sessions/verb.h"
+#include "protocol/commands/table.h"
 #include "protocol/slot.h"
 
 static bool is_permitted(enum session_role role, unsigned flags) {

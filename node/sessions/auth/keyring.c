@@ -3,12 +3,11 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "node/sessions/limits.h"
 
 enum { RETRY_MS = 100 };
 
 struct keyring {
-    struct session_host *host;
+    struct keyring_port port;
     struct credential_table table;
     bool is_loaded;
     uint64_t time_ms;
@@ -18,9 +17,9 @@ struct keyring {
     uint64_t retry_ms;
 };
 
-struct keyring *keyring_new(struct session_host *host) {
+struct keyring *keyring_new(const struct keyring_port *port) {
     struct keyring *keyring = mem_zalloc(1, sizeof *keyring);
-    keyring->host = host;
+    keyring->port = *port;
     keyring->next_expiry_ms = UINT64_MAX;
     return keyring;
 }
@@ -63,23 +62,8 @@ enum session_role keyring_role(enum credential_role role) {
     return roles[role];
 }
 
-void keyring_sign_in(struct session *session, const struct named_credential *credential) {
-    session_limits_leave(session);
-    session_access_become(&session->access, keyring_role(credential->token.access),
-                          credential->name, credential->token.id);
-}
-
-/* --- ending connections --- */
-
-/* Commands in flight still get their replies, so that the client learns their outcome. */
-static void end_invalid_sessions(struct keyring *keyring) {
-    LIST_EACH_SAFE(struct session, session, &keyring->host->sessions, link) {
-        uint64_t id = session->access.credential_id;
-        if (id != 0 && session->access.role != ROLE_NONE && keyring_find(keyring, id) == NULL) {
-            session->closing = true;
-            session_notify(session);
-        }
-    }
+static void note_change(struct keyring *keyring) {
+    keyring->port.on_change(keyring->port.data);
     keyring->next_expiry_ms = UINT64_MAX;
     for (size_t i = 0; i < keyring->table.count; i++) {
         uint64_t at_ms = keyring->table.entries[i].token.expires_at_ms;
@@ -94,7 +78,7 @@ void keyring_set_time(struct keyring *keyring, uint64_t time_ms) {
     bool has_fallen = time_ms < keyring->time_ms && keyring->table.count > 0;
     keyring->time_ms = time_ms;
     if (has_fallen || time_ms >= keyring->next_expiry_ms) {
-        end_invalid_sessions(keyring);
+        note_change(keyring);
     }
 }
 
@@ -114,18 +98,13 @@ bool keyring_update(struct keyring *keyring, const struct result *result) {
     mem_free(keyring->table.entries);
     keyring->table = table;
     keyring->is_loaded = true;
-    end_invalid_sessions(keyring);
+    note_change(keyring);
     return true;
 }
 
-static void encode_read(const struct keyring *keyring, struct buffer *out) {
+void keyring_encode_read(const struct keyring *keyring, struct buffer *out) {
     const struct command command = {.kind = COMMAND_CREDENTIALS};
     command_encode_numbers(out, &command, &keyring->table.digest, 1);
-}
-
-void keyring_prepare_read(const struct session *session, struct call_step *step) {
-    encode_read(session->host->keyring, &step->command);
-    step->shard = 0;
 }
 
 static void on_read(struct op *op, struct result *result) {
@@ -133,19 +112,18 @@ static void on_read(struct op *op, struct result *result) {
     op_free_command(op);
     keyring->is_reading = false;
     if (!keyring_update(keyring, result)) {
-        keyring->retry_ms = session_host_now_ms(keyring->host) + RETRY_MS;
+        keyring->retry_ms = keyring->port.now_ms(keyring->port.data) + RETRY_MS;
     }
 }
 
 static void start_read(struct keyring *keyring, enum read_level level) {
-    const struct session_host *host = keyring->host;
-    if (keyring->is_reading || session_host_now_ms(host) < keyring->retry_ms) {
+    if (keyring->is_reading || keyring->port.now_ms(keyring->port.data) < keyring->retry_ms) {
         return;
     }
     keyring->is_reading = true;
     keyring->read = (struct op){.level = level, .done = on_read, .data = keyring};
-    encode_read(keyring, &keyring->read.command);
-    host->port.submit(host->port.data, &keyring->read);
+    keyring_encode_read(keyring, &keyring->read.command);
+    keyring->port.submit(keyring->port.data, &keyring->read);
 }
 
 void keyring_follow(struct keyring *keyring, uint64_t index, uint64_t digest) {

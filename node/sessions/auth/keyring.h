@@ -2,14 +2,21 @@
  *
  * The keyring follows the local replica of shard 0, so logins need no quorum. A login that fails
  * also updates it from the leader, so a new credential works on every node at once. The keyring
- * never returns to an earlier log index. It ends the connections of credentials that are revoked or
- * have expired. Event loop only. */
+ * never returns to an earlier log index. Event loop only. */
 #pragma once
 
 #include "node/machine/catalog/credentials.h"
-#include "node/sessions/call.h"
+#include "node/router/op.h"
+#include "node/sessions/auth/credentials.h"
 
-struct keyring *keyring_new(struct session_host *host);
+struct keyring_port {
+    void *data;
+    void (*submit)(void *data, struct op *op);
+    uint64_t (*now_ms)(void *data); /* monotonic */
+    void (*on_change)(void *data);  /* Credentials may have been revoked or have expired. */
+};
+
+struct keyring *keyring_new(const struct keyring_port *port);
 /* The router must have completed its operations. */
 void keyring_free(struct keyring *keyring);
 
@@ -23,8 +30,8 @@ void keyring_set_time(struct keyring *keyring, uint64_t time_ms);
 /* False from startup until the first table has been read. */
 bool keyring_is_loaded(const struct keyring *keyring);
 
-/* Prepares a step that reads the leader's table. Pass its result to keyring_update(). */
-void keyring_prepare_read(const struct session *session, struct call_step *step);
+/* Encodes a command for shard 0 that reads the table. Pass its result to keyring_update(). */
+void keyring_encode_read(const struct keyring *keyring, struct buffer *out);
 /* Returns false if the read failed. */
 bool keyring_update(struct keyring *keyring, const struct result *result);
 
@@ -34,5 +41,3 @@ const struct named_credential *keyring_find(const struct keyring *keyring, uint6
 const struct credential_table *keyring_table(const struct keyring *keyring);
 
 enum session_role keyring_role(enum credential_role role);
-/* Gives the session the credential's identity and role. */
-void keyring_sign_in(struct session *session, const struct named_credential *credential);
