@@ -228,8 +228,7 @@ static enum error_code check_opened(struct shards *shards, unsigned i, struct er
         local_is_restoring(local)) {
         return error_set(error, ERROR_CORRUPT, "%s", reason);
     }
-    replica->room.file_bytes = quarantine_dir_measure(shards->db_paths[i]);
-    shard_quarantine(replica, GROUP_HALTED, "opening the shard", reason);
+    shard_quarantine_unopened(replica, quarantine_dir_measure(shards->db_paths[i]), reason);
     return ERROR_NONE;
 }
 

@@ -98,6 +98,20 @@ void shard_set_short_of_room(struct shard *shard, bool is_short) {
     shard->is_short_of_room = is_short;
 }
 
+void shard_set_placed(struct shard *shard, bool is_placed) {
+    shard->is_placed = is_placed;
+}
+
+bool shard_take_new_slots(struct shard *shard, struct slot_map *slots) {
+    if (shard->new_slots.size == 0) {
+        return false;
+    }
+    bool is_valid = slot_map_decode(buffer_slice(&shard->new_slots), slots);
+    ASSERT(is_valid);
+    buffer_free(&shard->new_slots);
+    return true;
+}
+
 void shard_take_state(struct shard *shard, const struct job *job) {
     if (job->has_halted) {
         return;

@@ -187,6 +187,10 @@ void shard_init(struct shard *shard, const struct shard_options *options,
  */
 void shard_stop(struct shard *shard);
 void shard_free(struct shard *shard);
+/* Sets whether the shard has replicas on only some nodes, so that they can move. */
+void shard_set_placed(struct shard *shard, bool is_placed);
+/* Returns false unless the replica's slot map has changed since the previous call. */
+bool shard_take_new_slots(struct shard *shard, struct slot_map *slots);
 
 /* What happened to the shard's group. */
 void shard_on_group(struct shard *shard, const struct group_event *event);
@@ -291,6 +295,14 @@ static inline bool shard_is_bypassed(const struct shard *shard) {
 /* `activity` and `reason` are for the log. */
 void shard_quarantine(struct shard *shard, enum group_condition condition, const char *activity,
                       const char *reason);
+/* Halts a replica whose files, of this total size, are too corrupt to be opened. */
+void shard_quarantine_unopened(struct shard *shard, uint64_t file_bytes, const char *reason);
+/* Records what the peers can do for a quarantined replica. */
+void shard_set_repair(struct shard *shard, enum shard_repair repair);
+/* Keeps a quarantined replica from serving as a last resort, starting with the next tick. */
+void shard_set_paused(struct shard *shard, bool is_paused);
+/* Returns the node whose snapshot has failed verification since the previous call, or 0. */
+uint64_t shard_take_corrupt_source(struct shard *shard);
 /* Quarantines the replica and returns true if the job has failed because of corruption. */
 bool shard_found_corruption(struct shard *shard, const struct job *job);
 /* Returns the oldest index of a snapshot from which this replica can be rebuilt. */

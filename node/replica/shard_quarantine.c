@@ -58,6 +58,25 @@ void shard_quarantine(struct shard *shard, enum group_condition condition, const
     shard_set_condition(shard, condition);
 }
 
+void shard_quarantine_unopened(struct shard *shard, uint64_t file_bytes, const char *reason) {
+    shard->room.file_bytes = file_bytes;
+    shard_quarantine(shard, GROUP_HALTED, "opening the shard", reason);
+}
+
+void shard_set_repair(struct shard *shard, enum shard_repair repair) {
+    shard->repair = repair;
+}
+
+void shard_set_paused(struct shard *shard, bool is_paused) {
+    shard->is_paused = is_paused;
+}
+
+uint64_t shard_take_corrupt_source(struct shard *shard) {
+    uint64_t source = shard->corrupt_source;
+    shard->corrupt_source = 0;
+    return source;
+}
+
 bool shard_found_corruption(struct shard *shard, const struct job *job) {
     if (job->code != ERROR_CORRUPT) {
         return false;

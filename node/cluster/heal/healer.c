@@ -257,9 +257,7 @@ static void send_request(const struct healer *healer, unsigned shard, uint64_t s
  * is asked again at growing intervals, because the fault may also be in this node's disk. */
 static void update_rejected_sources(struct healer *healer, unsigned shard, uint64_t now_ms) {
     struct rebuild *rebuild = &healer->rebuilds[shard];
-    struct shard *replica = shards_get(healer->shards, shard);
-    uint64_t source = replica->corrupt_source;
-    replica->corrupt_source = 0;
+    uint64_t source = shard_take_corrupt_source(shards_get(healer->shards, shard));
     if (source == 0 || is_rejected(rebuild, source) || rebuild->n_rejected == LIMIT_NODES) {
         rebuild->n_rejected = now_ms < rebuild->rejected_until_ms ? rebuild->n_rejected : 0;
         return;
@@ -292,7 +290,7 @@ static void pursue_rebuild(struct healer *healer, unsigned shard, uint64_t now_m
     }
     update_rejected_sources(healer, shard, now_ms);
     const struct copies copies = find_copies(healer, shard);
-    replica->repair = copies.repair;
+    shard_set_repair(replica, copies.repair);
     if (copies.repair == REPAIR_NEEDS_UPGRADE) {
         shard_catch_up(replica); /* A rolling upgrade waits for replicas that lag. */
     }
@@ -300,10 +298,11 @@ static void pursue_rebuild(struct healer *healer, unsigned shard, uint64_t now_m
         !is_arriving && now_ms >= rebuild->no_space_until_ms && !has_moved_away(healer, shard);
     uint64_t source = is_wanted ? choose_source(healer, shard, &copies, waited_ms) : 0;
     bool would_serve = !shard_is_halted(replica) && group_is_last_resort(replica->group, now_ms);
-    replica->is_paused =
+    bool is_paused =
         would_serve && (is_arriving || (source != 0 && pause_leader(rebuild, shard, now_ms)));
+    shard_set_paused(replica, is_paused);
     /* A snapshot would hide the outcome of the writes that are being recalled. */
-    if ((would_serve && !replica->is_paused) || router_is_recalling(healer->router, shard)) {
+    if ((would_serve && !is_paused) || router_is_recalling(healer->router, shard)) {
         source = 0;
     }
     if (local_is_due(&rebuild->requested_ms, source == rebuild->source ? REQUEST_MS : 0)) {

@@ -64,7 +64,7 @@ void placer_update(struct placer *placer) {
     locator_announce(placer->locator);
     for (unsigned i = 0; i < shards_count(placer->shards); i++) {
         struct shard *replica = shards_get(placer->shards, i);
-        replica->is_placed = map->is_enabled && i != 0;
+        shard_set_placed(replica, map->is_enabled && i != 0);
         locator_locate(placer->locator, i);
         bool has_data = shard_has_anything(replica) || replica->is_replacing;
         shards_set_active(placer->shards, i, has_data || !locator_is_remote(placer->locator, i));

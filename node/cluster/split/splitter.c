@@ -102,7 +102,8 @@ static void register_child(struct splitter *splitter, unsigned child) {
     splitter->history.split_ms[child] = now_ms;
     splitter->history.split_ms[split->parent] = now_ms;
     registry_request_report(splitter->registry);
-    shards_get(splitter->shards, child)->is_placed = locator_map(splitter->locator)->is_enabled;
+    shard_set_placed(shards_get(splitter->shards, child),
+                     locator_map(splitter->locator)->is_enabled);
     archive_add_child(splitter->archive, child);
     locator_locate(splitter->locator, child);
     say_info("a shard was split", "shard=%u child=%u slots=%u-%u index=%" PRIu64, split->parent,
@@ -169,12 +170,9 @@ static void ask_next_peer(struct splitter *splitter, const struct cluster_view *
 void splitter_on_shard_event(struct splitter *splitter, unsigned shard) {
     struct shard *replica = shards_get(splitter->shards, shard);
     struct slot_map learned;
-    if (replica->new_slots.size == 0 || splitter->local->is_closing) {
+    if (splitter->local->is_closing || !shard_take_new_slots(replica, &learned)) {
         return;
     }
-    bool is_valid = slot_map_decode(buffer_slice(&replica->new_slots), &learned);
-    ASSERT(is_valid);
-    buffer_free(&replica->new_slots);
     if (slot_map_join(splitter->slots, &learned)) {
         open_children(splitter);
     }
