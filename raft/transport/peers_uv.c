@@ -302,6 +302,7 @@ static struct peer *unused_peer_slot(struct peers *peers) {
 static void add_peer(struct peers *peers, const struct peer_address *address) {
     struct peer *peer = unused_peer_slot(peers);
     peer->address = *address;
+    peer->has_answered = false;
     peer->failures = 0;
     peer->dials_plain = false;
     peer->last_logged_error = 0;

@@ -36,6 +36,16 @@ TEST_WITH(closed_ones_have_no_links, setup_test, teardown_test) {
     assert_false(send_text(&nodes[0], 2, PEER_PRIORITY_NORMAL, 'x', "late"));
 }
 
+TEST_WITH(new_peer_does_not_inherit_an_answer, setup_test, teardown_test) {
+    const struct peer_address third = {.id = 3, .host = "127.0.0.1", .port = ports[2]};
+    open_pair();
+    assert_true(peers_have_all_answered(nodes[0].peers));
+    peers_set_nodes(nodes[0].peers, &third, 1);
+    assert_false(peers_have_all_answered(nodes[0].peers));
+    node_open(2, 1, usual);
+    RUN_UNTIL(peers_have_all_answered(nodes[0].peers));
+}
+
 TEST_WITH(host_names, setup_test, teardown_test) {
     struct setup named = usual;
     named.host = "localhost";
