@@ -705,14 +705,11 @@ static void on_probe_reply(void *data, ikv_reply *reply) {
 static void probe(struct node *node) {
     ikv_client *client = node->client;
     ikv_bytes argv[] = {ikv_text("PING")};
-    struct request *request = node->probing || client->stopping ? NULL : request_new(NULL, 1, argv);
+    struct request *request =
+        node->probing || client->stopping ? NULL : request_new_control(node, NULL, 1, argv);
     if (request == NULL) {
         return;
     }
-    memcpy(request->node_name, node->name, sizeof request->node_name);
-    request->control = true;
-    request->retry_safe = true;
-    request->no_retry = true;
     node->probing = true;
     request_submit_internal(client, request, client->options.probe_ms, on_probe_reply, node);
 }

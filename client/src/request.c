@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "client/src/backoff.h"
+#include "client/src/node.h"
 #include "client/src/project.h"
 
 enum {
@@ -98,6 +99,18 @@ bool request_append_command(struct text *out, size_t argc, const ikv_bytes *argv
         done = text_append_bulk(out, argv[i].data, argv[i].size);
     }
     return done;
+}
+
+struct request *request_new_control(const struct node *node, struct ikv_project *project,
+                                    size_t argc, const ikv_bytes *argv) {
+    struct request *request = request_new(project, argc, argv);
+    if (request != NULL) {
+        memcpy(request->node_name, node->name, sizeof request->node_name);
+        request->control = true;
+        request->retry_safe = true;
+        request->no_retry = true;
+    }
+    return request;
 }
 
 void request_free(struct request *request) {

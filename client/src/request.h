@@ -63,6 +63,9 @@ struct request *request_new(struct ikv_project *project, size_t argc, const ikv_
 /* Creates a transaction request from `commands` encoded commands. Copies `body`. */
 struct request *request_new_transaction(struct ikv_project *project, uint32_t commands,
                                         const void *body, size_t size);
+/* Like request_new(), for a read that is sent once over the control connection of `node`. */
+struct request *request_new_control(const struct node *node, struct ikv_project *project,
+                                    size_t argc, const ikv_bytes *argv);
 void request_free(struct request *request);
 /* Appends a command as a complete RESP array. Returns false if out of memory. */
 bool request_append_command(struct text *out, size_t argc, const ikv_bytes *argv);

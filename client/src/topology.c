@@ -391,14 +391,10 @@ static struct ikv_project *project_for_query(ikv_client *client) {
 
 static void query_node(ikv_client *client, const struct node *node) {
     ikv_bytes argv[] = {ikv_text("CLUSTER"), ikv_text("TOPOLOGY")};
-    struct request *request = request_new(project_for_query(client), 2, argv);
+    struct request *request = request_new_control(node, project_for_query(client), 2, argv);
     if (request == NULL) {
         return;
     }
-    memcpy(request->node_name, node->name, sizeof request->node_name);
-    request->control = true;
-    request->retry_safe = true;
-    request->no_retry = true;
     client->n_topology_queries++;
     request_submit_internal(client, request, client->options.connect_timeout_ms, on_query_reply,
                             client);

@@ -1,7 +1,5 @@
 #include "client/src/tunnel.h"
 
-#include <string.h>
-
 #include "client/src/connection.h"
 #include "client/src/request.h"
 
@@ -29,14 +27,10 @@ static void identify(struct node *seed) {
         return;
     }
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("TOPOLOGY")};
-    struct request *request = request_new(client->topology_project, 2, words);
+    struct request *request = request_new_control(seed, client->topology_project, 2, words);
     if (request == NULL) {
         return;
     }
-    memcpy(request->node_name, seed->name, sizeof request->node_name);
-    request->control = true;
-    request->retry_safe = true;
-    request->no_retry = true;
     seed->tunnel.is_asking = true;
     request_submit_internal(client, request, client->options.connect_timeout_ms, note_identity,
                             seed);
