@@ -28,7 +28,7 @@ struct acceptor {
 
 /* ---- accepting ---- */
 
-/* Rather than the end of a single connection. */
+/* Other errors affect only a single connection. */
 static bool is_shortage(int error) {
     return error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM;
 }
@@ -113,7 +113,7 @@ static bool enable_keepalive(int fd) {
            set_option(fd, IPPROTO_TCP, TCP_KEEPCNT, KEEPALIVE_PROBES);
 }
 
-/* The socket, or libuv's error. *address becomes the one that it has. */
+/* Returns the socket or a libuv error, and updates *address to the bound address. */
 static int listen_on(struct sockaddr_storage *address) {
     socklen_t length =
         address->ss_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in);

@@ -1,4 +1,4 @@
-/* One connection of a client: TLS, reading, writing, and its limits of time. */
+/* The socket of a client connection: TLS, reading, writing and timeouts. */
 
 #include "base/assert.h"
 #include "base/mem.h"
@@ -7,13 +7,13 @@
 #include "node/sessions/limits.h"
 
 enum {
-    /* Large values arrive in parts, so that heartbeats leave between them: bytes of one read, and
-     * of one read once an iteration has taken TURN_BYTES. */
+    /* Large values are read in parts, so that heartbeats can be sent in between. The size of a read
+     * drops to READ_MIN once an iteration has read TURN_BYTES. */
     READ_MAX = 64 * 1024,
     READ_MIN = 4 * 1024,
     TURN_BYTES = 512 * 1024,
     WRITE_SLICES = 64,         /* chunks given to one write */
-    TLS_COMPLAINT_MS = 1000,   /* at most one line about connections closed over TLS */
+    TLS_COMPLAINT_MS = 1000,   /* the minimum interval between logged TLS failures */
     ENCRYPT_SIZE = 128 * 1024, /* plaintext that is encrypted ahead of the socket */
     KEPT_WIRE_CAPACITY = 4 * 1024
 };
@@ -76,8 +76,8 @@ void connection_close(struct connection *connection) {
     uv_close((uv_handle_t *)&connection->tcp, connection_on_closed);
 }
 
-/* Room for input, straight in the parser: an argument of megabytes is not copied on its way. TLS
- * takes the way over the listener's buffer. */
+/* Plaintext is read directly into the parser, so that large arguments are not copied. TLS input
+ * goes through the listener's buffer. */
 static void connection_on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf) {
     (void)suggested;
     struct connection *connection = handle->data;
@@ -92,9 +92,9 @@ static void connection_on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t 
     uint8_t *data;
     size_t size;
     session_input_space(connection->session, &data, &size);
-    /* What comes first may turn out to be TLS. */
+    /* The first input may turn out to be TLS. */
     size_t limit = connection->is_known ? READ_MAX : TLS_FEED_MAX;
-    /* libuv reads up to 32 times as long as reads fill what they are given. */
+    /* libuv repeats a read up to 32 times while it fills the buffer. */
     limit = connection->listener->turn_bytes < TURN_BYTES ? limit : READ_MIN;
     *buf = uv_buf_init((char *)data, (unsigned)(size < limit ? size : limit));
 }
@@ -117,8 +117,8 @@ static bool connection_wants_read(const struct connection *connection) {
            tls_stream_is_starved(connection->tls) && session_wants_read(connection->session);
 }
 
-/* After input, or when reading goes on after a pause: the time of a half-received command runs from
- * the input that began it. */
+/* Times a partial command from its first input. `size` is 0 when reading resumes after a pause,
+ * which restarts the timer. */
 static void connection_time_request(struct connection *connection, size_t size) {
     const struct session *session = connection->session;
     uint64_t number = session_commands(session);
@@ -142,9 +142,10 @@ void connection_update_reading(struct connection *connection) {
     }
     connection->is_reading = wanted;
     if (!wanted) {
-        return; /* until more comes the socket needs no word of it: most clients wait for replies */
+        /* Polling stops only if input arrives, because most clients wait for their replies. */
+        return;
     }
-    /* Time during which we did not look does not count as the client's silence. */
+    /* A pause in reading does not count towards the client's timeout. */
     connection->input_ms = uv_now(connection->listener->loop);
     connection_time_request(connection, 0);
     if (!connection->is_watched) {
@@ -187,7 +188,7 @@ void connection_say_goodbye(struct connection *connection) {
     }
 }
 
-/* False, and the connection closed, when its TLS is broken. */
+/* Closes the connection and returns false after a TLS error. */
 static bool connection_check_tls(struct connection *connection) {
     if (tls_stream_state(connection->tls) != TLS_STREAM_BROKEN) {
         return true;
@@ -227,7 +228,7 @@ void listener_limit_shaking(struct listener *listener) {
     }
 }
 
-/* False when there are keys for TLS but the client does not use it, or the other way round. */
+/* Returns false if the client's choice of TLS or plaintext is not allowed. */
 static bool connection_get_to_know(struct connection *connection, uint8_t first) {
     static char plain_text[] = "-ERR this port takes TLS connections only\r\n";
     struct listener *listener = connection->listener;
@@ -251,7 +252,7 @@ static bool connection_get_to_know(struct connection *connection, uint8_t first)
     return true;
 }
 
-/* False when the connection was closed. */
+/* Returns false if the connection was closed. */
 static bool connection_take_input(struct connection *connection, struct slice input) {
     connection->input_ms = uv_now(connection->listener->loop);
     connection->listener->turn_bytes += input.size;
@@ -314,7 +315,7 @@ static void connection_sent(struct connection *connection, size_t size) {
     session_sent(connection->session, sent_before + size - connection->sending.offset);
 }
 
-/* All that was encrypted has left. */
+/* Runs when all of the ciphertext has been sent. */
 static void connection_wire_sent(struct connection *connection) {
     size_t size = connection->sending_size;
     connection->sending_size = 0;
@@ -343,7 +344,7 @@ static void connection_on_written(uv_write_t *request, int status) {
     connection_mark(connection);
 }
 
-/* The chunks of `sending` that the next write takes. */
+/* Collects the chunks of `sending` for the next write. */
 static unsigned connection_gather(const struct connection *connection, uv_buf_t *bufs,
                                   size_t *size) {
     struct slice slices[WRITE_SLICES];
@@ -357,8 +358,8 @@ static unsigned connection_gather(const struct connection *connection, uv_buf_t 
     return n;
 }
 
-/* Encrypts what comes next, in records as large as possible, and takes it from the stream together
- * with what TLS has to say. */
+/* Encrypts the next output in records that are as large as possible, and moves them to `ciphertext`
+ * together with any TLS control records. */
 static bool connection_encrypt(struct connection *connection) {
     struct slice slices[WRITE_SLICES];
     unsigned n = 0;
@@ -382,7 +383,6 @@ static bool connection_encrypt(struct connection *connection) {
     return true;
 }
 
-/* As connection_send(), over TLS. */
 static bool connection_send_encrypted(struct connection *connection) {
     uv_stream_t *stream = (uv_stream_t *)&connection->tcp;
     for (;;) {
@@ -422,7 +422,7 @@ bool connection_send(struct connection *connection) {
     uv_buf_t bufs[WRITE_SLICES];
     size_t size;
     if (connection->is_writing) {
-        return true; /* its chunks must stay as they are */
+        return true; /* The chunks must not change during a write. */
     }
     output_append(&connection->sending, session_output(connection->session));
     if (connection->tls != NULL) {
@@ -461,7 +461,7 @@ static bool is_over(uint64_t now_ms, uint64_t since_ms, uint64_t limit_ms) {
     return now_ms > since_ms && now_ms - since_ms >= limit_ms;
 }
 
-/* A command is half received, and either nothing more comes or what comes is too little. */
+/* Whether a partial command has stalled or is arriving below the minimum rate. */
 static bool connection_is_too_slow(const struct connection *connection, uint64_t now_ms) {
     uint64_t receive_ms = connection->listener->options.receive_ms;
     if (connection->request_since_ms == 0 || !connection->is_reading) {

@@ -8,7 +8,7 @@
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
 
-/* False when the pending command is too large; it is answered then. */
+/* Replies with an error and returns false if the pending command is too large. */
 static bool session_admit_size(struct call *call) {
     const struct resp_command *command = &call->session->pending;
     const struct session_limits *limits = &call->session->host->limits;
@@ -29,7 +29,7 @@ static bool session_admit_size(struct call *call) {
     return false;
 }
 
-/* Carries out the pending command. */
+/* Executes the pending command. */
 static void session_dispatch(struct session *session) {
     struct call call = {
         .session = session, .argc = session->pending.argc, .argv = session->pending.argv};
@@ -52,7 +52,7 @@ static void session_dispatch(struct session *session) {
     call_end(session);
 }
 
-/* Replies once more and takes no further commands. */
+/* Sends a final error, and stops accepting commands. */
 static void session_break(struct session *session, const char *prefix, const char *text) {
     struct call call = {.session = session};
     session->answered = false;
@@ -103,7 +103,7 @@ static void session_refuse_foreign(struct session *session) {
     }
 }
 
-/* Makes the next complete command the pending one. False when there is none. */
+/* Parses the next command into session->pending. Returns false if no command is complete. */
 static bool session_parse(struct session *session) {
     for (;;) {
         switch (resp_parser_next(session->parser, &session->pending)) {
@@ -120,7 +120,7 @@ static bool session_parse(struct session *session) {
         }
         if (session->pending.argc > 0) {
             struct slice name = session->pending.argv[0];
-            /* Clients repeat themselves. */
+            /* Clients often repeat a command, which saves the lookup. */
             if (session->pending_verb == NULL ||
                 !slice_equal_nocase(name, session->pending_verb->name)) {
                 session->pending_verb = verb_find(name);
@@ -134,7 +134,8 @@ static bool session_parse(struct session *session) {
     }
 }
 
-/* Scripts have their own way to the leader, on which other operations do not see them. */
+/* Scripts use a separate route to the leader, so the session has to order them relative to other
+ * operations. */
 static bool is_apart(const struct session *session, unsigned flags) {
     if ((flags & VERB_SCRIPT) == 0) {
         return (flags & (VERB_WRITE | VERB_READONLY)) == 0 || session->scripts == 0;
@@ -200,7 +201,8 @@ static void session_count_input(struct session *session) {
     }
 }
 
-/* Takes commands until one has to wait, or others' turn has come: it stays pending then. */
+/* Dispatches commands until one has to wait or this iteration's budget is used up. That command
+ * stays pending. */
 static void session_take_commands(struct session *session) {
     struct session_host *host = session->host;
     unsigned left = host->turn_commands < SESSION_TURN_ALL ? SESSION_RUN : SESSION_RUN_BUSY;
@@ -229,7 +231,7 @@ void session_resume(struct session *session) {
     session_count_replies(session);
 }
 
-/* ---- the shell's side ---- */
+/* --- the interface for transports ------------------------------------------------------------- */
 
 void session_host_begin_turn(struct session_host *host) {
     host->turn_commands = 0;

@@ -1,29 +1,24 @@
-/* One client connection without its socket: bytes in, commands, operations, bytes out in the order
- * of the commands. Pure: the listener is its shell, tests are another.
+/* Drives a client session without its socket: parses the input, dispatches commands and provides
+ * the output. A transport, such as the listener or a test, does the I/O. Event loop only.
  *
- * Order. Every command gets its reply in the place it came in, although operations complete in any
- * order. A write waits until the reads before it are finished, so that a read never sees a later
- * write; a read behind unfinished writes is marked op.after_writes, so that it sees them. Commands
- * that change the connection (AUTH, HELLO, ...) take effect where they stand; an operation belongs
- * to the project that was current then. At the session level of reads (docs/guarantees.md) a read
- * waits until the writes before it are finished, since it runs elsewhere than they do; an eventual
- * read need not see them. What stands between MULTI and EXEC is submitted by EXEC, as one write or
- * one read (node/sessions/transaction.h); a read behind a WATCH waits for it. What changes the
- * level or asks for a token waits for all operations. Behind AUTH, where that asks a shard,
- * everything waits for its answer.
+ * Replies follow the order of the commands, although operations complete in any order. Subscription
+ * messages appear between replies, never inside one.
  *
- * Pushes of subscriptions (node/sessions/pubsub/subscriptions.h) stand between replies, never
- * inside one.
+ * A write waits for the reads before it, so that a read never sees a later write. A linearizable
+ * read after unfinished writes is marked op.after_writes, so that it sees them. A session read
+ * waits for those writes instead, because it may run on another replica, and an eventual read need
+ * not see them (docs/guarantees.md).
  *
- * Bounds. A session takes no further command while max_pipeline operations are under way, too many
- * bytes of them are, or max_output bytes of replies are not yet sent; then it stops wanting input,
- * and TCP makes the client wait.
+ * Commands that change the connection, such as AUTH and HELLO, affect only the commands after them.
+ * If AUTH has to query a shard, all later commands wait for it. Commands that change the
+ * consistency level or return a session token wait for all operations. EXEC submits its transaction
+ * as one write or one read, and a read after WATCH waits for the WATCH.
  *
- * Turns. In one turn of the loop a session begins a few commands only and leaves the rest of its
- * pipeline for the next turn, so that a client that sends thousands at once makes others wait for
- * milliseconds at most.
+ * A session stops dispatching while it has max_pipeline operations or too many bytes in flight, or
+ * max_output bytes of unsent replies. It then stops reading, and TCP applies backpressure.
  *
- * Threads: the loop thread. */
+ * A session starts only a few commands per loop iteration, so that a pipeline of thousands delays
+ * other clients by milliseconds at most. */
 #pragma once
 
 #include "node/connections/session_lifetime.h"
@@ -32,46 +27,46 @@
 
 struct session;
 
-/* The next turn of the loop begins. */
+/* Resets the budgets for the next loop iteration. */
 void session_host_begin_turn(struct session_host *host);
 
 const char *session_peer(const struct session *session);
 
-/* Where the next bytes from the socket go, see resp_parser_space(). Only while
+/* Returns the buffer for the next input (see resp_parser_space()). Requires
  * session_wants_read(). */
 void session_input_space(struct session *session, uint8_t **data, size_t *size);
-/* `size` bytes were put there: takes the commands that are complete. */
+/* Reports `size` new bytes in that buffer, and dispatches the complete commands. */
 void session_input_filled(struct session *session, size_t size);
-/* The client sends no more. What it sent is carried out and answered; then the session finishes. */
+/* Reports the end of the input. The session finishes after replying to the commands received. */
 void session_input_end(struct session *session);
 
-/* False while a bound is reached or no more input is expected. */
+/* Returns false while a limit is reached, or if no more input is expected. */
 bool session_wants_read(const struct session *session);
-/* Commands or pushes that were held back can go on now. Not done by itself when an operation
- * completes, since that would submit operations from within the router. */
+/* Whether waiting commands or pushes can proceed. A completed operation does not resume them
+ * itself, because that would submit operations from within the router. */
 bool session_needs_resume(const struct session *session);
 void session_resume(struct session *session);
-/* A command has been received in part. */
+/* Whether a command has been partially received. */
 bool session_is_mid_command(const struct session *session);
-/* Commands received so far, for telling one half-received command from the next. */
+/* Returns the number of commands so far, which distinguishes one partial command from the next. */
 uint64_t session_commands(const struct session *session);
-/* Since when the client has had to authenticate and given no command to do so that is under way;
- * UINT64_MAX: it need not. Of the port's clock. */
+/* Returns the monotonic time since which the client has been unauthenticated, or UINT64_MAX if it
+ * needs no login or a login is in flight. */
 uint64_t session_unauthenticated_since_ms(const struct session *session);
-/* When the client last gave a command, or got its answer; UINT64_MAX while it waits for something:
- * an answer, or what it is subscribed to. Of the port's clock. */
+/* Returns the monotonic time of the last command or reply, or UINT64_MAX while the client waits for
+ * a reply or has subscriptions. */
 uint64_t session_idle_since_ms(const struct session *session);
-/* Gives back memory that a client which is silent does not need. */
+/* Frees the buffers that an idle client does not need. */
 void session_rest(struct session *session);
 
-/* What can be sent now. The shell consumes it, or moves it away (output_append), and says by
- * session_sent() how many bytes have left. */
+/* Returns the output that is ready. The transport consumes it or moves it with output_append(), and
+ * reports the bytes that it has sent with session_sent(). */
 struct output *session_output(struct session *session);
 void session_sent(struct session *session, size_t size);
 
-/* Takes no further commands; what is under way is still answered. For a node that stops. */
+/* Stops accepting commands for a shutdown. Operations in flight still get their replies. */
 void session_drain(struct session *session);
-/* Nothing is left to do or to send: close the connection. */
+/* Whether the transport should close the connection. */
 bool session_is_finished(const struct session *session);
-/* Why it is finished although the client was not told everything; else NULL. */
+/* Returns the reason if the session was ended with undelivered output, and otherwise NULL. */
 const char *session_dropped(const struct session *session);

@@ -22,7 +22,7 @@ void listener_on_idle(uv_idle_t *handle) {
 
 /* ---- the loop's phases ---- */
 
-/* Right after the poll phase: commands that were held back go on. */
+/* Resumes waiting commands after the poll phase. */
 static void listener_on_check(uv_check_t *handle) {
     struct listener *listener = handle->data;
     if (list_empty(&listener->marked)) {
@@ -49,7 +49,7 @@ static void connection_say_dropped(const struct connection *connection) {
     }
 }
 
-/* Just before the loop sleeps: everything of this iteration leaves. */
+/* Sends this iteration's output just before the loop sleeps. */
 static void listener_on_prepare(uv_prepare_t *handle) {
     struct listener *listener = handle->data;
     struct list_node marked;
@@ -69,7 +69,7 @@ static void listener_on_prepare(uv_prepare_t *handle) {
         }
         connection_update_reading(connection);
         if (session_needs_resume(connection->session) || connection_has_tls_work(connection)) {
-            list_push(&marked, &connection->mark); /* goes on in the next check phase */
+            list_push(&marked, &connection->mark); /* resumes in the next check phase */
         }
     }
     list_take(&listener->marked, &marked);
@@ -87,7 +87,7 @@ static void listener_close_all(struct listener *listener) {
     }
 }
 
-/* Clients that began a TLS handshake and do not go on with it. */
+/* Closes the connections whose TLS handshake has timed out. */
 static void listener_close_shaking(struct listener *listener, uint64_t now_ms) {
     LIST_DRAIN(struct connection, connection, &listener->shaking, shake) {
         if (now_ms - connection->shaking_since_ms < listener->options.handshake_ms) {
@@ -142,7 +142,7 @@ static void read_address(const uv_tcp_t *tcp, name_function function, char *text
     format_address(text, size, &address);
 }
 
-/* A handle to refuse a connection with. */
+/* Frees a connection that was refused before it had a session. */
 static void refusal_on_closed(uv_handle_t *handle) {
     struct connection *connection = handle->data;
     struct listener *listener = connection->listener;
@@ -168,7 +168,7 @@ static void connection_refuse(struct connection *connection) {
     uv_close((uv_handle_t *)&connection->tcp, refusal_on_closed);
 }
 
-/* Where everybody has to speak TLS, the wait for a first byte belongs to the handshake. */
+/* If TLS is required, the wait for the first byte counts as part of the handshake. */
 static void connection_await_tls(struct connection *connection) {
     struct listener *listener = connection->listener;
     if (listener->options.tls == NULL || !listener->options.tls_required) {
@@ -235,7 +235,7 @@ void listener_release(struct listener *listener) {
     listener_maybe_closed(listener);
 }
 
-/* They wait until the next look at all connections. */
+/* New connections wait until listener_on_scan() resumes the acceptor. */
 static void listener_on_shortage(void *data, const char *reason) {
     struct listener *listener = data;
     session_limits_reached(listener->sessions, BOUND_DESCRIPTORS, "", slice_make(NULL, 0), reason);

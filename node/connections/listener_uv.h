@@ -1,19 +1,15 @@
-/* The socket that clients connect to, and the shells of their sessions.
+/* Accepts client connections, and does the socket I/O for their sessions. Event loop only.
  *
- * In one iteration of the loop a connection reads once, hands over what came, and everything that
- * it has to answer leaves in one write at the iteration's end (just before the loop sleeps).
- * Operations that complete in between mark their connection; commands that were held back go on
- * right after the loop's poll phase, never from within the router.
+ * In each loop iteration, a connection passes its input to the session, and sends all its replies
+ * in one write just before the loop sleeps. A completed operation only marks its connection.
+ * Waiting commands resume after the poll phase, and never from within the router.
  *
- * A connection's first byte tells whether it speaks TLS. Handshakes cost a client little and this
- * node much: a few are worked on in one iteration, so that a crowd of them delays no heartbeat, and
- * only so many wait for their client, each for a while.
+ * The first byte of a connection shows whether it uses TLS. A handshake costs the node far more
+ * than the client, so only a few advance per iteration, which keeps heartbeats on time. The number
+ * and the duration of incomplete handshakes are limited too.
  *
- * A client that sends a request too slowly is closed: it has receive_ms, and what comes at
- * LISTENER_RATE_MIN or faster extends that. Its silence before a request is another matter, and
- * bounded by idle_ms.
- *
- * Threads: the loop thread. */
+ * A client has receive_ms to send a request, plus one second for every LISTENER_RATE_MIN bytes that
+ * arrive. The time between requests is limited separately, by idle_ms. */
 #pragma once
 
 #include <stdint.h>
@@ -26,35 +22,34 @@ struct listener;
 struct tls_keys;
 
 enum {
-    LISTENER_RATE_MIN = 16 * 1024, /* bytes per second of a request that arrives in time */
-    LISTENER_REST_MS = 2000,       /* of silence, then a connection gives memory back */
+    LISTENER_RATE_MIN = 16 * 1024, /* the minimum rate of a long request, in bytes per second */
+    LISTENER_REST_MS = 2000,       /* idle time after which a connection frees its buffers */
     LISTENER_HANDSHAKE_MS = 10000, /* from the accept to the end of a TLS handshake */
-    LISTENER_HANDSHAKES_MIN = 64   /* least bound on those that are not done */
+    LISTENER_HANDSHAKES_MIN = 64   /* the lowest limit for incomplete handshakes */
 };
 
 struct listener_options {
     const char *host; /* name or address to listen on */
-    uint16_t port;    /* 0: any, see listener_port() */
+    uint16_t port;    /* 0 selects a free port: see listener_port() */
     unsigned max_connections;
-    uint64_t receive_ms; /* for a request to arrive, or for a client to authenticate */
-    uint64_t send_ms;    /* for the client to take something of the replies that wait */
-    uint64_t idle_ms;    /* between requests, 0: any time */
-    /* NULL: no TLS. They stay the caller's, who keeps them until listener_set_tls(). */
+    uint64_t receive_ms; /* the timeout for receiving a request, and for authentication */
+    uint64_t send_ms;    /* the timeout for a client that reads none of its replies */
+    uint64_t idle_ms;    /* the timeout between requests, or 0 for none */
+    /* NULL disables TLS. The keys are borrowed until listener_set_tls() replaces them. */
     const struct tls_keys *tls;
     bool tls_required;       /* plaintext is refused */
-    unsigned max_handshakes; /* TLS handshakes not done; beyond it the oldest is closed */
-    uint64_t handshake_ms;   /* LISTENER_HANDSHAKE_MS */
+    unsigned max_handshakes; /* With more incomplete handshakes, the oldest is closed. */
+    uint64_t handshake_ms;   /* normally LISTENER_HANDSHAKE_MS */
 };
 
-/* Binds and listens; resolves `host` while the node starts, so it may block. `sessions` must
- * outlive the listener and all operations. On error *listener is NULL and nothing is left on the
- * loop after its next iteration; the message names address and reason. */
+/* Binds and listens. Resolving `host` may block, so call this during startup. `sessions` must
+ * outlive the listener and all operations. On failure, *listener is NULL, and no handle remains
+ * after the next loop iteration. */
 enum error_code listener_open(struct listener **listener, struct uv_loop_s *loop,
                               const struct listener_options *options, struct session_host *sessions,
                               struct error *error);
 
-/* New connections use these keys from now on; those that are there keep theirs. Only where there
- * were keys before. */
+/* Replaces the keys for new connections. TLS must already be enabled. */
 void listener_set_tls(struct listener *listener, const struct tls_keys *keys);
 
 /* Counts a session without a socket against max_connections. Returns false at the limit. The
@@ -62,12 +57,11 @@ void listener_set_tls(struct listener *listener, const struct tls_keys *keys);
 bool listener_reserve(struct listener *listener, const char *peer);
 void listener_release(struct listener *listener);
 
-/* The port it listens on. */
 uint16_t listener_port(const struct listener *listener);
 unsigned listener_connections(const struct listener *listener);
 
-/* Stops listening and taking commands; replies of operations under way still go out for up to
- * `grace_ms`, then every connection is closed. `closed` runs when nothing of it is left on the
- * loop; the listener is freed after it returns. A second call is not allowed. */
+/* Stops accepting connections and commands. Replies to operations in flight are sent for up to
+ * `grace_ms`, and then all connections are closed. `closed` runs once all handles are closed, and
+ * the listener is freed after it returns. Call this only once. */
 void listener_close(struct listener *listener, uint64_t grace_ms, void (*closed)(void *data),
                     void *data);

@@ -19,18 +19,18 @@ struct listener {
     uv_idle_t idle; /* active while connections are marked: keeps the loop from sleeping */
     uv_timer_t scan;
     struct list_node connections;
-    struct list_node marked;  /* connections with output to send or commands to go on with */
+    struct list_node marked;  /* connections with output to send or commands to resume */
     struct list_node shaking; /* connections without a finished TLS handshake, oldest first */
     unsigned n_shaking;
     unsigned shakes_left;   /* in this iteration */
-    uint64_t turn_bytes;    /* read in it */
+    uint64_t turn_bytes;    /* bytes read in this iteration */
     unsigned n_connections; /* until their handle is closed */
     uint64_t tls_complained_ms;
     uint8_t *tls_input; /* what libuv reads before it is fed to a stream; TLS_FEED_MAX bytes */
 
     bool closing;
     uint64_t close_at_ms; /* end of the grace period */
-    unsigned n_handles;   /* of this struct, not yet closed, and its acceptor */
+    unsigned n_handles;   /* the open handles of this struct, plus the acceptor */
     void (*closed)(void *data);
     void *closed_data;
 };
@@ -38,31 +38,31 @@ struct listener {
 struct connection {
     struct listener *listener;
     struct list_node link;
-    struct list_node mark; /* in listener->marked, or alone */
+    struct list_node mark; /* in listener->marked, or unlinked */
     uv_tcp_t tcp;
     struct session *session;
     struct output sending; /* taken from the session, not yet accepted by the kernel */
-    size_t sending_size;   /* bytes of it that the write request under way covers */
+    size_t sending_size;   /* the bytes of `sending` in the current write request */
     uv_write_t write;
     bool is_writing;
     bool is_reading; /* the session wants input */
-    bool is_watched; /* libuv tells when there is some */
+    bool is_watched; /* libuv is polling the socket for input */
     bool is_closing;
 
-    bool is_known;          /* its first byte told whether it speaks TLS */
-    bool has_ended;         /* the session knows that no more comes */
-    struct tls_stream *tls; /* NULL: plaintext */
-    struct buffer flying;   /* encrypted form of sending_size bytes, and what TLS itself says */
-    struct list_node shake; /* in listener->shaking, or alone */
+    bool is_known;          /* the first byte has shown whether the client uses TLS */
+    bool has_ended;         /* the session has been notified of the end of the input */
+    struct tls_stream *tls; /* NULL for plaintext */
+    struct buffer flying;   /* `sending_size` encrypted bytes, and TLS control records */
+    struct list_node shake; /* in listener->handshakes, or unlinked */
     uint64_t shaking_since_ms;
 
     uint64_t input_ms;         /* of the last input */
-    uint64_t request_since_ms; /* a command is half received since, 0: none is; ... */
-    uint64_t request_bytes;    /* ... so much has come since ... */
-    uint64_t request_number;   /* ... and so many had come before it */
-    bool is_resting;           /* its session gave memory back, and has had no input since */
-    uint64_t sent_ms;          /* sending began or got on */
-    size_t write_queue_size;   /* libuv's, when last looked at */
+    uint64_t request_since_ms; /* when the current partial command began, or 0 */
+    uint64_t request_bytes;    /* the bytes received since then */
+    uint64_t request_number;   /* the number of commands before it */
+    bool is_resting;           /* the session has freed its buffers since the last input */
+    uint64_t sent_ms;          /* when sending last began or made progress */
+    size_t write_queue_size;   /* the size of libuv's queue at the last check */
 };
 
 /* Nothing to do: an active idle handle alone keeps the loop from sleeping. */
@@ -76,35 +76,34 @@ void connection_set_shaking(struct connection *connection, bool is_shaking);
 
 void connection_close(struct connection *connection);
 
-/* Encrypted input waits here for the session, or for its turn to go on with the handshake. */
+/* Whether buffered TLS input is waiting to be decrypted or to advance the handshake. */
 bool connection_has_tls_work(const struct connection *connection);
 
 /* Reads from the socket while the session wants input, and not otherwise. */
 void connection_update_reading(struct connection *connection);
 
-/* A line about a connection that is closed over TLS: anybody can provoke these, so not many. */
+/* Counts and logs a TLS failure. The log is rate-limited, because any client can cause these. */
 void connection_say_insecure(struct connection *connection, const char *reason);
 
-/* What TLS still has to say before the socket is closed: an alert, or that nothing follows. As far
- * as the kernel takes it at once. */
+/* Sends a final TLS alert or close_notify, as far as that is possible without blocking. */
 void connection_say_goodbye(struct connection *connection);
 
-/* Decrypts into the session as much as it wants. False when the connection was closed. */
+/* Decrypts as much input as the session accepts. Returns false if the connection was closed. */
 bool connection_decrypt(struct connection *connection);
 
-/* Half-open handshakes are bounded: the oldest, which had most time, goes first. */
+/* Closes the oldest incomplete handshakes while there are too many. */
 void listener_limit_shaking(struct listener *listener);
 
-/* Its turn to go on with the TLS handshake. False when the connection was closed. */
+/* Advances the TLS handshake. Returns false if the connection was closed. */
 bool connection_shake(struct connection *connection);
 
-/* Sends what there is: at once as far as the kernel takes it, the rest when it can. False when the
- * connection broke. */
+/* Sends the pending output, and queues what the kernel does not accept immediately. Returns false
+ * if the connection has failed. */
 bool connection_send(struct connection *connection);
 
-/* Closes a connection whose client has left it hanging for too long. */
+/* Closes the connection if one of its timeouts has expired. */
 void connection_check_time(struct connection *connection, uint64_t now_ms);
 
-/* Goes on with closing when the last connection has gone. What is still outstanding: connections,
- * then the handles that serve them. */
+/* Advances the shutdown, which waits first for the connections and then for the listener's
+ * handles. */
 void listener_maybe_closed(struct listener *listener);

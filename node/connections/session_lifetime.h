@@ -6,10 +6,9 @@
 void session_host_init(struct session_host *host, const struct session_limits *limits,
                        const struct session_port *port);
 
-/* `wake` is called, never from within another call on this session, when an operation completed:
- * there may be output, or session_resume() has work. `peer` and `local` are addresses for humans.
- */
+/* `wake` is called when the session may have output or work for session_resume(), but never from
+ * within another call on the same session. `peer` and `local` are printable addresses. */
 struct session *session_new(struct session_host *host, const char *peer, const char *local,
                             void (*wake)(void *data), void *data);
-/* Operations under way complete into nothing. */
+/* The results of operations in flight are discarded. */
 void session_free(struct session *session);

@@ -1,9 +1,7 @@
-/* The bounds that a node's clients may run into, how often they did, and when to say so: a line
- * when one is first reached, and not before BOUNDS_SAY_AGAIN_MS another about the same one.
+/* Counts how often clients reach each limit, and rate-limits the log messages about it.
  *
- * Names are labels of /metrics and fields of INFO, and stable: docs/configuration.md lists them.
- *
- * Pure. Threads: the loop thread. */
+ * The names are stable, because they appear in /metrics and INFO (docs/configuration.md). Event
+ * loop only. */
 #pragma once
 
 #include <stdbool.h>
@@ -11,16 +9,16 @@
 
 enum bound {
     BOUND_CONNECTIONS,         /* max_connections: the connection was refused */
-    BOUND_PROJECT_CONNECTIONS, /* max_connections_per_project: the command was */
-    BOUND_REQUEST_RATE,        /* requests_per_second: the command was */
-    BOUND_REQUEST_SIZE,        /* max_value: the command was */
-    BOUND_INPUT,               /* half-received commands of all clients: closed */
+    BOUND_PROJECT_CONNECTIONS, /* max_connections_per_project: the command was refused */
+    BOUND_REQUEST_RATE,        /* requests_per_second: the command was refused */
+    BOUND_REQUEST_SIZE,        /* max_value: the command was refused */
+    BOUND_INPUT,               /* memory for partial commands: the connection was closed */
     BOUND_INFLIGHT,            /* max_memory_inflight: the command was refused */
-    BOUND_MEMORY,              /* max_memory: the command was, or a large half-received one */
-    BOUND_IDLE,                /* idle_timeout_ms: closed */
-    BOUND_RECEIVE,             /* receive_timeout_ms: closed */
-    BOUND_SEND,                /* send_timeout_ms: closed */
-    BOUND_DESCRIPTORS,         /* the process has no more of them: the connection was closed */
+    BOUND_MEMORY,              /* max_memory: a command or large partial command was refused */
+    BOUND_IDLE,                /* idle_timeout_ms: the connection was closed */
+    BOUND_RECEIVE,             /* receive_timeout_ms: the connection was closed */
+    BOUND_SEND,                /* send_timeout_ms: the connection was closed */
+    BOUND_DESCRIPTORS,         /* no free file descriptors: new connections had to wait */
     BOUND_OUTPUT, /* a project's unsent replies: a read waited, or a connection was closed */
     BOUNDS
 };
@@ -29,11 +27,11 @@ enum { BOUNDS_SAY_AGAIN_MS = 10000 };
 
 struct bounds {
     uint64_t reached[BOUNDS];
-    uint64_t said_ms[BOUNDS]; /* 0: never */
+    uint64_t said_ms[BOUNDS]; /* 0 if never */
 };
 
-/* Never NULL: "connections", "request_rate" and so on. */
+/* Returns a name such as "connections" or "request_rate". */
 const char *bound_name(enum bound bound);
 
-/* Counts `times`. True when a line is due. */
+/* Adds `times` to the counter. Returns true if a log message is due. */
 bool bounds_note(struct bounds *bounds, enum bound bound, uint64_t times, uint64_t now_ms);

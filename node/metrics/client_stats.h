@@ -4,16 +4,16 @@
 #include <stdint.h>
 
 struct session_stats {
-    uint64_t connections; /* sessions made so far */
-    uint64_t rejected;    /* connections refused for max_connections; counted by the shell */
+    uint64_t connections; /* sessions created */
+    uint64_t rejected;    /* connections refused because of max_connections */
     uint64_t commands;
     uint64_t errors; /* error replies */
     uint64_t bytes_in;
     uint64_t bytes_out;
-    uint64_t stalled;  /* closed in the middle of a command; counted by the shell */
-    uint64_t foreign;  /* closed at the first sign of HTTP or another protocol */
-    uint64_t insecure; /* closed over TLS: failed handshakes, plaintext; counted by the shell */
-    uint64_t bad_certificates; /* of these, clients without a good certificate; by the shell too */
+    uint64_t stalled;          /* connections closed by a receive or send timeout */
+    uint64_t foreign;          /* connections closed for using HTTP or another protocol */
+    uint64_t insecure;         /* connections closed for a TLS error or forbidden plaintext */
+    uint64_t bad_certificates; /* those among them without a valid client certificate */
 };
 
 enum login_kind { LOGIN_PROJECT, LOGIN_SERVICE, LOGIN_ADMIN, LOGIN_CERTIFICATE, LOGIN_NAMED };
@@ -22,12 +22,12 @@ enum { LOGIN_KINDS = 5 };
 enum login_outcome {
     LOGIN_GOOD,
     LOGIN_WRONG,
-    LOGIN_THROTTLED, /* refused unseen */
-    LOGIN_UNKNOWN    /* no answer: neither good nor wrong */
+    LOGIN_THROTTLED, /* refused without checking the secret */
+    LOGIN_UNKNOWN    /* the secret could not be checked */
 };
-enum { LOGIN_RESULTS = 3 }; /* those that are counted: all but LOGIN_UNKNOWN */
+enum { LOGIN_RESULTS = 3 }; /* LOGIN_UNKNOWN is not counted. */
 
-/* Since the process started. */
+/* Counters since the start of the process. */
 struct logins_stats {
     uint64_t counts[LOGIN_KINDS][LOGIN_RESULTS];
 };

@@ -15,11 +15,11 @@
 
 struct row;
 
-/* What /metrics tells of a figure where the shards are many. */
+/* How /metrics reports a per-shard value if there are many shards. */
 enum of_many {
-    NAMED, /* a series for each that is named, see find_named() */
-    MOST,  /* these, and the largest of all as shard="all" */
-    SUM    /* only their sum, as shard="all" */
+    NAMED, /* one series for each shard that select_shards() returns */
+    MOST,  /* those series, and the maximum as shard="all" */
+    SUM    /* only the sum, as shard="all" */
 };
 
 struct source {
@@ -27,19 +27,19 @@ struct source {
     const struct status *status;
     const struct metrics_process *process;
     struct buffer *out;
-    bool is_seconds; /* what the row tells, from milliseconds */
+    bool is_seconds; /* convert the value from milliseconds to seconds */
 };
 
 struct row {
-    const char *name;          /* in /metrics; NULL: INFO alone tells it */
-    enum info_section section; /* of INFO ... */
-    const char *word;          /* ... and the name there; NULL: its metric's without invokekv_ */
-    const char *labels;        /* names, separated by ", " */
+    const char *name; /* in /metrics, or NULL if the row appears only in INFO */
+    enum info_section section;
+    const char *word;   /* the name in INFO; the default is `name` without its prefix */
+    const char *labels; /* names, separated by ", " */
     const char *help;
     bool is_histogram;
     void (*write)(const struct source *source, const struct row *row);
-    size_t offset; /* of a number, in the struct that `write` looks at ... */
-    size_t size;   /* ... which has so many bytes */
+    size_t offset; /* of the value in the struct that `write` reads */
+    size_t size;   /* of the value, in bytes */
     enum of_many many;
 };
 
@@ -193,7 +193,7 @@ static void write_logins(const struct source *source, const struct row *row) {
         [LOGIN_GOOD] = "good", [LOGIN_WRONG] = "wrong", [LOGIN_THROTTLED] = "throttled"};
     for (unsigned i = 0; i < LOGIN_KINDS; i++) {
         for (unsigned k = 0; k < LOGIN_RESULTS; k++) {
-            /* Certificates: those that are good are not counted, and none is throttled. */
+            /* Valid certificates are not counted, and certificates are never throttled. */
             if (i != LOGIN_CERTIFICATE || k == LOGIN_WRONG) {
                 buffer_printf(source->out, "%s{as=\"%s\",result=\"%s\"} %" PRIu64 "\n", row->name,
                               kinds[i], results[k], source->status->logins.counts[i][k]);
@@ -255,7 +255,8 @@ static void write_shards_ready(const struct source *source, const struct row *ro
     }
 }
 
-/* Entries that the leader does not know the node to have, also if it is no member yet. */
+/* Returns the number of entries that the node has not acknowledged, even if it is not a member
+ * yet. */
 static uint64_t lag_of(const struct status_shard *shard, uint64_t node) {
     uint64_t match = 0;
     for (unsigned i = 0; i < shard->n_members; i++) {
@@ -264,7 +265,7 @@ static uint64_t lag_of(const struct status_shard *shard, uint64_t node) {
     return shard->last > match ? shard->last - match : 0;
 }
 
-/* Where shards are placed, most nodes are never to have this one. */
+/* With replica placement, most nodes are not meant to have the shard. */
 static bool is_to_follow(const struct status *status, const struct status_shard *shard,
                          uint64_t node) {
     bool has_it = status->replicas == 0;
@@ -328,8 +329,9 @@ static void write_results(const struct source *source, const struct row *row) {
     }
 }
 
-/* What the cluster could not serve, by the answer. Each is there from the start: a rate sees no
- * series begin. Logins count elsewhere, with those refused for too many failures. */
+/* Counts the requests that the cluster could not serve, by error. Every series exists from the
+ * start, because rate() misses the first increment of a new one. Logins, including throttled ones,
+ * have their own metric. */
 static void write_unserved(const struct source *source, const struct row *row) {
     for (unsigned i = 0; i < REQUESTS_UNSERVED; i++) {
         const char *name;
@@ -338,7 +340,7 @@ static void write_unserved(const struct source *source, const struct row *row) {
     }
 }
 
-/* `label`: as it stands before the bucket's bound, with its comma, or empty. */
+/* `label` is a name="value" pair, or empty. */
 static void put_histogram(struct buffer *out, const char *name, const char *label,
                           const struct histogram *histogram) {
     uint64_t count = 0;
@@ -410,7 +412,7 @@ static const char *type_of(const struct row *row) {
     return row->is_histogram ? "histogram" : counts ? "counter" : "gauge";
 }
 
-enum { NAMED_MAX = 32, NAMED_LAG = 1000 /* entries: more than are on their way at full speed */ };
+enum { NAMED_MAX = 32, NAMED_LAG = 1000 /* more entries than are in flight under full load */ };
 
 static bool is_leaderless(const struct status_shard *shard) {
     return shard->leader == 0;
@@ -433,7 +435,8 @@ static void name_those(const struct status *status, bool (*is)(const struct stat
     }
 }
 
-/* Of many: shard 0, which tells what this node is, and then the worst first. */
+/* Returns the shards that get their own series. If there are many, these are shard 0, which shows
+ * the node's role, and the shards with the worst problems. */
 static struct shard_set find_named(const struct status *status) {
     if (!status_has_many_shards(status)) {
         return shard_set_all(status->n_shards);
@@ -485,7 +488,7 @@ void metrics_write_info(const struct status *status, enum info_section section,
         if (row->write == write_node && row->section == section) {
             uint64_t value = field(status, row);
             bool is_seconds = row->name != NULL && strstr(row->name, "_seconds") != NULL;
-            /* Rounded up: of ages 0 says that there is none. */
+            /* The value is rounded up, because an age of 0 means "none". */
             put_field(out, row, ':', is_seconds ? (value + 999) / 1000 : value);
             buffer_put_text(out, "\r\n");
         }

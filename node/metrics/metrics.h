@@ -1,7 +1,5 @@
-/* The figures of a node for programs that watch it: /metrics, in Prometheus' exposition format, and
- * what is a number in INFO. Both walk the table, figures.def.
- *
- * Pure. */
+/* Renders the metrics in figures.def for INFO, and in the Prometheus exposition format for
+ * /metrics. All functions are pure. */
 #pragma once
 
 #include <stdint.h>
@@ -9,12 +7,12 @@
 #include "base/bytes.h"
 #include "node/metrics/status.h"
 
-/* Figures of the process, which need no help of the loop thread. */
+/* Process metrics, which can be collected without the event loop. */
 struct metrics_process {
     const char *build_id;
-    uint64_t age_ms;          /* of the struct status, when it is rendered */
-    uint64_t heap_bytes;      /* given out by malloc */
-    uint64_t heap_free_bytes; /* held by malloc and not given out */
+    uint64_t age_ms;          /* the age of the status that is being rendered */
+    uint64_t heap_bytes;      /* allocated */
+    uint64_t heap_free_bytes; /* free, but retained by the allocator */
     uint64_t cpu_ms;
     uint64_t start_ms; /* since the Unix epoch */
     uint64_t open_files;
@@ -23,22 +21,22 @@ struct metrics_process {
 
 enum info_section {
     SECTION_NONE,
-    SECTION_FIGURES, /* what has no place elsewhere */
+    SECTION_FIGURES, /* metrics that belong to no other section */
     SECTION_SERVER,
     SECTION_CLIENTS,
     SECTION_MEMORY,
     SECTION_PERSISTENCE,
     SECTION_STATS,
     SECTION_CLUSTER,
-    SECTION_SHARDS /* a line for each */
+    SECTION_SHARDS /* one line per shard */
 };
 
 /* Appends the lines of a section. */
 void metrics_write_info(const struct status *status, enum info_section section, struct buffer *out);
-/* Appends ",name=number" for each figure that INFO tells of a shard. */
+/* Appends ",name=number" for each of the shard's metrics in INFO. */
 void metrics_write_shard_info(const struct status_shard *shard, struct buffer *out);
 
-/* Appends all families, each with its HELP and TYPE line also where it has no sample. */
+/* Appends all metric families. A family without samples still has its HELP and TYPE lines. */
 void metrics_render(const struct status *status, const struct metrics_process *process,
                     struct buffer *out);
 /* Appends the table of docs/metrics.md: a row for each family. */

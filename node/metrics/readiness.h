@@ -1,5 +1,5 @@
-/* Whether a node is fit to be sent clients, and if not why, in words and as JSON: what /readyz
- * says. Pure. */
+/* Decides whether a node is ready for clients, and renders the reasons for /readyz as text or JSON.
+ * All functions are pure. */
 #pragma once
 
 #include <stdbool.h>

@@ -1,11 +1,9 @@
-/* What a node tells of itself: INFO (commands/admin/info.c), /metrics (metrics.c) and the reports
- * that nodes send to each other (telemetry/health.c) walk the table of its figures, figures.def;
- * CLUSTER MEMBERS and its like (commands/admin/cluster.c, topology.c) and /readyz (readiness.c) are
- * other words for this struct. node/server/status.c gathers it; what is counted in it at once says
- * so, and node/telemetry/collector.c adds twice a second what takes longer.
+/* A node's status, which is the source for INFO, /metrics, /readyz, CLUSTER MEMBERS and the reports
+ * that nodes exchange. figures.def declares most of its numeric fields.
  *
- * Plain data but for `shards`: see status_copy(). Times are
- * milliseconds, sizes are bytes. */
+ * node/server/status.c fills it on demand, and node/telemetry/collector.c adds the expensive parts
+ * twice a second. It is plain data except for `shards`: see status_copy(). Times are in
+ * milliseconds, and sizes are in bytes. */
 #pragma once
 
 #include <stdbool.h>
@@ -37,11 +35,11 @@ struct status_node {
     bool is_leaving;  /* it is being removed, or is not a member */
     bool is_draining; /* its replicas must move away, after a drain or before a removal */
     bool connected;   /* the link to it is up; true for this node itself */
-    bool is_blank;    /* as it said, its data directory was never part of a cluster */
-    char release[PEER_RELEASE_SIZE]; /* empty: not known */
-    uint64_t queued_bytes;           /* wait to be sent to it */
-    /* Where it serves HTTP to those who reach this node, such as https://10.0.0.1:7301; empty: it
-     * does not, or that is not known. */
+    bool is_blank;    /* the node reports that its data directory was never part of a cluster */
+    char release[PEER_RELEASE_SIZE]; /* empty if unknown */
+    uint64_t queued_bytes;           /* in the send queue for this peer */
+    /* The node's HTTP URL for clients of this node, such as https://10.0.0.1:7301. It is empty if
+     * HTTP is off or the URL is unknown. */
     char console[STATUS_CONSOLE_SIZE];
 };
 
@@ -58,21 +56,22 @@ const char *status_role_name(enum status_role role);
 
 enum shard_fault {
     SHARD_FINE,
-    SHARD_NO_LEADER,  /* this replica knows none: an election, or it is cut from the majority */
-    SHARD_INSTALLING, /* it is about to be replaced by the leader's database */
+    SHARD_NO_LEADER,  /* An election is running, or this node cannot reach a quorum. */
+    SHARD_INSTALLING, /* A snapshot is replacing the replica's state. */
     SHARD_QUARANTINED,
-    SHARD_BEHIND /* its state is older than STATUS_STALE_MS */
+    SHARD_BEHIND /* The replica's state is older than STATUS_STALE_MS. */
 };
 enum { STATUS_STALE_MS = 10000 };
-/* So long a shard that a split has made may lack its state or a leader, and nothing is wrong. */
+/* For this long after a split, it is normal for the child to lack its state or a leader. */
 enum { STATUS_YOUNG_MS = 5000 };
 
 struct status_member {
     uint32_t id;
     bool is_voter;
     bool is_reader;
-    bool is_spare;  /* of shard 0, where others vote: it has a copy as every node */
-    uint64_t match; /* it has the log up to here; of others the leader knows, else 0 */
+    bool is_spare; /* a permanent non-voting replica of shard 0, which every node stores */
+    /* The last index that the member has stored; 0 for peers unless this node leads. */
+    uint64_t match;
 };
 
 struct status_shard {
@@ -81,57 +80,58 @@ struct status_shard {
 
     enum status_role role;
     uint64_t successor; /* the target of a leadership transfer in progress, or 0 */
-    bool is_changing;   /* its members are */
-    uint64_t born_ms;   /* when the node learnt of the split that made it; 0: before its start */
+    bool is_changing;   /* a membership change is in progress */
+    uint64_t born_ms;   /* when the node learned of the shard's split; 0 if before startup */
 
     enum shard_fault fault;
     /* The shard has a leader, but this node cannot reach it or does not count towards its quorum.
      */
     bool is_excluded;
-    bool has_staleness;      /* false: this replica never held all that was committed ... */
-    uint64_t staleness_ms;   /* ... for as long as the process runs */
-    bool knows_time;         /* false: no leader has told it yet ... */
-    int64_t clock_offset_ms; /* ... cluster time less wall time */
+    bool has_staleness;      /* the replica has been up to date at least once since startup */
+    uint64_t staleness_ms;   /* the time since then, or else since startup */
+    bool knows_time;         /* see shard_knows_time() */
+    int64_t clock_offset_ms; /* cluster time minus wall time */
     struct machine_state state;
     struct shard_stats stats;
     struct snapshot_progress snapshot;
 
-    /* Of the leader, as of the newest walk through the projects: notices.c. */
+    /* Set only on the leader, from its latest scan of the projects. */
     bool has_projects;
     uint64_t projects;
     uint64_t projects_near_quota;
 
     unsigned n_members;
-    struct status_member members[LIMIT_NODES]; /* last: those that are not used are not copied */
+    /* Must be last, because unused ones are not copied. */
+    struct status_member members[LIMIT_NODES];
 };
 
 struct status {
 #define FIGURE(type, member, ...) type member;
 #include "node/metrics/figures.def"
 
-    uint64_t taken_ms; /* monotonic; 0: never */
+    uint64_t taken_ms; /* the monotonic time of collection, or 0 */
     char cluster[CONFIG_NAME_SIZE];
-    char zone[CONFIG_NAME_SIZE]; /* empty: none */
-    uint64_t cluster_id;         /* 0: the data directory was never part of a cluster */
+    char zone[CONFIG_NAME_SIZE]; /* may be empty */
+    uint64_t cluster_id;         /* 0 if the data directory was never part of a cluster */
     uint32_t node_id;
     uint16_t port;          /* for clients */
-    int64_t level_rises_ms; /* until the newest level is used; -1: it is, or not by itself */
+    int64_t level_rises_ms; /* the time until the upgrade is finalized automatically, or -1 */
     bool is_bootstrapping;  /* a new cluster is still enabling its feature level */
     bool is_level_unsure;   /* `level` is that of a replica which has yet to catch up */
-    char order[STATUS_CHANGE_SIZE]; /* what is to become of a member, such as "add 4", or empty */
+    char order[STATUS_CHANGE_SIZE]; /* the pending membership change, such as "add 4", or empty */
 
-    bool is_stopping; /* leaderships are handed over */
+    bool is_stopping; /* the node is transferring its leaderships before a shutdown */
     bool is_joining;  /* other nodes have not accepted it yet */
-    bool is_unadded;  /* it is no member of the cluster (yet) */
+    bool is_unadded;  /* the node is not a member of the cluster */
     bool disk_is_low; /* writes are refused */
-    /* What a peer said when it refused this node; only where that may be why something is missing,
-     * else empty. */
+    /* A peer's reason for refusing this node. It is empty unless it may explain a current
+     * problem. */
     char refusal[STATUS_REFUSAL_SIZE];
 
     struct session_stats clients;
     struct bounds bounds;
     struct logins_stats logins;
-    struct requests requests; /* counted here */
+    struct requests requests; /* sessions update these counters directly */
     struct router_stats routed;
     struct memory_ceiling memory;
     struct log_stats log;
@@ -139,14 +139,15 @@ struct status {
     unsigned n_nodes;
     struct status_node nodes[LIMIT_NODES];
     unsigned n_shards;
-    struct status_shard *shards; /* so many, owned by whoever has the struct */
-    struct machine_top top;      /* projects of the shards that this node leads; notices.c */
+    struct status_shard *shards; /* belongs to the owner of this struct */
+    struct machine_top top;      /* the largest projects in the shards that this node leads */
 };
 
-/* `to` is zeroed or an earlier copy; mem_free() its `shards` in the end. */
+/* `to` must be zero-initialized or an earlier copy. The caller frees its `shards` with
+ * mem_free(). */
 void status_copy(struct status *to, const struct status *from);
 
-/* So many that people are told sums, and of those that need a look. */
+/* With many shards, reports show totals, and list only the shards that need attention. */
 static inline bool status_has_many_shards(const struct status *status) {
     return status->n_shards > LIMIT_FEW_SHARDS;
 }

@@ -47,7 +47,7 @@ static void fall_to(struct cluster_time *clock, uint64_t time_ms, uint64_t now_m
     clock->base_mono = now_ms;
 }
 
-/* Only whole milliseconds, so that none are lost however often the leader tells the time. */
+/* Waits until a whole millisecond is due, so that frequent messages do not round the decay away. */
 static void leak(struct cluster_time *clock, uint64_t now_ms) {
     uint64_t passed_ms = now_ms > clock->base_mono ? now_ms - clock->base_mono : 0;
     uint64_t counted_ms = passed_ms < CLUSTER_TIME_SILENCE_MS ? passed_ms : CLUSTER_TIME_SILENCE_MS;
@@ -94,8 +94,7 @@ void cluster_time_sample(struct cluster_time *clock, const struct cluster_time_s
     }
 }
 
-/* Lower median: with two answers that differ, the smaller, so that one clock that is ahead cannot
- * kill keys. */
+/* Returns the lower median, so that one fast clock out of two cannot expire keys. */
 static uint64_t median_wall(const struct cluster_time *clock) {
     uint64_t walls[LIMIT_NODES] = {0};
     ASSERT(clock->n_samples > 0);

@@ -198,7 +198,7 @@ void shard_on_group(struct shard *shard, const struct group_event *event) {
 bool shard_take(struct shard *shard, struct shard_event *event) {
     struct list_node *first = list_first(&shard->events->applied);
     *event = (struct shard_event){0};
-    if (shard->events->installed.index > 0) { /* before what was applied behind it */
+    if (shard->events->installed.index > 0) { /* A snapshot precedes the entries after it. */
         *event = shard->events->installed;
         shard->events->installed.index = 0;
     } else if (first != NULL) {
@@ -228,7 +228,7 @@ void shard_tick(struct shard *shard, uint64_t now_ms) {
     shard_lead_tick(shard, now_ms);
     shard_expire(shard, now_ms);
     shard_flush_due(shard, now_ms);
-    if (shard->state.applied_index > 0) { /* else there may be no machine */
+    if (shard->state.applied_index > 0) { /* An empty replica may have no state machine. */
         shard_compaction_due(shard, now_ms);
     }
     shard_drop_old_spares(shard, now_ms);

@@ -17,65 +17,67 @@ struct shard_port {
     void *data;
     uint64_t (*now_ms)(void *data);  /* monotonic */
     uint64_t (*wall_ms)(void *data); /* since the Unix epoch */
-    /* Starts streaming the file of a snapshot and takes it over; false when that is not possible
-     * now. */
+    /* Starts streaming a snapshot, and takes ownership of its file. Returns false if that is not
+     * possible now. */
     bool (*send_snapshot)(void *data, unsigned shard, uint64_t to, const struct snapshot_info *info,
                           struct snapshot_file *file);
-    /* Closes one that is not sent. */
+    /* Closes a snapshot that will not be sent. */
     void (*drop_snapshot)(void *data, struct snapshot_file *file);
-    /* What a snapshot may take of the disk. */
+    /* Returns the disk space that a snapshot may use. */
     uint64_t (*room_bytes)(void *data);
-    /* Removes a received file that is not wanted, and what was unpacked of it. */
+    /* Removes an unwanted file and everything that was unpacked from it. */
     void (*discard)(void *data, const char *path);
-    /* Where the database of the child is to be, which this entry SPLIT makes, for mem_free(); NULL:
-     * this node wants none from here. `config` is the one that the child begins with. */
+    /* Returns the database path for the child of a SPLIT entry, which the caller frees. Returns
+     * NULL if this replica should not create the child. `config` is the child's initial
+     * membership. */
     char *(*child_path)(void *data, struct slice entry, struct slice config);
-    /* Clients are about to wait for a split, which compactions would make longer. */
+    /* Whether a split is imminent. Compactions would prolong the pause that it causes. */
     bool (*splits_soon)(void *data);
     /* Whether a new leader may start to serve: see fences_allow_leading(). */
     bool (*may_lead)(void *data);
 };
 
-/* What happened to a shard and concerns others. */
+/* The events that a replica reports to other modules. */
 enum shard_event_kind {
-    SHARD_APPLIED,      /* entries: see the fields below */
-    SHARD_ROLE_CHANGED, /* role, leader, term or readiness */
-    SHARD_READS_MOVED   /* more reads are confirmed, or the applied index moved on */
+    SHARD_APPLIED,      /* Entries were applied. */
+    SHARD_ROLE_CHANGED, /* The role, leader, term or readiness has changed. */
+    SHARD_READS_MOVED   /* More reads are confirmed, or the applied index has advanced. */
 };
 
 struct shard_event {
     enum shard_event_kind kind;
-    /* With the results, the digest and the events in `job`, everything up to `index`, whose entry
-     * has `term`, is settled. NULL: a snapshot was installed, and the results of some entries are
-     * unknown. The taker frees the job. */
+    /* The results, digest and change events of the entries up to `index` and `term`. The receiver
+     * frees the job. It is NULL after a snapshot was installed, which leaves some results
+     * unknown. */
     struct job *job;
     uint64_t index;
     uint64_t term;
-    /* This node has ceased to lead since the last such event, though it may lead again. */
+    /* This node has lost the leadership since the previous event, although it may have regained
+     * it. */
     bool lead_was_lost;
 };
 
-/* What the shards of a node have not flushed, and would apply again after a crash. One for all of
- * them, which share processors and disk in a restart. */
+/* The unflushed work that a node would have to replay after a crash. All shards share this budget,
+ * because they share the CPU and the disk during a restart. */
 struct shard_replay {
-    unsigned shards;       /* that the node has replicas of, 1 at least */
+    unsigned shards;       /* the number of local replicas, at least 1 */
     uint64_t us;           /* the sum of their machine_state.replay_us */
-    uint64_t change_us;    /* and of their change_us */
-    uint64_t most_us;      /* stays below this: shards flush in time */
-    uint64_t log_bytes;    /* the sum of their bytes_since_cut */
-    uint64_t missed_bytes; /* and of theirs */
-    /* Entries that they have applied, which compactions keep up with. */
+    uint64_t change_us;    /* the sum of their machine_state.change_us */
+    uint64_t most_us;      /* Shards flush to keep the replay time below this limit. */
+    uint64_t log_bytes;    /* the sum of their shard_untruncated_bytes() */
+    uint64_t missed_bytes; /* the size of the entries retained for unreachable followers */
+    /* The rate of applied entries, which compaction has to keep up with. */
     struct {
-        uint64_t bytes_per_s; /* until ... */
-        uint64_t since_ms;    /* ... this time, after which there were ... */
-        uint64_t bytes;       /* ... these */
+        uint64_t bytes_per_s; /* in the previous sampling period */
+        uint64_t since_ms;    /* the start of the current period */
+        uint64_t bytes;       /* in the current period */
     } inflow;
 };
 
 enum { SHARD_REPLAY_MOST_US = 3000000 };
 
-/* Entries that all shards of a node may have before their logs are cut: more than eight of them
- * share what eight have. */
+/* Returns the bytes of entries that all shards together may accumulate before their logs are
+ * truncated. The budget stops growing at eight shards. */
 static inline uint64_t shard_log_budget(const struct shard_replay *replay,
                                         uint64_t snapshot_log_bytes) {
     enum { FEW_SHARDS = 8 };
@@ -88,25 +90,25 @@ struct shard_options {
     uint64_t boot;
     struct log *log;
     struct group *group;
-    struct workers *workers; /* run its state machine's jobs */
+    struct workers *workers; /* the threads that run state machine jobs */
     struct shard_port port;
     struct shard_replay *replay;
-    struct shard_set *with_events; /* has it whenever shard_take() would find one */
-    uint64_t snapshot_log_bytes;   /* of entries to cut after, and what others leave */
+    struct shard_set *with_events; /* contains this shard while it has events for shard_take() */
+    uint64_t snapshot_log_bytes;   /* a shard's share of shard_log_budget() */
     unsigned trailing_entries;
-    uint64_t catch_up_log;    /* the most of replay->missed_bytes */
+    uint64_t catch_up_log;    /* the limit for replay->missed_bytes */
     uint64_t quarantine_size; /* The files of a larger replica are not kept after a rebuild. */
-    unsigned tick_ms;         /* least time between two expiry ticks */
-    size_t feed_bytes;        /* of events that a job may hand over, 0: none are wanted */
+    unsigned tick_ms;         /* the minimum interval between expiry ticks */
+    size_t feed_bytes;        /* the limit for one job's change events; 0 disables them */
 };
 
-/* Since the start of the process. */
+/* Counters since the start of the process. */
 struct shard_stats {
     uint64_t checkpoints; /* flushes that made entries durable */
     uint64_t checkpoint_ms;
     uint64_t snapshots_sent;
     uint64_t snapshots_installed;
-    uint64_t snapshots_failed; /* to be sent, or to be received */
+    uint64_t snapshots_failed; /* in either direction */
     uint64_t corruptions;      /* times that the replica was quarantined */
     uint64_t rebuilds;
 };
@@ -136,7 +138,7 @@ struct shard_recovery {
     uint64_t reached; /* the index of the point, once the recovery has finished */
 };
 
-/* Other modules may read the first group of fields, and write only where a comment says so. */
+/* Other modules may read the first group of fields. Only node/replica writes to this struct. */
 struct shard {
     struct shard_options options;
     struct group *group;
@@ -146,18 +148,17 @@ struct shard {
     struct buffer durable_config;
     struct machine_room room; /* as of the last flush or compaction */
     uint64_t settled;         /* The results of entries up to this index have been handed out. */
-    struct buffer new_slots;  /* machine_slots(), encoded, after a change; the owner empties it */
+    struct buffer new_slots;  /* see shard_take_new_slots() */
     struct shard_stats stats;
     bool stopped;      /* see shard_stop() */
     bool is_replacing; /* A snapshot, a split or a removal is replacing the state. */
-    bool is_placed;    /* Set by the owner if some nodes have no replica, so replicas can move. */
+    bool is_placed;    /* see shard_set_placed() */
     struct shard_recovery recovery;
     enum group_condition condition;
     bool is_last_resort; /* The replica is corrupt but serves, because no healthy one can lead. */
-    enum shard_repair repair; /* Set by the owner while the replica is quarantined. */
-    bool is_paused; /* Set by the owner to keep the replica from serving as a last resort. */
-    uint64_t
-        corrupt_source; /* the node whose snapshot has failed verification; the owner clears it */
+    enum shard_repair repair; /* meaningful only during a quarantine */
+    bool is_paused;           /* see shard_set_paused() */
+    uint64_t corrupt_source;  /* see shard_take_corrupt_source() */
 
     /* Shared by the parts of the replica. */
     bool is_short_of_room;
@@ -182,9 +183,8 @@ struct shard {
 
 void shard_init(struct shard *shard, const struct shard_options *options,
                 struct machine_state state);
-/* Begins nothing new for the state machine from now on; what is under way comes to its end. Before
- * the state machine threads are closed: the log's last completions still commit entries after it.
- */
+/* Stops submitting jobs, and lets those in flight finish. Call this before closing the workers,
+ * because the log's last completions can still commit entries afterwards. */
 void shard_stop(struct shard *shard);
 void shard_free(struct shard *shard);
 /* Sets whether the shard has replicas on only some nodes, so that they can move. */
@@ -192,21 +192,21 @@ void shard_set_placed(struct shard *shard, bool is_placed);
 /* Returns false unless the replica's slot map has changed since the previous call. */
 bool shard_take_new_slots(struct shard *shard, struct slot_map *slots);
 
-/* What happened to the shard's group. */
+/* Handles an event of the shard's Raft group. */
 void shard_on_group(struct shard *shard, const struct group_event *event);
 
-/* Takes the next event; false when there is none. At the end of each loop iteration. */
+/* Takes the next event, or returns false. Call this at the end of each loop iteration. */
 bool shard_take(struct shard *shard, struct shard_event *event);
 
-/* Time passed. */
 void shard_tick(struct shard *shard, uint64_t now_ms);
 
-/* True when this node leads the shard, has applied everything that earlier leaders committed and
- * may put times into batches, and its clock has passed what expired before it led. */
+/* Whether this node leads the shard and can serve it. The replica has then applied all entries of
+ * earlier leaders, has opened its clock, and has advanced it past the keys that expired before it
+ * led. */
 bool shard_is_ready(const struct shard *shard);
 /* Returns the term of this leadership, or 0 if this node does not lead. */
 uint64_t shard_lead_term(const struct shard *shard);
-/* Cluster time for the next batch. Only while shard_is_ready(). */
+/* Returns the estimate of cluster time. Client batches may use it only while shard_is_ready(). */
 uint64_t shard_time_ms(const struct shard *shard);
 /* Wall time (wall_time.h) minus cluster time. Returns 0 if the difference is negligible, if this
  * node does not lead, and below feature level 5. */
@@ -222,27 +222,27 @@ bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned
 void shard_await_clock(struct shard *shard, uint64_t time_ms);
 /* Whether full disks keep the leader from doing so. */
 bool shard_clock_lacks_space(const struct shard *shard);
-/* False just after a start: that time is what the database remembers. */
+/* Returns false just after a start, while the estimate is based only on the stored time. */
 bool shard_knows_time(const struct shard *shard);
-/* This replica's estimate, for probes. */
+/* Fills in this replica's clock for a Raft message. */
 void shard_clock(const struct shard *shard, struct group_clock *clock);
-/* Everything up to this index was handed to the state machine: a read job submitted now sees it. */
+/* Returns the last index that was passed to the state machine. A read job submitted now sees it. */
 uint64_t shard_enqueued(const struct shard *shard);
 
-/* The feature level that this node has proposed, while it may still come; 0: none. */
+/* Returns the feature level of this node's pending proposal, or 0. */
 unsigned shard_level_asked(const struct shard *shard);
-/* Proposes that the rules of this feature level hold from now on: all members must know them. Does
- * nothing while one is proposed. */
+/* Proposes a feature level, which all members must support. Does nothing while an earlier proposal
+ * is pending. */
 void shard_raise_level(struct shard *shard, unsigned level);
 
-/* The parent of a planned split opens its files for the child, unless it has or cannot now. */
+/* Prepares the file metadata for the child of a planned split, if that is needed and possible
+ * now. */
 void shard_open_spares(struct shard *shard);
-/* Proposes the planned split of this list, which the shard is the parent of, unless that has been
- * done and may still come. */
+/* Proposes the split of this shard that `slots` plans, unless a proposal is already pending. */
 void shard_propose_split(struct shard *shard, const struct slot_map *slots);
 bool shard_has_proposed_split(const struct shard *shard);
-/* For a replica that has nothing: takes up the state that its parent has made, and starts the group
- * with it. False: not now. */
+/* Lets an empty replica open the state that its parent has created, and starts its Raft group.
+ * Returns false if that is not possible now. */
 bool shard_take_birth(struct shard *shard, struct shard *parent);
 bool shard_is_making_child(const struct shard *shard);
 bool shard_is_being_born(const struct shard *shard);
@@ -256,29 +256,30 @@ bool shard_is_flushing(const struct shard *shard);
 /* Whether the last flush or compaction failed, usually for lack of disk space. */
 bool shard_cannot_write_files(const struct shard *shard);
 
-/* Tells whether this node's disk is nearly full: what the shard holds and does not need is given
- * back then, down to the log that slow followers may want. */
+/* While the disk is nearly full, the replica frees all the space that it can, including the entries
+ * that it retains for slow followers. */
 void shard_set_short_of_room(struct shard *shard, bool is_short);
 
-/* Bytes that it takes to keep the log behind this entry. */
+/* Estimates the bytes needed to retain the entries after `index`. */
 uint64_t shard_log_cost(const struct shard *shard, uint64_t index);
-/* The log keeps what is behind entry `archived` when it is cut, or need not do so any more. */
+/* Sets whether log truncation has to retain the entries after `archived`. */
 void shard_keep_for_archive(struct shard *shard, bool keeps, uint64_t archived);
 
-/* Cuts the log soon, because this shard keeps old segments alive. */
+/* Truncates the log soon. Call this if the shard prevents the removal of old segments. */
 void shard_want_cut(struct shard *shard);
 
-/* Makes a snapshot: `held` is told how that went, and when job->code is ERROR_NONE,
- * shard_unpin_backup() must follow. It may take job->snapshot_file over. False: not now. */
+/* Starts a snapshot for a backup, or returns false if that is not possible now. `on_pinned`
+ * receives the result, and may take ownership of job->snapshot_file. If job->code is ERROR_NONE,
+ * the caller must call shard_unpin_backup() later. */
 bool shard_pin_backup(struct shard *shard, bool wants_old_form,
                       void (*held)(void *data, struct job *job), void *data);
 void shard_unpin_backup(struct shard *shard);
 
-/* It has entries or a state. */
+/* Whether the replica has log entries or a state. */
 bool shard_has_anything(const struct shard *shard);
-/* Nothing is under way, and group_may_vacate(). */
+/* Whether the replica is idle and group_may_vacate() allows its removal. */
 bool shard_may_vacate(const struct shard *shard, struct log_position floor);
-/* Removes the log and the state: see group_vacate(). Some time later the group is started again. */
+/* Removes the log and the state (see group_vacate()), and then restarts the empty Raft group. */
 void shard_vacate(struct shard *shard, struct log_position floor);
 
 /* Corruption: see shard_quarantine.c. */
@@ -348,5 +349,5 @@ bool shard_accepts_snapshot(const struct shard *shard, const struct snapshot_inf
 void shard_on_snapshot_received(struct shard *shard, uint64_t from,
                                 const struct snapshot_info *info, const char *path);
 void shard_on_snapshot_sent(struct shard *shard, uint64_t to, enum error_code code);
-/* One did not arrive. */
+/* Counts a snapshot whose reception failed. */
 void shard_on_snapshot_lost(struct shard *shard);

@@ -7,7 +7,7 @@
 enum {
     APPLY_ENTRIES = 1024,      /* entries of one job */
     APPLY_BYTES = 64 << 10,    /* bytes of one job, unless a single entry is larger */
-    APPLY_BYTES_OUT = 32 << 20 /* bytes of all jobs under way */
+    APPLY_BYTES_OUT = 32 << 20 /* bytes of all jobs in flight */
 };
 
 enum { GATEWAYS = 4, GATEWAY_MS = 10000 };
@@ -95,7 +95,8 @@ static void apply_done(struct job *job) {
     shard_pump(shard);
 }
 
-/* Kept with what is applied: what the time is by this node's wall clock, once all were down. */
+/* The offset from this node's wall clock is stored with the state, so that cluster time can
+ * continue after the whole cluster was down. */
 static void tell_offset(const struct shard *shard, struct job *job) {
     uint64_t wall_ms = shard->options.port.wall_ms(shard->options.port.data);
     job->knows_time = shard_knows_time(shard);
@@ -164,12 +165,12 @@ static void submit_apply(struct shard *shard, struct job *job) {
     workers_submit(shard->options.workers, job);
 }
 
-/* It is a job of its own. */
+/* A SPLIT entry needs a job of its own. */
 static bool splits(const struct log_entry *entry) {
     return entry->kind == LOG_ENTRY_COMMAND && machine_entry_splits(payload_slice(entry->payload));
 }
 
-/* How many of these, from the next one on, are the next job. */
+/* Returns how many of these entries belong to the next job. */
 static unsigned count_job(struct shard *shard, const struct log_entry *entries, unsigned n) {
     unsigned taken = 0;
     while (taken < n && !splits(&entries[taken])) {
@@ -197,7 +198,7 @@ static void fetched(void *data, enum error_code code, uint64_t first, struct log
     if (current) {
         shard->applier->is_fetching = false;
     }
-    /* The log ends its reads after the state machine's threads have ended. */
+    /* During a shutdown, the log completes its reads after the workers have stopped. */
     bool takes = !shard->stopped && !group_is_installing(shard->group);
     unsigned taken =
         current && first == shard->applier->next && takes ? count_job(shard, entries, n) : 0;
@@ -237,7 +238,7 @@ static bool can_apply(const struct shard *shard, uint64_t commit) {
            shard->applier->bytes_in_flight < THRESHOLD(APPLY_BYTES_OUT);
 }
 
-/* What is not applied here, or not held by a follower that keeps up, stays in memory. */
+/* Keeps entries cached until they are applied here and stored by all responsive followers. */
 static void keep_ahead(struct shard *shard) {
     uint64_t held = group_held_by_followers(shard->group);
     uint64_t next =
@@ -245,7 +246,7 @@ static void keep_ahead(struct shard *shard) {
     log_expect(shard->options.log, shard->options.number, held < next ? held + 1 : next);
 }
 
-/* Of `entry`, whose reference it takes, and of those behind it that are in memory. */
+/* Applies `entry` and the cached entries after it. Takes over the entry's reference. */
 static void apply_cached(struct shard *shard, struct log_entry entry, uint64_t commit) {
     uint64_t left = commit - shard->applier->next + 1;
     struct job *job = new_apply(shard, left < APPLY_ENTRIES ? (unsigned)left : APPLY_ENTRIES);

@@ -8,10 +8,10 @@
 #include "node/replica/shard_internal.h"
 
 struct shard_expiry {
-    uint64_t search_term; /* in which the running search began; 0: none is running */
-    uint64_t index;       /* of the latest step's entry; 0: none in this leadership */
-    uint64_t began_ms;    /* when the latest step began, on the monotonic clock ... */
-    uint64_t time_ms;     /* ... and in cluster time */
+    uint64_t search_term; /* the term in which the running search began, or 0 */
+    uint64_t index;       /* the entry of the latest step in this leadership, or 0 */
+    uint64_t began_ms;    /* when the latest step began, on the monotonic clock */
+    uint64_t time_ms;     /* the same moment in cluster time */
     uint64_t awaited_ms;  /* see shard_await_clock() */
     bool must_restart;    /* see machine_plan_purge() */
 };

@@ -7,13 +7,13 @@
 #include "node/replica/shard_internal.h"
 
 enum {
-    IDLE_MS = 10000,           /* without new entries: what comes in bursts is one flush */
-    SHORT_MS = 200,            /* the same where room is short */
-    FLUSH_MS = 30000,          /* after the first entry, at the latest */
-    RETRY_MS = 500,            /* after there was no room */
-    QUIET_MS = 60000,          /* between two lines about that */
-    IDLE_COMPACTION_MS = 5000, /* without entries: compactions have time to leave little unused */
-    PACE_MS = 5 /* from one job of entries to the next, while compactions are behind */
+    IDLE_MS = 10000,           /* idle time before a flush, so that a burst needs only one */
+    SHORT_MS = 200,            /* replaces IDLE_MS while the disk is nearly full */
+    FLUSH_MS = 30000,          /* the maximum time that an entry waits for a flush */
+    RETRY_MS = 500,            /* the delay after a failed job */
+    QUIET_MS = 60000,          /* the minimum interval between log messages about such failures */
+    IDLE_COMPACTION_MS = 5000, /* idle time after which compaction reclaims more space */
+    PACE_MS = 5                /* the pause between apply jobs while compaction is behind */
 };
 
 struct shard_flusher {
@@ -60,7 +60,7 @@ static void submit(struct shard *shard, enum job_kind kind, void (*done)(struct 
     workers_submit(shard->options.workers, job_new(kind, shard->options.number, done, shard));
 }
 
-/* Lack of room only means that nothing became durable: the next attempt has all of it. */
+/* A full disk is not fatal: nothing became durable, and the next attempt includes all changes. */
 static bool has_worked(struct shard *shard, const struct job *job, const char *what) {
     if (shard_found_corruption(shard, job)) {
         return false;
@@ -95,7 +95,7 @@ static void flush_ended(struct job *job) {
     }
     job_free(job);
     shard_go_on(shard);
-    shard_pump(shard); /* which may have waited for this */
+    shard_pump(shard); /* A full memtable may have blocked entries. */
 }
 
 static void flush_written(struct job *job) {
@@ -147,7 +147,8 @@ void shard_flush(struct shard *shard) {
     begin_flush(shard, 0);
 }
 
-/* It may take a share of the time in which its rows came, unless the next ones come faster. */
+/* Throttles the flush for a fraction of the time in which its rows arrived, unless the memtable is
+ * filling up again or the disk is nearly full. */
 static void flush_in_background(struct shard *shard) {
     enum { SHARE = 3, MOST_MS = 5000 };
     uint64_t ms = (shard_now_of(shard) - shard->flusher->began_ms) / SHARE;
@@ -159,7 +160,7 @@ static void flush_in_background(struct shard *shard) {
     }
 }
 
-/* Among shards that go on together, those flush that have their share of the whole or more. */
+/* When the node exceeds its replay budget, the shards with at least an average share flush. */
 static bool replays_much(const struct shard *shard) {
     const struct shard_replay *replay = shard->options.replay;
     return replay->us + replay->change_us >= replay->most_us &&
@@ -193,7 +194,8 @@ void shard_note_applied(struct shard *shard) {
     }
 }
 
-/* The cluster's time has moved away from this wall clock: a power failure must not forget it. */
+/* Whether the offset between cluster time and the wall clock has changed enough that it has to be
+ * made durable. */
 static bool offset_is_due(const struct shard *shard, uint64_t now_ms) {
     enum { OFFSET_MS = 50, OFFSET_EVERY_MS = 1000 };
     int64_t moved_ms = shard->state.wall_offset_ms - shard->durable.wall_offset_ms;
@@ -211,7 +213,7 @@ void shard_want_cut(struct shard *shard) {
 
 void shard_flush_due(struct shard *shard, uint64_t now_ms) {
     flush_credentials(shard);
-    /* What was deleted makes room only behind a flush. */
+    /* Deletions free disk space only after a flush. */
     uint64_t idle_ms = shard->is_short_of_room ? SHORT_MS : IDLE_MS;
     bool is_due =
         shard->flusher->due_ms > 0 &&
@@ -259,9 +261,8 @@ static void compacted(struct job *job) {
     }
 }
 
-/* A compaction at full speed takes the processors and the disk from clients for as long as it
- * lasts, and on all replicas at once. Each byte is merged up to four times: this leaves room for
- * more. */
+/* An unthrottled compaction takes CPU time and disk bandwidth from clients, on all replicas at
+ * once. Each byte is compacted up to four times, so this rate leaves a margin. */
 static uint64_t compaction_rate(struct shard_replay *replay, uint64_t now_ms) {
     enum { TIMES = 12, SAMPLE_MS = 1000 };
     uint64_t passed_ms = now_ms - replay->inflow.since_ms;

@@ -32,8 +32,7 @@ static bool is_from_leader_and_newer(const struct shard *shard, const struct sna
            info->leader_term > 0 && info->leader_term >= group_term(shard->group);
 }
 
-/* A database that is being sent or backed up stays until that is over: another one would arrive in
- * vain. */
+/* Files that are being sent or backed up cannot be replaced, so a transfer would be wasted. */
 bool shard_accepts_snapshot(const struct shard *shard, const struct snapshot_info *info) {
     return !shard->stopped && shard_snapshot_pins(shard) == 0 && !shard->is_replacing &&
            !group_is_installing(shard->group) &&
@@ -100,7 +99,7 @@ static void install_done(struct job *job) {
     }
 }
 
-/* `fault`: NULL when nothing is wrong with it. */
+/* `fault` is NULL if the snapshot is intact but obsolete. */
 static void say_discarded(const struct shard *shard, const char *fault) {
     unsigned long long number = shard->install->info.index;
     if (fault == NULL) {
@@ -128,8 +127,8 @@ static void verify_done(struct job *job) {
     uint64_t now_ms = shard_now_of(shard);
     bool good = job->code == ERROR_NONE && job->state.applied_index == shard->install->info.index &&
                 job->state.applied_term == shard->install->info.term;
-    /* A database that is being sent, by a leader that was deposed meanwhile, stays until that is
-     * over; the leader offers its snapshot again. */
+    /* A deposed leader may still be sending its own files, and has to keep them until it has
+     * finished. The new leader will offer its snapshot again. */
     bool is_in_place = rebuilds_in_place(shard, &shard->install->info);
     bool wanted = good && (is_in_place || shard_enqueued(shard) < shard->install->info.index) &&
                   shard_snapshot_pins(shard) == 0;
@@ -142,8 +141,8 @@ static void verify_done(struct job *job) {
                         "the snapshot ends at a different log entry than its sender announced");
     }
     job_free(job);
-    /* Jobs that apply entries may still be under way: the install job runs behind them, and nothing
-     * new is submitted until it is done. */
+    /* Apply jobs may still be in flight. The install job runs after them, and nothing else is
+     * submitted until it has finished. */
     if (!wanted ||
         (!is_in_place && !group_offer_snapshot(shard->group, now_ms, shard->install->from,
                                                &shard->install->info))) {

@@ -39,7 +39,7 @@ void shard_cancel_fetch(struct shard *shard);
 
 /* An entry that this node has proposed for the shard itself. */
 struct shard_asked {
-    uint64_t index; /* 0: none */
+    uint64_t index; /* 0 if nothing was proposed */
     uint64_t term;
 };
 

@@ -146,7 +146,7 @@ bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t *in
     return proposed;
 }
 
-/* Once its index is applied, or a later term, the entry was, too, or never will be. */
+/* Once its index or a later term is applied, the entry has either been applied or been lost. */
 bool shard_is_asked(const struct shard *shard, const struct shard_asked *asked) {
     return shard->state.applied_index < asked->index && shard->state.applied_term <= asked->term;
 }
@@ -231,11 +231,10 @@ static void follow_wall_time(struct shard *shard) {
     }
 }
 
-/* Tries to make a new leader ready. First it applies all that it found in its log (libraft proposes
- * a barrier when some of that is not committed): by then it has seen every time that was ever
- * committed, so that its own cannot fall behind one. Then it opens its clock and tells the others
- * by an empty batch: they carry the time on after it, and routers take this entry of the new term
- * as the end of the older ones. */
+/* Tries to make a new leader ready. The leader first applies its whole inherited log, for which
+ * libraft proposes a barrier if necessary. It has then seen every committed time, so its own time
+ * cannot be earlier. Next it opens its clock and proposes an empty batch. Followers continue from
+ * that batch's time, and routers treat the entry as the end of all earlier terms. */
 static void try_open(struct shard *shard, uint64_t now_ms) {
     uint64_t voters[LIMIT_NODES];
     if (shard->lead->term == 0 || shard->lead->opening_index > 0 ||
@@ -265,8 +264,8 @@ static void try_open(struct shard *shard, uint64_t now_ms) {
     }
 }
 
-/* While nobody led, perhaps for hours, the shard's clock stood still. Nothing is answered before
- * it has caught up. */
+/* The shard's clock stands still without a leader, possibly for hours. A new leader serves no
+ * requests until the clock has caught up. */
 void shard_lead_on_applied(struct shard *shard) {
     try_open(shard, shard_now_of(shard));
     if (shard->lead->opening_clock_ms > 0 &&
@@ -296,11 +295,11 @@ static void begin_leading(struct shard *shard) {
     shard->lead->poll_at_ms = 0;
     cluster_time_open(&shard->clock, now_ms);
     cluster_time_sample(&shard->clock, &own);
-    (void)group_read(shard->group); /* its probes bring the voters' clocks */
+    (void)group_read(shard->group); /* The replies to its probes carry the voters' clocks. */
     try_open(shard, now_ms);
 }
 
-/* Voters may have come up since the first probes: all their wall clocks count. */
+/* Repeats the probes while the clock is opening, to include voters that have started since. */
 void shard_lead_tick(struct shard *shard, uint64_t now_ms) {
     /* A leader that cannot apply its own clients' writes has to ask for their results. */
     shard_keep_outcomes_of(shard, group_leader(shard->group));
@@ -314,7 +313,7 @@ void shard_lead_tick(struct shard *shard, uint64_t now_ms) {
     }
 }
 
-/* Leads no more, even if it does again in a later term. */
+/* This also runs if the node has already been reelected in a later term. */
 static void end_leading(struct shard *shard) {
     shard->lead->term = 0;
     forget_opening(shard);

@@ -4,10 +4,10 @@
 #include "node/replica/shard_internal.h"
 
 enum {
-    CUT_AGAIN_MS = 1000,   /* while more is kept than is wanted for long */
-    LAG_CUTS = 8,          /* so many cuts behind, a follower that answers gets a snapshot */
-    SHORT_BYTES = 1 << 20, /* of log are worth a flush when room is short */
-    LARGE_BYTES = 16 << 20 /* a state that is worth keeping entries for those who are away */
+    CUT_AGAIN_MS = 1000, /* the interval between checks while extra entries are retained */
+    LAG_CUTS = 8, /* A responsive follower gets a snapshot if it lags by this many log shares. */
+    SHORT_BYTES = 1 << 20, /* This much log justifies a flush while the disk is nearly full. */
+    LARGE_BYTES = 16 << 20 /* Smaller states retain no entries for unreachable followers. */
 };
 
 struct shard_retention {
@@ -45,8 +45,9 @@ static uint64_t log_share(const struct shard *shard) {
     return shard_log_budget(replay, shard->options.snapshot_log_bytes) / replay->shards;
 }
 
-/* Bytes of entries that a flush may cover. Each costs about the same, however often a row has
- * changed. So a busy shard also takes what the others leave of the log. */
+/* Returns the bytes of entries after which a flush is due. A flush costs about the same however
+ * often its rows have changed, so a busy shard may also use the budget that other shards leave
+ * unused. */
 static uint64_t log_limit(const struct shard *shard) {
     const struct shard_replay *replay = shard->options.replay;
     uint64_t own = log_share(shard);
@@ -56,7 +57,7 @@ static uint64_t log_limit(const struct shard *shard) {
 }
 
 uint64_t shard_log_cost(const struct shard *shard, uint64_t index) {
-    enum { ENTRY_COST = 512 }; /* its place in memory counts: many small ones must not fill that */
+    enum { ENTRY_COST = 512 }; /* a minimum, so that many small entries cannot fill the memory */
     struct log_group_state log = log_state(shard->options.log, shard->options.number);
     uint64_t n = log.last + 1 - log.first;
     uint64_t behind = log.last > index ? log.last - index : 0;
@@ -74,15 +75,15 @@ void shard_count_log_from(struct shard *shard, uint64_t durable_index) {
     shard->options.replay->log_bytes += shard->retention->bytes;
 }
 
-/* Entries that a follower lacks which keeps up otherwise: sending it the whole database because it
- * is a few large values behind would only set it back further. */
+/* Returns the number of flushed entries that responsive followers still need, or 0 if it exceeds
+ * `fits`. A snapshot would only delay a follower that lags by a few large values. */
 static uint64_t lacking(const struct shard *shard, uint64_t durable_index, uint64_t fits) {
     uint64_t held = group_held_by_followers(shard->group);
     uint64_t lacks = held < durable_index ? durable_index - held : 0;
     return lacks <= fits ? lacks : 0;
 }
 
-/* Entries that a follower will ask for which has just got the database, or is getting it. */
+/* Returns the number of flushed entries that the receiver of the latest snapshot will need. */
 static uint64_t retained_of(const struct shard *shard, uint64_t durable_index) {
     const struct log_hold hold = shard_snapshot_hold(shard);
     uint64_t match = group_match(shard->group, hold.follower);
@@ -91,8 +92,9 @@ static uint64_t retained_of(const struct shard *shard, uint64_t durable_index) {
     return is_wanted ? durable_index - from : 0;
 }
 
-/* What all followers are known to hold. Of one that has been silent since this node leads, that is
- * no more than the log before its beginning, unless that was cut behind it anyway. */
+/* Returns the lowest match index among the followers that can catch up from the log. A follower
+ * that has not replied to this leader may need the whole log, unless the log has already been
+ * truncated past the start of this leadership. */
 static uint64_t held_by_all(const struct shard *shard, uint64_t first) {
     struct group_server servers[LIMIT_NODES];
     unsigned n =
@@ -125,12 +127,12 @@ static uint64_t missed(struct shard *shard, uint64_t durable_index) {
                  others + bytes <= options->port.room_bytes(options->port.data) / 4;
     shard->retention->missed_bytes = keeps ? bytes : 0;
     options->replay->missed_bytes = others + shard->retention->missed_bytes;
-    return keeps ? durable_index - held + 1 : 0; /* the term of its last one is compared */
+    return keeps ? durable_index - held + 1 : 0; /* One more entry is needed to compare terms. */
 }
 
-/* Entries to keep behind the flush: at most as many bytes as one covers, or some
- * times that for followers that answer, so that the log's size stays bounded whatever the size of
- * its entries. */
+/* Returns the number of flushed entries to retain. They are limited to the shard's share of the
+ * log, or a multiple of it for responsive followers, so that large entries cannot make the log grow
+ * without limit. */
 static unsigned trailing_of(const struct shard *shard, uint64_t durable_index) {
     uint64_t trailing = shard->options.trailing_entries;
     uint64_t most_bytes = log_share(shard) / (shard->is_short_of_room ? 16 : 1);
@@ -141,8 +143,8 @@ static unsigned trailing_of(const struct shard *shard, uint64_t durable_index) {
         trailing = fits < trailing ? fits : trailing;
         trailing = lacks > trailing ? lacks : trailing;
     }
-    /* Without its first entry the log cannot fill a new replica: it would do so at full speed, and
-     * at several times the cost of a snapshot. */
+    /* Dropping the first entry forces a new replica to start from a snapshot. Replicating the whole
+     * log would be unthrottled and several times as expensive. */
     if (shard->is_placed && durable_index > 0 && trailing >= durable_index) {
         trailing = durable_index - 1;
     }
@@ -155,9 +157,9 @@ static unsigned trailing_of(const struct shard *shard, uint64_t durable_index) {
     return trailing < UINT32_MAX ? (unsigned)trailing : UINT32_MAX;
 }
 
-/* Cuts the log behind what is durable. Once cut behind an entry it is not cut again before there
- * are others: so what is kept for somebody counts as if it was not durable, and may go a moment
- * later. */
+/* Truncates the log up to the durable state. The group truncates only once per index, so entries
+ * that are retained temporarily are treated as unflushed. A later call can then remove them without
+ * a new flush. */
 void shard_cut_log(struct shard *shard) {
     if (shard_is_halted(shard) || shard->recovery.step == RECOVERY_AWAITING_BASE) {
         return;

@@ -8,31 +8,31 @@
 
 enum {
     RETAIN_MS = 60000,    /* how long the log waits for a follower that got a snapshot */
-    PIN_RETRY_MS = 1000,  /* after a snapshot could not be made */
-    INSTALL_MS = 1000,    /* that a follower may take to put one in place, and ... */
-    INSTALL_TIMES = 4,    /* ... so many times what the way took */
-    STUCK_MS = 1000,      /* after a flush: who does not have its entries is not merely slow */
-    DOUBLINGS = 4,        /* of that time, from one offer of a snapshot to the next */
-    SMALL_BYTES = 4 << 20 /* a state that is sent rather than entries */
+    PIN_RETRY_MS = 1000,  /* the delay after a failed snapshot */
+    INSTALL_MS = 1000,    /* the time that a follower gets to install a snapshot, plus ... */
+    INSTALL_TIMES = 4,    /* ... this multiple of the transfer time */
+    STUCK_MS = 1000,      /* A full follower is stuck if it lacks flushed entries for this long. */
+    DOUBLINGS = 4,        /* how often that time doubles between repeated offers */
+    SMALL_BYTES = 4 << 20 /* Only states up to this size are offered to full followers. */
 };
 
-/* Who wants a snapshot. */
+/* A request for a snapshot. */
 struct pin {
     struct shard *shard;
-    uint64_t match; /* what the follower held when it was found to need one */
-    uint64_t to;    /* a follower; 0: a backup, which is told by: */
+    uint64_t match; /* the follower's match index at the time of the request */
+    uint64_t to;    /* the follower, or 0 for a backup, which uses the callback */
     void (*held)(void *data, struct job *job);
     void *data;
     bool wants_old_form;
     bool is_rebuild; /* The receiver needs it whatever its log holds, and from any replica. */
 };
 
-/* The leader's last look for followers that are stuck for lack of room. */
+/* The leader's latest check for followers that are stuck because their disk is full. */
 struct shard_help {
     uint64_t looked_ms;
-    uint64_t index;  /* what was durable here, ... */
-    uint64_t bytes;  /* ... and its size */
-    unsigned offers; /* of a snapshot, in a row */
+    uint64_t index;  /* the durable index at that time */
+    uint64_t bytes;  /* the size of the state at that time */
+    unsigned offers; /* the number of consecutive snapshot offers */
 };
 
 struct shard_sender {
@@ -90,7 +90,7 @@ static void note_sending(struct shard *shard, uint64_t to, uint64_t index) {
     shard->sender->hold.until_ms = UINT64_MAX; /* until the stream ends */
 }
 
-/* Sends the file to a follower, unless that has got on meanwhile. */
+/* Sends the snapshot, unless the follower has made progress in the meantime. */
 static void send(const struct pin *pin, struct job *job) {
     struct shard *shard = pin->shard;
     uint64_t to = pin->to;
@@ -165,7 +165,6 @@ static void pinned(struct job *job) {
     workers_submit(pin->shard->options.workers, write);
 }
 
-/* A snapshot holds what was applied when it was asked for. */
 static void submit_pin(struct shard *shard, struct pin pin) {
     struct pin *kept = mem_alloc(sizeof *kept);
     *kept = pin;
@@ -206,14 +205,14 @@ void shard_send_snapshot(struct shard *shard, uint64_t to) {
     uint64_t match = group_match(shard->group, to);
     bool installs = to == shard->sender->hold.follower && match < shard->sender->hold.index &&
                     shard_now_of(shard) < shard->sender->installs_until_ms;
-    /* One at a time per shard: the next follower's turn comes with libraft's next request. */
+    /* A shard sends one snapshot at a time. libraft repeats its requests for other followers. */
     if (!may_send(shard) || installs) {
         return;
     }
     submit_pin(shard, (struct pin){.to = to, .match = match});
 }
 
-/* One without room that lacks this entry; 0: none. */
+/* Returns a voter with a full disk that lacks this entry, or 0. */
 static uint64_t full_follower(const struct shard *shard, uint64_t index) {
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(shard->group, voters);
@@ -226,9 +225,9 @@ static uint64_t full_follower(const struct shard *shard, uint64_t index) {
     return 0;
 }
 
-/* A follower without room takes no entries, not even the deletes behind those that it has no room
- * for. Once little is left, a snapshot brings it all of them at once. It may have no room for that
- * either: offers become rare, unless the state has shrunk. */
+/* A follower with a full disk accepts no entries, so it never reaches the deletions later in the
+ * log. Once the state is small, a snapshot delivers them all at once. The snapshot may not fit
+ * either, so the offers back off until the state shrinks further. */
 void shard_help_full_followers(struct shard *shard, uint64_t now_ms) {
     struct shard_help *help = &shard->sender->help;
     uint64_t bytes = shard->room.data_bytes;
@@ -274,6 +273,6 @@ void shard_on_snapshot_sent(struct shard *shard, uint64_t to, enum error_code co
     } else {
         shard->sender->hold.until_ms = shard->sender->sending.retained_until_ms;
         shard->stats.snapshots_failed++;
-        shard->sender->pin_after_ms = now_ms + PIN_RETRY_MS; /* it may have no room */
+        shard->sender->pin_after_ms = now_ms + PIN_RETRY_MS; /* The receiver may be full. */
     }
 }

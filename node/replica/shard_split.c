@@ -1,5 +1,5 @@
-/* A shard's part in a split: as the parent it makes the child's state before it applies the entry,
- * and as the child it takes that up. docs/splits.md has the whole way. */
+/* A replica's part in a split (docs/splits.md). The parent creates the child's state before it
+ * applies the SPLIT entry, and the child then opens that state. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/lsm/lsm.h"
@@ -7,8 +7,8 @@
 #include "node/replica/shard_internal.h"
 
 enum {
-    RETRY_MS = 500,   /* after there was no room */
-    SPARES_MS = 30000 /* that they are kept: this node may never make the child */
+    RETRY_MS = 500,   /* the delay after a failure for lack of disk space */
+    SPARES_MS = 30000 /* Prepared metadata expires, because this node may never create the child. */
 };
 
 struct shard_split {
@@ -129,7 +129,7 @@ static void child_made(struct job *job) {
     shard_pump(shard);
 }
 
-/* The child is a copy of the last flush, which so has to hold all entries before this one. */
+/* The child is a copy of the last flush, so all entries before the SPLIT must be flushed first. */
 void shard_go_on_splitting(struct shard *shard) {
     struct shard_split *split = shard->split;
     const struct shard_port *port = &shard->options.port;
@@ -138,7 +138,8 @@ void shard_go_on_splitting(struct shard *shard) {
         shard_now_of(shard) < split->retry_after_ms) {
         return;
     }
-    if (split->entry.index != shard_enqueued(shard) + 1) { /* a snapshot has taken its place */
+    /* A snapshot has superseded the entry. */
+    if (split->entry.index != shard_enqueued(shard) + 1) {
         end_waiting(shard);
         return;
     }
@@ -217,7 +218,7 @@ static void group_is_reset(struct log_request *request) {
     take_birth(request->data, NULL);
 }
 
-/* A group that has begun without a state may have voted, and keeps that. */
+/* A group that has started without a state may have voted, and keeps its vote. */
 bool shard_take_birth(struct shard *shard, struct shard *parent) {
     const struct log_position no_floor = {0};
     bool has_begun = group_is_started(shard->group);

@@ -1,6 +1,6 @@
-/* A replica is emptied when its node is no member of the shard any more. The log goes first: a
- * state without it is a replica that is behind, while a log without its state could not be started.
- */
+/* Removes a replica's data after its node has left the shard. The log is removed first, because a
+ * state without a log is merely a lagging replica, whereas a log without its state cannot be
+ * started. */
 #include "base/assert.h"
 #include "node/process/logging.h"
 #include "node/replica/shard_internal.h"

@@ -9,7 +9,7 @@ static void note_low(struct space *space, uint64_t node, uint64_t now_ms) {
         }
         oldest = space->seen[i].low_ms < space->seen[oldest].low_ms ? i : oldest;
     }
-    /* More nodes than a cluster has: some of them are no members any more. */
+    /* A full table contains former members, so the oldest entry is replaced. */
     unsigned place = space->n_seen < LIMIT_NODES ? space->n_seen++ : oldest;
     space->seen[place].node = node;
     space->seen[place].low_ms = now_ms;
@@ -29,7 +29,7 @@ bool space_may_lead(const struct space *space, const struct group *group, uint64
     return group_peer_space(group, node) == GROUP_SPACE_FINE && is_calm(space, node, now_ms);
 }
 
-/* The one that was tried last is taken if there is no other. */
+/* The previous target is chosen again only if there is no alternative. */
 static uint64_t choose(const struct space *space, const struct group *group, unsigned shard,
                        uint64_t now_ms) {
     uint64_t voters[LIMIT_NODES];

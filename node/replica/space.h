@@ -1,43 +1,43 @@
-/* Leadership goes where there is space: a leader whose own disk is nearly full hands its shard to a
- * node whose disk is not, instead of refusing writes that the others have room for.
+/* A leader whose disk is nearly full transfers the leadership to a node with free space, instead of
+ * refusing writes that the other replicas could store.
  *
- * Pure: no clock, no I/O. One for each node, for all of its shards. */
+ * One instance serves all shards of a node. This module does no I/O and reads no clock. */
 #pragma once
 
 #include "base/limits.h"
 #include "raft/core/group.h"
 
 enum {
-    /* A disk that was low is not trusted before it has been well for so long. It keeps two nodes
-     * whose disks change about their limits from handing a shard to and fro. */
+    /* A disk that was nearly full must have had space for this long. Otherwise two nodes near their
+     * limits would pass a shard back and forth. */
     SPACE_CALM_MS = 10000,
-    /* A transfer that did not succeed is tried again after this time, after twice that, and so on,
-     * since a leader takes nothing while it hands over. */
+    /* Failed transfers are retried with exponential backoff, because a leader accepts no writes
+     * during a transfer. */
     SPACE_RETRY_MS = 1000,
     SPACE_RETRY_MAX_MS = 60000
 };
 
-/* All zero at first. */
+/* A zero-initialized struct is valid. */
 struct space {
     struct {
         uint64_t node;
-        uint64_t low_ms; /* when it was last known to be low */
+        uint64_t low_ms; /* when the node's disk was last known to be nearly full */
     } seen[LIMIT_NODES];
     unsigned n_seen;
     struct {
-        uint64_t again_ms; /* no attempt before */
-        uint64_t wait_ms;  /* before the next one but this; 0: there was none */
-        uint64_t tried;    /* node of the last attempt */
+        uint64_t again_ms; /* the earliest time of the next attempt */
+        uint64_t wait_ms;  /* the current backoff, or 0 before the first attempt */
+        uint64_t tried;    /* the target of the last attempt */
     } shards[LIMIT_SHARDS];
 };
 
-/* Notes what the voters of the group say of their disks, if this node leads it. When this node's
- * own disk is `low` and a majority has space, hands leadership to the voter that has space and
- * holds most of the log. Returns that node, 0: none. Called often. */
+/* Call this often. A leader records the disk space that its voters report. If its own disk is `low`
+ * and a quorum has space, it transfers the leadership to the most up-to-date voter with space.
+ * Returns that node, or 0. */
 uint64_t space_update(struct space *space, struct group *group, unsigned shard, bool low,
                       uint64_t now_ms);
 
-/* True when `node` has just told this leader that its disk has space, and has not said otherwise
- * for SPACE_CALM_MS. */
+/* Whether `node` currently reports free space to this leader, and has not reported a full disk for
+ * SPACE_STABLE_MS. */
 bool space_may_lead(const struct space *space, const struct group *group, uint64_t node,
                     uint64_t now_ms);

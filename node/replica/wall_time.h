@@ -15,7 +15,7 @@
 
 enum {
     WALL_TIME_POLL_MS = 1000,  /* how often a leader asks for readings */
-    WALL_TIME_VALID_MS = 5000, /* how long a reading counts */
+    WALL_TIME_VALID_MS = 5000, /* how long a reading stays valid */
     /* An idle shard logs an entry when the lag of its cluster time has changed by this much. */
     WALL_TIME_LOG_STEP_MS = 50
 };

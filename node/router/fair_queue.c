@@ -5,7 +5,7 @@
 struct turns_line {
     struct list_node link;
     struct hash_node node; /* its hash is op.project */
-    int64_t credit;        /* bytes that it may still send in this turn */
+    int64_t credit;        /* the bytes that the project may still send in this turn */
     struct list_node ops;
 };
 
@@ -45,7 +45,7 @@ void turns_wait(struct turns *turns, struct op *op) {
     list_push(&line_of(turns, op->project)->ops, &op->link);
 }
 
-/* Lines that have used up their turn go behind the others. */
+/* Queues that have used up their credit move to the back. */
 static struct turns_line *first_with_credit(struct turns *turns) {
     for (;;) {
         struct turns_line *line = LIST_ENTRY(list_first(&turns->lines), struct turns_line, link);
@@ -53,7 +53,7 @@ static struct turns_line *first_with_credit(struct turns *turns) {
         if (line->credit > 0) {
             return line;
         }
-        /* Whoever was alone took nothing from others. */
+        /* A project that is alone has delayed no other, so its debt is canceled. */
         line->credit = is_alone ? TURNS_QUANTUM : line->credit + TURNS_QUANTUM;
         list_move(&turns->lines, &line->link);
     }

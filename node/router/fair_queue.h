@@ -1,11 +1,11 @@
-/* Operations that wait until their shard takes more, in a line for each project. The projects have
- * their turns: each sends about TURNS_QUANTUM bytes, then the next one does. So an operation waits
- * for what came before it from its own project, and for a few operations of each other one.
+/* Holds the operations that wait for a shard, in one queue per project. Each project sends about
+ * FAIR_QUEUE_QUANTUM bytes per turn. An operation therefore waits for the earlier ones of its own
+ * project, but only for a few of each other project.
  *
- * Deficit round robin (Shreedhar and Varghese, 1995) in the form in which a line may overdraw its
- * credit and then misses turns: the size of an operation does not matter for whether it may go.
+ * The algorithm is deficit round robin (Shreedhar and Varghese, 1995). In this variant, a project
+ * may overdraw its credit and then skips turns, so an operation of any size can be sent.
  *
- * Pure. Threads: loop thread only. */
+ * Event loop only. */
 #pragma once
 
 #include "base/hash_table.h"
@@ -13,18 +13,17 @@
 
 enum {
     TURNS_QUANTUM = 8192,
-    TURNS_OP_BYTES = 2048 /* a small operation costs the processors no less than so many bytes cost
-                           * the log and the links */
+    TURNS_OP_BYTES = 2048 /* the fixed CPU cost of an operation, expressed in bytes of I/O */
 };
 
 struct turns {
-    struct list_node lines;       /* the first one's turn it is; none is empty */
-    struct hash_table by_project; /* the same by op.project */
+    struct list_node lines;       /* the nonempty queues, starting with the one being served */
+    struct hash_table by_project; /* the same queues */
 };
 
 void turns_init(struct turns *turns);
 
-/* What an operation takes of a turn, and of a window of bytes. */
+/* Returns the bytes that an operation is charged, both here and in the router's window. */
 static inline uint64_t turns_weight(const struct op *op) {
     return TURNS_OP_BYTES + op->bytes + op->extra_bytes;
 }
@@ -32,19 +31,17 @@ static inline uint64_t turns_weight(const struct op *op) {
 static inline bool turns_is_empty(const struct turns *turns) {
     return list_empty(&turns->lines);
 }
-/* Whether operations of the project wait. */
 bool turns_has(const struct turns *turns, uint64_t project);
 
-/* The operation waits behind those of its project. */
 void turns_wait(struct turns *turns, struct op *op);
 /* Returns the operation that turns_take() takes next, or NULL. */
 struct op *turns_peek(struct turns *turns);
-/* Takes out the operation whose turn it is; NULL: none waits. */
+/* Removes and returns the next operation, or NULL if the queue is empty. */
 struct op *turns_take(struct turns *turns);
-/* The one that was taken last cannot go yet: it is the next again. */
+/* Returns the operation that was just taken to the front of the queue. */
 void turns_give_back(struct turns *turns, struct op *op);
 
-/* Takes out those with a deadline of at most `now_ms`. All have the same time to wait. */
+/* Moves the operations whose deadline has passed to `late`. All must have the same timeout. */
 void turns_take_late(struct turns *turns, uint64_t now_ms, struct list_node *late);
 /* The earliest deadline, or `otherwise` if that is earlier. */
 uint64_t turns_deadline(const struct turns *turns, uint64_t otherwise);

@@ -31,7 +31,7 @@ enum peer_priority forward_put_body(uint8_t type, uint16_t shard, struct slice b
     return *attachment != NULL ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
 }
 
-/* Inline or attached, but not both. */
+/* The body is either inline or attached, but not both. */
 bool forward_take_body(const struct peer_message *message, struct reader *reader,
                        struct slice *body) {
     if (message->n_attachments == 0) {

@@ -1,19 +1,20 @@
-/* Operations that travel from the node a client talks to, to the shard's leader, and their answers.
- * Pure: encoding only. docs/replication.md tells why an operation is never lost and never done
- * twice.
+/* Encodes the operations that a gateway forwards to a shard's leader, and their replies.
+ * docs/replication.md explains why an operation is never lost or applied twice.
  *
- *   FORWARD  u64 term, u64 stream, u64 boot, u64 sequence, u8 flags, with FORWARD_SESSION or
- *            FORWARD_EVENTUAL u64 bound, then the command, or the command as the only attachment
- *            when it is large
- *   REPLY    u64 term, u64 stream, u64 boot, u64 sequence (as in the FORWARD; term and stream are 0
- *            where the result of a write comes from the log), u8 kind, then, when the kind's
- *            highest bit is set, u64 log index (of the write's entry, or up to which the read saw),
- *            when the next bit is, u64 age in ms of the state that was read,
- *            then the encoded result (kinds RESULT and FAILED), or a bulk result's bytes as the
- *            only attachment when they are large (kind BULK). Nodes up to 0.1 send no index.
- *   RECALL   u64 boot, u64 lowest sequence that is of interest, u8 1: it is about scripts
- *   RECALLED the same, u64 since, u64 term (struct outcomes_span), then records of outcomes.h,
- *            attached when they are large */
+ * FORWARD: u64 term, u64 stream, u64 boot, u64 sequence, u8 flags, u64 bound (only with
+ * FORWARD_SESSION or FORWARD_EVENTUAL), and the command. A large command is the only attachment.
+ *
+ * REPLY: u64 term, u64 stream, u64 boot and u64 sequence as in the FORWARD, and u8 kind. Term and
+ * stream are 0 if the result of a write comes from the log. If bit 7 of the kind is set, a u64 log
+ * index follows: that of the write's entry, or the last one that the read saw. Releases up to 0.1
+ * send no index. If bit 6 is set, the u64 age of the state that was read follows, in milliseconds.
+ * RESULT and FAILED end with the encoded result. BULK has the bytes of a large bulk result as its
+ * only attachment.
+ *
+ * RECALL: u64 boot, u64 lowest sequence of interest, and a u8 that is 1 for the script route.
+ *
+ * RECALLED: the fields of RECALL, u64 since, u64 term (see struct outcomes_span), and the records
+ * of outcomes.h, which are attached if they are large. */
 #pragma once
 
 #include "node/machine/codec/command.h"
@@ -25,7 +26,7 @@ enum {
     PEER_MESSAGE_DIGEST = 18,
     PEER_MESSAGE_CHANGE = 19,
     PEER_MESSAGE_HEALTH = 20,
-    PEER_MESSAGE_LOAD = 21, /* this and the following ones to those who know feature level 3 */
+    PEER_MESSAGE_LOAD = 21, /* This and the following types need feature level 3. */
     PEER_MESSAGE_LEADERS = 22,
     PEER_MESSAGE_RECALL = 23,
     PEER_MESSAGE_RECALLED = 24,
@@ -50,31 +51,30 @@ enum forward_flags {
     FORWARD_WRITE = 1,
     FORWARD_AFTER_WRITES = 2, /* a read that must see the writes forwarded before it */
     FORWARD_FENCE = 4,        /* a write without effect; `sequence` numbers the sender's fences */
-    FORWARD_SCRIPT = 8,       /* an EVAL, or a fence for those; from feature level 2 on */
-    /* Reads that any replica answers, from a node without one: */
-    FORWARD_SESSION = 16, /* `bound` is the entry that it must have applied */
-    FORWARD_EVENTUAL = 32 /* `bound` is the age that it may have, 0: any */
+    FORWARD_SCRIPT = 8,       /* an EVAL, or a fence for scripts; needs feature level 2 */
+    /* Reads from a gateway without a replica, which any replica can serve. */
+    FORWARD_SESSION = 16, /* `bound` is the index that the replica must have applied. */
+    FORWARD_EVENTUAL = 32 /* `bound` is the maximum age of the state, or 0 for no limit. */
 };
 
 struct forward {
-    uint64_t term;   /* in which the addressee leads; it refuses when that is over */
+    uint64_t term;   /* The receiver refuses the operation unless it leads in this term. */
     uint64_t stream; /* after one refusal the rest of a stream is refused too, to keep order */
     uint64_t boot;
     uint64_t sequence;
     uint8_t flags;
     uint64_t bound;
     struct slice command;
-    struct payload *holder; /* the payload that the command is, not counted; NULL: none */
+    struct payload *holder; /* a borrowed payload that holds the command, or NULL */
 };
 
 enum forward_reply_kind {
-    /* The operation's result, true whichever attempt it answers. */
+    /* The operation's result, which is valid for every attempt. */
     FORWARD_REPLY_RESULT = 0,
     FORWARD_REPLY_BULK = 1,
-    /* This attempt, known by its stream, was not carried out: */
-    FORWARD_REPLY_REFUSED = 2, /* send it again when a leader is ready */
-    FORWARD_REPLY_FAILED = 3   /* give up; the result tells why, or is what a script without effect
-                                * answers */
+    /* The attempt that `stream` identifies had no effect. */
+    FORWARD_REPLY_REFUSED = 2, /* The gateway resends it when a leader is ready. */
+    FORWARD_REPLY_FAILED = 3   /* The result is final: an error, or the reply of a script. */
 };
 
 struct forward_reply {
@@ -83,27 +83,27 @@ struct forward_reply {
     uint64_t boot;
     uint64_t sequence;
     enum forward_reply_kind kind;
-    uint64_t index;       /* RESULT and BULK; 0: not known */
-    uint64_t age_ms;      /* likewise, of a read with FORWARD_EVENTUAL and a bound */
+    uint64_t index;       /* for RESULT and BULK; 0 if unknown */
+    uint64_t age_ms;      /* for a read with FORWARD_EVENTUAL and a bound */
     struct result result; /* owned; empty when REFUSED */
 };
 
-/* Builds the peer message. `header` and `attachment` are storage for it; the caller frees both (the
- * attachment with payload_unref, it may stay NULL). The priority is the sender's choice, since
- * forwarded operations must not overtake each other. */
+/* Builds the peer message in `header` and `attachment`. The caller frees both, and the attachment
+ * may stay NULL. The caller also chooses the priority, because forwarded operations must not
+ * overtake each other. */
 void forward_encode(const struct forward *forward, uint16_t shard, struct buffer *header,
                     struct payload **attachment, struct peer_message *message);
 /* Slices point into the message. */
 bool forward_decode(const struct peer_message *message, struct forward *forward);
 
-/* Returns the priority to send it on: replies have no order. */
+/* Returns the priority to use. Replies may overtake each other. */
 enum peer_priority forward_reply_encode(const struct forward_reply *reply, uint16_t shard,
                                         struct buffer *header, struct payload **attachment,
                                         struct peer_message *message);
 /* Fills reply->result, which the caller frees. */
 bool forward_reply_decode(const struct peer_message *message, struct forward_reply *reply);
 
-/* The question what became of writes, and with the last three fields its answer. */
+/* A request for the outcome of writes. Only the response uses the last three fields. */
 struct forward_recall {
     uint64_t boot;
     uint64_t lowest;
@@ -113,18 +113,18 @@ struct forward_recall {
     struct slice records;
 };
 
-/* `type`: PEER_MESSAGE_RECALL or PEER_MESSAGE_RECALLED. Returns the priority. */
+/* `type` is PEER_MESSAGE_RECALL or PEER_MESSAGE_RECALLED. Returns the priority to use. */
 enum peer_priority forward_recall_encode(const struct forward_recall *recall, uint8_t type,
                                          uint16_t shard, struct buffer *header,
                                          struct payload **attachment, struct peer_message *message);
-/* The records point into the message, and are not looked at. */
+/* The records point into the message, and are not validated. */
 bool forward_recall_decode(const struct peer_message *message, struct forward_recall *recall);
 
-/* Ends a message with `body`: behind the header, or attached when it is large. Returns the priority
- * for one that has no order. */
+/* Appends `body` to the header, or attaches it if it is large. Returns the priority to use if the
+ * message needs no ordering. */
 enum peer_priority forward_put_body(uint8_t type, uint16_t shard, struct slice body,
                                     struct buffer *header, struct payload **attachment,
                                     struct peer_message *message);
-/* The same out of a message whose header was read up to there. */
+/* Extracts such a body. `reader` must be at the end of the header's fixed fields. */
 bool forward_take_body(const struct peer_message *message, struct reader *reader,
                        struct slice *body);

@@ -1,5 +1,5 @@
-/* One operation of a client on its way through the node: made by the RESP front end, routed to the
- * shard's leader, answered exactly once. */
+/* A client operation. A session creates it, and the router delivers it to the shard and completes
+ * it exactly once. */
 #pragma once
 
 #include <stdbool.h>
@@ -14,8 +14,8 @@
 struct op;
 struct job_read;
 
-/* Called exactly once per submitted op, by router_hand_out(). The callee may move the result's data
- * out and owns the op again. */
+/* router_deliver_results() calls this exactly once per operation. The callback owns the operation
+ * again, and may take the result's data. */
 typedef void (*op_done)(struct op *op, struct result *result);
 
 enum op_state {
@@ -25,8 +25,8 @@ enum op_state {
     OP_PROPOSED,  /* write: in a log entry of this leader */
     OP_FORWARDED, /* sent to the leader */
     OP_READING,   /* read: waits for the leadership check or for the state machine */
-    OP_ANSWERED,  /* read: by another node's replica; waits for its client's earlier ones */
-    OP_MOVING     /* waits at the gate of a shard that came from a split: router_moves.c */
+    OP_ANSWERED, /* read: has a remote replica's result, and waits for its client's earlier reads */
+    OP_MOVING    /* waits for the child of a split; see router_moves.c */
 };
 
 /* Where a read may be answered; see docs/guarantees.md. */
@@ -37,63 +37,62 @@ enum read_level {
 };
 
 struct op {
-    /* Filled by the front end. */
+    /* Set by the owner. */
     struct buffer command; /* encoded, see node/machine/codec/command.h; freed by the op's owner */
-    /* Large writes: the payload in which the command lies, and which is sent or proposed itself. */
+    /* The payload that holds a large write, so that it can be sent and proposed without a copy. */
     struct payload *holder;
-    unsigned shard; /* the router makes it the one that has the project by now, ... */
-    bool stays;     /* ... unless this is set: then ERROR_ELSEWHERE is a result */
+    unsigned shard; /* The router updates this if a split has moved the project. */
+    bool stays;     /* Prevents that update, so the result may be ERROR_ELSEWHERE. */
     bool is_write;
-    /* Read only: must see every earlier write of this node to the shard, although those are not yet
-     * acknowledged (a pipelined GET behind a SET). */
+    /* The read must see this node's earlier, unacknowledged writes to the shard, as a pipelined GET
+     * after a SET does. */
     bool after_writes;
     /* Reads only. */
     enum read_level level;
     uint64_t min_index;    /* READ_SESSION: the least log index that must be applied */
-    uint64_t max_stale_ms; /* READ_EVENTUAL: 0: any age will do */
+    uint64_t max_stale_ms; /* READ_EVENTUAL: the maximum age, or 0 for no limit */
     /* Reads only. The owner sets this at any time once it has no use for the result. The router
      * may then fail the read instead of executing it. */
     bool is_withdrawn;
     bool needs_feed; /* waits until this node has the shard's change feed */
-    uint64_t client; /* tells the ops of a client from others' */
+    uint64_t client; /* identifies the connection */
     op_done done;
     void *data;
 
-    /* Set by the router before `done`: log index of the write's entry, or up to which the read saw
-     * the log; 0: not known. */
+    /* The index of the write's entry, or the last index that the read saw, or 0 if that is unknown.
+     * The router sets it before it calls `done`. */
     uint64_t seen_index;
 
-    /* Kept by the router. */
+    /* Private to the router. */
     struct list_node link;
     struct list_node among_all;
-    uint64_t arrival; /* counts those that were submitted */
-    bool is_astray;   /* OP_MOVING: its shard has refused it */
+    uint64_t arrival; /* increases in order of submission */
+    bool is_astray;   /* OP_MOVING: `shard` has replied that the project has moved */
     bool is_script;   /* write: an EVAL, which the leader runs before it proposes anything */
     enum op_state state;
-    uint64_t sequence;    /* 0: not on its way yet */
-    uint64_t project;     /* stands for the project of its command */
-    uint64_t bytes;       /* counted for it while it is under way */
+    uint64_t sequence;    /* 0 until the operation is first sent */
+    uint64_t project;     /* see router_project() */
+    uint64_t bytes;       /* the size that is charged while the operation is in flight */
     uint64_t extra_bytes; /* write: the expected work of applying it, in bytes of the window */
-    bool in_window;       /* write: one of those that its route has sent on their way */
+    bool in_window;       /* write: charged to its route's window */
     uint64_t term;        /* in which it was proposed or forwarded */
     uint64_t link_epoch;  /* of the peer link it was forwarded over */
     uint64_t stream;      /* in which it was forwarded; no two attempts share one */
     uint64_t fence;       /* newest fence that was sent before it was forwarded */
     uint64_t sent_ms;     /* when it was forwarded */
-    uint64_t index;       /* OP_READING: log index that must be applied first; a write's entry
-                           * stands behind this one */
-    uint64_t age_ms;      /* READ_EVENTUAL: of the state that it saw */
-    unsigned tries;       /* of a read at other nodes' replicas: those that came to nothing */
-    uint64_t round;       /* OP_READING: leadership check to wait for */
+    uint64_t index;  /* a read waits for this index to be applied; a write's entry comes after it */
+    uint64_t age_ms; /* READ_EVENTUAL: the age of the state that the read saw */
+    unsigned tries;  /* the failed attempts of a read at remote replicas */
+    uint64_t round;  /* OP_READING: leadership check to wait for */
     uint64_t read_at_ms;  /* OP_READING: cluster time of its first execution, or 0 */
-    struct result result; /* once it is finished */
-    struct job_read *job; /* OP_READING: its place in the job that reads, or NULL */
+    struct result result; /* valid once the operation has finished */
+    struct job_read *job; /* OP_READING: its entry in the running read job, or NULL */
     bool is_remote;       /* a read forwarded by another node */
     bool outcome_lost;    /* a snapshot may have hidden its log entry */
     uint64_t deadline_ms; /* monotonic */
 };
 
-/* Makes room for a command of at most `size` bytes, which is then encoded into op->command. */
+/* Reserves space in op->command for an encoded command of at most `size` bytes. */
 static inline void op_reserve_command(struct op *op, size_t size) {
     if (op->is_write && size >= PAYLOAD_LARGE) {
         buffer_free(&op->command);
@@ -122,5 +121,5 @@ static inline void op_free_command(struct op *op) {
 
 struct router;
 
-/* Takes the op until its `done`. */
+/* The router owns the operation until it calls op->done. */
 void router_submit(struct router *router, struct op *op);

@@ -17,10 +17,10 @@ struct block {
 
 struct shard_outcomes {
     struct log_position applied;
-    uint64_t since;           /* of all origins */
-    struct job_voters voters; /* nothing is kept for these ... */
+    uint64_t since;           /* Results up to this index may be missing for any gateway. */
+    struct job_voters voters; /* No results are cached for these nodes. */
     struct former_voter {
-        uint32_t node; /* ... nor was for this one */
+        uint32_t node; /* No results were cached for this node up to the index `until`. */
         uint64_t until;
     } former[LIMIT_VOTERS];
     unsigned next_former;
@@ -76,7 +76,7 @@ void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms) {
     }
 }
 
-/* --- remembering ------------------------------------------------------------------------------ */
+/* --- caching ---------------------------------------------------------------------------------- */
 
 void outcomes_restart(struct outcomes *outcomes, unsigned shard, struct log_position applied) {
     outcomes->shards[shard].applied = applied;

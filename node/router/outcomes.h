@@ -1,42 +1,45 @@
-/* What became of the writes of nodes that have no replica of their shard. Such a node cannot look
- * at the log when the leader's answer is lost, so every replica remembers the results for a while,
- * and since which entry it has missed none: docs/placement.md. The same holds for a node whose
- * replica is quarantined, and for the leader, whose replica may halt before it has the results.
+/* Caches the results of writes for gateways that have no replica of the shard. Such a gateway
+ * cannot consult the log if the leader's reply is lost. Every replica therefore keeps the results
+ * for a while, and tracks the index from which its cache is complete (docs/placement.md). It does
+ * the same for a node whose replica is quarantined, and for the leader, whose replica may halt
+ * before it has the results.
  *
- * A record is: u32 node, u64 boot, u64 sequence, u64 index, u32+ encoded result.
+ * A record consists of u32 node, u64 boot, u64 sequence, u64 index, u32 size and the encoded
+ * result.
  *
- * Pure. Threads: loop thread only. */
+ * This module does no I/O. Event loop only. */
 #pragma once
 
 #include "node/worker/jobs.h"
 #include "raft/log/log.h"
 
-#define OUTCOMES_BYTES (32 * MIB)         /* of all shards; the oldest go first */
-#define OUTCOMES_UNPLACED_BYTES (4 * MIB) /* the same if every node has every shard */
-#define OUTCOMES_RESULT_BYTES (1 * MIB)   /* of a longer result it is kept that there was one */
+#define OUTCOMES_BYTES (32 * MIB)         /* for all shards; the oldest results are evicted */
+#define OUTCOMES_UNPLACED_BYTES (4 * MIB) /* the limit if every node has every shard */
+#define OUTCOMES_RESULT_BYTES (1 * MIB)   /* For a larger result, only the outcome is kept. */
 
 struct outcomes;
 
 struct outcomes *outcomes_new(unsigned n_shards, uint64_t keep_ms);
 void outcomes_free(struct outcomes *outcomes);
 
-/* The replica goes on behind this entry, and nothing is known of those before. */
+/* Records that the replica continues after `applied`, and that earlier results are unknown. */
 void outcomes_restart(struct outcomes *outcomes, unsigned shard, struct log_position applied);
-/* A job has applied the next entries. */
+/* Caches the results of an apply job. Jobs must arrive in log order. */
 void outcomes_note(struct outcomes *outcomes, const struct job *job, uint64_t now_ms);
-/* Forgets what is older than `keep_ms`. */
+/* Evicts the results that are older than `keep_ms`. */
 void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms);
 
-/* What a replica can say of an origin's writes. */
+/* The part of the log for which a replica has all results of a gateway's writes. */
 struct outcomes_span {
-    uint64_t since; /* it has the results of all in entries behind this one ... */
-    uint64_t term;  /* ... up to an entry of this term */
+    uint64_t since; /* The span starts after this index. */
+    uint64_t term;  /* the term of its last entry */
 };
 
-/* Appends the records of that node and boot from that sequence on, in the order of the log. */
+/* Appends, in log order, the records of the given node and boot, starting at the given sequence
+ * number. */
 struct outcomes_span outcomes_recall(const struct outcomes *outcomes, unsigned shard,
                                      struct command_origin from, struct buffer *records);
 
-/* The next of such records, whose result the caller frees. False at the end, and when it is
- * malformed: then the reader has failed. */
+/* Decodes the next record, whose result the caller frees. Returns false at the end or if the record
+ * is malformed, in which case records->failed is set. */
 bool outcomes_next(struct reader *records, struct job_result *result);

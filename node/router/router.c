@@ -9,14 +9,14 @@ uint64_t router_now(const struct router *router) {
     return router->options.port.now_ms(router->options.port.data);
 }
 
-/* --- the table of operations under way -------------------------------------------------------- */
+/* --- the table of operations in flight -------------------------------------------------------- */
 
 struct op *router_find(const struct router *router, uint64_t sequence) {
     struct op *op = router->slots[sequence % ROUTER_SLOTS];
     return op != NULL && op->sequence == sequence ? op : NULL;
 }
 
-/* False when too many are under way. So there is a slot for each that was entered. */
+/* Returns false at the limit, which guarantees a free slot for every admitted operation. */
 static bool enter_op(struct router *router, struct op *op) {
     if (router->stats.inflight >= ROUTER_SLOTS) {
         return false;
@@ -38,7 +38,7 @@ void router_number(struct router *router, struct op *op) {
     router->slots[op->sequence % ROUTER_SLOTS] = op;
 }
 
-/* Nobody has seen the number. */
+/* The operation has either finished or never been sent. */
 static void unnumber_op(struct router *router, struct op *op) {
     ASSERT(router_find(router, op->sequence) == op);
     router->slots[op->sequence % ROUTER_SLOTS] = NULL;
@@ -51,7 +51,7 @@ static void leave_op(struct router *router, struct op *op) {
     router->stats.inflight_bytes -= op->bytes;
 }
 
-/* --- answers ---------------------------------------------------------------------------------- */
+/* --- results ---------------------------------------------------------------------------------- */
 
 static void keep_result(struct router *router, struct op *op, struct result *result) {
     op->result = *result;
@@ -73,8 +73,8 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
         leave_op(router, op);
     }
     if (op->job != NULL) {
-        /* Answered while a state machine may be looking at the command: at the deadline, or by the
-         * late answer to an earlier attempt. */
+        /* A worker may still be reading the command if the operation has timed out, or has received
+         * a late reply to an earlier attempt. */
         job_read_abandon(op->job, &op->command);
         op->job = NULL;
     }
@@ -127,9 +127,9 @@ static bool is_large(const struct op *op) {
     return op->command.size > THRESHOLD(FORWARD_NORMAL_MAX);
 }
 
-/* Priorities of a link overtake each other, so all that is in flight goes over one. Small
- * operations follow large ones on the bulk priority; once no large one is left they wait until the
- * priority is idle and go back to the normal one. */
+/* Messages of different priorities can overtake each other, so all operations in flight use the
+ * same one. Small operations follow large ones with the bulk priority. Once no large one is left,
+ * they wait until nothing is in flight, and return to the normal priority. */
 static bool priority_takes(const struct route *route, const struct op *op) {
     if (route->priority == PEER_PRIORITY_NORMAL) {
         return !is_large(op);
@@ -139,8 +139,8 @@ static bool priority_takes(const struct route *route, const struct op *op) {
            (large != NULL && large->shard == route->number && large->state == OP_FORWARDED);
 }
 
-/* Whether a further operation may join those in flight: only under the same term and link, so that
- * nothing overtakes an operation whose outcome is open. */
+/* An operation may join those in flight only in the same term and on the same link, so that it
+ * cannot overtake one whose outcome is unknown. */
 static bool may_send(struct route *route, const struct op *next, uint64_t leader, uint64_t epoch) {
     const struct list_node *first = list_first(&route->inflight);
     if (first == NULL) {
@@ -220,7 +220,7 @@ static bool fail_if_halted(struct route *route, struct op *op) {
     return true;
 }
 
-/* Sends the operation on its way. False: nobody to send it to, or not yet. */
+/* Passes the operation to the leader. Returns false if it has to wait. */
 static bool dispatch(struct route *route, struct op *op) {
     struct router_port *port = &route->router->options.port;
     uint64_t leader = route_leader(route);
@@ -238,8 +238,8 @@ static bool dispatch(struct route *route, struct op *op) {
     return epoch != 0 && may_send(route, op, leader, epoch) && forward_op(route, op, leader, epoch);
 }
 
-/* Sends an operation for the first time. Its number says where it stands among the writes of this
- * node to the shard, so it gets none before it goes. */
+/* Sends an operation for the first time. The sequence number defines the order of this node's
+ * writes, so the operation keeps it only if it is sent. */
 static bool dispatch_new(struct route *route, struct op *op) {
     router_number(route->router, op);
     if (dispatch(route, op)) {
@@ -278,9 +278,10 @@ void router_drain(struct route *route) {
     }
 }
 
-/* Behind what waits? Reads go ahead of writes that wait for room in the window, unless they must
- * see them; but when these wait for the link to be idle, more reads would keep it busy for ever.
- * Reads of the leader have no place in the order of what is sent. */
+/* Whether a new operation has to queue behind the waiting ones. A read may overtake writes that
+ * wait for the window, unless it has to see them. It must not overtake writes that wait for an idle
+ * link, or reads could starve them. The leader's own reads are not sent, so they need no
+ * ordering. */
 static bool must_queue(const struct route *route, const struct op *op) {
     if (!op->is_write && !op->after_writes && router_leads(route)) {
         return false;
@@ -321,7 +322,8 @@ static void send_off(struct router *router, struct op *op, uint64_t now_ms) {
 }
 
 void router_set_out(struct router *router, struct op *op) {
-    router_route_of(router, op)->expire_at_ms = 0; /* it has less time than a new one */
+    /* Its deadline is earlier than a new operation's. */
+    router_route_of(router, op)->expire_at_ms = 0;
     begin_way(op);
     send_off(router, op, router_now(router));
 }
@@ -360,7 +362,7 @@ static void tick_route(struct route *route, uint64_t now_ms) {
     fence_if_needed(route, now_ms);
     recall_if_needed(route, now_ms);
     far_tick(route, now_ms);
-    lead_run_reads(route); /* those that waited for room for their replies */
+    lead_run_reads(route); /* resumes reads that waited for a peer's send queue */
     local_run(route);
     if (now_ms >= route->retry_at_ms) {
         router_drain(route);
@@ -424,7 +426,7 @@ uint64_t router_flush(struct router *router, uint64_t now_ms) {
     return due_ms;
 }
 
-/* --- life ------------------------------------------------------------------------------------- */
+/* --- creation and shutdown -------------------------------------------------------------------- */
 
 static void init_route(struct router *router, unsigned shard, bool is_scripts) {
     struct route *route = router_route(router, shard, is_scripts);
@@ -452,15 +454,16 @@ static void init_shard(struct router *router, unsigned shard) {
     shard_set_add(&router->ticking, shard);
 }
 
-/* Routes stay where they are, and those of shards that never come are never touched. */
+/* Routes are allocated for all possible shards so that they never move. Unused ones are never
+ * touched, and take no physical memory. */
 struct router *router_new(const struct router_options *options) {
     struct router *router = mem_zalloc(1, sizeof *router);
     router->options = *options;
     router->slots = mem_zalloc(ROUTER_SLOTS, sizeof *router->slots);
     router->routes = mem_zalloc((size_t)2 * LIMIT_SHARDS, sizeof *router->routes);
     router->next_sequence = 1;
-    /* An origin asks within its time for the request, about entries behind one that it heard of a
-     * while before. */
+    /* A gateway asks within its request timeout, but starts from an index that it learned some time
+     * before the request. */
     router->outcomes = outcomes_new(LIMIT_SHARDS, (uint64_t)2 * options->request_timeout_ms +
                                                       2 * ROUTER_SILENCE_MS);
     list_init(&router->finished);

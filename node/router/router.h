@@ -1,24 +1,23 @@
-/* Routes operations to the leader of their shard and settles their outcome.
+/* Routes operations to the leader of their shard, and determines their outcome.
  *
- * Each operation is answered exactly once: with its result; with -NOLEADER or -BUSY when it
- * certainly was not carried out; with -UNCERTAIN when nobody can tell. It is never carried out
- * twice. Two writes of one node to one project take effect in the order in which they came, and a
- * read with `after_writes` sees those before it; reads under way together are concurrent. Projects
- * that send more than their shard takes do so by turns, see node/router/fair_queue.h.
+ * Each operation completes exactly once: with its result, with -NOLEADER or -BUSY if it certainly
+ * had no effect, or with -UNCERTAIN if the outcome is unknown. It is never applied twice. A
+ * gateway's writes to one project take effect in order of submission, and a read with
+ * `after_writes` sees the writes before it. Reads that are in flight together are concurrent.
+ * Projects take turns when a shard is overloaded (fair_queue.h).
  *
- * How the outcome of a write is known although the leader died: a write carries (node, boot,
- * sequence) into the log. The node that took it from the client applies the log as well, and sees
- * it pass. It was sent to a leader of term T and no other; once an entry of a later term is applied
- * here, no entry of term T can be committed any more, so a write that has not passed by then never
- * will, and is sent again. When the link to a living leader broke, or its answers were lost, a
- * fence sent behind the writes plays that part. docs/replication.md has the argument in full.
+ * A gateway can determine the outcome of a write even if the leader fails. The write carries (node,
+ * boot, sequence) into the log, so the gateway recognizes it when its own replica applies it. The
+ * write was sent only to the leader of term T. Once the gateway has applied an entry of a later
+ * term, no further entry of term T can commit, so it resends the writes that it has not seen. If
+ * the leader survives, but the link breaks or replies are lost, a fence that follows the writes
+ * serves the same purpose. docs/replication.md has the full argument.
  *
- * A node without a replica of the shard, which is *far* from it, asks the leader for what it would
- * have seen in the log (router_recall.c), and has other nodes answer all reads (router_far.c).
+ * A shard is "remote" if the gateway has no usable replica of it. The gateway then asks the leader
+ * for the outcomes (router_recall.c), and sends all reads to other nodes (router_remote.c). After a
+ * split, operations follow their project to the new shard (router_moves.c).
  *
- * Operations of a project that a split has moved go on to the new shard: router_moves.c.
- *
- * No I/O of its own. Threads: loop thread only. */
+ * The router does no I/O of its own. Event loop only. */
 #pragma once
 
 #include "node/process/memory_ceiling.h"
@@ -26,7 +25,7 @@
 #include "node/router/op.h"
 #include "raft/transport/peers.h"
 
-enum { ROUTER_SLOTS = 1 << 16 }; /* operations of this node's clients under way */
+enum { ROUTER_SLOTS = 1 << 16 }; /* the limit for local clients' operations in flight */
 
 struct router_port {
     void *data;
@@ -35,13 +34,13 @@ struct router_port {
                  const struct peer_message *message);
     /* Epoch of the outgoing link, 0 while it is down. */
     uint64_t (*link_epoch)(void *data, uint64_t node);
-    /* Disk nearly full: deletes still pass. */
+    /* Whether the disk is nearly full. Deletions are still accepted then. */
     bool (*disk_is_low)(void *data, unsigned shard);
-    /* How near memory is to its ceiling: what other nodes forward is refused then. */
+    /* Returns the memory pressure, under which forwarded operations are refused. */
     enum memory_level (*memory)(void *data);
     /* Bytes that wait to be sent to a peer. */
     uint64_t (*queued_bytes)(void *data, uint64_t node);
-    /* A shard has said that this split has happened. */
+    /* Reports a split that the router has learned of from an operation's result. */
     void (*on_split)(void *data, unsigned child, uint64_t index);
 };
 
@@ -53,115 +52,116 @@ struct router_options {
     const struct slot_map *slots;
     unsigned request_timeout_ms;
     uint64_t inflight_bytes_max; /* of all operations of this node's clients */
-    /* Writes under way to a shard while others, or several projects of it, are in use. */
+    /* Limits the writes in flight to a shard while several shards or projects are active. */
     uint64_t window_bytes;
     uint64_t default_quota;
     struct router_port port;
 };
 
 struct router *router_new(const struct router_options *options);
-/* Answers what is left with -UNCERTAIN or -NOLEADER, then frees. */
+/* Fails the remaining operations with -UNCERTAIN or -NOLEADER. */
 void router_free(struct router *router);
 
-/* options.slots has one more, which options.shards is ready for. */
+/* Call this after a shard has been added to options.slots and initialized in options.shards. */
 void router_add_shard(struct router *router);
 
-/* What happened to a shard. Moves results out of the event's job. */
+/* Handles an event of the local replica, and takes the results from the event's job. */
 void router_on_shard(struct router *router, unsigned shard, const struct shard_event *event);
 
-/* Where a shard is whose log this node does not get. */
+/* Where to reach a shard. */
 struct router_place {
-    bool is_far;     /* false: it does; the rest counts for nothing but `replicas` */
-    uint64_t leader; /* 0: not known */
+    bool is_far;     /* If this is false, only `replicas` is used. */
+    uint64_t leader; /* 0 if unknown */
     uint64_t term;
-    uint64_t commit;                 /* an entry that is committed */
-    uint64_t replicas[LIMIT_VOTERS]; /* other nodes that have one, the nearest first */
+    uint64_t commit;                 /* an index that is known to be committed */
+    uint64_t replicas[LIMIT_VOTERS]; /* on other nodes, nearest first */
     unsigned n_replicas;
 };
 void router_locate(struct router *router, unsigned shard, const struct router_place *place);
-/* The first of these replicas with a link behind the `skip` nearest ones, round again; 0: none. */
+/* Returns the first connected replica after the `skip` nearest ones, wrapping around, or 0. */
 uint64_t router_replica(const struct router *router, unsigned shard, unsigned skip);
 /* Whether this node is asking the leader for the outcome of writes. */
 bool router_is_recalling(const struct router *router, unsigned shard);
-/* This node's replica is emptied. */
+/* Call this when the local replica is removed. */
 void router_on_vacated(struct router *router, unsigned shard);
-/* Operations that this node has taken as the shard's leader, since the start. */
+/* Returns the number of operations that this process has accepted as the shard's leader. */
 uint64_t router_led(const struct router *router, unsigned shard);
 
-/* From the links. */
+/* Call this when the link to a peer goes up or down. */
 void router_on_link(struct router *router, uint64_t node, bool up);
-/* A message of forward.h; does not take over attachments. False when malformed. */
+/* Handles a message of forward.h, and borrows its attachments. Returns false if it is malformed. */
 bool router_receive(struct router *router, uint64_t from, const struct peer_message *message);
 
-/* Gives finished operations back to their clients, who may submit the next ones. The router calls
- * nobody back otherwise. */
+/* Runs the callbacks of finished operations, which may submit new ones. Apart from router_free(),
+ * no other function runs them. */
 void router_hand_out(struct router *router);
-/* Proposes what was gathered, or goes on gathering. Both are called at the end of each loop
- * iteration. Returns when the next call is due at the latest. */
+/* Proposes the batches that are due. Call this and router_deliver_results() at the end of each loop
+ * iteration. Returns the deadline for the next call. */
 uint64_t router_flush(struct router *router, uint64_t now_ms);
-/* Time passed: deadlines and retries. About every 20 ms. */
+/* Handles timeouts and retries. Call this about every 20 ms. */
 void router_tick(struct router *router, uint64_t now_ms);
 
 struct router_stats {
-    uint64_t inflight; /* operations under way */
+    uint64_t inflight; /* the current number of operations */
     uint64_t inflight_bytes;
-    uint64_t forwarded; /* since start */
-    uint64_t resent;    /* since start: outcome known, sent again */
-    uint64_t uncertain; /* since start */
-    uint64_t busy;      /* since start: refused for max_memory_inflight or for their number */
-    uint64_t pressed;   /* since start: of other nodes, refused for lack of memory here */
+    uint64_t forwarded;
+    uint64_t resent; /* sent again because an attempt had no effect */
+    uint64_t uncertain;
+    uint64_t busy;              /* refused because of max_memory_inflight or ROUTER_SLOTS */
+    uint64_t pressed;           /* forwarded to this node, and refused for lack of memory */
     uint64_t uncommitted_bytes; /* of entries that this node proposed as a leader */
 };
 struct router_stats router_stats(const struct router *router);
-/* Monotonic time at which this node's replica of the shard held all that was committed; 0: not
- * known. */
+/* Returns the latest monotonic time at which the local replica was up to date, or 0 if that is
+ * unknown. */
 uint64_t router_fresh_ms(const struct router *router, unsigned shard);
-/* The same in the shard's cluster time. */
+/* Returns the same moment in cluster time. */
 uint64_t router_fresh_time_ms(const struct router *router, unsigned shard);
 
-/* This node's replica of the shard has a state to read: not so before the node was added to its
- * cluster, nor while a snapshot is taking its place. */
+/* Whether the local replica has a state to read. It has none before the node has joined the
+ * cluster, or while it installs a snapshot. */
 bool router_replica_is_whole(const struct router *router, unsigned shard);
-/* What reads of this replica, and who would follow it, are told (-STALE) when it has not. */
+/* The -STALE message for reads and subscriptions while the replica is not readable. */
 #define ROUTER_NOT_WHOLE                                                                           \
     "this replica has not started or is being replaced by a snapshot; try another node"
 
-/* Scripts: clients' EVAL commands at their shard's leader. It runs them elsewhere, which takes as
- * long as it takes, and proposes what they did, as the same operations: so their outcome is settled
- * as that of any write. */
+/* Whether the shard's feature level supports scripts. The leader runs scripts asynchronously in a
+ * sandbox. It proposes their effects under the IDs of the original operations, so their outcome is
+ * determined like that of any write. */
 bool router_has_scripts(const struct router *router, unsigned shard);
-/* Cluster time: of the shard, or where that is far, of shard 0. */
+/* Returns the cluster time of the shard, or that of shard 0 if the shard is remote. */
 uint64_t router_time_ms(const struct router *router, unsigned shard);
 struct router_script {
     struct command_origin origin;
     unsigned shard;
     uint64_t ticket;       /* see router_wants_script() */
-    uint64_t term, stream; /* of the attempt, when it is another node's */
-    struct buffer command; /* encoded; owned by who took it */
+    uint64_t term, stream; /* identify the attempt of a forwarded script */
+    struct buffer command; /* encoded; owned by the caller of router_take_script() */
 };
-/* The next one that has come, in the order in which they came; false: none. */
+/* Takes the next script in order of arrival, or returns false. */
 bool router_take_script(struct router *router, struct router_script *script);
-/* False: it must not be proposed any more. This node leads no longer, or the script's origin will
- * send it again. Nobody waits for an answer. */
+/* Returns false if the script must no longer be proposed, because this node has lost the leadership
+ * or the gateway will resend it. Such a script needs no reply. */
 bool router_wants_script(const struct router *router, const struct router_script *script);
-/* Space may have run out while scripts ran: true when nothing more is to be written, with what
- * their clients are told. */
+/* Disk space may run out while scripts run. This function then returns true, and stores the error
+ * for their clients in `result`. */
 bool router_refuses_scripts(const struct router *router, unsigned shard, struct result *result);
-/* Proposes a batch of SCRIPT commands as the entry *index. False: not now. */
+/* Proposes a batch of SCRIPT commands and sets *index. Returns false if that is not possible
+ * now. */
 bool router_propose_scripts(struct router *router, unsigned shard, struct payload *batch,
                             uint64_t *index);
-/* Until then this leader's other writes to the shard gather, rather than go into the log; 0: no
- * more. For scripts whose keys change again and again before they are done. */
+/* Delays the shard's other writes until `until_ms`, so that scripts that keep conflicting with them
+ * can finish. A value of 0 ends the delay. */
 void router_hold(struct router *router, unsigned shard, uint64_t until_ms);
-/* Nothing is under way to the shard's state machine. */
+/* Whether the local replica has applied its whole log. */
 bool router_is_quiet(const struct router *router, unsigned shard);
-/* The next script whose entry was applied without effect (RESULT_LOST); false: none. */
+/* Takes the next script whose entry was applied without effect (RESULT_LOST), or returns false. */
 bool router_take_lost(struct router *router, struct command_origin *origin);
 /* The last entry that this node knows to be committed. */
 uint64_t router_committed(const struct router *router, unsigned shard);
-/* The last entry whose results have come, those of lost scripts included. */
+/* Returns the last index whose results the router has processed, including RESULT_LOST. */
 uint64_t router_applied(const struct router *router, unsigned shard);
-/* Answers a script that had no effect, unless it is not wanted any more. The caller frees what is
- * left of the result. */
+/* Replies to a script that had no effect, if router_wants_script() still holds. The caller frees
+ * the result. */
 void router_answer_script(struct router *router, const struct router_script *script,
                           struct result *result);

@@ -8,37 +8,37 @@
 #include "node/router/router.h"
 
 enum {
-    ROUTER_REMOTE_READS = 1 << 17,   /* reads for other nodes under way */
+    ROUTER_REMOTE_READS = 1 << 17,   /* the limit for forwarded reads in flight */
     ROUTER_RETRY_MS = 10,            /* after a refusal or while nobody leads */
     ROUTER_FENCE_MS = 500,           /* between two fences */
-    ROUTER_SILENCE_MS = 1000,        /* without an answer before a fence asks ... */
-    ROUTER_SCRIPT_SILENCE_MS = 4000, /* ... and for scripts, which may take their time */
+    ROUTER_SILENCE_MS = 1000,        /* the time without a reply after which a fence is sent */
+    ROUTER_SCRIPT_SILENCE_MS = 4000, /* the same for scripts, which may run for a while */
     ROUTER_READ_JOB = 1024,          /* reads of one job */
-    ROUTER_READ_JOBS = 4,            /* of a leader under way: what they answer has a bound each */
+    ROUTER_READ_JOBS = 4,            /* concurrent jobs per shard, each with a limited reply size */
     ROUTER_UNCOMMITTED_BYTES = 96 << 20, /* proposed by this leader and not yet applied */
-    ROUTER_REPLY_QUEUE = 16 << 20,       /* no reads for a peer while more waits to be sent to it */
-    ROUTER_BATCHES = 256,                /* entries proposed at once */
-    ROUTER_ALONE = 64 * 1024,            /* larger commands are batches of their own */
-    ROUTER_GATHER_MS = 10,               /* the longest that a batch waits for the one before it */
+    ROUTER_REPLY_QUEUE = 16 << 20, /* A peer's reads pause while more bytes are queued for it. */
+    ROUTER_BATCHES = 256,          /* entries proposed at once */
+    ROUTER_ALONE = 64 * 1024,      /* larger commands are batches of their own */
+    ROUTER_GATHER_MS = 10,         /* the longest that a batch waits for the one before it */
     /* See router_options.window_bytes. */
-    ROUTER_WINDOW_OPS = 2,          /* writes may be under way, of any size */
-    ROUTER_WINDOW_ALONE_OPS = 8192, /* may be while nobody else is about, as many as keep ... */
-    ROUTER_WINDOW_ALONE_BYTES = 4 << 20, /* ... disks and links busy, but no more bytes than this */
-    ROUTER_WINDOW_HOLD_MS = 200          /* another shard or project counts as in use for so long */
+    ROUTER_WINDOW_OPS = 2, /* This many writes may always be in flight, whatever their size. */
+    ROUTER_WINDOW_ALONE_OPS = 8192,      /* A project that is alone may have this many writes ... */
+    ROUTER_WINDOW_ALONE_BYTES = 4 << 20, /* ... and bytes in flight, to saturate disks and links. */
+    ROUTER_WINDOW_HOLD_MS = 200 /* how long a shard or project counts as active after a request */
 };
 
-/* A sequence number with this bit is a fence, the rest its number. */
+/* Marks a sequence number as a fence, whose number is in the low bits. */
 #define ROUTER_FENCE_BIT ((uint64_t)1 << 63)
-/* ... of those for scripts. */
+/* Marks a fence of the script route. */
 #define ROUTER_SCRIPT_BIT ((uint64_t)1 << 62)
 
-/* A command of another node in the batch being gathered. */
+/* A forwarded command in a batch that has not been proposed yet. */
 struct route_remote {
     uint64_t node;
-    struct forward_reply reply; /* who to tell when the batch cannot be proposed */
+    struct forward_reply reply; /* for the refusal if the batch cannot be proposed */
 };
 
-/* What the next flush proposes: finished batches and the commands of other nodes in them. */
+/* The closed batches that lead_flush() proposes next, and the forwarded commands in them. */
 struct route_batches {
     struct payload *closed[ROUTER_BATCHES];
     unsigned n_closed;
@@ -48,20 +48,20 @@ struct route_batches {
     unsigned remotes_capacity;
 };
 
-/* Who used something last, and when anybody else did. */
+/* The last user of a resource, and the last time at which a different one used it. */
 struct recent_use {
     uint64_t who;
     uint64_t at_ms;
     uint64_t other_ms;
 };
 
-/* Reads of this node's clients at another node's replica: router_far.c. */
+/* Reads that this gateway has sent to a remote replica: see router_remote.c. */
 struct route_far_reads {
-    struct list_node sent; /* in the order in which they came */
-    unsigned n_answered;   /* of these, OP_ANSWERED */
-    uint64_t source;       /* who has them */
-    uint64_t attempts;     /* so far: each has its number */
-    unsigned skip;         /* see router_replica(); ... */
+    struct list_node sent; /* in order of arrival */
+    unsigned n_answered;   /* how many of them are OP_ANSWERED */
+    uint64_t source;       /* the node that they were sent to */
+    uint64_t attempts;     /* gives each attempt a unique number */
+    unsigned skip;         /* see router_replica() */
     uint64_t skip_until_ms;
     uint64_t send_after_ms;
 };
@@ -92,59 +92,58 @@ struct route {
     struct router *router;
     unsigned number;
     struct shard *shard;
-    bool is_scripts; /* the second one of the shard, for scripts alone: router_scripts.c */
+    bool is_scripts; /* This is the shard's second route: see router_scripts.c. */
     struct router_place place;
-    uint64_t born_ms; /* this node learnt then that a split has made it */
+    uint64_t born_ms; /* when this node learned of the split that created the shard */
 
-    /* Operations of this node's clients that have yet to be sent for the first time, and then get
-     * their sequence. */
+    /* Local operations that have never been sent, and so have no sequence number. */
     struct turns turns;
-    bool held; /* they wait for the leader or the link, not only for room in the window */
-    /* The others, in the order of their sequence: those that must be sent again before any new one,
-     * and those in flight. The latter were all sent under one term and, when forwarded, in one
-     * stream and over one priority of one link. */
+    bool held; /* They wait for the leader or the link, and not only for the window. */
+    /* Both lists are sorted by sequence number. Parked operations must be resent before any new
+     * one. Those in flight were all sent in the same term and, if forwarded, with the same stream,
+     * link and priority. */
     struct list_node parked;
     struct list_node inflight;
     uint64_t retry_at_ms;
-    uint64_t expire_at_ms;      /* no operation of this shard is late before */
-    uint64_t window_bytes;      /* of writes in flight ... */
-    unsigned window_ops;        /* ... and their number */
-    struct recent_use projects; /* by clients of any node, as far as this one sees */
+    uint64_t expire_at_ms;      /* No operation times out before this time. */
+    uint64_t window_bytes;      /* the weight of the writes in flight */
+    unsigned window_ops;        /* their number */
+    struct recent_use projects; /* includes other gateways' clients, as far as known */
     struct route_costs costs;
 
     /* Forwarding. */
     uint64_t stream;
-    bool stream_broken; /* something of it waits again: the next one begins when it is settled */
+    bool stream_broken; /* A new stream begins once no operation is in flight. */
     enum peer_priority priority;
     uint64_t answered;   /* largest sequence of the stream that the leader has taken */
     uint64_t last_large; /* sequence of the newest operation that needs the bulk priority */
     uint64_t fences;     /* sent so far */
     uint64_t fence_sent_ms;
-    uint64_t fence_passed;    /* the newest one that the leader has said to be applied */
+    uint64_t fence_passed;    /* the latest fence that the leader has reported as applied */
     uint64_t recall_after_ms; /* see router_recall.c */
 
-    /* Leading: what the next flush proposes, and reads. */
+    /* The leader's batches and reads. */
     struct buffer batch;
     unsigned batch_commands;
-    uint64_t gather_until_ms; /* at the latest */
+    uint64_t gather_until_ms; /* the deadline for proposing `batch` */
     uint64_t hold_until_ms;   /* see router_hold() */
     struct route_batches gathered;
     uint64_t uncommitted_bytes;
     struct list_node reading;   /* OP_READING: wait for their round and index */
     struct list_node executing; /* in a read job */
-    unsigned read_jobs;         /* of those that wait in `reading` */
+    unsigned read_jobs;         /* the number of running jobs with linearizable reads */
     struct route_deferred deferred;
     uint64_t led; /* see router_led() */
 
-    /* Reads that this node's replica answers, whoever leads. */
-    struct list_node local; /* wait for their index or for the job before */
-    bool local_job;         /* one is under way; never two, so that reads take effect in order */
-    uint64_t fresh_ms;      /* the replica held all that was committed then; 0: not known */
-    uint64_t fresh_time_ms; /* such a moment in cluster time; 0: not known */
+    /* Session and eventual reads. */
+    struct list_node local; /* reads that wait for their index or for the previous job */
+    bool local_job;         /* A job is running. There is at most one, to keep reads in order. */
+    uint64_t fresh_ms;      /* see router_fresh_ms() */
+    uint64_t fresh_time_ms; /* see router_fresh_time_ms() */
     struct route_far_reads far_reads;
-    uint64_t shown;            /* the newest entry that a session read has seen, ... */
-    uint64_t floor;            /* ... as of when another replica began to answer them */
-    struct group_contact mark; /* a later time, to count once its index is applied; 0: none */
+    uint64_t shown; /* the highest index that a session read has seen */
+    uint64_t floor; /* the index that a replica needs before it takes over session reads */
+    struct group_contact mark; /* becomes `fresh_ms` once its index is applied */
     struct {
         uint64_t node;
         uint64_t boot;
@@ -154,15 +153,15 @@ struct route {
 
     /* Scripts that this leader has taken. */
     struct list_node scripts; /* for router_take_script() */
-    uint64_t tickets;         /* given out */
-    uint64_t valid_from;      /* tickets before this one are void ... */
+    uint64_t tickets;         /* the number of tickets issued */
+    uint64_t valid_from;      /* Earlier tickets are invalid. */
     struct {
         uint64_t node;
-        uint64_t valid_from; /* ... or for scripts of that node before this one */
+        uint64_t valid_from; /* This gateway's earlier tickets are invalid. */
     } fenced[LIMIT_NODES];
     unsigned n_fenced;
-    struct buffer lost;          /* origins for router_take_lost() */
-    struct log_position applied; /* the last entry whose results have come */
+    struct buffer lost;          /* encoded command IDs for router_take_lost() */
+    struct log_position applied; /* the last entry whose results were processed */
 };
 
 struct router {
@@ -180,18 +179,18 @@ struct router {
     uint64_t round_index; /* ... has committed this entry. */
 
     struct shard_set gathering;    /* may have commands that were not proposed yet */
-    struct shard_set ticking;      /* all but those that are far and without operations */
-    struct shard_set with_scripts; /* may have some for router_take_script() */
-    struct shard_set with_lost;    /* ... and for router_take_lost() */
-    struct recent_use shards;      /* by clients of any node, as far as this one sees */
-    struct list_node ops;          /* of this node's clients, all that are under way */
+    struct shard_set ticking;      /* all shards except idle remote ones */
+    struct shard_set with_scripts; /* may have work for router_take_script() */
+    struct shard_set with_lost;    /* may have work for router_take_lost() */
+    struct recent_use shards;      /* includes other gateways' clients, as far as known */
+    struct list_node ops;          /* all unfinished operations of local clients */
     uint64_t arrivals;
-    struct list_node gate;     /* OP_MOVING, by their arrival */
-    struct shard_set gated;    /* new ones for these go there too */
+    struct list_node gate;     /* the OP_MOVING operations, in order of arrival */
+    struct shard_set gated;    /* New operations for these shards also wait in `gate`. */
     struct list_node finished; /* operations with their result, see router_hand_out() */
 };
 
-/* Each shard has two routes; those for scripts stand behind all others. */
+/* Each shard has two routes. The script routes form the second half of the array. */
 static inline struct route *router_route(const struct router *router, unsigned shard,
                                          bool is_scripts) {
     return &router->routes[shard + (is_scripts ? LIMIT_SHARDS : 0)];
@@ -208,12 +207,12 @@ static inline uint64_t router_fence_number(uint64_t sequence) {
     return sequence & ~(ROUTER_FENCE_BIT | ROUTER_SCRIPT_BIT);
 }
 
-/* Nodes of the release before know no scripts. A new cluster is past that in a moment. */
+/* Scripts need feature level 2, which a new cluster reaches shortly after its bootstrap. */
 static inline bool router_knows_scripts(const struct route *route) {
     return route->place.is_far || route->shard->state.level >= MACHINE_LEVEL_2;
 }
 
-/* Who leads, and in which term, as far as this node knows. */
+/* The shard's Raft state, as far as this node knows it. */
 static inline uint64_t route_leader(const struct route *route) {
     return route->place.is_far ? route->place.leader : group_leader(route->shard->group);
 }
@@ -226,57 +225,58 @@ static inline uint64_t route_commit(const struct route *route) {
 
 /* router.c */
 uint64_t router_now(const struct router *router);
-/* Ends an operation with a result (or an error), which is moved out. */
+/* Finishes an operation, and takes ownership of the result's data. */
 void router_finish(struct router *router, struct op *op, struct result *result);
 void router_fail(struct router *router, struct op *op, enum error_code code, const char *text);
-/* The same of a write that may or may not have been carried out. */
+/* Fails a write whose outcome is unknown. */
 void router_fail_uncertain(struct router *router, struct op *op);
-/* Puts an operation that was on its way among the parked ones, by sequence. */
+/* Queues an operation to be sent again, in order of sequence number. */
 void router_park(struct route *route, struct op *op);
-/* The operation of this node's clients with that sequence, NULL: it is over. */
+/* Returns the local operation with this sequence number, or NULL if it has finished. */
 struct op *router_find(const struct router *router, uint64_t sequence);
 void router_drain(struct route *route);
 bool router_leads(const struct route *route);
-/* Gives the operation the next sequence whose slot is free. */
+/* Assigns the next sequence number whose slot is free. */
 void router_number(struct router *router, struct op *op);
 bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
                  const struct forward *forward);
 
-/* On its way to op->shard, for the first time or anew. */
+/* Routes an operation that has waited at the gate to op->shard. */
 void router_set_out(struct router *router, struct op *op);
 
 /* router_moves.c */
-/* A new operation gets its shard. True: it waits at the gate. */
+/* Assigns a new operation to its shard. Returns true if it now waits at the gate. */
 bool moves_hold(struct router *router, struct op *op);
-/* One that is on no way any more has this result. True: it waits at the gate instead. */
+/* If the result says that the project has moved, queues the operation at the gate and returns
+ * true. */
 bool moves_take(struct router *router, struct op *op, const struct result *result);
-/* Lets go what need not wait any more. */
+/* Releases the operations that no longer have to wait. */
 void moves_go_on(struct router *router);
 void moves_close(struct router *router);
 
 /* router_settle.c */
-/* Sends a fence behind operations that have no answer. */
+/* Sends a fence after operations whose replies are overdue. */
 void fence_if_needed(struct route *route, uint64_t now_ms);
-/* The log has this result of a write of this node's clients; it is moved out. */
+/* Finishes a local client's write with its result from the log, whose data it takes. */
 void router_settle_write(struct route *route, struct job_result *result);
-/* The fence of this number has passed. */
+/* Call this when the fence with this number has been applied. */
 void router_settle_fence(struct route *route, uint64_t fence);
-/* Everything up to an entry of `term` was seen. */
+/* Call this when all results up to an entry of `term` have been processed. */
 void router_settle_terms(struct route *route, uint64_t term);
 
 /* router_recall.c */
-/* Asks the leader what became of the writes in flight, when the log has decided that. */
+/* Asks the leader for the outcome of the writes in flight, once the log has decided it. */
 void recall_if_needed(struct route *route, uint64_t now_ms);
-/* A RECALL or RECALLED message. False: malformed. */
+/* Handles a RECALL or RECALLED message. Returns false if it is malformed. */
 bool recall_receive(struct router *router, uint64_t from, const struct peer_message *message);
 
 /* router_far.c */
 /* Sends the reads that wait in route->local to another node's replica. */
 void far_send_reads(struct route *route);
 void far_on_reply(struct route *route, struct op *op, struct forward_reply *reply);
-/* What was sent waits in route->local again. */
+/* Moves the reads that were sent back to route->local. */
 void far_take_back(struct route *route);
-/* Looks for another replica when this one is silent. */
+/* Switches to another replica if the current one does not reply. */
 void far_tick(struct route *route, uint64_t now_ms);
 
 /* Returns true if the read was withdrawn, and has now been finished without being executed. */
@@ -288,83 +288,86 @@ static inline bool router_skip_withdrawn(struct router *router, struct op *op) {
 }
 
 /* router_late.c */
-/* Answers what is late. */
+/* Fails the operations whose deadline has passed. */
 void router_expire(struct route *route, uint64_t now_ms);
 
 /* router_window.c */
-/* Clients of any node use the shard, and the project in it. */
+/* These record that a client of any gateway is using a shard or a project. */
 void router_note_use(struct router *router, unsigned shard, uint64_t now_ms);
 void router_note_project(struct route *route, uint64_t project, uint64_t now_ms);
-/* What stands for a project in op.project. */
+/* Returns the hash that identifies a project in op.project. */
 uint64_t router_project(const struct router *router, struct slice project);
 /* Learns from a write that this node's replica has applied. */
 void router_note_cost(struct route *route, const struct job_result *result);
 /* Sets op->extra_bytes. The operation must not be in the window. */
 void router_weigh(const struct route *route, struct op *op);
-/* Whether the operation may go on its way beside the writes under way. */
+/* Whether the window has space for the operation. */
 bool router_window_takes(const struct route *route, const struct op *op);
-/* A write goes on its way: proposed or forwarded. */
+/* Charges a write that is being proposed or forwarded to the window. */
 void router_enter_window(struct route *route, struct op *op);
-/* It is no longer under way, if it was. */
+/* Does nothing if the operation is not in the window. */
 void router_leave_window(struct route *route, struct op *op);
 
 /* router_lead.c */
 enum lead_answer { LEAD_TAKEN, LEAD_LATER, LEAD_ANSWERED };
-/* A local operation at its shard's leader, which is this node. LEAD_ANSWERED: it is done. */
+/* Submits a local operation while this node leads. LEAD_ANSWERED means that it has already
+ * finished. */
 enum lead_answer lead_submit(struct route *route, struct op *op);
 void lead_receive(struct route *route, uint64_t from, const struct forward *forward);
-/* A read of another node, which is answered there when it is finished; NULL: it was refused. */
+/* Creates an operation for a forwarded read, whose result goes to the gateway. Returns NULL if the
+ * read was refused. */
 struct op *lead_take_read(struct route *route, uint64_t from, const struct forward *forward);
 /* Returns until when the open batch waits for more writes. `delay_until_ms` is the end of the
  * node's commit delay, or 0. */
 uint64_t lead_gathers_until_ms(const struct route *route, uint64_t delay_until_ms);
-/* False when what was gathered could not be proposed: it is parked or refused. */
+/* Proposes the pending batches. On failure, parks or refuses their operations and returns false. */
 bool lead_flush(struct route *route);
-/* This node does not lead (or is not ready): nothing gathered can be proposed, no read be run. */
+/* Returns the pending writes and reads to their gateways, because this node does not lead or is not
+ * ready. */
 void lead_abandon(struct route *route);
 void lead_run_reads(struct route *route);
 /* Gives up a read that was accepted in an earlier leadership, so that its gateway resends it. */
 void lead_return_read(struct route *route, struct op *op);
 void lead_on_applied(struct route *route, const struct job *job, uint64_t index);
-/* Reads that the state machine has not answered by `now_ms` are answered with an error. */
+/* Fails the reads that have timed out in the state machine. */
 void lead_expire_executing(struct route *route, uint64_t now_ms);
-/* Sends the result of another node's command to it. */
+/* Sends the result of a forwarded write to its gateway. */
 void lead_reply(struct route *route, const struct job_result *result);
-/* The same of one that was not carried out, or had no effect: true of this attempt alone. */
+/* Replies to a forwarded command that had no effect. The reply is valid only for this attempt. */
 void lead_reply_without_effect(struct route *route, uint64_t node, const struct forward *forward,
                                const struct result *result);
-/* Whether there is no space for what scripts did; then fills the result. */
+/* Sets an error and returns true if there is no disk space for the effects of scripts. */
 bool lead_refuses_script(const struct route *route, struct result *result);
-/* Proposes a finished batch of its own, beside what is gathered. */
+/* Proposes a complete batch, independently of the pending ones. */
 bool lead_propose(struct route *route, struct payload *batch, uint64_t *index);
 
 /* router_scripts.c */
-/* A script has come to this leader, from a client of its own or as `forward` says. */
+/* Queues a local or forwarded script for router_take_script(). */
 void lead_take_script(struct route *route, struct command_origin origin,
                       const struct forward *forward);
-/* Scripts of `node` that came so far are void: it sends them again. */
+/* Invalidates the scripts received from `node` so far, because it will resend them. */
 void lead_fence_scripts(struct route *route, uint64_t node);
-/* All are: this node leads no longer. */
+/* Invalidates all scripts, for example after the leadership was lost. */
 void lead_drop_scripts(struct route *route);
 void lead_note_lost(struct route *route, struct command_origin origin);
 
 /* router_local.c */
-/* A read for this node's replica; it may be answered at once. */
+/* Submits a session or eventual read, which may finish immediately. */
 void local_submit(struct route *route, struct op *op);
-/* The same of a node that has none. */
+/* Handles such a read from a gateway without a replica. */
 void local_receive(struct route *route, uint64_t from, const struct forward *forward);
 void local_run(struct route *route);
-/* The route has become far, or is so no more. */
+/* Call this when location.is_remote has changed. */
 void local_on_moved(struct route *route);
-/* A read saw a state of this age: false when that is too old, and it was refused. */
+/* Fails the read and returns false if the state that it saw is too old. */
 bool local_check_age(struct route *route, struct op *op, uint64_t age_ms);
-/* Answers a read with what a replica has found behind the entry `index`. */
+/* Finishes a read with the result from a replica that had applied `index`. */
 void local_finish(struct route *route, struct op *op, uint64_t index, struct result *result);
-/* Notes how fresh the replica is. After each apply and about every 20 ms. */
+/* Updates the replica's freshness. Call this after each apply job and on each tick. */
 void local_note_fresh(struct route *route);
-/* Reads whose index was not reached by their deadline. */
+/* Fails the waiting reads whose deadline has passed. */
 void local_expire(struct route *route, uint64_t now_ms);
-/* What waits is answered: this node stops. */
+/* Fails all waiting reads during a shutdown. */
 void local_close(struct route *route);
 
 /* router_deferred.c */

@@ -1,5 +1,5 @@
-/* The leader's side of the router: gathers commands, its own clients' and those forwarded by other
- * nodes, into batches; runs linearizable reads. */
+/* The leader's side of the router. It batches local and forwarded writes, and runs linearizable
+ * reads. */
 #include <string.h>
 
 #include "base/assert.h"
@@ -30,7 +30,7 @@ void lead_reply(struct route *route, const struct job_result *result) {
     send_reply(route, result->origin.node, &reply);
 }
 
-/* Where `node` stands, or would stand, in the table of refused streams. */
+/* Returns the position of `node` in route->refused, or n_refused if it is not listed. */
 static unsigned find_refused(const struct route *route, uint64_t node) {
     unsigned i = 0;
     while (i < route->n_refused && route->refused[i].node != node) {
@@ -43,8 +43,8 @@ static bool is_fence(const struct forward *forward) {
     return (forward->flags & FORWARD_FENCE) != 0;
 }
 
-/* Once one operation of a stream is refused, all later ones of it are: they must not overtake. A
- * node numbers its streams upwards, so whatever is older than the refused one is over as well. */
+/* After one operation is refused, the rest of its stream is too, so that nothing overtakes it.
+ * Stream numbers increase, so older streams are refused as well. */
 static bool is_refused(const struct route *route, uint64_t node, const struct forward *forward) {
     unsigned i = find_refused(route, node);
     if (i == route->n_refused || is_fence(forward)) {
@@ -81,7 +81,7 @@ static bool refuses_growth(const struct route *route, bool grows) {
             shard_cannot_write_files(route->shard) || !group_quorum_has_space(route->shard->group));
 }
 
-/* Deletes and clears may still pass when space runs low, since they are how space is won back. */
+/* Deletions and clears are still accepted on a nearly full disk, because they free space. */
 static bool refuses_for_space(const struct route *route, struct slice command) {
     return refuses_growth(route, command_includes(command, TRAIT_GROWS));
 }
@@ -161,7 +161,6 @@ static bool has_room(const struct route *route) {
                THRESHOLD(ROUTER_UNCOMMITTED_BYTES);
 }
 
-/* Takes over what `gathered` owns but for its array of remotes. */
 static void release_closed(struct route_batches *gathered) {
     for (unsigned i = 0; i < gathered->n_closed; i++) {
         payload_unref(gathered->closed[i]);
@@ -183,7 +182,8 @@ static void refuse_remotes(struct route *route, struct route_batches *gathered) 
     gathered->n_remotes = 0;
 }
 
-/* Nothing of the batch was proposed: local operations wait, others' are refused. */
+/* Discards batches that were not proposed. Local operations are parked, and forwarded ones are
+ * refused. */
 static void take_back(struct route *route) {
     LIST_EACH_SAFE(struct op, op, &route->inflight, link) {
         if (op->state == OP_BATCHED) {
@@ -262,8 +262,8 @@ bool lead_propose(struct route *route, struct payload *batch, uint64_t *index) {
 
 /* --- writes and reads ------------------------------------------------------------------------- */
 
-/* The log index that the state machine must have reached for a read arriving now. False when the
- * writes that the read must see could not be proposed. */
+/* Sets the index that must be applied before the read runs. Returns false if the writes that the
+ * read has to see could not be proposed. */
 static bool note_read_index(struct route *route, struct op *op) {
     op->index = group_commit(route->shard->group);
     if (op->after_writes) {
@@ -399,8 +399,8 @@ static void note_remote(struct route *route, uint64_t from, const struct forward
     remote->reply.sequence = forward->sequence;
 }
 
-/* A leader near to its ceiling of memory: the client hears of it at once, as where it is connected.
- * Fences have no size and settle what is open. */
+/* Under memory pressure, a forwarded operation fails immediately, as a local one does. Fences are
+ * exempt, because they are tiny and resolve unknown outcomes. */
 static bool lacks_memory(const struct route *route, const struct forward *forward) {
     const struct router_port *port = &route->router->options.port;
     if (is_fence(forward)) {
@@ -488,11 +488,12 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
         return;
     }
     if (route->is_scripts) {
-        /* What was proposed stands before it in the log, and nothing else may come behind it. */
+        /* Scripts that were already proposed precede the fence in the log. The others must not
+         * follow it. */
         lead_fence_scripts(route, from);
         route = router_route(router, route->number, false);
         if (!has_slots(route)) {
-            return; /* another one will come */
+            return; /* The gateway will send another fence. */
         }
     }
     note_remote(route, from, forward);
@@ -532,8 +533,8 @@ void lead_on_applied(struct route *route, const struct job *job, uint64_t index)
 
 /* --- running reads ---------------------------------------------------------------------------- */
 
-/* The state machine ran out of space before it got to what this read must see, or the reads before
- * it in the job gathered enough for one go. */
+/* Requeues a read that its job did not execute. Either the state machine has not reached the read's
+ * index for lack of space, or earlier reads have used up the job's reply budget. */
 static void read_again(struct route *route, struct op *op) {
     op->job = NULL;
     if (shard_is_ready(route->shard)) {
@@ -572,7 +573,7 @@ static void reads_done(struct job *job) {
     bool behind = job->behind;
     job_free(job);
     if (!behind) {
-        lead_run_reads(route); /* what was left over, and what waited for this job */
+        lead_run_reads(route);
     }
     router_drain(route);
 }

@@ -1,26 +1,30 @@
-/* Reads that this node's replica answers by itself, whoever leads: those of a session, which wait
- * until the replica has applied what the session has seen, and eventual ones, which do not wait.
+/* Serves reads from the local replica, whichever node leads. A session read waits until the replica
+ * has applied what the session has seen, whereas an eventual read does not wait.
  *
- * One job at a time and in order of arrival: a later read of a session never sees less than an
- * earlier one, although a job may leave reads over for the next. Where the shard is far they go to
- * another node's replica instead (router_far.c), and there they come here. */
+ * Reads run in order of arrival and in one job at a time, so a session never sees the state go
+ * backwards, even if a job leaves some reads for the next one.
+ *
+ * For a remote shard, router_remote.c sends the reads to another node, where this file serves
+ * them. */
 #include <stdio.h>
 
 #include "base/assert.h"
 #include "base/threshold.h"
 #include "node/router/router_internal.h"
 
-/* --- how fresh the replica is ----------------------------------------------------------------- */
+/* --- freshness -------------------------------------------------------------------------------- */
 
-/* All that was committed at mark.at_ms is applied. That takes an entry of the leader's own term:
- * before it has one committed, a new leader may not know of all that its predecessor had. */
+/* Whether everything that was committed at the time of the pending contact is applied. This
+ * requires an entry of the current term, because until then a new leader may not know its
+ * predecessor's commit index. */
 static bool mark_is_reached(const struct route *route) {
     const struct shard *shard = route->shard;
     return shard->state.applied_index >= route->mark.commit &&
            shard->state.applied_term == group_term(shard->group);
 }
 
-/* Now, while the clock is that of the mark's term: a later leader's may leap ahead. */
+/* The conversion has to happen in the contact's term, because a later leader's clock may jump
+ * ahead. */
 static void note_fresh_time(struct route *route) {
     uint64_t time_ms = shard_time_ms(route->shard);
     uint64_t age_ms = router_now(route->router) - route->fresh_ms;
@@ -40,8 +44,8 @@ static void settle_mark(struct route *route) {
     route->mark.at_ms = 0;
 }
 
-/* Under load the newest contact is always a little ahead of what is applied, so one contact is kept
- * until it counts. One of an earlier term never will. */
+/* Under load, the latest contact with the leader is always slightly ahead of the applied index, so
+ * an older contact is kept until it is reached. A contact from an earlier term is dropped. */
 void local_note_fresh(struct route *route) {
     struct group_contact contact;
     settle_mark(route);
@@ -63,7 +67,6 @@ static void fail_stale(struct route *route, struct op *op, const char *text) {
     router_fail(route->router, op, ERROR_STALE, text);
 }
 
-/* The replica's state is whole: not that of a node that has yet to get its first snapshot. */
 static bool replica_is_whole(const struct route *route) {
     const struct shard *shard = route->shard;
     return !route->place.is_far && !shard->stopped && group_is_started(shard->group) &&
@@ -118,7 +121,7 @@ static bool is_too_old(const struct route *route, const struct op *op, uint64_t 
            (route->fresh_ms == 0 || now_ms > route->fresh_ms + op->max_stale_ms);
 }
 
-/* False when the read was refused. */
+/* Returns false if the read was refused. */
 static bool admit_eventual(struct route *route, struct op *op) {
     if (!replica_is_whole(route)) {
         fail_stale(route, op, ROUTER_NOT_WHOLE);
@@ -137,7 +140,8 @@ static bool admit_eventual(struct route *route, struct op *op) {
 
 void local_submit(struct route *route, struct op *op) {
     op->state = OP_READING;
-    /* A replica that fell back for lack of space shows nothing older than what it has shown. */
+    /* A replica that has fallen back for lack of space must not serve an older state than
+     * before. */
     op->index = op->level == READ_SESSION ? op->min_index : route->shard->settled;
     list_push(&route->local, &op->link);
     if (op->level == READ_SESSION || route->place.is_far || admit_eventual(route, op)) {
@@ -178,8 +182,8 @@ void local_finish(struct route *route, struct op *op, uint64_t index, struct res
     router_finish(route->router, op, result);
 }
 
-/* Answers a read that was carried out, unless the state machine took so long that the answer has
- * become too old. Jobs end in order, so what counts as fresh by now was there when it ran. */
+/* Finishes an executed read, unless the job took so long that its result is too stale. Jobs finish
+ * in order, so the read has seen everything that `fresh_ms` covers. */
 static void finish_read(struct route *route, struct op *op, struct job *job, unsigned i) {
     uint64_t now_ms = router_now(route->router);
     op->job = NULL;
@@ -289,7 +293,7 @@ void local_run(struct route *route) {
     }
 }
 
-/* --- ends ------------------------------------------------------------------------------------- */
+/* --- timeouts and shutdown -------------------------------------------------------------------- */
 
 static void refuse_late(struct route *route, struct op *op) {
     char text[ERROR_MESSAGE_SIZE];

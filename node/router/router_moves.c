@@ -1,19 +1,19 @@
-/* Operations whose project has gone to another shard, by a split.
+/* Redirects operations whose project a split has moved to another shard.
  *
- * Nothing is taken out of the parent's route: what is there runs its course, and behind the split
- * the parent answers ERROR_ELSEWHERE, without an effect. Such operations wait at the gate, with
- * newer ones for the same shard, until no older one is left with another; then they all set out
- * again in the order in which they came. So writes keep their order and happen once. */
+ * Operations on the parent's route stay there until they complete. After the split, the parent
+ * rejects them with ERROR_ELSEWHERE. They then wait in a queue called the gate, together with newer
+ * operations for the child, until no older one remains on another route. Finally they are all
+ * resubmitted in order of arrival, so writes keep their order and are applied once. */
 #include "node/machine/codec/project_name.h"
 #include "node/router/router_internal.h"
 
-enum { BIRTH_MS = 2000 }; /* for so long reads at a replica wait until a new shard has one */
+enum { BIRTH_MS = 2000 }; /* how long the gate waits for a new shard to become usable */
 
 static struct op *op_of(struct list_node *link) {
     return LIST_ENTRY(link, struct op, link);
 }
 
-/* Where it belongs, as far as this node knows. */
+/* Returns the shard that owns the operation's project, as far as this node knows. */
 static unsigned owner_of(const struct router *router, const struct op *op) {
     struct slice command = buffer_slice(&op->command);
     if (op->stays || command.size == 0 || command_has(command.data[0], TRAIT_PROJECTLESS)) {
@@ -22,8 +22,8 @@ static unsigned owner_of(const struct router *router, const struct op *op) {
     return slot_map_owner(router->options.slots, project_slot(command_project(command)));
 }
 
-/* A child begins with all that its parent had. A session that has seen the parent later than that
- * may have to see more of the child, too, and only its leader knows how much. */
+/* A child starts with its parent's state at the split. A session that has seen a later state of the
+ * parent may need a later state of the child too, which only the leader can guarantee. */
 static void turn_to(const struct router *router, struct op *op, unsigned shard) {
     const struct split *split = slot_map_split(router->options.slots, shard);
     if (op->shard == shard) {
@@ -65,7 +65,7 @@ bool moves_take(struct router *router, struct op *op, const struct result *resul
     if (op->is_remote || op->stays || !result_is_elsewhere(result, &child, &index)) {
         return false;
     }
-    if (op->job != NULL) { /* of a later attempt, which keeps the command */
+    if (op->job != NULL) { /* A later attempt is running, and its job takes over the command. */
         struct buffer copy = {0};
         buffer_append_slice(&copy, buffer_slice(&op->command));
         job_read_abandon(op->job, &op->command);
@@ -80,7 +80,7 @@ bool moves_take(struct router *router, struct op *op, const struct result *resul
 
 /* --- the gate --------------------------------------------------------------------------------- */
 
-/* Shards that have to wait for an operation which is still with another. */
+/* Returns the shards that have to wait for an operation on another shard's route. */
 static struct shard_set find_owed(const struct router *router) {
     struct shard_set owed = {0};
     LIST_EACH(const struct op, op, &router->ops, among_all) {
@@ -120,8 +120,8 @@ static void fail_moving(struct router *router, struct op *op) {
                 "request was not executed");
 }
 
-/* One that is astray was refused by the shard that this node takes for its own: shard 0 has yet to
- * tell of the split. */
+/* A misrouted operation waits while this node still maps its project to the shard that rejected it,
+ * because shard 0 has not announced the split yet. */
 void moves_go_on(struct router *router) {
     if (list_empty(&router->gate) && shard_set_is_empty(&router->gated)) {
         return;

@@ -1,7 +1,7 @@
-/* The outcome of writes to a shard that is far. Whether a write that has no answer will ever be
- * carried out is decided in the log, by a later term or a fence, as for any other. This node does
- * not get the log: once it hears that one of the two is there, it asks the leader for all that
- * concerns it (outcomes.h), and then does what it would have done on applying the entries. */
+/* Determines the outcome of writes to a remote shard. As for any write, a later term or a fence in
+ * the log decides whether an unanswered write can still be applied. This gateway does not receive
+ * the log. When it learns of such a term or fence, it asks the leader for the results of its writes
+ * (outcomes.h), and proceeds as if it had applied the entries itself. */
 #include "node/router/router_internal.h"
 
 static void send_recall(struct route *route, uint64_t to, uint8_t type,
@@ -18,7 +18,7 @@ static void send_recall(struct route *route, uint64_t to, uint8_t type,
 }
 
 /* Returns the first operation in flight if the log has decided its outcome, and otherwise NULL. All
- * in flight are of one term, and before the same fences. */
+ * operations in flight have the same term and precede the same fences. */
 static const struct op *first_decided(const struct route *route) {
     const struct list_node *first = list_first(&route->inflight);
     if (!route->place.is_far || first == NULL) {
@@ -45,7 +45,7 @@ void recall_if_needed(struct route *route, uint64_t now_ms) {
     }
 }
 
-/* Any replica can: it tells what it has applied, which is so for ever. */
+/* Any replica can answer, because applied results are final. */
 static void answer(struct route *route, uint64_t to, struct forward_recall *recall) {
     const struct command_origin from = {
         .node = (uint32_t)to, .boot = recall->boot, .sequence = recall->lowest};
@@ -59,8 +59,7 @@ static void answer(struct route *route, uint64_t to, struct forward_recall *reca
     buffer_free(&records);
 }
 
-/* Finishes the writes that were carried out; *fence: the newest one of this route that has passed.
- */
+/* Finishes the writes that were applied, and sets *fence to this route's latest applied fence. */
 static bool take_results(struct route *route, struct slice bytes, uint64_t *fence) {
     struct reader records = reader_make(bytes);
     struct job_result record;
@@ -77,8 +76,7 @@ static bool take_results(struct route *route, struct slice bytes, uint64_t *fenc
     return reader_done(&records);
 }
 
-/* Of the writes that the answer decides, those may have been carried out whose entries could lie
- * before what the replica remembers. */
+/* The outcome of a write stays unknown if its entry could precede the replica's cached results. */
 static void note_forgotten(struct route *route, const struct forward_recall *recall,
                            uint64_t fence) {
     LIST_EACH(struct op, op, &route->inflight, link) {

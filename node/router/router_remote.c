@@ -1,11 +1,12 @@
-/* Session and eventual reads of a shard that is far go to the nearest node that has a replica.
+/* Sends the session and eventual reads of a remote shard to the nearest replica, which runs them in
+ * order like its own.
  *
- * That one runs them in order, as it does its own. So that a client's later read never sees less
- * than an earlier one when answers get lost, an answer waits for those before it, all are sent
- * again when one is, and the next replica has to be as far as any was that has answered. */
+ * Three rules keep a client's reads monotonic when replies are lost. A reply waits for the earlier
+ * ones. If one read is resent, all are. A different replica must first reach the highest index that
+ * any reply has shown. */
 #include "node/router/router_internal.h"
 
-enum { SKIP_MS = 5000 /* for so long a replica that has failed is not the nearest */ };
+enum { SKIP_MS = 5000 /* how long a replica is avoided after a failure */ };
 
 uint64_t router_replica(const struct router *router, unsigned shard, unsigned skip) {
     const struct router_port *port = &router->options.port;
@@ -66,7 +67,7 @@ static bool send_read(struct route *route, struct op *op, uint64_t to) {
     return router_send(route, to, PEER_PRIORITY_NORMAL, &forward);
 }
 
-/* Other nodes' reads go no further. An eventual one does not wait. */
+/* A forwarded read is not forwarded again, and an eventual read does not wait for a replica. */
 static void refuse_hopeless(struct route *route, bool has_replica) {
     LIST_EACH_SAFE(struct op, op, &route->local, link) {
         if (op->is_remote) {
@@ -98,7 +99,7 @@ void far_send_reads(struct route *route) {
     }
 }
 
-/* Each time that a read is sent again it gets twice the time: it may be a long one. */
+/* The timeout doubles with each attempt, because the read itself may be slow. */
 void far_tick(struct route *route, uint64_t now_ms) {
     enum { DOUBLINGS = 8 };
     struct route_far_reads *reads = &route->far_reads;
@@ -114,7 +115,7 @@ void far_tick(struct route *route, uint64_t now_ms) {
     }
 }
 
-/* --- answers ---------------------------------------------------------------------------------- */
+/* --- replies ---------------------------------------------------------------------------------- */
 
 static bool is_in_order_with(const struct op *op, uint64_t client) {
     return op->level == READ_SESSION && op->client == client;
@@ -138,7 +139,8 @@ static void finish_answered(struct route *route, uint64_t client) {
     }
 }
 
-/* Where the nearest replica is too old for this read, the leader is not. The way counts as age. */
+/* Retries at the leader if the nearest replica is too stale. The round trip counts towards the
+ * age. */
 static void answer_eventual(struct route *route, struct op *op, struct forward_reply *reply,
                             bool is_stale) {
     uint64_t leader = route_leader(route);

@@ -1,9 +1,9 @@
-/* Scripts at their shard's leader. Each shard has a second route for them: so they have their own
- * order, fences and deadlines, and a slow one holds up no other write.
+/* Tracks scripts at their shard's leader. Each shard has a second route for scripts, with its own
+ * order, fences and deadlines, so that a slow script delays no other write.
  *
- * A script that the leader has taken is not in the log yet, and its origin may come to know that it
- * never will be: by a later term, or by a fence. Tickets keep that true: those given out before
- * either are void, and nothing is proposed for them. */
+ * An accepted script is not in the log yet, and its gateway may conclude from a later term or a
+ * fence that it never will be. Tickets guarantee that conclusion: both events invalidate the
+ * earlier tickets, and a script is proposed only with a valid one. */
 #include "node/router/router_internal.h"
 
 #include "base/mem.h"
@@ -64,7 +64,7 @@ void lead_fence_scripts(struct route *route, uint64_t node) {
         i++;
     }
     if (i == LIMIT_NODES) {
-        lead_drop_scripts(route); /* nodes came and went: void for all is right as well */
+        lead_drop_scripts(route); /* Former members fill the table. Invalidating all is safe. */
         i = 0;
     }
     route->n_fenced = i == route->n_fenced ? i + 1 : route->n_fenced;

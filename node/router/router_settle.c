@@ -1,10 +1,10 @@
-/* What became of operations that are in flight: an answer tells, or the log, a later term, or a
- * fence. What was certainly not carried out is sent again. */
+/* Determines the outcome of operations in flight from a reply, the log, a later term or a fence.
+ * Operations that certainly had no effect are sent again. */
 #include "node/router/router_internal.h"
 
 /* --- outcomes --------------------------------------------------------------------------------- */
 
-/* Moves operations in flight that `matches` into a list of their own. */
+/* Moves the matching operations in flight to `taken`. */
 static void take_inflight(struct route *route, struct list_node *taken,
                           bool (*matches)(const struct op *op, uint64_t a), uint64_t a) {
     list_init(taken);
@@ -15,9 +15,9 @@ static void take_inflight(struct route *route, struct list_node *taken,
     }
 }
 
-/* The leader took this operation of the present stream, so all before it had arrived and, if they
- * are writes, gone into its log. Not so for a read that need not see them: they may still be
- * gathering. */
+/* A result in the current stream shows that the leader has received all earlier operations, and has
+ * proposed the writes that it accepted. A read without `after_writes` does not show this, because
+ * those writes may still be waiting in a batch. */
 static void note_answered(struct route *route, const struct op *op) {
     if (op->state == OP_FORWARDED && op->stream == route->stream &&
         (op->is_write || op->after_writes) && op->sequence > route->answered) {
@@ -25,11 +25,10 @@ static void note_answered(struct route *route, const struct op *op) {
     }
 }
 
-/* The same cannot be said of scripts, which overtake each other at the leader.
- *
- * True when sending the write again would let it take effect behind later ones: it had arrived, and
- * was not refused, since then all after it would have been. So the leader had answered that there
- * is no space, and the answer was lost. */
+/* Whether resending the write would apply it after later ones. The write has then reached the
+ * leader, and was not refused, because the rest of its stream would have been refused too. So it
+ * failed for lack of space or memory, and that reply was lost. This does not hold for scripts,
+ * which overtake each other at the leader. */
 static bool had_failed(const struct route *route, const struct op *op) {
     return op->is_write && !op->is_script && op->state == OP_FORWARDED &&
            op->sequence < route->answered;
@@ -45,9 +44,9 @@ static void fail_lost(struct route *route, struct op *op) {
     }
 }
 
-/* These were certainly not carried out, and never will be (a read may be carried out once more):
- * they are sent again, in a stream of their own, so that a late answer to this attempt is known as
- * such. Writes whose log entries a snapshot may have hidden are the exception. */
+/* Resends writes that can no longer be applied, and reads, which are safe to repeat. A new stream
+ * distinguishes their replies from late replies to the old attempt. A write whose entry a snapshot
+ * may have hidden fails instead. */
 static void send_again(struct route *route, struct list_node *ops) {
     struct list_node lost;
     list_init(&lost);
@@ -82,20 +81,18 @@ static bool is_forwarded_read(const struct op *op, uint64_t unused) {
     return op->state == OP_FORWARDED && !op->is_write;
 }
 
-/* Everything up to an entry of `term` is applied here: writes of earlier terms that did not pass
- * will not come any more. */
+/* Writes of earlier terms that have not been applied by now never will be. */
 void router_settle_terms(struct route *route, uint64_t term) {
     struct list_node *first = list_first(&route->inflight);
     struct list_node taken;
     if (first == NULL || !is_of_earlier_term(LIST_ENTRY(first, struct op, link), term)) {
-        return; /* all in flight are of one term */
+        return; /* All operations in flight have the same term. */
     }
     take_inflight(route, &taken, is_of_earlier_term, term);
     send_again(route, &taken);
 }
 
-/* The fence has passed: whatever was sent before it either passed before it, or was refused or
- * lost on the way. */
+/* Every operation that was sent before the fence has been applied, refused or lost. */
 void router_settle_fence(struct route *route, uint64_t fence) {
     struct list_node taken;
     take_inflight(route, &taken, is_before_fence, fence);
@@ -104,7 +101,7 @@ void router_settle_fence(struct route *route, uint64_t fence) {
     }
 }
 
-/* Whose writes the entries hold: clients of other nodes are seen here. */
+/* Applied entries reveal which projects are active on other gateways. */
 static void note_projects(struct route *route, const struct job *job) {
     if (job->several_projects) {
         route->projects.other_ms = router_now(route->router);
@@ -125,7 +122,7 @@ void router_settle_write(struct route *route, struct job_result *result) {
     }
 }
 
-/* Results of this node's clients and, where it leads, of other nodes. */
+/* Delivers results to local clients and, on the leader, to other gateways. */
 static void settle_results(struct route *route, struct job *job) {
     struct router *router = route->router;
     for (unsigned i = 0; i < job->n_results; i++) {
@@ -186,7 +183,7 @@ static void on_applied(struct route *route, const struct shard_event *event) {
     router_drain(route);
 }
 
-/* The same for scripts, whose results stand among the others. */
+/* on_applied() has already delivered the results of scripts. */
 static void on_scripts_applied(struct route *route, const struct shard_event *event) {
     route->applied = (struct log_position){event->index, event->term};
     if (event->job == NULL) {
@@ -227,7 +224,7 @@ void router_on_shard(struct router *router, unsigned shard, const struct shard_e
     }
 }
 
-/* --- shards that are far ---------------------------------------------------------------------- */
+/* --- remote shards ---------------------------------------------------------------------------- */
 
 static void locate(struct route *route, const struct router_place *place) {
     struct router_place before = route->place;
@@ -264,8 +261,8 @@ void router_on_vacated(struct router *router, unsigned shard) {
 
 /* --- links ------------------------------------------------------------------------------------ */
 
-/* Operations went over a link that broke, or there is no answer, as when the leader's refusal was
- * lost: a fence sent behind them will tell which of them arrived. */
+/* A fence reveals which operations have arrived. It is needed after their link has broken, or if a
+ * reply is overdue, for example because a refusal was lost. */
 static bool wants_fence(const struct route *route, const struct op *op, uint64_t epoch,
                         uint64_t now_ms) {
     uint64_t silence_ms = route->is_scripts ? ROUTER_SCRIPT_SILENCE_MS : ROUTER_SILENCE_MS;
@@ -290,7 +287,7 @@ void fence_if_needed(struct route *route, uint64_t now_ms) {
     command_encode(&encoded, &fence, NULL, 0);
     uint64_t bits = ROUTER_FENCE_BIT | (route->is_scripts ? ROUTER_SCRIPT_BIT : 0);
     unsigned flags = FORWARD_WRITE | FORWARD_FENCE | (route->is_scripts ? FORWARD_SCRIPT : 0);
-    /* A stream of its own: a fence has no place in the order of operations. */
+    /* A fence has its own stream, so that refusals of other operations do not affect it. */
     struct forward forward = {.term = op->term,
                               .stream = UINT64_MAX,
                               .boot = route->router->options.boot,
@@ -300,7 +297,7 @@ void fence_if_needed(struct route *route, uint64_t now_ms) {
     if (router_send(route, leader, route->priority, &forward)) {
         route->fences++;
         route->fence_sent_ms = now_ms;
-        route->stream_broken = true; /* nothing follows it while it may send others back */
+        route->stream_broken = true; /* New operations must not overtake those to be resent. */
     }
     buffer_free(&encoded);
 }
@@ -358,7 +355,7 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
         return;
     }
     bool is_result = reply->kind == FORWARD_REPLY_RESULT || reply->kind == FORWARD_REPLY_BULK;
-    /* That an earlier attempt was not carried out says nothing about the present one. */
+    /* The failure of an earlier attempt says nothing about the current one. */
     if (!is_result &&
         (op->state != OP_FORWARDED || op->term != reply->term || op->stream != reply->stream)) {
         return;

@@ -1,4 +1,4 @@
-/* Operations whose result has not come by their deadline. */
+/* Fails the operations that have no result by their deadline. */
 #include "node/router/router_internal.h"
 
 static void fail_late(struct route *route, struct list_node *late) {
@@ -24,7 +24,7 @@ static void expire_list(struct route *route, struct list_node *list, uint64_t no
     struct list_node late;
     list_init(&late);
     LIST_EACH_SAFE(struct op, op, list, link) {
-        /* What is batched is soon proposed: its outcome opens then. */
+        /* A batched write is about to be proposed, so it cannot be reported as not executed. */
         if (op->deadline_ms <= now_ms && op->state != OP_BATCHED) {
             list_move(&late, &op->link);
         }
@@ -46,8 +46,8 @@ static uint64_t earliest_deadline(const struct list_node *list, uint64_t earlies
     return earliest_ms;
 }
 
-/* A flooded shard has tens of thousands of operations under way: too many to look at on each tick.
- * All have the same time, so none that comes from now on is late before the first of these. */
+/* An overloaded shard has tens of thousands of operations, too many to scan on each tick. All have
+ * the same timeout, so the next scan can wait for the earliest of the current deadlines. */
 void router_expire(struct route *route, uint64_t now_ms) {
     if (now_ms < route->expire_at_ms) {
         return;

@@ -1,5 +1,5 @@
-/* How much of a shard's writes this node has under way, so that no flood makes the others of the
- * shard, or of other shards, wait for all of it. */
+/* Limits this node's writes in flight to each shard, so that other projects and shards do not have
+ * to wait for the whole backlog of a busy one. */
 #include "base/assert.h"
 #include "base/threshold.h"
 #include "node/lsm/row/digest.h"
@@ -19,7 +19,7 @@ static void note_use(struct recent_use *use, uint64_t who, uint64_t now_ms) {
     use->at_ms = now_ms;
 }
 
-/* Nobody else has used it of late. */
+/* Whether `who` is the only recent user. */
 static bool is_alone(const struct recent_use *use, uint64_t who, uint64_t now_ms) {
     uint64_t other_ms = use->who == who ? use->other_ms : use->at_ms;
     return other_ms == 0 || now_ms > other_ms + ROUTER_WINDOW_HOLD_MS;
@@ -87,8 +87,8 @@ void router_weigh(const struct route *route, struct op *op) {
     op->extra_bytes = is_costly ? costs->items[at].extra_bytes : 0;
 }
 
-/* Whoever comes next waits for what is under way by then, so that has an end even for a project
- * that has the node to itself. */
+/* Even the only active project has a limit, because the next project's first write has to wait for
+ * everything that is in flight. */
 static bool fits_alone(const struct route *route, const struct op *op) {
     uint64_t bytes = route->window_bytes - (uint64_t)route->window_ops * TURNS_OP_BYTES;
     uint64_t most =
@@ -97,10 +97,9 @@ static bool fits_alone(const struct route *route, const struct op *op) {
            bytes + op->bytes + op->extra_bytes <= most;
 }
 
-/* Shards share the log, the links, the workers and the processors; the projects of a shard its
- * entries as well. What waits there before one write waits before those of all, so a flood keeps
- * the rest of its writes here. Two may always be under way, of any size: one that exceeds the
- * window by itself must pass. */
+/* Shards share the log, the links, the workers and the CPU, and the projects of a shard also share
+ * its entries. A backlog in any of these delays all clients, so excess writes wait in the router.
+ * Two writes are always admitted, so that a write larger than the window can proceed. */
 bool router_window_takes(const struct route *route, const struct op *op) {
     const struct router *router = route->router;
     if (!op->is_write || route->window_ops < ROUTER_WINDOW_OPS ||

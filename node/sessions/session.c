@@ -42,7 +42,8 @@ const struct status *session_status(const struct session *session) {
     return session->host->port.status(session->host->port.data);
 }
 
-/* A level is never taken back, and a status takes the longer the more shards there are. */
+/* The level never decreases. It is cached because the cost of a status grows with the number of
+ * shards. */
 static bool host_has_level(struct session_host *host, unsigned level) {
     if (host->level < level) {
         host->level = host->port.status(host->port.data)->level;
@@ -71,8 +72,8 @@ const struct slot_map *session_slots(const struct session *session) {
     return host->limits.slots != NULL ? host->limits.slots : &host->unsplit;
 }
 
-/* A client that knows no splits takes all shards that came from one of the founding for that one,
- * and expects what it has read in one of them to count for all. */
+/* A client that is unaware of splits treats an initial shard and its descendants as one shard, and
+ * expects session consistency across all of them. */
 static bool has_seen_kin(const struct session *session, unsigned shard) {
     const struct slot_map *slots = session_slots(session);
     unsigned founder = slot_map_founder(slots, shard);

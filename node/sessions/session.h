@@ -1,4 +1,4 @@
-/* The state of a client's connection: for dispatch and the handlers of commands. */
+/* The state of a client connection, shared by the dispatcher and the command handlers. */
 #pragma once
 
 #include "node/router/op.h"
@@ -19,7 +19,7 @@ struct reply_memory {
     size_t converted; /* what the HTTP thread holds for a client that is not reading */
     bool is_evicted;
 
-    struct list_node waiting; /* in host->reply_waiters, or alone */
+    struct list_node waiting; /* in host->reply_waiters, or unlinked */
     size_t wanted;
     size_t reserved;
     uint64_t until_ms; /* when the wait fails; 0 before it begins */
@@ -31,34 +31,34 @@ struct session {
     void (*wake)(void *data);
     void *wake_data;
 
-    /* What commands show and change. */
+    /* The state that commands report and change. */
     uint64_t id;
     char peer[SESSION_ADDRESS_SIZE];
     char local[SESSION_ADDRESS_SIZE];
     bool is_http;          /* serves a request of the HTTP API */
     bool is_one_request;   /* requests_per_second admits all of its commands or none */
     unsigned rate_charged; /* commands of that request that were charged */
-    bool has_read_archive; /* the audit log has recorded that */
+    bool has_read_archive; /* the first archive read has been audited */
     int version;           /* RESP 2 or 3 */
     struct session_access access;
-    uint64_t project_key; /* for which it counts in host->projects, 0: none */
+    uint64_t project_key; /* the project that is charged in host->projects, or 0 */
     char name[SESSION_CLIENT_NAME + 1];
     uint64_t since_ms;
-    uint64_t reset_ms;  /* when it was as a connection begins */
+    uint64_t reset_ms;  /* when the connection was opened or last reset */
     uint64_t active_ms; /* of the last command */
     uint64_t commands;
     const struct verb *last_verb;
-    bool closing;        /* takes no further commands; finished once all is answered and sent */
-    const char *dropped; /* finished at once, for this reason */
+    bool closing;        /* accepts no more commands, and ends once all replies are sent */
+    const char *dropped; /* the reason given to session_drop(), or NULL */
     struct subscriptions *subscriptions; /* NULL before the first one */
 
-    /* What reads of this connection ask for; see docs/guarantees.md. */
+    /* The consistency of reads: see docs/guarantees.md. */
     enum read_level consistency;
-    uint64_t max_stale_ms; /* READ_EVENTUAL: 0: any age will do */
-    uint64_t *seen;        /* see session_seen(); for so many shards: */
+    uint64_t max_stale_ms; /* READ_EVENTUAL: the maximum age, or 0 for no limit */
+    uint64_t *seen;        /* indexed by shard; see session_seen() */
     unsigned n_seen;
 
-    bool redirect;   /* what only the leader can do is answered with -MOVED elsewhere */
+    bool redirect;   /* reply with -MOVED instead of forwarding to the leader */
     bool is_ioredis; /* according to CLIENT SETINFO */
     bool has_sent_readonly;
     bool has_slot_map;              /* the client has sent CLUSTER SLOTS or CLUSTER SHARDS */
@@ -67,34 +67,34 @@ struct session {
 
     /* Input. */
     struct resp_parser *parser;
-    struct resp_command pending; /* parsed, not yet carried out, when has_pending */
+    struct resp_command pending; /* parsed but not yet executed; valid if `has_pending` */
     const struct verb *pending_verb;
-    const struct verb *pending_leaf; /* the same, or its subcommand that is named */
-    uint64_t pending_us;             /* when the pending command was found */
+    const struct verb *pending_leaf; /* the subcommand, or else `pending_verb` */
+    uint64_t pending_us;             /* when the pending command was parsed */
     bool has_pending;
     bool input_ended;
-    bool running;        /* inside session_resume() ... */
-    uint64_t run_us;     /* ... which began then, the newest if it is over */
+    bool running;        /* session_resume() is running */
+    uint64_t run_us;     /* when its latest call began */
     size_t input_memory; /* counted in host->input_bytes */
 
-    /* Operations under way. */
+    /* Operations in flight. */
     struct list_node reply_slots; /* replies not yet in `output`, in order of the commands */
     unsigned reads;
     unsigned writes;
-    unsigned scripts;     /* of these, calls of scripts */
-    unsigned read_window; /* reads that may be under way */
-    size_t op_bytes;      /* of the operations under way */
-    bool blocked;         /* by a step that must be done before the next command; see call_step */
-    struct reply_slot *again; /* whose step goes on with another operation */
+    unsigned scripts;     /* how many of these reads and writes are scripts */
+    unsigned read_window; /* the limit for `reads` */
+    size_t op_bytes;
+    bool blocked;             /* the next command waits for a call_step to finish */
+    struct reply_slot *again; /* a call that has to submit its next operation */
     unsigned deferred;        /* reads that have to run again; see reply_memory.h */
-    struct reply_slot *rerun; /* the one of them that is running */
+    struct reply_slot *rerun; /* the deferred read that is running */
 
     /* Replies. */
     struct output output;
-    size_t unsent;        /* in `output` and at the shell */
+    size_t unsent;        /* bytes in `output` and in the transport */
     size_t queued;        /* in reply_slots */
-    size_t reply_bytes;   /* of these two, as counted in the host's sum */
-    struct buffer *reply; /* where the current command writes, NULL before it did */
+    size_t reply_bytes;   /* their sum, as last added to host->reply_bytes */
+    struct buffer *reply; /* the current command's output, or NULL before it writes any */
     size_t reply_start;
     bool answered;       /* the current command has replied or submitted */
     struct buffer *push; /* where a push is being written, else NULL */
@@ -102,21 +102,21 @@ struct session {
     struct reply_memory reply_memory;
 };
 
-/* What a client can change is as it was when the connection began; subscriptions apart. */
+/* Resets everything that a client can change, except its subscriptions. */
 void session_set_defaults(struct session *session);
-/* Something is new for the connection. */
+/* Wakes the transport, unless the session is already running. */
 void session_notify(struct session *session);
 /* Finishes the session at once; `reason` must stay valid. */
 void session_drop(struct session *session, const char *reason);
-/* Counts, and tells the node when a line is due. `text` may be NULL. */
+/* Counts that a limit was reached, and logs it at a limited rate. `text` may be NULL. */
 void session_limits_reached(struct session_host *host, enum bound bound, const char *peer,
                             struct slice project, const char *text);
-/* By the port's clock. */
+/* These read the port's monotonic clock. */
 uint64_t session_host_now_ms(const struct session_host *host);
 uint64_t session_host_now_us(const struct session_host *host);
-/* What the node tells of itself now; valid until the next call. */
+/* Returns the node's current status, which is valid until the next call. */
 const struct status *session_status(const struct session *session);
-/* The cluster uses this feature level, or a later one. Cheap once it does. */
+/* Whether the cluster uses at least this feature level. A positive result is cached. */
 bool session_has_level(const struct session *session, unsigned level);
 /* Fails unless the cluster uses the feature level that the command `name` requires. */
 enum error_code session_host_require_level(struct session_host *host, unsigned level,
@@ -124,12 +124,12 @@ enum error_code session_host_require_level(struct session_host *host, unsigned l
 /* The shard of the connection's project. */
 unsigned session_shard(const struct session *session);
 const struct slot_map *session_slots(const struct session *session);
-/* The highest log index of a shard that was written or read. SESSION_SEEN_UNKNOWN: the session has
- * seen its projects in a shard that has split since, or came from a split; so the leader has to
- * answer until it has once. */
+/* session_seen() returns the highest index of a shard that the session has written or read. This
+ * value means that the session may have seen the shard's projects on the other side of a split, so
+ * reads go to the leader until it has replied once. */
 #define SESSION_SEEN_UNKNOWN UINT64_MAX
 uint64_t session_seen(const struct session *session, unsigned shard);
-/* `is_newest`: nothing that was acknowledged before lies behind that. */
+/* `is_newest` means that `index` covers every write that was acknowledged before the operation. */
 void session_note_seen(struct session *session, unsigned shard, uint64_t index, bool is_newest);
 
 static inline struct slice session_project(const struct session *session) {

@@ -15,14 +15,14 @@ struct judging {
     const struct health_question *question;
     health_tell tell;
     void *data;
-    unsigned replicas; /* 0: every node has every shard */
+    unsigned replicas; /* 0 if every node has every shard */
     enum health health;
-    const char *refusal; /* the reason told last: the next node may have the same */
-    /* What was told as the cause of an outage is told once: */
-    bool is_leaderless;         /* that nodes know no leader */
-    bool is_blamed[INFO_NODES]; /* that these nodes are down, by position */
-    bool is_full;               /* disks */
-    /* What is judged now concerns a reader, without which the cluster is as well as with it. */
+    const char *refusal; /* the last one reported, so that repetitions can be abbreviated */
+    /* These causes were reported with an outage, and are not repeated for each node. */
+    bool is_leaderless;
+    bool is_blamed[INFO_NODES]; /* the nodes that are down, by position */
+    bool is_full;               /* full disks */
+    /* The current check concerns a read replica, which does not affect the cluster's health. */
     bool is_of_reader;
 };
 
@@ -102,7 +102,7 @@ static bool may_vote_in(const struct cluster_info *cluster, const struct numbers
     return false;
 }
 
-/* Without a majority for a shard its keys are out of reach, and each node says so in its way. */
+/* Reports all shards without a leader as one problem, with the voters whose absence caused it. */
 static void judge_leaders(struct judging *judging, const bool *votes) {
     const struct cluster_info *cluster = judging->cluster;
     struct numbers shards = {0};
@@ -215,7 +215,7 @@ static bool is_linked(const struct node_info *from, uint64_t to) {
     return link != NULL && link->is_up;
 }
 
-/* Its only complaint, or the first of its kind. */
+/* Whether another problem already covers the first reason why the node is not ready. */
 static bool is_told_already(const struct judging *judging, const struct node_info *node) {
     return (judging->is_full && is_full(node)) ||
            node->unready_code == REASON_REPLICA_QUARANTINED ||
@@ -247,7 +247,8 @@ static void judge_node(struct judging *judging, const struct node_info *node) {
               .is_of_read_replica = judging->is_of_reader);
     }
     if (node->order[0] != '\0') {
-        /* Where shards are placed these are moves, which may take hours and weaken nothing. */
+        /* With replica placement, drains and removals can take hours, but do not reduce
+         * redundancy. */
         bool moves = judging->replicas > 0 && node->order_empties_node;
         FOUND(judging, moves ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_MEMBERSHIP_CHANGE,
               .node = node->id, .detail = node->order);
@@ -272,7 +273,7 @@ static void judge_drain(struct judging *judging, uint64_t id) {
 
 /* --- two nodes -------------------------------------------------------------------------------- */
 
-/* Why `node` refuses the other, by the word of either; NULL: it does not. */
+/* Returns why `node` refuses `other`, according to either report, or NULL. */
 static const char *refusal(const struct node_info *node, const struct node_info *other) {
     const struct link_info *own = node->is_up ? node_info_link(node, other->id) : NULL;
     const struct link_info *theirs = other->is_up ? node_info_link(other, node->id) : NULL;
@@ -319,7 +320,7 @@ static bool has_members_of_root(const struct cluster_info *cluster, unsigned sha
     const struct node_info *leader = cluster_leader(cluster, shard);
     if (root == NULL || node_info_shard(root, 0)->n_members == 0 ||
         node_info_shard(leader, shard)->n_members == 0) {
-        return true; /* as far as is told */
+        return true; /* The reports show no difference. */
     }
     bool same = node_info_shard(root, 0)->n_members == node_info_shard(leader, shard)->n_members;
     for (unsigned i = 0; i < node_info_shard(root, 0)->n_members && same; i++) {
@@ -328,7 +329,7 @@ static bool has_members_of_root(const struct cluster_info *cluster, unsigned sha
     return same;
 }
 
-/* The list of nodes is one node's configuration, which may lack a line. */
+/* The list of nodes comes from one node's configuration, which may omit a member. */
 static void judge_unlisted(struct judging *judging) {
     const struct node_info *root = cluster_leader(judging->cluster, 0);
     for (unsigned i = 0; root != NULL && i < node_info_shard(root, 0)->n_members; i++) {
@@ -344,7 +345,8 @@ static void judge_equal_shards(struct judging *judging) {
     struct numbers changing = {0};
     struct numbers odd = {0};
     for (unsigned i = 0; i < cluster->n_shards; i++) {
-        const struct node_info *leader = cluster_leader(cluster, i); /* none: judge_leaders() */
+        /* NULL is reported elsewhere. */
+        const struct node_info *leader = cluster_leader(cluster, i);
         if (leader != NULL && node_info_shard(leader, i)->is_changing) {
             changing.list[changing.n++] = i;
         }
@@ -360,7 +362,7 @@ static void judge_equal_shards(struct judging *judging) {
     }
 }
 
-/* `replicas`, as far as there are nodes. */
+/* Returns `replicas`, limited to the number of nodes that can vote. */
 static unsigned voters_wanted(const struct judging *judging) {
     const struct node_info *root = cluster_leader(judging->cluster, 0);
     unsigned n = 0;
@@ -371,8 +373,8 @@ static unsigned voters_wanted(const struct judging *judging) {
     return n > 0 && n < judging->replicas ? n : judging->replicas;
 }
 
-/* Copies are promoted before others leave, so that a move is no fault. Returns the voters. A
- * moving shard that is not reported individually is added to `moving`. */
+/* A move is not a fault, because the new replica is promoted before the old one leaves. Returns the
+ * number of voters. A moving shard that is not reported individually is added to `moving`. */
 static unsigned judge_move(struct judging *judging, unsigned number, const struct shard_info *shard,
                            struct numbers *moving) {
     struct numbers to;
@@ -420,7 +422,7 @@ static void judge_shards(struct judging *judging) {
     }
 }
 
-/* Of one node, in all shards. */
+/* Checks all replicas on one node. */
 static void judge_replicas(struct judging *judging, const struct node_info *node) {
     const struct cluster_info *cluster = judging->cluster;
     unsigned n_voteless = 0;
@@ -559,12 +561,12 @@ static void judge_corrupt_shards(struct judging *judging) {
 /* --- backups ---------------------------------------------------------------------------------- */
 
 enum {
-    MISSING_S = 6 * 3600,    /* no first backup takes longer */
-    LATE_S = 36 * 3600,      /* one is made each day */
-    ARCHIVE_LATE_S = 5 * 60, /* it is seconds behind */
+    MISSING_S = 6 * 3600,    /* enough time for the first backup */
+    LATE_S = 36 * 3600,      /* Backups run daily. */
+    ARCHIVE_LATE_S = 5 * 60, /* The normal lag is a few seconds. */
 };
 
-/* The same one, told by another node. */
+/* Whether a node before position `before` has reported the same failure. */
 static bool is_told(const struct cluster_info *cluster, unsigned before,
                     const struct trouble_info *trouble) {
     for (unsigned i = 0; i < before; i++) {
@@ -622,7 +624,7 @@ static void judge_backups(struct judging *judging) {
 
 /* --- splits ----------------------------------------------------------------------------------- */
 
-enum { SPLIT_SLOW_S = 3 /* most take less than one */, SPLIT_LATE_S = 5 * 60 };
+enum { SPLIT_SLOW_S = 3 /* Most splits take under a second. */, SPLIT_LATE_S = 5 * 60 };
 
 static void judge_split(struct judging *judging) {
     const struct node_info *node = cluster_open_split(judging->cluster);
@@ -635,8 +637,8 @@ static void judge_split(struct judging *judging) {
     }
 }
 
-/* Nodes tell at different times, so that a young shard seems to lack a leader or followers. That is
- * no fault, but reason enough not to stop a node now. */
+/* Nodes report at different times, so a new shard may seem to lack a leader or followers. That is
+ * not a fault, but it is a reason not to stop a node now. */
 static struct cluster_info with_judged_shards(const struct cluster_info *cluster,
                                               const struct health_question *question) {
     struct cluster_info judged = *cluster;

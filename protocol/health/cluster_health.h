@@ -1,6 +1,6 @@
-/* Whether a cluster is well, from what every node says of itself and of every other. The one judge:
- * nodes ask it for those who ask them over HTTP, and the command line, which may reach other nodes
- * than they do, for what it heard of all. Pure. */
+/* Evaluates a cluster's health from the reports of its nodes. Nodes use this for the HTTP API. The
+ * command line uses it on reports that it collects itself, because it may reach different nodes.
+ * All functions are pure. */
 #pragma once
 
 #include "protocol/health/node_info.h"
@@ -9,18 +9,17 @@ enum health { HEALTH_GOOD, HEALTH_DEGRADED, HEALTH_DOWN /* a shard has no leader
 const char *health_name(enum health health);
 
 struct health_question {
-    uint64_t lag_max; /* entries that a healthy replica may be behind */
-    bool
-        is_about_members; /* neither nodes that are configured and no members matter, nor backups */
+    uint64_t lag_max;      /* entries that a healthy replica may be behind */
+    bool is_about_members; /* ignore backups, and configured nodes that are not members */
 };
 
-/* Of `cluster status`: less than a second of writes at full speed. */
+/* The criteria of `cluster status`, which tolerate a lag of under a second at full load. */
 extern const struct health_question health_now;
-/* Whether one more node may be stopped. */
+/* The criteria for whether another node may be stopped. */
 extern const struct health_question health_to_spare;
 
 struct health_problem {
-    enum health health; /* what it makes of the cluster; HEALTH_GOOD: nothing yet */
+    enum health health; /* the effect on the cluster; HEALTH_GOOD for a warning */
     bool is_critical;
     const struct reason *reason; /* these pointers are valid only during the callback */
     const char *text;
@@ -31,6 +30,6 @@ typedef void (*health_tell)(void *data, const struct health_problem *problem);
 /* Returns "up", "not ready", "unresponsive" or "down"; see docs/reasons.md#node-states. */
 const char *cluster_node_state(const struct cluster_info *cluster, const struct node_info *node);
 
-/* Calls `tell`, which may be NULL, for each thing that is wrong. */
+/* Calls `on_problem`, which may be NULL, for each problem. */
 enum health cluster_health(const struct cluster_info *cluster,
                            const struct health_question *question, health_tell tell, void *data);

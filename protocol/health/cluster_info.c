@@ -1,4 +1,4 @@
-/* What the nodes say together: see protocol/health/node_info.h. */
+/* Combines the reports of all nodes: see node_info.h. */
 #include <string.h>
 
 #include "base/mem.h"
@@ -54,7 +54,7 @@ void cluster_count_shards(struct cluster_info *cluster, unsigned n_founded) {
     cluster->n_unled = (unsigned)n_all - cluster->n_shards;
 }
 
-/* A node that is cut off takes it to be under way for ever. */
+/* A partitioned node never learns that the split has finished. */
 static bool is_split_done(const struct cluster_info *cluster, uint64_t child) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
@@ -169,7 +169,7 @@ bool cluster_holds(const struct cluster_info *cluster, const struct node_info *n
     return known != NULL ? find_member(known, node->id) != NULL : node_info_has_shard(node, shard);
 }
 
-/* Its leader counts a node in before the node hears of that. */
+/* The leader adds a learner before that node knows of it. */
 const char *cluster_role(const struct node_info *node, unsigned shard) {
     const char *role = node_info_shard(node, shard)->role;
     bool is_untold = role[0] == '\0' && (node->n_shards > LIMIT_FEW_SHARDS ||
@@ -188,7 +188,7 @@ bool cluster_is_reader(const struct cluster_info *cluster, uint64_t id) {
     return false;
 }
 
-/* Nodes do not tell at the same instant, so that only figures of one node can be compared. */
+/* Nodes report at different times, so only indexes from the same report can be compared. */
 bool cluster_lag(const struct cluster_info *cluster, const struct node_info *node, unsigned shard,
                  uint64_t *lag) {
     const struct node_info *leader = cluster_leader(cluster, shard);
@@ -200,7 +200,7 @@ bool cluster_lag(const struct cluster_info *cluster, const struct node_info *nod
     }
     if (shard >= cluster->n_shards - cluster->n_young && member != NULL &&
         member->behind >= node_info_shard(leader, shard)->commit) {
-        return false; /* a child's first leader has yet to hear of it */
+        return false; /* The child's first leader has not heard from this replica yet. */
     }
     uint64_t known = member != NULL ? own->commit : node_info_shard(leader, shard)->commit;
     *lag = known > own->applied ? known - own->applied : 0;
@@ -220,7 +220,7 @@ static void take_newest(uint64_t *to, uint64_t time_s) {
     *to = time_s > *to ? time_s : *to;
 }
 
-/* Who knows of the latest is right: only timers tell, and nodes that are down do not hear them. */
+/* The latest times are correct, because nodes that are down miss the backup timer's reports. */
 static void take_times(const struct cluster_info *cluster, struct backup_summary *backups) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
@@ -233,7 +233,7 @@ static void take_times(const struct cluster_info *cluster, struct backup_summary
     take_newest(&backups->newest_s, backups->proved_s);
 }
 
-/* A node that was down when a backup was proved may know of older ones only, or of none. */
+/* A node that was down when a backup was verified may know only older backups, or none. */
 struct backup_summary cluster_backups(const struct cluster_info *cluster) {
     struct backup_summary best = {.is_wanted = false};
     for (unsigned i = 0; i < cluster->n_nodes; i++) {

@@ -49,8 +49,8 @@ static void parse_shard(struct shard_info *shard, struct slice fields) {
     }
 }
 
-/* For people: blanks stay, and letters of all languages. Nothing steers a terminal, as the control
- * characters above U+007F could. */
+/* Copies text for display. Spaces and valid UTF-8 are kept. Control characters, including those
+ * above U+007F, are replaced so that they cannot affect a terminal. */
 static void copy_words(char *to, size_t size, struct slice text) {
     size_t length = text.size < size - 1 ? text.size : size - 1;
     size_t valid = utf8_valid_size(slice_make(text.data, length));
@@ -93,7 +93,7 @@ static void parse_members(struct shard_info *shard, struct slice fields) {
     }
 }
 
-/* n_links: none. */
+/* Returns n_links if the peer is not listed. */
 static unsigned find_link(const struct node_info *node, uint64_t id) {
     unsigned i = 0;
     while (i < node->n_links && node->links[i].id != id) {
@@ -102,7 +102,7 @@ static unsigned find_link(const struct node_info *node, uint64_t id) {
     return i;
 }
 
-/* What is known of the other node, to be filled in; NULL: there are too many. */
+/* Finds or adds the entry for a peer. Returns NULL if the ID is 0 or the table is full. */
 static struct link_info *link_of(struct node_info *node, uint64_t id) {
     unsigned i = find_link(node, id);
     if (id == 0 || i == INFO_NODES) {
@@ -134,14 +134,14 @@ static void parse_refusal(struct node_info *node, struct slice words, bool is_ow
     }
 }
 
-/* "shard12" with "shard" is 12. */
+/* Parses a name that consists of `word` and a number, such as "shard12". */
 static bool parse_numbered(struct slice name, const char *word, uint64_t *number) {
     size_t size = strlen(word);
     return slice_has_prefix(name, word) &&
            number_parse_range(slice_make(name.data + size, name.size - size), 0, INT64_MAX, number);
 }
 
-/* backup host its reason */
+/* The format is "TASK HOST REASON". */
 static void parse_trouble(struct node_info *node, struct slice words) {
     if (node->n_troubles < INFO_TROUBLES) {
         struct trouble_info *trouble = &node->troubles[node->n_troubles++];
@@ -151,7 +151,7 @@ static void parse_trouble(struct node_info *node, struct slice words) {
     }
 }
 
-/* False: it is about something else. */
+/* Returns false if the line is not about backups. */
 static bool parse_backups(struct node_info *node, struct slice name, struct slice value) {
     if (is(name, "backup_is_missing")) {
         node->backup_is_missing = is(value, "1");
@@ -187,8 +187,8 @@ static void parse_health(struct node_info *node, struct slice name, struct slice
 }
 
 static const struct {
-    const char *field; /* of the report */
-    const char *name;  /* in JSON; NULL: not there */
+    const char *field; /* the name in the report */
+    const char *name;  /* the name in JSON, or NULL to omit it */
     size_t offset;
 } figures[] = {
 #define AT(member) offsetof(struct node_info, member)
@@ -230,7 +230,7 @@ static const struct {
 };
 enum { FIGURES = sizeof figures / sizeof figures[0] };
 
-/* False: it is something else. */
+/* Returns false if the name is not in the table. */
 static bool parse_figure(struct node_info *node, struct slice name, struct slice value) {
     for (size_t i = 0; i < FIGURES; i++) {
         if (is(name, figures[i].field)) {
@@ -276,7 +276,7 @@ void node_info_put_all_figures(const struct node_info *node, struct buffer *out)
     json_close(out, '}');
 }
 
-/* The number of shards stands before the first of them. */
+/* A report gives the number of shards first, so the array is normally allocated only once. */
 static struct shard_info *place_of(struct node_info *node, uint64_t shard) {
     if (shard >= node->n_told) {
         bool is_within = shard < node->n_shards && node->n_shards <= INFO_SHARDS;
@@ -288,7 +288,7 @@ static struct shard_info *place_of(struct node_info *node, uint64_t shard) {
     return &node->told[shard];
 }
 
-/* False: it is about something else. */
+/* Returns false if the line is not about a shard. */
 static bool parse_of_shard(struct node_info *node, struct slice name, struct slice value) {
     uint64_t number;
     if (parse_numbered(name, "shard", &number) && number < INFO_SHARDS) {
@@ -303,10 +303,10 @@ static bool parse_of_shard(struct node_info *node, struct slice name, struct sli
 
 static void parse_line(struct node_info *node, struct slice name, struct slice value) {
     uint64_t number;
-    if (parse_of_shard(node, name, value)) { /* first: most lines are */
+    if (parse_of_shard(node, name, value)) { /* the most common case */
         return;
     }
-    if (is(name, "zone")) { /* which may look like a figure */
+    if (is(name, "zone")) { /* A zone's name may look like a number. */
         copy_text(node->zone, value);
         return;
     }

@@ -1,4 +1,5 @@
-/* What a node tells of itself and of the others: its report, as text, in CLUSTER HEALTH. Pure. */
+/* Parses the reports in CLUSTER HEALTH, in which each node describes itself and its peers, and
+ * answers questions about them. This module does no I/O. */
 #pragma once
 
 #include <stdbool.h>
@@ -19,9 +20,9 @@ enum { INFO_TEXT = 64, INFO_REASON = 300, INFO_TROUBLES = 32, INFO_FIGURES = 256
 struct member_info {
     uint64_t id;
     bool votes;
-    bool is_standby; /* it is being filled, and is to vote */
-    bool is_copy;    /* of shard 0 in a placed cluster, and is to stay without a vote */
-    uint64_t behind; /* entries that are committed and not on its disk; 0 of those that join */
+    bool is_standby; /* catching up in order to become a voter */
+    bool is_copy;    /* a permanent non-voting replica of shard 0, with replica placement */
+    uint64_t behind; /* committed entries that the member has not stored; 0 for a learner */
 };
 
 struct shard_info {
@@ -31,64 +32,65 @@ struct shard_info {
     uint64_t leader, term, commit, applied, keys, bytes, voters;
     uint64_t successor; /* the target of a leadership transfer in progress, or 0 */
     uint64_t corrupt;   /* 1 if the replica is quarantined, 2 if it has also halted */
-    uint64_t clock_ms;  /* the shard's clock; 0: not told */
-    bool is_changing;   /* its members, at the leader */
-    unsigned n_members; /* 0: not told */
+    uint64_t clock_ms;  /* the shard's cluster time, or 0 if not reported */
+    bool is_changing;   /* the leader reports a membership change in progress */
+    unsigned n_members; /* 0 if not reported */
     struct member_info *members;
 };
 
-/* Another node in the eyes of this one. */
+/* A peer, as the reporting node sees it. */
 struct link_info {
     uint64_t id;
-    bool is_up; /* messages go there */
+    bool is_up; /* the outgoing link is connected */
     bool is_reader;
-    char refuses[INFO_REASON];    /* why this node refuses the other; empty: it does not */
-    char refused_by[INFO_REASON]; /* and the other way round */
+    char refuses[INFO_REASON];    /* why this node refuses the peer, or empty */
+    char refused_by[INFO_REASON]; /* why the peer refuses this node, or empty */
 };
 
-/* What keeps a host from making backups, or from archiving. */
+/* The reason why backups or archiving fail on a host. */
 struct trouble_info {
     char task[INFO_TEXT]; /* "backup" or "archive" */
     char host[INFO_TEXT];
     char reason[INFO_REASON];
 };
 
-/* A number of the report, by its name there: whatever the node's release has. */
+/* A numeric field of a report. The set of names depends on the node's release. */
 struct figure_info {
     char name[INFO_TEXT];
     int64_t value;
 };
 
-/* Some 110 KiB: not for a stack. A zeroed one is valid. */
+/* At about 110 KiB, this struct is too large for the stack. A zero-initialized one is valid. */
 struct node_info {
     uint64_t id;
     char address[256];
-    bool is_up;               /* what stands below is of now */
-    bool is_reached;          /* it was asked itself, else others tell */
+    bool is_up;               /* the report is current */
+    bool is_reached;          /* the node was queried directly, and not through a peer */
     char reason[INFO_REASON]; /* why it was not reached */
     char version[INFO_TEXT];
-    char zone[INFO_TEXT]; /* empty: it names none */
+    char zone[INFO_TEXT]; /* empty if not configured */
 
     unsigned n_figures;
     struct figure_info figures[INFO_FIGURES];
 
-    /* Those that health is judged and shown by; node_info.c has their names. */
-    uint64_t n_shards; /* 0: the node has told nothing */
-    uint64_t replicas; /* voters that each shard is to have; 0: every node has every shard */
-    uint64_t splits;   /* so many of n_shards came from these ... */
-    uint64_t n_young;  /* ... and so many of those a moment ago */
-    uint64_t split_child, split_parent, split_age_s; /* of one under way; child 0: none */
+    /* The metrics that health checks and displays use. node_info.c maps their names. */
+    uint64_t n_shards; /* 0 if the node has sent no report */
+    /* The target number of voters per shard, or 0 if every node has every shard. */
+    uint64_t replicas;
+    uint64_t splits;  /* the number of shards that splits have created */
+    uint64_t n_young; /* how many of those are only a few seconds old */
+    uint64_t split_child, split_parent, split_age_s; /* The child is 0 without a split. */
     uint64_t uptime_s, requests_total, requests_per_1000s, latency_p50_us, latency_p99_us;
-    uint64_t errors_per_1000s, unserved_per_1000s; /* of the requests */
+    uint64_t errors_per_1000s, unserved_per_1000s; /* request rates */
     uint64_t connections, connections_max, memory_bytes, memory_max_bytes;
     uint64_t disk_free_bytes, disk_total_bytes, disk_reserve_bytes, digest_mismatches;
-    uint64_t level;                 /* feature level that it uses; 0: older releases do not tell */
-    uint64_t level_newest;          /* ... and that it knows */
-    uint64_t level_rises_ms;        /* until that is used; 0: not by itself */
-    uint64_t clients_certificate_s; /* expiry since the Unix epoch; 0: without TLS */
+    uint64_t level;          /* the feature level in use; 0 for releases that do not report it */
+    uint64_t level_newest;   /* the highest level that the node supports */
+    uint64_t level_rises_ms; /* the time until that level is enabled automatically, or 0 */
+    uint64_t clients_certificate_s; /* the expiry in Unix time, or 0 without TLS */
     uint64_t peers_certificate_s;
-    uint64_t backup_age_s; /* without one, since one was wanted; 0: nobody wants any */
-    /* Unix time, 0: not known: see struct backup_summary. */
+    uint64_t backup_age_s; /* see backup_summary.age_s; 0 if backups are disabled */
+    /* Unix times, or 0 if unknown: see struct backup_summary. */
     uint64_t backup_proved_s, backup_newest_s, backup_next_s;
 
     uint64_t recent_corruptions;
@@ -96,14 +98,14 @@ struct node_info {
     bool disk_is_full;
     bool is_ready;
     bool can_serve;            /* It passes /readyz, although it fails the cluster-wide check. */
-    unsigned n_unready;        /* reasons */
+    unsigned n_unready;        /* the number of reasons why the node is not ready */
     char unready[INFO_REASON]; /* the first of them */
     enum reason_code unready_code;
     uint64_t order_node;     /* the node that `order` concerns, or 0 */
     bool order_empties_node; /* `order` is a removal or a drain */
-    char order[INFO_TEXT];   /* of an operator, that it carries out; empty: none */
-    bool backup_is_missing;  /* one is wanted, and none was ever proved */
-    bool knows_archive;      /* and so how old that is: */
+    char order[INFO_TEXT];   /* the membership change that the node is executing, or empty */
+    bool backup_is_missing;  /* backups are enabled, but none has been verified */
+    bool knows_archive;      /* `archive_age_s` was reported */
     uint64_t archive_age_s;
     unsigned n_troubles;
     struct trouble_info troubles[INFO_TROUBLES];
@@ -115,47 +117,46 @@ struct node_info {
     struct shard_info *told; /* see node_info_shard() */
 };
 
-/* Passes the next line of a report, "name:value"; false at the end. */
+/* Consumes the next "name:value" line of a report. Returns false at the end. */
 bool node_info_line(struct slice *report, struct slice *name, struct slice *value);
-/* Fills what the report tells, on top of what is there. What it does not know is ignored. */
+/* Merges a report into `node`, and ignores unknown lines. */
 void node_info_parse(struct node_info *node, struct slice report);
-/* Releases what that has allocated. */
+/* Frees the memory that node_info_parse() has allocated. */
 void node_info_free(struct node_info *node);
-/* Never NULL. Of many shards a node tells only of those that it has. */
+/* Never returns NULL. With many shards, a node reports only those of which it has a replica. */
 const struct shard_info *node_info_shard(const struct node_info *node, unsigned shard);
-/* Appends what the API and `cluster status --json` tell of each node to a JSON object; null: it
- * never told. */
+/* Appends the node's metrics for the API and `cluster status --json` to an open JSON object. They
+ * are null if the node has sent no report. */
 void node_info_put_figures(const struct node_info *node, struct buffer *out);
-/* Appends the object "figures", with all of them. */
+/* Appends the object "figures", which has every numeric field of the report. */
 void node_info_put_all_figures(const struct node_info *node, struct buffer *out);
-/* By its own word; also while it is being filled. */
+/* Whether the node reports a replica of the shard, even one that is still catching up. */
 bool node_info_has_shard(const struct node_info *node, unsigned shard);
-/* NULL: nothing is known. */
+/* Returns NULL if the report does not mention that peer. */
 const struct link_info *node_info_link(const struct node_info *node, uint64_t id);
 
 struct cluster_info {
     char name[256];
     unsigned n_nodes;
     unsigned n_shards;
-    unsigned n_young;        /* the last of them: splits made these a moment ago */
-    unsigned n_unled;        /* behind them: as young, and no node tells yet that it leads them */
+    unsigned n_young;        /* how many of the last shards were just created by splits */
+    unsigned n_unled;        /* new shards beyond `n_shards` that have not reported a leader yet */
     uint64_t now_s;          /* since the Unix epoch */
     struct node_info *nodes; /* owned by the caller */
 };
 
-/* Releases its nodes. */
+/* Frees `nodes`, but not the struct itself. */
 void cluster_free(struct cluster_info *cluster);
 /* Returns NULL if the node is not listed. */
 struct node_info *cluster_find_node(const struct cluster_info *cluster, uint64_t id);
-/* Sets the three numbers of shards by what the nodes tell, which learn of a split one after the
- * other. Nodes that were founded with another number do not count. */
+/* Derives the three shard counts from the reports, which may differ because nodes learn of a split
+ * at different times. Ignores nodes that were bootstrapped with a different number of shards. */
 void cluster_count_shards(struct cluster_info *cluster, unsigned n_founded);
-/* The node that has known longest of the split that is under way; NULL: none is. */
+/* Returns the node that first learned of the split in progress, or NULL if there is no split. */
 const struct node_info *cluster_open_split(const struct cluster_info *cluster);
-/* The node that says that it leads the shard, in the newest term; NULL when there is none. */
+/* Returns the node that claims the shard's leadership in the highest term, or NULL. */
 const struct node_info *cluster_leader(const struct cluster_info *cluster, unsigned shard);
-/* The node among the members of the shard, as its leader sees them; NULL: not there, or not told.
- */
+/* Returns the node's entry in the member list that the shard's leader reports, or NULL. */
 const struct member_info *cluster_member(const struct cluster_info *cluster, unsigned shard,
                                          uint64_t id);
 /* The same, but without a leader it uses the last known members, whose `behind` is meaningless. */
@@ -169,36 +170,35 @@ bool cluster_knows_members(const struct cluster_info *cluster, unsigned shard);
 bool cluster_is_draining(const struct cluster_info *cluster, uint64_t id);
 /* Whether the node is ready, or lacks only shards whose outage is not its fault. */
 bool cluster_node_is_ready(const struct cluster_info *cluster, const struct node_info *node);
-/* Voters that each shard is to have; 0: the cluster is not placed, every node has every shard. */
+/* Returns the target number of voters per shard, or 0 if every node has every shard. */
 unsigned cluster_replicas(const struct cluster_info *cluster);
 /* Whether the node has the shard or is receiving it, even if the node is down. */
 bool cluster_holds(const struct cluster_info *cluster, const struct node_info *node,
                    unsigned shard);
-/* Of a node that is up and holds the shard. */
+/* Returns the node's role in the shard. The node must be up and hold the shard. */
 const char *cluster_role(const struct node_info *node, unsigned shard);
-/* It holds copies and never votes, by the word of any node. */
+/* Whether any node reports this one as a read replica. */
 bool cluster_is_reader(const struct cluster_info *cluster, uint64_t id);
-/* The newest proved backup, by the node that knows best. */
+/* The state of backups, according to the best-informed node. */
 struct backup_summary {
     bool is_wanted;
-    bool is_missing;   /* there is none */
-    uint64_t age_s;    /* of the newest one; of the wish for one */
-    uint64_t proved_s; /* Unix time at which it was begun; 0: not known */
-    uint64_t newest_s; /* the same of the newest one, proved or not */
-    uint64_t next_s;   /* when one is due; 0: not known */
+    bool is_missing; /* no backup has been verified */
+    uint64_t age_s; /* of the latest verified backup, or else the time since backups were enabled */
+    uint64_t proved_s; /* when that backup began, in Unix time; 0 if unknown */
+    uint64_t newest_s; /* when the latest backup began, verified or not */
+    uint64_t next_s;   /* when the next backup is due; 0 if unknown */
 };
 struct backup_summary cluster_backups(const struct cluster_info *cluster);
-/* What was written in this time is not archived, as the node says that knows best; 0: there is no
- * archive. */
+/* Returns the lowest archive lag that any node reports, in seconds, or 0 if there is no archive. */
 uint64_t cluster_archive_age(const struct cluster_info *cluster);
-/* Another node's messages go to it. */
+/* Whether any other node is connected to this one. */
 bool cluster_reaches(const struct cluster_info *cluster, uint64_t id);
 /* Whether no node reports that it leads the shard, but only because a planned transfer is in
  * progress or because the new leader's report has not arrived yet. */
 bool cluster_is_changing_leader(const struct cluster_info *cluster, unsigned shard);
-/* Others follow a leader that tells nothing of itself, and reach it. */
+/* Whether the replicas follow a leader that is connected but has sent no report. */
 bool cluster_has_unseen_leader(const struct cluster_info *cluster, unsigned shard);
-/* Entries that the leader has committed and the node has not applied; false when not known, or it
- * does not have the shard. */
+/* Computes the number of committed entries that the node has not applied. Returns false if that is
+ * unknown, or if the node does not have the shard. */
 bool cluster_lag(const struct cluster_info *cluster, const struct node_info *node, unsigned shard,
                  uint64_t *lag);

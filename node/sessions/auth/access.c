@@ -71,7 +71,7 @@ uint64_t session_access_token(const struct session_access *access) {
     case ROLE_MONITOR:
         break;
     }
-    ASSERT(false); /* permission_of() lets nothing pass that submits a command */
+    ASSERT(false); /* permission_of() does not let these roles submit a command. */
     return COMMAND_TOKEN_SERVICE;
 }
 

@@ -1,8 +1,7 @@
-/* What a connection may do: its role, its current project, and the projects whose tokens it has
- * shown. For connections/dispatch.c and the handlers of commands.
+/* A connection's role, its current project, and the projects for which it has presented tokens.
  *
- * Roles decide which commands a connection may give (permission_of()); which keys it may touch is
- * decided where commands take effect, by the token that each carries
+ * The role decides which commands the connection may run (permission_of()). The state machine
+ * decides which keys it may access, from the token ID in each command
  * (node/machine/catalog/access.h). */
 #pragma once
 
@@ -13,20 +12,20 @@
 #include "node/sessions/auth/credentials.h"
 #include "protocol/credential.h"
 
-enum { SESSION_PROJECTS = 1024 }; /* projects whose tokens a connection may have shown */
+enum { SESSION_PROJECTS = 1024 }; /* the limit for authenticated projects per connection */
 
-/* A project and the number of the token that was shown for it. */
+/* A project and the ID of the token that was presented for it. */
 struct known_project {
-    uint64_t hash; /* of the name, to pass over others quickly */
+    uint64_t hash; /* of the name, to speed up the search */
     uint64_t token;
-    bool may_write; /* the token allows it */
+    bool may_write;
     uint16_t size;
     uint8_t *name;
 };
 
 struct session_access {
     enum session_role role;
-    uint64_t token; /* ROLE_TOKEN: of the current project */
+    uint64_t token; /* ROLE_TOKEN: the token ID for the current project */
     uint16_t project_size;
     uint16_t slot; /* of the project */
     uint8_t project[LIMIT_PROJECT_NAME];
@@ -38,26 +37,29 @@ struct session_access {
 };
 
 enum permission { PERMISSION_GIVEN, PERMISSION_NOAUTH, PERMISSION_NOPERM };
-/* Whether a role may give a command with these flags (enum verb_flag). */
+/* Whether a role may run a command with these flags (enum verb_flag). */
 enum permission permission_of(enum session_role role, unsigned flags);
 
-/* As a connection begins: project `default`, no token shown. `required`: see struct credentials. */
+/* Forgets all logins and selects the project `default`. `required` says whether clients must
+ * authenticate. */
 void session_access_reset(struct session_access *access, bool required);
 void session_access_free(struct session_access *access);
 
-/* What commands in the current project carry. */
+/* Returns the token ID for commands in the current project. */
 uint64_t session_access_token(const struct session_access *access);
 
-/* Makes a project the current one, without more ado. */
+/* Selects a project without checking permissions. */
 void session_access_set_project(struct session_access *access, struct slice name);
-/* A token was shown and is good. ERROR_TOOBIG when SESSION_PROJECTS others were shown before. */
+/* Records a verified token and selects its project. Fails with ERROR_TOOBIG if the connection
+ * already has SESSION_PROJECTS others. */
 enum error_code session_access_add(struct session_access *access, struct slice project,
                                    uint64_t token, bool may_write, struct error *error);
-/* A credential was shown and is good: the current project is `default`. */
+/* Records a verified credential and selects the project `default`. */
 void session_access_become(struct session_access *access, enum session_role role, const char *name,
                            uint64_t id);
-/* Whether the connection may change keys of the current project, as far as it is known here. */
+/* Whether the connection may write to the current project, as far as the gateway knows. */
 bool session_access_may_write(const struct session_access *access);
-/* What commands in that project carry. False when this connection may not work there. */
+/* Looks up the token ID for commands in a project. Returns false if the connection has no access to
+ * it. */
 bool session_access_find(const struct session_access *access, struct slice project,
                          uint64_t *token);

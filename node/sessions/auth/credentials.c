@@ -58,7 +58,7 @@ static enum error_code load_file(enum config_key config_key, const char *path,
     }
     code = secret_file_check(fd, config_key, path, error);
     if (code == ERROR_NONE) {
-        uint8_t text[2 * CREDENTIAL_SIZE_MAX + 16]; /* in UTF-16 it takes twice the room */
+        uint8_t text[2 * CREDENTIAL_SIZE_MAX + 16]; /* The file may be in UTF-16. */
         ssize_t size = read(fd, text, sizeof text);
         code = size < 0 ? error_set_errno(error, errno, "%s = '%s': cannot read it", key, path)
                         : take_secret(slice_make(text, (size_t)size), key, path, digest, error);

@@ -1,14 +1,11 @@
-/* Who connects, and with what: the roles of connections, the credentials of services and
- * administrators, and the text of a project's token.
+/* Connection roles, the service and admin credentials, and the format of project tokens.
  *
- * A credential is a secret that stands in a file of its own, which only this process's user may
- * read; every node has the same. A token's text is
+ * Each of the two credentials is a secret in a file that only the server's user may read, and is
+ * the same on every node. A token has the form ikv_ID_SECRET, where ID is 16 lowercase hexadecimal
+ * digits and SECRET is 32 random bytes in unpadded base64url. The secret of a named credential
+ * (keyring.h) has the same form, with CREDENTIAL_PREFIX.
  *
- *     ikv_ NUMBER _ SECRET
- *
- * with 16 lower-case hexadecimal digits and the base64url form, without padding, of 32 random
- * bytes. The secret of a named credential (keyring.h) has the same form, with CREDENTIAL_PREFIX.
- * Only SHA-256 of a text is kept or sent on. Nothing here is ever logged. */
+ * Only the SHA-256 digest of a secret is stored or forwarded, and neither is ever logged. */
 #pragma once
 
 #include <stdbool.h>
@@ -21,10 +18,10 @@
 struct config;
 
 enum session_role {
-    ROLE_NONE,     /* has not authenticated where that is required: may do next to nothing */
+    ROLE_NONE,     /* has to authenticate before most commands */
     ROLE_OPEN,     /* auth = off: may do everything, in every project */
-    ROLE_TOKEN,    /* showed the token of a project */
-    ROLE_SERVICE,  /* may work in every project, and make new ones */
+    ROLE_TOKEN,    /* has presented a project token */
+    ROLE_SERVICE,  /* may use every project, and create new ones */
     ROLE_ADMIN,    /* may do everything */
     ROLE_PLATFORM, /* a service that also manages projects, quotas and tokens */
     ROLE_BACKUP,   /* a monitor that also reads snapshots and log entries */
@@ -35,13 +32,13 @@ enum {
     CREDENTIAL_SIZE_MIN = 16, /* bytes of a secret in a file */
     CREDENTIAL_SIZE_MAX = 256,
     TOKEN_SECRET_BYTES = 32,
-    TOKEN_ID_SIZE = 16, /* digits of a token's number */
+    TOKEN_ID_SIZE = 16, /* hexadecimal digits */
     TOKEN_TEXT_SIZE = 4 + TOKEN_ID_SIZE + 1 + 43,
-    SECRET_HASHED_MAX = 512, /* bytes of a secret that are looked at */
+    SECRET_HASHED_MAX = 512, /* see secret_digest() */
     SECRET_DIGEST_SIZE = COMMAND_HASH_SIZE
 };
 
-/* A zeroed struct stands for auth = off. */
+/* A zero-initialized struct disables authentication. */
 struct credentials {
     bool required;
     bool has_service;
@@ -53,34 +50,35 @@ struct credentials {
     uint8_t next_admin[SECRET_DIGEST_SIZE];
 };
 
-/* Reads the files that the configuration names. ERROR_INVALID: others may read one, or it does not
- * hold one secret; the message names the file and what to do. */
+/* Reads the configured secret files. Fails with ERROR_INVALID if other users can read a file, or if
+ * it does not contain exactly one secret. */
 enum error_code credentials_load(struct credentials *credentials, const struct config *config,
                                  struct error *error);
 
-/* SHA-256 of what a client shows, of its first SECRET_HASHED_MAX bytes at most: longer ones never
- * match. */
+/* Computes the SHA-256 digest of the first SECRET_HASHED_MAX bytes. Valid secrets are shorter, so a
+ * truncated one never matches. */
 void secret_digest(struct slice secret, uint8_t digest[SECRET_DIGEST_SIZE]);
 
-/* The user names that stand for credentials, and never for projects. */
+/* Whether the user name denotes the service or admin credential rather than a project. */
 bool credentials_is_reserved(struct slice user);
-/* ROLE_SERVICE, ROLE_ADMIN, or ROLE_NONE when it is wrong. Takes the same time for all. */
+/* Returns ROLE_SERVICE or ROLE_ADMIN, or ROLE_NONE if the secret is wrong. Digests are compared in
+ * constant time. */
 enum session_role credentials_check(const struct credentials *credentials, struct slice user,
                                     const uint8_t digest[SECRET_DIGEST_SIZE]);
 
-/* Whether it is the digest of one of the credentials, whoever shows it. */
+/* Whether the digest matches either credential, regardless of the user name. */
 bool credentials_are(const struct credentials *credentials,
                      const uint8_t digest[SECRET_DIGEST_SIZE]);
 
-/* Writes the text and a NUL. */
+/* These write NUL-terminated text. */
 void token_text_write(char text[TOKEN_TEXT_SIZE + 1], uint64_t id,
                       const uint8_t secret[TOKEN_SECRET_BYTES]);
 void token_id_write(char text[TOKEN_ID_SIZE + 1], uint64_t id);
-/* False when these are not TOKEN_ID_SIZE lower-case hexadecimal digits. */
+/* Returns false unless `digits` consists of TOKEN_ID_SIZE lowercase hexadecimal digits. */
 bool token_id_read(struct slice digits, uint64_t *id);
-/* Number of the token, 0 when this is no token's text. */
+/* Returns the ID in a token, or 0 if the text is not a token. */
 uint64_t token_text_id(struct slice text);
-/* The same for the secret of a named credential. */
+/* Returns the ID in the secret of a named credential, or 0. */
 uint64_t credential_text_id(struct slice text);
 
 /* The name of a role in the API and the audit log. `may_write` applies to ROLE_TOKEN. */

@@ -13,17 +13,17 @@ static_assert((SETS & (SETS - 1)) == 0, "a set is chosen by the low bits of a ha
 static_assert(LOGINS_WINDOW_MS / LIMIT_LOGIN_FAILURES / LOGINS_PER_ADDRESS > 0,
               "every failure costs at least a millisecond");
 
-/* What was used of a budget, as the time at which it is whole again: each failure moves that on. */
+/* A token bucket, stored as the time at which it is full again. Each failure delays that time. */
 struct budget {
     uint64_t key;
     uint64_t whole_at_ms;
-    uint64_t known_until_ms; /* of a kind: it succeeded lately */
-    uint32_t under_way;      /* logins that were let through while it was not whole */
+    uint64_t known_until_ms; /* Until then, the identity counts as recently successful. */
+    uint32_t under_way;      /* admitted logins whose outcome is not known yet */
 };
 
 struct logins {
     uint64_t seed;
-    uint64_t cost_ms[2]; /* of one failure, by KIND and ADDRESS; 0: no bound */
+    uint64_t cost_ms[2]; /* of one failure, by IDENTITY and ADDRESS; 0 disables throttling */
     struct logins_stats stats;
     struct budget table[SETS][WAYS];
 };
@@ -63,7 +63,7 @@ static struct slice host_of(const char *peer) {
     return slice_cut(&text, is_ipv6 ? ']' : ':');
 }
 
-/* Writes what all addresses of one client share, behind a byte that tells what it is. */
+/* Encodes the address family, followed by the prefix that all addresses of one client share. */
 static struct slice network_of(const char *peer, uint8_t network[NETWORK_SIZE]) {
     static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
     struct slice host = host_of(peer);
@@ -91,7 +91,7 @@ static struct slice network_of(const char *peer, uint8_t network[NETWORK_SIZE]) 
     return slice_make(network, 9);
 }
 
-/* Never 0, which stands for an empty place. */
+/* The key 0 is reserved for empty slots. */
 static uint64_t key_of(uint64_t hash) {
     return hash == 0 ? 1 : hash;
 }
@@ -102,7 +102,7 @@ static uint64_t used_ms(const struct budget *budget, uint64_t now_ms) {
     return budget->whole_at_ms > now_ms ? budget->whole_at_ms - now_ms : 0;
 }
 
-/* How much is lost when it is forgotten. */
+/* The budget with the lowest weight is evicted first. */
 static uint64_t weight(const struct budget *budget, uint64_t now_ms) {
     return 2 * used_ms(budget, now_ms) + (budget->known_until_ms > now_ms);
 }
@@ -133,8 +133,9 @@ static struct budget *find_or_make(struct logins *logins, uint64_t key, uint64_t
     return least;
 }
 
-/* Milliseconds until one more failure has room, were all that is under way to fail; 0: now. Until
- * something failed all is let through: a service that starts logs in many times at once. */
+/* Returns the time until the budget allows another failure, assuming that all logins in flight
+ * fail. A full budget admits every login, because a starting service opens many connections at
+ * once. */
 static uint64_t wait_ms(struct logins *logins, unsigned which, uint64_t key, uint64_t now_ms) {
     const struct budget *budget = find(logins, key);
     uint64_t used = budget != NULL ? used_ms(budget, now_ms) : 0;
@@ -162,7 +163,8 @@ static uint64_t begin(struct logins *logins, uint64_t now_ms, const char *peer, 
         return 0;
     }
     uint64_t longest_ms = 0;
-    unsigned looked_at = is_known(logins, login, now_ms) ? 1 : 2; /* KIND, and ADDRESS */
+    /* A known identity skips ADDRESS. */
+    unsigned looked_at = is_known(logins, login, now_ms) ? 1 : 2;
     for (unsigned i = 0; i < looked_at; i++) {
         uint64_t each_ms = wait_ms(logins, i, login->keys[i], now_ms);
         longest_ms = each_ms > longest_ms ? each_ms : longest_ms;
@@ -212,7 +214,7 @@ void logins_end(struct logins *logins, uint64_t now_ms, const struct login *logi
     }
     for (unsigned i = 0; i < 2 && logins->cost_ms[i] > 0; i++) {
         struct budget *budget = find(logins, login->keys[i]);
-        /* It may have been made, or forgotten and made again, since the login began. */
+        /* The budget may have been created, or evicted and recreated, since the login began. */
         if (budget != NULL && budget->under_way > 0) {
             budget->under_way--;
         }

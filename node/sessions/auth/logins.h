@@ -1,19 +1,19 @@
-/* Failed logins, bounded by where they come from: an IPv4 address or an IPv6 network of 64 bits.
+/* Throttles failed logins by their source, which is an IPv4 address or an IPv6 /64 network.
  *
- * A login is of a kind: the address, the user that is tried, and the number of the token where one
- * is shown. Each kind has a budget of failures that refills evenly within a minute, and each
- * address has one for all kinds together that is LOGINS_PER_ADDRESS times as large. While one of
- * the two is used up, logins of that kind or address are refused unseen. So a guesser spends its
- * own budget: not that of other addresses, and behind the same address not that of other projects,
- * nor of those who show another token of the same one. If it tries very many kinds it uses up the
- * budget of its address; then only those kinds go on there that have succeeded lately, each within
- * its own budget. What succeeds costs nothing and gives nothing back, so that a valid token does
- * not buy guesses.
+ * An identity consists of the address, the user name and the token ID, if any. Each identity has a
+ * budget of failures that refills evenly over a minute. Each address also has a budget for all of
+ * its identities, which is LOGINS_PER_ADDRESS times as large. While either budget is exhausted,
+ * logins are refused without checking their secret.
  *
- * Budgets are kept in a table of a fixed size by keyed hashes; when it is full the budget that is
- * used least is forgotten, first those whose kind has not succeeded lately.
+ * A client that guesses secrets therefore does not lock out other addresses, nor other projects or
+ * tokens at its own address. If it exhausts the budget of the address, identities that have
+ * recently succeeded can still log in within their own budgets. A successful login neither uses nor
+ * refills a budget, so a valid token allows no extra guesses.
  *
- * Pure. Threads: the loop thread. */
+ * The budgets are in a fixed-size, set-associative cache with seeded hashes. It evicts the budget
+ * with the fewest failures, preferring identities without a recent success.
+ *
+ * This module does no I/O. Event loop only. */
 #pragma once
 
 #include <stdint.h>
@@ -26,31 +26,31 @@ struct logins;
 
 enum {
     LOGINS_WINDOW_MS = 60000,
-    LOGINS_WAIT_MAX_MS = 600000, /* however many fail at once, after this long one may try again */
-    LOGINS_KNOWN_MS = 3600000,   /* so long a kind that succeeded is known */
+    LOGINS_WAIT_MAX_MS = 600000, /* the longest lockout, however many logins fail at once */
+    LOGINS_KNOWN_MS = 3600000, /* how long a success exempts an identity from the address budget */
     LOGINS_PER_ADDRESS = 10
 };
 
-/* A login under way. */
+/* A login in progress. */
 struct login {
     enum login_kind kind;
-    uint64_t keys[2]; /* of its budgets in the table: of the kind, of the address */
+    uint64_t keys[2]; /* the keys of the identity's and the address's budgets */
 };
 
-/* `failures` in a minute of one kind, 1..LIMIT_LOGIN_FAILURES; 0: logins are counted, and none is
- * refused. `seed` is nothing that clients can guess. */
+/* `failures` is an identity's budget per minute, at most LIMIT_LOGIN_FAILURES. With 0, logins are
+ * only counted. `seed` must be secret. */
 struct logins *logins_new(unsigned failures, uint64_t seed);
-void logins_free(struct logins *logins); /* NULL is fine */
+void logins_free(struct logins *logins); /* accepts NULL */
 
-/* A login from `peer`, an address as in struct session. `token`: number of the token that is shown,
- * 0: none. Returns 0, or the milliseconds after which it may be tried again: it is refused then and
- * already counted. After 0 the caller owes one logins_end(). */
+/* Begins a login from the address `peer`. `token` is the ID of the presented token, or 0. If the
+ * result is 0, the caller must call logins_end(). Otherwise the login has been counted as
+ * throttled, and the result is the retry delay in milliseconds. */
 uint64_t logins_begin(struct logins *logins, uint64_t now_ms, const char *peer, struct slice user,
                       uint64_t token, struct login *login);
-/* The same for a named credential. */
+/* Like logins_begin(), for a named credential. */
 uint64_t logins_begin_named(struct logins *logins, uint64_t now_ms, const char *peer,
                             struct slice user, uint64_t id, struct login *login);
-/* `outcome` is any but LOGIN_THROTTLED. */
+/* `outcome` must not be LOGIN_THROTTLED. */
 void logins_end(struct logins *logins, uint64_t now_ms, const struct login *login,
                 enum login_outcome outcome);
 
