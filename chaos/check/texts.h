@@ -7,7 +7,7 @@
 
 /* A zeroed struct is empty. Numbers begin with 1. */
 struct texts {
-    struct text **list; /* of `n`, by number - 1 */
+    struct text **list; /* indexed by number - 1 */
     uint32_t n;
     uint32_t capacity;
     struct hash_table table;

@@ -457,7 +457,7 @@ static enum error_code refuse_outdated(struct archive *archive,
     const char *peer = request->peer;
     const char *port = strrchr(peer, ':');
     const struct backup_request failure = {
-        .kind = BACKUP_TROUBLE,
+        .kind = BACKUP_FAILURE,
         .task = BACKUP_TASK_ARCHIVE,
         .host = port != NULL ? slice_make(peer, (size_t)(port - peer)) : slice_of(peer),
         .reason = slice_of(reason)};

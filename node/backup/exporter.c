@@ -320,7 +320,7 @@ enum error_code exporter_command(struct exporter *exporter, const struct backup_
     if (request->kind == BACKUP_BEGIN || request->kind == BACKUP_FILES) {
         return begin(exporter, request, out, error);
     }
-    if (request->kind == BACKUP_PROVED || request->kind == BACKUP_PLAN ||
+    if (request->kind == BACKUP_VERIFIED || request->kind == BACKUP_PLAN ||
         request->kind == BACKUP_FORGET) {
         if (request->kind == BACKUP_FORGET) {
             archive_forget(exporter->archive);
@@ -329,7 +329,7 @@ enum error_code exporter_command(struct exporter *exporter, const struct backup_
         resp_write_simple(out, "OK");
         return ERROR_NONE;
     }
-    if (request->kind == BACKUP_TROUBLE) {
+    if (request->kind == BACKUP_FAILURE) {
         bool is_resolved =
             request->task == BACKUP_TASK_ARCHIVE && archive_is_active(exporter->archive);
         ledger_record_failure(exporter->ledger, request, is_resolved);

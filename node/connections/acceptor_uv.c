@@ -20,7 +20,7 @@ struct acceptor {
     int socket;
     int accepted; /* in on_connection, else -1 */
     uint16_t port;
-    bool is_short;
+    bool is_paused;
     bool is_closing;
     void (*closed)(void *data);
     void *closed_data;
@@ -51,7 +51,7 @@ static void on_readable(uv_poll_t *poll, int status, int events) {
             return;
         } else if (is_shortage(errno)) {
             const char *reason = uv_strerror(-errno);
-            acceptor->is_short = true;
+            acceptor->is_paused = true;
             uv_poll_stop(&acceptor->poll);
             acceptor->callbacks.on_shortage(acceptor->callbacks.data, reason);
             return;
@@ -70,9 +70,9 @@ int acceptor_take(struct acceptor *acceptor, uv_tcp_t *tcp) {
     return result;
 }
 
-void acceptor_go_on(struct acceptor *acceptor) {
-    if (acceptor->is_short && !acceptor->is_closing) {
-        acceptor->is_short = false;
+void acceptor_resume(struct acceptor *acceptor) {
+    if (acceptor->is_paused && !acceptor->is_closing) {
+        acceptor->is_paused = false;
         uv_poll_start(&acceptor->poll, UV_READABLE, on_readable);
     }
 }

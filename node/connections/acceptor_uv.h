@@ -32,7 +32,7 @@ uint16_t acceptor_port(const struct acceptor *acceptor);
 int acceptor_take(struct acceptor *acceptor, uv_tcp_t *tcp);
 
 /* Does nothing unless the acceptor has paused. */
-void acceptor_go_on(struct acceptor *acceptor);
+void acceptor_resume(struct acceptor *acceptor);
 
 /* Stops listening immediately. The acceptor is freed after `closed` returns. */
 void acceptor_close(struct acceptor *acceptor, void (*closed)(void *data), void *data);

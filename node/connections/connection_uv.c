@@ -12,9 +12,9 @@ enum {
     READ_MAX = 64 * 1024,
     READ_MIN = 4 * 1024,
     TURN_BYTES = 512 * 1024,
-    WRITE_SLICES = 64,         /* chunks given to one write */
-    TLS_COMPLAINT_MS = 1000,   /* the minimum interval between logged TLS failures */
-    ENCRYPT_SIZE = 128 * 1024, /* plaintext that is encrypted ahead of the socket */
+    WRITE_SLICES = 64,          /* chunks given to one write */
+    TLS_LOG_INTERVAL_MS = 1000, /* the minimum interval between logged TLS failures */
+    ENCRYPT_SIZE = 128 * 1024,  /* plaintext that is encrypted ahead of the socket */
     KEPT_WIRE_CAPACITY = 4 * 1024
 };
 
@@ -41,25 +41,25 @@ static void connection_on_closed(uv_handle_t *handle) {
     ASSERT(!connection->is_writing);
     output_free(&connection->sending);
     tls_stream_free(connection->tls);
-    buffer_free(&connection->flying);
+    buffer_free(&connection->ciphertext);
     mem_free(connection);
     ASSERT(listener->n_connections > 0);
     listener->n_connections--;
     listener_maybe_closed(listener);
 }
 
-void connection_set_shaking(struct connection *connection, bool is_shaking) {
+void connection_set_handshaking(struct connection *connection, bool is_handshaking) {
     struct listener *listener = connection->listener;
-    if (is_shaking == !list_empty(&connection->shake)) {
+    if (is_handshaking == !list_empty(&connection->handshake_link)) {
         return;
     }
-    if (is_shaking) {
-        connection->shaking_since_ms = uv_now(listener->loop);
-        list_push(&listener->shaking, &connection->shake);
-        listener->n_shaking++;
+    if (is_handshaking) {
+        connection->handshake_since_ms = uv_now(listener->loop);
+        list_push(&listener->handshakes, &connection->handshake_link);
+        listener->n_handshakes++;
     } else {
-        list_remove(&connection->shake);
-        listener->n_shaking--;
+        list_remove(&connection->handshake_link);
+        listener->n_handshakes--;
     }
 }
 
@@ -68,7 +68,7 @@ void connection_close(struct connection *connection) {
         return;
     }
     connection->is_closing = true;
-    connection_set_shaking(connection, false);
+    connection_set_handshaking(connection, false);
     list_remove(&connection->mark);
     list_remove(&connection->link);
     session_free(connection->session);
@@ -93,7 +93,7 @@ static void connection_on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t 
     size_t size;
     session_input_space(connection->session, &data, &size);
     /* The first input may turn out to be TLS. */
-    size_t limit = connection->is_known ? READ_MAX : TLS_FEED_MAX;
+    size_t limit = connection->is_protocol_known ? READ_MAX : TLS_FEED_MAX;
     /* libuv repeats a read up to 32 times while it fills the buffer. */
     limit = connection->listener->turn_bytes < TURN_BYTES ? limit : READ_MIN;
     *buf = uv_buf_init((char *)data, (unsigned)(size < limit ? size : limit));
@@ -163,26 +163,25 @@ static void connection_end_input(struct connection *connection) {
     }
 }
 
-void connection_say_insecure(struct connection *connection, const char *reason) {
+void connection_log_tls_failure(struct connection *connection, const char *reason) {
     struct listener *listener = connection->listener;
     uint64_t now_ms = uv_now(listener->loop);
     listener->sessions->stats.insecure++;
-    if (listener->tls_complained_ms == 0 ||
-        now_ms - listener->tls_complained_ms >= TLS_COMPLAINT_MS) {
-        listener->tls_complained_ms = now_ms;
+    if (listener->tls_logged_ms == 0 || now_ms - listener->tls_logged_ms >= TLS_LOG_INTERVAL_MS) {
+        listener->tls_logged_ms = now_ms;
         say_warn("connection closed because of a TLS error", "peer=%s reason=%s total=%llu",
                  session_peer(connection->session), reason,
                  (unsigned long long)listener->sessions->stats.insecure);
     }
 }
 
-void connection_say_goodbye(struct connection *connection) {
+void connection_shutdown_tls(struct connection *connection) {
     if (connection->tls == NULL) {
         return;
     }
     tls_stream_end(connection->tls);
     const struct buffer *wire = tls_stream_wire(connection->tls);
-    if (wire->size > 0 && connection->flying.size == 0) {
+    if (wire->size > 0 && connection->ciphertext.size == 0) {
         uv_buf_t buf = uv_buf_init((char *)wire->data, (unsigned)wire->size);
         uv_try_write((uv_stream_t *)&connection->tcp, &buf, 1);
     }
@@ -196,8 +195,8 @@ static bool connection_check_tls(struct connection *connection) {
     if (tls_stream_lacks_certificate(connection->tls)) {
         connection->listener->sessions->stats.bad_certificates++;
     }
-    connection_say_insecure(connection, tls_stream_error(connection->tls));
-    connection_say_goodbye(connection);
+    connection_log_tls_failure(connection, tls_stream_error(connection->tls));
+    connection_shutdown_tls(connection);
     connection_close(connection);
     return false;
 }
@@ -219,36 +218,37 @@ bool connection_decrypt(struct connection *connection) {
     return connection_check_tls(connection);
 }
 
-void listener_limit_shaking(struct listener *listener) {
-    while (listener->n_shaking > listener->options.max_handshakes && listener->n_shaking > 1) {
-        struct list_node *oldest = list_first(&listener->shaking);
-        struct connection *connection = LIST_ENTRY(oldest, struct connection, shake);
-        connection_say_insecure(connection, "too many incomplete handshakes");
+void listener_limit_handshakes(struct listener *listener) {
+    while (listener->n_handshakes > listener->options.max_handshakes &&
+           listener->n_handshakes > 1) {
+        struct list_node *oldest = list_first(&listener->handshakes);
+        struct connection *connection = LIST_ENTRY(oldest, struct connection, handshake_link);
+        connection_log_tls_failure(connection, "too many incomplete handshakes");
         connection_close(connection);
     }
 }
 
 /* Returns false if the client's choice of TLS or plaintext is not allowed. */
-static bool connection_get_to_know(struct connection *connection, uint8_t first) {
+static bool connection_detect_tls(struct connection *connection, uint8_t first) {
     static char plain_text[] = "-ERR this port takes TLS connections only\r\n";
     struct listener *listener = connection->listener;
     bool speaks_tls = first == TLS_FIRST_BYTE;
-    connection->is_known = true;
+    connection->is_protocol_known = true;
     if (speaks_tls && listener->options.tls == NULL) {
-        connection_say_insecure(connection, "the client uses TLS, but TLS is off on this port");
+        connection_log_tls_failure(connection, "the client uses TLS, but TLS is off on this port");
         return false;
     }
     if (!speaks_tls && listener->options.tls != NULL && listener->options.tls_required) {
         uv_buf_t buf = uv_buf_init(plain_text, sizeof plain_text - 1);
         uv_try_write((uv_stream_t *)&connection->tcp, &buf, 1);
-        connection_say_insecure(connection, "the client does not speak TLS, which is required");
+        connection_log_tls_failure(connection, "the client does not speak TLS, which is required");
         return false;
     }
     if (speaks_tls) {
         connection->tls = tls_stream_accept(listener->options.tls);
     }
-    connection_set_shaking(connection, speaks_tls);
-    listener_limit_shaking(listener);
+    connection_set_handshaking(connection, speaks_tls);
+    listener_limit_handshakes(listener);
     return true;
 }
 
@@ -256,7 +256,7 @@ static bool connection_get_to_know(struct connection *connection, uint8_t first)
 static bool connection_take_input(struct connection *connection, struct slice input) {
     connection->input_ms = uv_now(connection->listener->loop);
     connection->listener->turn_bytes += input.size;
-    if (!connection->is_known && !connection_get_to_know(connection, input.data[0])) {
+    if (!connection->is_protocol_known && !connection_detect_tls(connection, input.data[0])) {
         connection_close(connection);
         return false;
     }
@@ -287,22 +287,23 @@ static void connection_on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t
     } else if (!connection_take_input(connection, slice_make(buf->base, (size_t)size))) {
         return;
     } else {
-        connection->is_resting = false;
+        connection->is_trimmed = false;
         connection_time_request(connection, (size_t)size);
     }
     connection_update_reading(connection);
     connection_mark(connection);
 }
 
-bool connection_shake(struct connection *connection) {
+bool connection_handshake(struct connection *connection) {
     struct listener *listener = connection->listener;
     if (connection->tls == NULL || tls_stream_is_starved(connection->tls) ||
-        tls_stream_state(connection->tls) != TLS_STREAM_SHAKING || listener->shakes_left == 0) {
+        tls_stream_state(connection->tls) != TLS_STREAM_SHAKING ||
+        listener->handshake_steps_left == 0) {
         return true;
     }
-    listener->shakes_left--;
+    listener->handshake_steps_left--;
     if (tls_stream_shake(connection->tls) != TLS_STREAM_SHAKING) {
-        connection_set_shaking(connection, false);
+        connection_set_handshaking(connection, false);
     }
     return connection_check_tls(connection);
 }
@@ -319,9 +320,9 @@ static void connection_sent(struct connection *connection, size_t size) {
 static void connection_wire_sent(struct connection *connection) {
     size_t size = connection->sending_size;
     connection->sending_size = 0;
-    connection->flying.size = 0;
-    if (connection->flying.capacity > KEPT_WIRE_CAPACITY) {
-        buffer_free(&connection->flying);
+    connection->ciphertext.size = 0;
+    if (connection->ciphertext.capacity > KEPT_WIRE_CAPACITY) {
+        buffer_free(&connection->ciphertext);
     }
     connection_sent(connection, size);
 }
@@ -376,9 +377,9 @@ static bool connection_encrypt(struct connection *connection) {
         connection->sending_size += size;
     }
     struct buffer *wire = tls_stream_wire(connection->tls);
-    struct buffer emptied = connection->flying;
+    struct buffer emptied = connection->ciphertext;
     ASSERT(emptied.size == 0);
-    connection->flying = *wire;
+    connection->ciphertext = *wire;
     *wire = emptied;
     return true;
 }
@@ -389,17 +390,17 @@ static bool connection_send_encrypted(struct connection *connection) {
         if (!connection_encrypt(connection)) {
             return false;
         }
-        if (connection->flying.size == 0) {
+        if (connection->ciphertext.size == 0) {
             return true;
         }
         uv_buf_t buf =
-            uv_buf_init((char *)connection->flying.data, (unsigned)connection->flying.size);
+            uv_buf_init((char *)connection->ciphertext.data, (unsigned)connection->ciphertext.size);
         int sent = uv_try_write(stream, &buf, 1);
         if (sent < 0 && sent != UV_EAGAIN) {
             return false;
         }
         size_t gone = sent > 0 ? (size_t)sent : 0;
-        if (gone == connection->flying.size) {
+        if (gone == connection->ciphertext.size) {
             connection_wire_sent(connection);
             continue;
         }
@@ -457,7 +458,7 @@ bool connection_send(struct connection *connection) {
     return true;
 }
 
-static bool is_over(uint64_t now_ms, uint64_t since_ms, uint64_t limit_ms) {
+static bool has_elapsed(uint64_t now_ms, uint64_t since_ms, uint64_t limit_ms) {
     return now_ms > since_ms && now_ms - since_ms >= limit_ms;
 }
 
@@ -468,8 +469,8 @@ static bool connection_is_too_slow(const struct connection *connection, uint64_t
         return false;
     }
     uint64_t earned_ms = connection->request_bytes * 1000 / LISTENER_RATE_MIN;
-    return is_over(now_ms, connection->input_ms, receive_ms) ||
-           is_over(now_ms, connection->request_since_ms, receive_ms + earned_ms);
+    return has_elapsed(now_ms, connection->input_ms, receive_ms) ||
+           has_elapsed(now_ms, connection->request_since_ms, receive_ms + earned_ms);
 }
 
 static bool connection_is_unread(struct connection *connection, uint64_t now_ms) {
@@ -481,28 +482,29 @@ static bool connection_is_unread(struct connection *connection, uint64_t now_ms)
         connection->write_queue_size = queued;
         connection->sent_ms = now_ms;
     }
-    return is_over(now_ms, connection->sent_ms, connection->listener->options.send_ms);
+    return has_elapsed(now_ms, connection->sent_ms, connection->listener->options.send_ms);
 }
 
 static bool connection_is_idle(const struct connection *connection, uint64_t now_ms) {
     uint64_t idle_ms = connection->listener->options.idle_ms;
     uint64_t since_ms = session_idle_since_ms(connection->session);
     since_ms = connection->sent_ms > since_ms ? connection->sent_ms : since_ms;
-    return idle_ms > 0 && connection->request_since_ms == 0 && is_over(now_ms, since_ms, idle_ms);
+    return idle_ms > 0 && connection->request_since_ms == 0 &&
+           has_elapsed(now_ms, since_ms, idle_ms);
 }
 
-static bool connection_is_strange(const struct connection *connection, uint64_t now_ms) {
+static bool connection_login_is_overdue(const struct connection *connection, uint64_t now_ms) {
     uint64_t since_ms = session_unauthenticated_since_ms(connection->session);
-    return is_over(now_ms, since_ms, connection->listener->options.receive_ms);
+    return has_elapsed(now_ms, since_ms, connection->listener->options.receive_ms);
 }
 
-void connection_check_time(struct connection *connection, uint64_t now_ms) {
+void connection_check_timeouts(struct connection *connection, uint64_t now_ms) {
     const char *text;
     enum bound bound;
     if (connection_is_too_slow(connection, now_ms)) {
         bound = BOUND_RECEIVE;
         text = "closed: timed out receiving a command";
-    } else if (connection_is_strange(connection, now_ms)) {
+    } else if (connection_login_is_overdue(connection, now_ms)) {
         bound = BOUND_RECEIVE;
         text = "closed: the client did not authenticate in time";
     } else if (connection_is_unread(connection, now_ms)) {
@@ -512,9 +514,10 @@ void connection_check_time(struct connection *connection, uint64_t now_ms) {
         bound = BOUND_IDLE;
         text = "closed: idle timeout";
     } else {
-        if (!connection->is_resting && is_over(now_ms, connection->input_ms, LISTENER_REST_MS)) {
-            connection->is_resting = true;
-            session_rest(connection->session);
+        if (!connection->is_trimmed &&
+            has_elapsed(now_ms, connection->input_ms, LISTENER_TRIM_MS)) {
+            connection->is_trimmed = true;
+            session_trim(connection->session);
         }
         return;
     }

@@ -136,7 +136,7 @@ static bool session_parse(struct session *session) {
 
 /* Scripts use a separate route to the leader, so the session has to order them relative to other
  * operations. */
-static bool is_apart(const struct session *session, unsigned flags) {
+static bool keeps_script_order(const struct session *session, unsigned flags) {
     if ((flags & VERB_SCRIPT) == 0) {
         return (flags & (VERB_WRITE | VERB_READONLY)) == 0 || session->scripts == 0;
     }
@@ -158,7 +158,7 @@ static bool session_may_dispatch(const struct session *session) {
     if (session->op_bytes >= SESSION_OP_BYTES) {
         return false;
     }
-    if (!is_apart(session, flags)) {
+    if (!keeps_script_order(session, flags)) {
         return false;
     }
     if ((flags & VERB_WRITE) != 0 && session->reads > 0) {
@@ -291,7 +291,7 @@ uint64_t session_idle_since_ms(const struct session *session) {
     return waits ? UINT64_MAX : session->active_ms;
 }
 
-void session_rest(struct session *session) {
+void session_trim(struct session *session) {
     if (!session->has_pending && resp_parser_is_idle(session->parser)) {
         resp_parser_rest(session->parser);
         session_count_input(session);

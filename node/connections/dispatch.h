@@ -57,7 +57,7 @@ uint64_t session_unauthenticated_since_ms(const struct session *session);
  * a reply or has subscriptions. */
 uint64_t session_idle_since_ms(const struct session *session);
 /* Frees the buffers that an idle client does not need. */
-void session_rest(struct session *session);
+void session_trim(struct session *session);
 
 /* Returns the output that is ready. The transport consumes it or moves it with output_append(), and
  * reports the bytes that it has sent with session_sent(). */

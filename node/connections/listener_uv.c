@@ -12,8 +12,8 @@
 
 enum {
     SCAN_INTERVAL_MS = 1000,
-    SHAKES_PER_ITERATION = 16, /* steps of TLS handshakes, each up to some milliseconds */
-    HANDLES = 4                /* of struct listener, all closed by listener_close() */
+    HANDSHAKE_STEPS_PER_ITERATION = 16, /* steps of TLS handshakes, each up to some milliseconds */
+    HANDLES = 4                         /* of struct listener, all closed by listener_close() */
 };
 
 void listener_on_idle(uv_idle_t *handle) {
@@ -41,7 +41,7 @@ static void listener_on_check(uv_check_t *handle) {
     loop_phase_end(handle->loop, "resuming pipelines and subscriptions");
 }
 
-static void connection_say_dropped(const struct connection *connection) {
+static void connection_log_dropped(const struct connection *connection) {
     const char *reason = session_dropped(connection->session);
     if (reason != NULL && !connection->session->reply_memory.is_evicted) {
         say_warn("subscriber's connection closed", "peer=%s reason=%s",
@@ -54,16 +54,16 @@ static void listener_on_prepare(uv_prepare_t *handle) {
     struct listener *listener = handle->data;
     struct list_node marked;
     list_init(&marked);
-    listener->shakes_left = SHAKES_PER_ITERATION;
+    listener->handshake_steps_left = HANDSHAKE_STEPS_PER_ITERATION;
     listener->turn_bytes = 0;
     LIST_DRAIN(struct connection, connection, &listener->marked, mark) {
         list_remove(&connection->mark);
-        if (!connection_shake(connection)) {
+        if (!connection_handshake(connection)) {
             continue;
         }
         if (!connection_send(connection) || session_is_finished(connection->session)) {
-            connection_say_dropped(connection);
-            connection_say_goodbye(connection);
+            connection_log_dropped(connection);
+            connection_shutdown_tls(connection);
             connection_close(connection);
             continue;
         }
@@ -88,12 +88,12 @@ static void listener_close_all(struct listener *listener) {
 }
 
 /* Closes the connections whose TLS handshake has timed out. */
-static void listener_close_shaking(struct listener *listener, uint64_t now_ms) {
-    LIST_DRAIN(struct connection, connection, &listener->shaking, shake) {
-        if (now_ms - connection->shaking_since_ms < listener->options.handshake_ms) {
+static void listener_expire_handshakes(struct listener *listener, uint64_t now_ms) {
+    LIST_DRAIN(struct connection, connection, &listener->handshakes, handshake_link) {
+        if (now_ms - connection->handshake_since_ms < listener->options.handshake_ms) {
             return;
         }
-        connection_say_insecure(connection, "the handshake timed out");
+        connection_log_tls_failure(connection, "the handshake timed out");
         connection_close(connection);
     }
 }
@@ -105,12 +105,12 @@ static void listener_on_scan(uv_timer_t *timer) {
         listener_close_all(listener);
         return;
     }
-    listener_close_shaking(listener, now_ms);
+    listener_expire_handshakes(listener, now_ms);
     LIST_EACH_SAFE(struct connection, connection, &listener->connections, link) {
-        connection_check_time(connection, now_ms);
+        connection_check_timeouts(connection, now_ms);
     }
     if (!listener->closing) {
-        acceptor_go_on(listener->acceptor);
+        acceptor_resume(listener->acceptor);
     }
 }
 
@@ -174,8 +174,8 @@ static void connection_await_tls(struct connection *connection) {
     if (listener->options.tls == NULL || !listener->options.tls_required) {
         return;
     }
-    connection_set_shaking(connection, true);
-    listener_limit_shaking(listener);
+    connection_set_handshaking(connection, true);
+    listener_limit_handshakes(listener);
 }
 
 static void connection_start(struct connection *connection, const char *peer, const char *local) {
@@ -192,7 +192,7 @@ static struct connection *connection_new(struct listener *listener) {
     connection->listener = listener;
     list_init(&connection->link);
     list_init(&connection->mark);
-    list_init(&connection->shake);
+    list_init(&connection->handshake_link);
     int result = uv_tcp_init(listener->loop, &connection->tcp);
     ASSERT(result == 0);
     connection->tcp.data = connection;
@@ -291,7 +291,7 @@ enum error_code listener_open(struct listener **out, struct uv_loop_s *loop,
     listener->options = *options;
     list_init(&listener->connections);
     list_init(&listener->marked);
-    list_init(&listener->shaking);
+    list_init(&listener->handshakes);
     const struct acceptor_callbacks callbacks = {.data = listener,
                                                  .on_connection = listener_on_connection,
                                                  .on_shortage = listener_on_shortage};

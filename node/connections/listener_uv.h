@@ -23,7 +23,7 @@ struct tls_keys;
 
 enum {
     LISTENER_RATE_MIN = 16 * 1024, /* the minimum rate of a long request, in bytes per second */
-    LISTENER_REST_MS = 2000,       /* idle time after which a connection frees its buffers */
+    LISTENER_TRIM_MS = 2000,       /* idle time after which a connection frees its buffers */
     LISTENER_HANDSHAKE_MS = 10000, /* from the accept to the end of a TLS handshake */
     LISTENER_HANDSHAKES_MIN = 64   /* the lowest limit for incomplete handshakes */
 };

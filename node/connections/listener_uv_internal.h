@@ -19,13 +19,13 @@ struct listener {
     uv_idle_t idle; /* active while connections are marked: keeps the loop from sleeping */
     uv_timer_t scan;
     struct list_node connections;
-    struct list_node marked;  /* connections with output to send or commands to resume */
-    struct list_node shaking; /* connections without a finished TLS handshake, oldest first */
-    unsigned n_shaking;
-    unsigned shakes_left;   /* in this iteration */
-    uint64_t turn_bytes;    /* bytes read in this iteration */
-    unsigned n_connections; /* until their handle is closed */
-    uint64_t tls_complained_ms;
+    struct list_node marked;     /* connections with output to send or commands to resume */
+    struct list_node handshakes; /* connections without a finished TLS handshake, oldest first */
+    unsigned n_handshakes;
+    unsigned handshake_steps_left; /* in this iteration */
+    uint64_t turn_bytes;           /* bytes read in this iteration */
+    unsigned n_connections;        /* until their handle is closed */
+    uint64_t tls_logged_ms;
     uint8_t *tls_input; /* what libuv reads before it is fed to a stream; TLS_FEED_MAX bytes */
 
     bool closing;
@@ -49,18 +49,18 @@ struct connection {
     bool is_watched; /* libuv is polling the socket for input */
     bool is_closing;
 
-    bool is_known;          /* the first byte has shown whether the client uses TLS */
-    bool has_ended;         /* the session has been notified of the end of the input */
-    struct tls_stream *tls; /* NULL for plaintext */
-    struct buffer flying;   /* `sending_size` encrypted bytes, and TLS control records */
-    struct list_node shake; /* in listener->handshakes, or unlinked */
-    uint64_t shaking_since_ms;
+    bool is_protocol_known;          /* the first byte has shown whether the client uses TLS */
+    bool has_ended;                  /* the session has been notified of the end of the input */
+    struct tls_stream *tls;          /* NULL for plaintext */
+    struct buffer ciphertext;        /* `sending_size` encrypted bytes, and TLS control records */
+    struct list_node handshake_link; /* in listener->handshakes, or unlinked */
+    uint64_t handshake_since_ms;
 
     uint64_t input_ms;         /* of the last input */
     uint64_t request_since_ms; /* when the current partial command began, or 0 */
     uint64_t request_bytes;    /* the bytes received since then */
     uint64_t request_number;   /* the number of commands before it */
-    bool is_resting;           /* the session has freed its buffers since the last input */
+    bool is_trimmed;           /* the session has freed its buffers since the last input */
     uint64_t sent_ms;          /* when sending last began or made progress */
     size_t write_queue_size;   /* the size of libuv's queue at the last check */
 };
@@ -72,7 +72,7 @@ void connection_mark(struct connection *connection);
 
 void connection_on_wake(void *data);
 
-void connection_set_shaking(struct connection *connection, bool is_shaking);
+void connection_set_handshaking(struct connection *connection, bool is_handshaking);
 
 void connection_close(struct connection *connection);
 
@@ -83,26 +83,26 @@ bool connection_has_tls_work(const struct connection *connection);
 void connection_update_reading(struct connection *connection);
 
 /* Counts and logs a TLS failure. The log is rate-limited, because any client can cause these. */
-void connection_say_insecure(struct connection *connection, const char *reason);
+void connection_log_tls_failure(struct connection *connection, const char *reason);
 
 /* Sends a final TLS alert or close_notify, as far as that is possible without blocking. */
-void connection_say_goodbye(struct connection *connection);
+void connection_shutdown_tls(struct connection *connection);
 
 /* Decrypts as much input as the session accepts. Returns false if the connection was closed. */
 bool connection_decrypt(struct connection *connection);
 
 /* Closes the oldest incomplete handshakes while there are too many. */
-void listener_limit_shaking(struct listener *listener);
+void listener_limit_handshakes(struct listener *listener);
 
 /* Advances the TLS handshake. Returns false if the connection was closed. */
-bool connection_shake(struct connection *connection);
+bool connection_handshake(struct connection *connection);
 
 /* Sends the pending output, and queues what the kernel does not accept immediately. Returns false
  * if the connection has failed. */
 bool connection_send(struct connection *connection);
 
 /* Closes the connection if one of its timeouts has expired. */
-void connection_check_time(struct connection *connection, uint64_t now_ms);
+void connection_check_timeouts(struct connection *connection, uint64_t now_ms);
 
 /* Advances the shutdown, which waits first for the connections and then for the listener's
  * handles. */

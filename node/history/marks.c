@@ -19,7 +19,7 @@ const char *mark_name(enum mark_kind kind) {
 
 unsigned marks_count_leads(const struct node_info *info) {
     unsigned n = 0;
-    for (unsigned i = 0; i < info->n_told; i++) {
+    for (unsigned i = 0; i < info->n_shard_entries; i++) {
         n += node_info_shard(info, i)->leads;
     }
     return n;
@@ -78,29 +78,29 @@ static void compare_many_leads(struct seen *seen, const struct node_info *info,
 
 static bool is_known_failure(const struct seen *seen, uint32_t sum) {
     unsigned i = 0;
-    while (i < seen->n_troubles && seen->troubles[i] != sum) {
+    while (i < seen->n_backup_failures && seen->backup_failures[i] != sum) {
         i++;
     }
-    return i < seen->n_troubles;
+    return i < seen->n_backup_failures;
 }
 
 /* Reports repeat a backup failure while it lasts, so only new failures create a mark. */
 static void compare_backup_failures(struct seen *seen, const struct node_info *info,
                                     struct emitter *emitter) {
-    uint32_t sums[INFO_TROUBLES] = {0};
-    for (unsigned i = 0; i < info->n_troubles; i++) {
-        const struct trouble_info *trouble = &info->troubles[i];
-        bool is_archive = strcmp(trouble->task, "archive") == 0;
-        char text[sizeof trouble->host + sizeof ": " + sizeof trouble->reason];
-        sums[i] = crc32c(is_archive, trouble->host, strlen(trouble->host));
+    uint32_t sums[INFO_BACKUP_FAILURES] = {0};
+    for (unsigned i = 0; i < info->n_backup_failures; i++) {
+        const struct backup_failure_info *failure = &info->backup_failures[i];
+        bool is_archive = strcmp(failure->task, "archive") == 0;
+        char text[sizeof failure->host + sizeof ": " + sizeof failure->reason];
+        sums[i] = crc32c(is_archive, failure->host, strlen(failure->host));
         if (!is_known_failure(seen, sums[i])) {
-            snprintf(text, sizeof text, "%s: %s", trouble->host, trouble->reason);
+            snprintf(text, sizeof text, "%s: %s", failure->host, failure->reason);
             text[MARK_TEXT] = '\0';
             tell(emitter, is_archive ? MARK_ARCHIVE_FAILED : MARK_BACKUP_FAILED, 0, text);
         }
     }
-    memcpy(seen->troubles, sums, info->n_troubles * sizeof sums[0]);
-    seen->n_troubles = info->n_troubles;
+    memcpy(seen->backup_failures, sums, info->n_backup_failures * sizeof sums[0]);
+    seen->n_backup_failures = info->n_backup_failures;
 }
 
 void marks_compare(struct seen *seen, const struct node_info *info, bool is_self, uint64_t wall_ms,

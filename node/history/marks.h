@@ -38,8 +38,8 @@ struct seen {
     uint32_t level;
     bool is_down;
     bool is_disk_full;
-    unsigned n_troubles; /* known backup failures; not persisted */
-    uint32_t troubles[INFO_TROUBLES];
+    unsigned n_backup_failures; /* known backup failures; not persisted */
+    uint32_t backup_failures[INFO_BACKUP_FAILURES];
 };
 
 /* The number of shards that the node leads. */

@@ -276,8 +276,7 @@ enum error_code shards_open(struct shards *shards, struct error *error) {
     enum error_code code = open_workers(shards, options, error);
     mem_free(options);
     prng_seed(&shards->prng, identity->incarnation ^ identity->boot ^ clock_monotonic_ms());
-    shards->replay =
-        (struct shard_replay){.shards = shards->count, .most_us = SHARD_REPLAY_MOST_US};
+    shards->replay = (struct shard_replay){.shards = shards->count, .max_us = SHARD_REPLAY_MAX_US};
     for (unsigned i = 0; i < shards->count && code == ERROR_NONE; i++) {
         open_shard(shards, i);
         code = check_opened(shards, i, error);
@@ -410,6 +409,6 @@ void shards_reclaim_log(struct shards *shards, uint64_t unarchived_bytes, bool i
     /* After a restart, the log may contain the child of a split that is not known yet. */
     if (log_pinned_by(shards->log, is_disk_tight ? 1 : max_segments, &group) &&
         group < shards->count) {
-        shard_want_cut(&shards->replicas[group]);
+        shard_request_truncation(&shards->replicas[group]);
     }
 }

@@ -25,9 +25,10 @@ const char *bound_name(enum bound bound) {
 bool bounds_note(struct bounds *bounds, enum bound bound, uint64_t times, uint64_t now_ms) {
     ASSERT(bound < BOUNDS);
     bounds->reached[bound] += times;
-    if (bounds->said_ms[bound] != 0 && now_ms < bounds->said_ms[bound] + BOUNDS_SAY_AGAIN_MS) {
+    if (bounds->logged_ms[bound] != 0 &&
+        now_ms < bounds->logged_ms[bound] + BOUNDS_LOG_INTERVAL_MS) {
         return false;
     }
-    bounds->said_ms[bound] = now_ms > 0 ? now_ms : 1;
+    bounds->logged_ms[bound] = now_ms > 0 ? now_ms : 1;
     return true;
 }

@@ -23,11 +23,11 @@ enum bound {
     BOUNDS
 };
 
-enum { BOUNDS_SAY_AGAIN_MS = 10000 };
+enum { BOUNDS_LOG_INTERVAL_MS = 10000 };
 
 struct bounds {
     uint64_t reached[BOUNDS];
-    uint64_t said_ms[BOUNDS]; /* 0 if never */
+    uint64_t logged_ms[BOUNDS]; /* 0 if never */
 };
 
 /* Returns a name such as "connections" or "request_rate". */

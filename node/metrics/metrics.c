@@ -16,14 +16,14 @@
 struct row;
 
 /* How /metrics reports a per-shard value if there are many shards. */
-enum of_many {
+enum aggregation {
     NAMED, /* one series for each shard that select_shards() returns */
     MOST,  /* those series, and the maximum as shard="all" */
     SUM    /* only the sum, as shard="all" */
 };
 
 struct source {
-    const struct shard_set *named; /* shards that have series of their own */
+    const struct shard_set *selected; /* shards that have series of their own */
     const struct status *status;
     const struct metrics_process *process;
     struct buffer *out;
@@ -40,7 +40,7 @@ struct row {
     void (*write)(const struct source *source, const struct row *row);
     size_t offset; /* of the value in the struct that `write` reads */
     size_t size;   /* of the value, in bytes */
-    enum of_many many;
+    enum aggregation many;
 };
 
 static void put_value(const struct source *source, uint64_t value) {
@@ -105,7 +105,7 @@ static void write_node(const struct source *source, const struct row *row) {
     put_value(source, field(source->status, row));
 }
 
-static void put_of_all(const struct source *source, const struct row *row, uint64_t value) {
+static void put_aggregate(const struct source *source, const struct row *row, uint64_t value) {
     buffer_put_text(source->out, row->name);
     buffer_put_text(source->out, "{shard=\"all\"}");
     put_value(source, value);
@@ -122,12 +122,12 @@ static uint64_t fold_shards(const struct status *status, const struct row *row) 
 
 static void write_shards(const struct source *source, const struct row *row) {
     if (status_has_many_shards(source->status) && row->many != NAMED) {
-        put_of_all(source, row, fold_shards(source->status, row));
+        put_aggregate(source, row, fold_shards(source->status, row));
     }
     if (status_has_many_shards(source->status) && row->many == SUM) {
         return;
     }
-    SHARD_SET_EACH (i, source->named) {
+    SHARD_SET_EACH (i, source->selected) {
         put_numbered(source, row, "shard", i);
         put_value(source, field(&source->status->shards[i], row));
     }
@@ -218,7 +218,7 @@ const char *status_role_name(enum status_role role) {
 }
 
 static void write_roles(const struct source *source, const struct row *row) {
-    SHARD_SET_EACH (i, source->named) {
+    SHARD_SET_EACH (i, source->selected) {
         for (unsigned role = 0; role < STATUS_ROLES; role++) {
             buffer_printf(source->out, "%s{shard=\"%u\",role=\"%s\"} %d\n", row->name, i,
                           status_role_name((enum status_role)role),
@@ -228,7 +228,7 @@ static void write_roles(const struct source *source, const struct row *row) {
 }
 
 static void write_staleness(const struct source *source, const struct row *row) {
-    SHARD_SET_EACH (i, source->named) {
+    SHARD_SET_EACH (i, source->selected) {
         if (source->status->shards[i].has_staleness) {
             put_numbered(source, row, "shard", i);
             put_value(source, source->status->shards[i].staleness_ms);
@@ -237,7 +237,7 @@ static void write_staleness(const struct source *source, const struct row *row) 
 }
 
 static void write_offsets(const struct source *source, const struct row *row) {
-    SHARD_SET_EACH (i, source->named) {
+    SHARD_SET_EACH (i, source->selected) {
         const struct status_shard *shard = &source->status->shards[i];
         int64_t offset_ms = shard->clock_offset_ms;
         uint64_t size_ms = offset_ms < 0 ? (uint64_t)-offset_ms : (uint64_t)offset_ms;
@@ -249,7 +249,7 @@ static void write_offsets(const struct source *source, const struct row *row) {
 }
 
 static void write_shards_ready(const struct source *source, const struct row *row) {
-    SHARD_SET_EACH (i, source->named) {
+    SHARD_SET_EACH (i, source->selected) {
         put_numbered(source, row, "shard", i);
         put_value(source, source->status->shards[i].fault == SHARD_FINE);
     }
@@ -266,8 +266,8 @@ static uint64_t lag_of(const struct status_shard *shard, uint64_t node) {
 }
 
 /* With replica placement, most nodes are not meant to have the shard. */
-static bool is_to_follow(const struct status *status, const struct status_shard *shard,
-                         uint64_t node) {
+static bool is_expected_follower(const struct status *status, const struct status_shard *shard,
+                                 uint64_t node) {
     bool has_it = status->replicas == 0;
     for (unsigned i = 0; i < shard->n_members; i++) {
         has_it = has_it || shard->members[i].id == node;
@@ -277,11 +277,11 @@ static bool is_to_follow(const struct status *status, const struct status_shard 
 
 static void write_follower_lag(const struct source *source, const struct row *row) {
     const struct status *status = source->status;
-    SHARD_SET_EACH (i, source->named) {
+    SHARD_SET_EACH (i, source->selected) {
         const struct status_shard *shard = &status->shards[i];
         for (unsigned k = 0; k < status->n_nodes && shard->role == STATUS_LEADER; k++) {
             uint32_t id = status->nodes[k].id;
-            if (is_to_follow(status, shard, id)) {
+            if (is_expected_follower(status, shard, id)) {
                 buffer_printf(source->out, "%s{shard=\"%u\",node=\"%u\"} %" PRIu64 "\n", row->name,
                               i, id, lag_of(shard, id));
             }
@@ -289,7 +289,7 @@ static void write_follower_lag(const struct source *source, const struct row *ro
     }
 }
 
-static void write_walked(const struct source *source, const struct row *row) {
+static void write_project_counts(const struct source *source, const struct row *row) {
     bool are_many = status_has_many_shards(source->status);
     uint64_t sum = 0;
     for (unsigned i = 0; i < source->status->n_shards; i++) {
@@ -301,7 +301,7 @@ static void write_walked(const struct source *source, const struct row *row) {
         }
     }
     if (are_many) {
-        put_of_all(source, row, sum);
+        put_aggregate(source, row, sum);
     }
 }
 
@@ -379,13 +379,13 @@ static void write_syncs(const struct source *source, const struct row *row) {
 
 #define MEMBER(type, member) .offset = offsetof(type, member), .size = sizeof(((type *)0)->member)
 #define FIGURES .section = SECTION_FIGURES
-#define AT(place, name) .section = SECTION_##place, .word = (name)
+#define AT(info, name) .section = SECTION_##info, .word = (name)
 #define ROW_OF_NODE(member, name, help, ...)                                                       \
     {name, __VA_ARGS__, .labels = "", help, .write = write_node, MEMBER(struct status, member)},
 
 static const struct row rows[] = {
-#define FIGURE(type, member, name, place, help) ROW_OF_NODE(member, name, help, place)
-#define OF_NODE(member, name, place, help) ROW_OF_NODE(member, name, help, place)
+#define FIGURE(type, member, name, info, help) ROW_OF_NODE(member, name, help, info)
+#define OF_NODE(member, name, info, help) ROW_OF_NODE(member, name, help, info)
 #define SHARD_FIGURE(type, member, name, word, many, help) OF_SHARD(member, name, word, many, help)
 #define OF_SHARD(member, name, word, fold, help)                                                   \
     {name,        SECTION_SHARDS, word,         "shard",                                           \
@@ -412,47 +412,51 @@ static const char *type_of(const struct row *row) {
     return row->is_histogram ? "histogram" : counts ? "counter" : "gauge";
 }
 
-enum { NAMED_MAX = 32, NAMED_LAG = 1000 /* more entries than are in flight under full load */ };
+enum {
+    SELECTED_MAX = 32,
+    NOTABLE_LAG = 1000 /* more entries than are in flight under full load */
+};
 
 static bool is_leaderless(const struct status_shard *shard) {
     return shard->leader == 0;
 }
 
-static bool needs_look(const struct status_shard *shard) {
-    bool lags = shard->apply_lag > NAMED_LAG;
+static bool needs_attention(const struct status_shard *shard) {
+    bool lags = shard->apply_lag > NOTABLE_LAG;
     for (unsigned i = 0; i < shard->n_members && shard->role == STATUS_LEADER; i++) {
-        lags = lags || lag_of(shard, shard->members[i].id) > NAMED_LAG;
+        lags = lags || lag_of(shard, shard->members[i].id) > NOTABLE_LAG;
     }
     return lags || shard->fault != SHARD_FINE || shard->snapshot.sending;
 }
 
-static void name_those(const struct status *status, bool (*is)(const struct status_shard *shard),
-                       struct shard_set *named) {
-    for (unsigned i = 0; i < status->n_shards && shard_set_count(named) < NAMED_MAX; i++) {
+static void select_matching(const struct status *status,
+                            bool (*is)(const struct status_shard *shard),
+                            struct shard_set *selected) {
+    for (unsigned i = 0; i < status->n_shards && shard_set_count(selected) < SELECTED_MAX; i++) {
         if (is(&status->shards[i])) {
-            shard_set_add(named, i);
+            shard_set_add(selected, i);
         }
     }
 }
 
 /* Returns the shards that get their own series. If there are many, these are shard 0, which shows
  * the node's role, and the shards with the worst problems. */
-static struct shard_set find_named(const struct status *status) {
+static struct shard_set select_shards(const struct status *status) {
     if (!status_has_many_shards(status)) {
         return shard_set_all(status->n_shards);
     }
-    struct shard_set named = shard_set_all(1);
-    name_those(status, is_leaderless, &named);
-    name_those(status, needs_look, &named);
-    return named;
+    struct shard_set selected = shard_set_all(1);
+    select_matching(status, is_leaderless, &selected);
+    select_matching(status, needs_attention, &selected);
+    return selected;
 }
 
 void metrics_render(const struct status *status, const struct metrics_process *process,
                     struct buffer *out) {
-    const struct shard_set named = find_named(status);
+    const struct shard_set selected = select_shards(status);
     for (const struct row *row = rows; row < rows + ROWS; row++) {
         if (row->name != NULL) {
-            const struct source source = {&named, status, process, out,
+            const struct source source = {&selected, status, process, out,
                                           strstr(row->name, "_seconds") != NULL};
             buffer_printf(out, "# HELP %s %s\n", row->name, row->help);
             buffer_printf(out, "# TYPE %s %s\n", row->name, type_of(row));

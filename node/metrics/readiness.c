@@ -13,7 +13,7 @@ static unsigned node_reasons(const struct status *status, reason_cb put, struct 
     const bool applies[] = {[REASON_STARTING] = is_starting,
                             [REASON_STOPPING] = status->is_stopping,
                             [REASON_BOOTSTRAPPING] = status->is_joining,
-                            [REASON_NOT_ADDED] = status->is_unadded,
+                            [REASON_NOT_ADDED] = status->is_not_member,
                             [REASON_REFUSED_BY_PEER] = status->refusal[0] != '\0',
                             [REASON_DISK_FULL] = status->disk_is_low,
                             [REASON_REPLICAS_DIVERGED] = status->digest_mismatches > 0};

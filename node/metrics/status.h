@@ -63,7 +63,7 @@ enum shard_fault {
 };
 enum { STATUS_STALE_MS = 10000 };
 /* For this long after a split, it is normal for the child to lack its state or a leader. */
-enum { STATUS_YOUNG_MS = 5000 };
+enum { STATUS_NEW_SHARD_MS = 5000 };
 
 struct status_member {
     uint32_t id;
@@ -79,9 +79,9 @@ struct status_shard {
 #include "node/metrics/figures.def"
 
     enum status_role role;
-    uint64_t successor; /* the target of a leadership transfer in progress, or 0 */
-    bool is_changing;   /* a membership change is in progress */
-    uint64_t born_ms;   /* when the node learned of the shard's split; 0 if before startup */
+    uint64_t successor;  /* the target of a leadership transfer in progress, or 0 */
+    bool is_changing;    /* a membership change is in progress */
+    uint64_t created_ms; /* when the node learned of the shard's split; 0 if before startup */
 
     enum shard_fault fault;
     /* The shard has a leader, but this node cannot reach it or does not count towards its quorum.
@@ -120,10 +120,10 @@ struct status {
     bool is_level_unsure;   /* `level` is that of a replica which has yet to catch up */
     char order[STATUS_CHANGE_SIZE]; /* the pending membership change, such as "add 4", or empty */
 
-    bool is_stopping; /* the node is transferring its leaderships before a shutdown */
-    bool is_joining;  /* other nodes have not accepted it yet */
-    bool is_unadded;  /* the node is not a member of the cluster */
-    bool disk_is_low; /* writes are refused */
+    bool is_stopping;   /* the node is transferring its leaderships before a shutdown */
+    bool is_joining;    /* other nodes have not accepted it yet */
+    bool is_not_member; /* the node is not a member of the cluster */
+    bool disk_is_low;   /* writes are refused */
     /* A peer's reason for refusing this node. It is empty unless it may explain a current
      * problem. */
     char refusal[STATUS_REFUSAL_SIZE];

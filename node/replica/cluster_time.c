@@ -48,18 +48,18 @@ static void fall_to(struct cluster_time *clock, uint64_t time_ms, uint64_t now_m
 }
 
 /* Waits until a whole millisecond is due, so that frequent messages do not round the decay away. */
-static void leak(struct cluster_time *clock, uint64_t now_ms) {
+static void decay(struct cluster_time *clock, uint64_t now_ms) {
     uint64_t passed_ms = now_ms > clock->base_mono ? now_ms - clock->base_mono : 0;
     uint64_t counted_ms = passed_ms < CLUSTER_TIME_SILENCE_MS ? passed_ms : CLUSTER_TIME_SILENCE_MS;
-    if (counted_ms >= CLUSTER_TIME_LEAK) {
-        uint64_t leaked_ms = counted_ms / CLUSTER_TIME_LEAK;
-        fall_to(clock, cluster_time_estimate(clock, now_ms) - leaked_ms, now_ms);
+    if (counted_ms >= CLUSTER_TIME_DECAY) {
+        uint64_t decayed_ms = counted_ms / CLUSTER_TIME_DECAY;
+        fall_to(clock, cluster_time_estimate(clock, now_ms) - decayed_ms, now_ms);
     }
 }
 
 void cluster_time_follow(struct cluster_time *clock, uint64_t time_ms, uint64_t age_max_ms,
                          uint64_t now_ms) {
-    leak(clock, now_ms);
+    decay(clock, now_ms);
     uint64_t latest_ms = age_max_ms < UINT64_MAX - time_ms ? time_ms + age_max_ms : UINT64_MAX;
     if (cluster_time_estimate(clock, now_ms) > latest_ms) {
         fall_to(clock, latest_ms, now_ms);

@@ -32,7 +32,7 @@
 
 enum {
     CLUSTER_TIME_WAIT_MS = 200,     /* how long a new leader waits for the remaining voters */
-    CLUSTER_TIME_LEAK = 200,        /* The decay exceeds the drift of two clocks plus the slew. */
+    CLUSTER_TIME_DECAY = 200,       /* The decay exceeds the drift of two clocks plus the slew. */
     CLUSTER_TIME_SILENCE_MS = 1000, /* A longer gap between messages causes no further decay. */
     /* The slew is at most one part in this many. Clients allow for it: see lock.js. */
     CLUSTER_TIME_SLEW = 500,

@@ -19,7 +19,7 @@ static void note_event(const struct shard *shard) {
     shard_set_add(shard->options.with_events, shard->options.number);
 }
 
-uint64_t shard_now_of(const struct shard *shard) {
+uint64_t shard_now_ms(const struct shard *shard) {
     return shard->options.port.now_ms(shard->options.port.data);
 }
 
@@ -64,7 +64,7 @@ void shard_init(struct shard *shard, const struct shard_options *options,
     shard_retention_init(shard);
     shard_sender_init(shard);
     shard_split_init(shard);
-    cluster_time_init(&shard->clock, state.clock_ms, shard_now_of(shard));
+    cluster_time_init(&shard->clock, state.clock_ms, shard_now_ms(shard));
 }
 
 void shard_stop(struct shard *shard) {
@@ -94,8 +94,8 @@ void shard_free(struct shard *shard) {
     mem_free(shard->events);
 }
 
-void shard_set_short_of_room(struct shard *shard, bool is_short) {
-    shard->is_short_of_room = is_short;
+void shard_set_disk_low(struct shard *shard, bool is_low) {
+    shard->disk_is_low = is_low;
 }
 
 void shard_set_placed(struct shard *shard, bool is_placed) {
@@ -131,7 +131,7 @@ void shard_set_durable(struct shard *shard, const struct machine_state *state,
     buffer_append_slice(&shard->durable_config, config);
 }
 
-void shard_take_place(struct shard *shard, const struct job *job, struct slice config) {
+void shard_replace_state(struct shard *shard, const struct job *job, struct slice config) {
     shard_take_state(shard, job);
     shard->room = job->room;
     if (job->state.applied_index > shard->settled) {
@@ -141,12 +141,12 @@ void shard_take_place(struct shard *shard, const struct job *job, struct slice c
     shard_set_durable(shard, &job->state, config);
     shard_count_log_from(shard, job->state.applied_index);
     shard_forget_applied_lag(shard);
-    cluster_time_observe(&shard->clock, job->state.clock_ms, shard_now_of(shard));
+    cluster_time_observe(&shard->clock, job->state.clock_ms, shard_now_ms(shard));
 }
 
 void shard_on_rebased(struct shard *shard, const struct job *job) {
     ASSERT(!group_is_started(shard->group));
-    shard_take_place(shard, job, buffer_slice(&job->config));
+    shard_replace_state(shard, job, buffer_slice(&job->config));
     shard_note_new_state(shard);
 }
 
@@ -155,15 +155,15 @@ void shard_note_new_state(struct shard *shard) {
                                                     .index = shard->state.applied_index,
                                                     .term = shard->state.applied_term};
     note_event(shard);
-    shard_pump(shard);
+    shard_apply_committed(shard);
 }
 
 bool shard_uses_files(const struct shard *shard) {
     return shard_is_flushing(shard) || shard_is_compacting(shard) ||
-           shard_is_opening_spares(shard) || shard->is_scrubbing;
+           shard_is_preparing_split(shard) || shard->is_scrubbing;
 }
 
-void shard_go_on(struct shard *shard) {
+void shard_resume_after_job(struct shard *shard) {
     if (!shard->stopped) {
         shard_submit_waiting_pin(shard);
         shard_resume_install(shard);
@@ -180,7 +180,7 @@ void shard_on_group(struct shard *shard, const struct group_event *event) {
         shard_end_installing(shard);
         return;
     case GROUP_COMMITTED:
-        shard_pump(shard);
+        shard_apply_committed(shard);
         shard_note_reads(shard);
         return;
     case GROUP_CLOCK_TOLD:
@@ -213,7 +213,7 @@ bool shard_take(struct shard *shard, struct shard_event *event) {
         shard->events->role_is_due = false;
         shard->events->lead_was_lost = false;
     } else if (shard->events->reads_are_due) {
-        event->kind = SHARD_READS_MOVED;
+        event->kind = SHARD_READS_ADVANCED;
         shard->events->reads_are_due = false;
     } else {
         shard_set_remove(shard->options.with_events, shard->options.number);
@@ -227,12 +227,12 @@ void shard_tick(struct shard *shard, uint64_t now_ms) {
     shard_limit_halted_log(shard);
     shard_lead_tick(shard, now_ms);
     shard_expire(shard, now_ms);
-    shard_flush_due(shard, now_ms);
+    shard_flush_if_due(shard, now_ms);
     if (shard->state.applied_index > 0) { /* An empty replica may have no state machine. */
-        shard_compaction_due(shard, now_ms);
+        shard_compact_if_due(shard, now_ms);
     }
-    shard_drop_old_spares(shard, now_ms);
+    shard_expire_child_metadata(shard, now_ms);
     shard_help_full_followers(shard, now_ms);
     shard_submit_waiting_pin(shard);
-    shard_pump(shard);
+    shard_apply_committed(shard);
 }

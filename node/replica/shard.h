@@ -39,9 +39,9 @@ struct shard_port {
 
 /* The events that a replica reports to other modules. */
 enum shard_event_kind {
-    SHARD_APPLIED,      /* Entries were applied. */
-    SHARD_ROLE_CHANGED, /* The role, leader, term or readiness has changed. */
-    SHARD_READS_MOVED   /* More reads are confirmed, or the applied index has advanced. */
+    SHARD_APPLIED,       /* Entries were applied. */
+    SHARD_ROLE_CHANGED,  /* The role, leader, term or readiness has changed. */
+    SHARD_READS_ADVANCED /* More reads are confirmed, or the applied index has advanced. */
 };
 
 struct shard_event {
@@ -63,7 +63,7 @@ struct shard_replay {
     unsigned shards;       /* the number of local replicas, at least 1 */
     uint64_t us;           /* the sum of their machine_state.replay_us */
     uint64_t change_us;    /* the sum of their machine_state.change_us */
-    uint64_t most_us;      /* Shards flush to keep the replay time below this limit. */
+    uint64_t max_us;       /* Shards flush to keep the replay time below this limit. */
     uint64_t log_bytes;    /* the sum of their shard_untruncated_bytes() */
     uint64_t missed_bytes; /* the size of the entries retained for unreachable followers */
     /* The rate of applied entries, which compaction has to keep up with. */
@@ -74,7 +74,7 @@ struct shard_replay {
     } inflow;
 };
 
-enum { SHARD_REPLAY_MOST_US = 3000000 };
+enum { SHARD_REPLAY_MAX_US = 3000000 };
 
 /* Returns the bytes of entries that all shards together may accumulate before their logs are
  * truncated. The budget stops growing at eight shards. */
@@ -161,13 +161,13 @@ struct shard {
     uint64_t corrupt_source;  /* see shard_take_corrupt_source() */
 
     /* Shared by the parts of the replica. */
-    bool is_short_of_room;
+    bool disk_is_low;
     bool is_scrubbing;
     uint64_t apply_limit;    /* the last entry that a quarantined follower may apply */
-    uint64_t proven_commit;  /* see shard_note_committed() */
+    uint64_t known_commit;   /* see shard_note_committed() */
     uint64_t paced_until_ms; /* If not 0, entries wait until then for compaction to catch up. */
     uint64_t n_snapshots;    /* gives the files of each snapshot unique names */
-    struct log_request vacating;
+    struct log_request log_removal;
 
     /* Each part's state is private to one source file. See shard_internal.h. */
     struct shard_events *events;
@@ -218,7 +218,7 @@ int64_t shard_applied_lag_ms(const struct shard *shard);
 bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned n,
                    uint64_t *first);
 /* Makes the leader advance state.clock_ms to `time_ms`, which must not be in the future, even if no
- * client writes. SHARD_READS_MOVED follows. */
+ * client writes. SHARD_READS_ADVANCED follows. */
 void shard_await_clock(struct shard *shard, uint64_t time_ms);
 /* Whether full disks keep the leader from doing so. */
 bool shard_clock_lacks_space(const struct shard *shard);
@@ -230,22 +230,22 @@ void shard_clock(const struct shard *shard, struct group_clock *clock);
 uint64_t shard_enqueued(const struct shard *shard);
 
 /* Returns the feature level of this node's pending proposal, or 0. */
-unsigned shard_level_asked(const struct shard *shard);
+unsigned shard_proposed_level(const struct shard *shard);
 /* Proposes a feature level, which all members must support. Does nothing while an earlier proposal
  * is pending. */
 void shard_raise_level(struct shard *shard, unsigned level);
 
 /* Prepares the file metadata for the child of a planned split, if that is needed and possible
  * now. */
-void shard_open_spares(struct shard *shard);
+void shard_prepare_split(struct shard *shard);
 /* Proposes the split of this shard that `slots` plans, unless a proposal is already pending. */
 void shard_propose_split(struct shard *shard, const struct slot_map *slots);
 bool shard_has_proposed_split(const struct shard *shard);
 /* Lets an empty replica open the state that its parent has created, and starts its Raft group.
  * Returns false if that is not possible now. */
-bool shard_take_birth(struct shard *shard, struct shard *parent);
+bool shard_open_child(struct shard *shard, struct shard *parent);
 bool shard_is_making_child(const struct shard *shard);
-bool shard_is_being_born(const struct shard *shard);
+bool shard_is_opening_child(const struct shard *shard);
 
 /* Takes over the state after a JOB_REBASE. The Raft group must not have started. */
 void shard_on_rebased(struct shard *shard, const struct job *job);
@@ -258,7 +258,7 @@ bool shard_cannot_write_files(const struct shard *shard);
 
 /* While the disk is nearly full, the replica frees all the space that it can, including the entries
  * that it retains for slow followers. */
-void shard_set_short_of_room(struct shard *shard, bool is_short);
+void shard_set_disk_low(struct shard *shard, bool is_low);
 
 /* Estimates the bytes needed to retain the entries after `index`. */
 uint64_t shard_log_cost(const struct shard *shard, uint64_t index);
@@ -266,21 +266,21 @@ uint64_t shard_log_cost(const struct shard *shard, uint64_t index);
 void shard_keep_for_archive(struct shard *shard, bool keeps, uint64_t archived);
 
 /* Truncates the log soon. Call this if the shard prevents the removal of old segments. */
-void shard_want_cut(struct shard *shard);
+void shard_request_truncation(struct shard *shard);
 
 /* Starts a snapshot for a backup, or returns false if that is not possible now. `on_pinned`
  * receives the result, and may take ownership of job->snapshot_file. If job->code is ERROR_NONE,
  * the caller must call shard_unpin_backup() later. */
 bool shard_pin_backup(struct shard *shard, bool wants_old_form,
-                      void (*held)(void *data, struct job *job), void *data);
+                      void (*on_pinned)(void *data, struct job *job), void *data);
 void shard_unpin_backup(struct shard *shard);
 
 /* Whether the replica has log entries or a state. */
-bool shard_has_anything(const struct shard *shard);
+bool shard_has_data(const struct shard *shard);
 /* Whether the replica is idle and group_may_vacate() allows its removal. */
-bool shard_may_vacate(const struct shard *shard, struct log_position floor);
+bool shard_may_remove(const struct shard *shard, struct log_position floor);
 /* Removes the log and the state (see group_vacate()), and then restarts the empty Raft group. */
-void shard_vacate(struct shard *shard, struct log_position floor);
+void shard_remove(struct shard *shard, struct log_position floor);
 
 /* Corruption: see shard_quarantine.c. */
 static inline bool shard_is_quarantined(const struct shard *shard) {

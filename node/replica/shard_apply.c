@@ -31,7 +31,7 @@ void shard_applier_init(struct shard *shard) {
 
 void shard_apply_after(struct shard *shard, uint64_t index) {
     shard->applier->next = index + 1;
-    shard->proven_commit = 0;
+    shard->known_commit = 0;
 }
 
 void shard_cancel_fetch(struct shard *shard) {
@@ -80,7 +80,7 @@ static void apply_done(struct job *job) {
     shard_note_applied(shard);
     uint64_t last = job->state.applied_index;
     if (last > shard->settled) {
-        uint64_t now_ms = shard_now_of(shard);
+        uint64_t now_ms = shard_now_ms(shard);
         shard->settled = last;
         if (job->batch_time_ms > 0) {
             cluster_time_observe(&shard->clock, job->batch_time_ms, now_ms);
@@ -91,13 +91,13 @@ static void apply_done(struct job *job) {
         job_free(job);
     }
     shard_lead_on_applied(shard);
-    shard_expire(shard, shard_now_of(shard));
-    shard_pump(shard);
+    shard_expire(shard, shard_now_ms(shard));
+    shard_apply_committed(shard);
 }
 
 /* The offset from this node's wall clock is stored with the state, so that cluster time can
  * continue after the whole cluster was down. */
-static void tell_offset(const struct shard *shard, struct job *job) {
+static void set_wall_offset(const struct shard *shard, struct job *job) {
     uint64_t wall_ms = shard->options.port.wall_ms(shard->options.port.data);
     job->knows_time = shard_knows_time(shard);
     job->wall_offset_ms = (int64_t)(shard_time_ms(shard) - wall_ms);
@@ -117,13 +117,13 @@ static struct gateway *find_gateway(const struct shard *shard, uint64_t node) {
 
 void shard_keep_outcomes_of(struct shard *shard, uint64_t node) {
     if (node != 0) {
-        *find_gateway(shard, node) = (struct gateway){node, shard_now_of(shard) + GATEWAY_MS};
+        *find_gateway(shard, node) = (struct gateway){node, shard_now_ms(shard) + GATEWAY_MS};
     }
 }
 
 /* Lists the voters that do not need this replica to keep their results. */
-static void name_voters(const struct shard *shard, struct job *job) {
-    uint64_t now_ms = shard_now_of(shard);
+static void list_voters(const struct shard *shard, struct job *job) {
+    uint64_t now_ms = shard_now_ms(shard);
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(shard->group, voters);
     for (unsigned i = 0, named = 0; i < n && named < LIMIT_VOTERS; i++) {
@@ -144,8 +144,8 @@ static struct job *new_apply(struct shard *shard, unsigned capacity) {
     job->settled = shard->settled;
     job->answer_term = group_role(shard->group) == GROUP_LEADER ? group_term(shard->group) : 0;
     job->is_unplaced = !shard->is_placed;
-    name_voters(shard, job);
-    tell_offset(shard, job);
+    list_voters(shard, job);
+    set_wall_offset(shard, job);
     return job;
 }
 
@@ -166,17 +166,17 @@ static void submit_apply(struct shard *shard, struct job *job) {
 }
 
 /* A SPLIT entry needs a job of its own. */
-static bool splits(const struct log_entry *entry) {
+static bool is_split(const struct log_entry *entry) {
     return entry->kind == LOG_ENTRY_COMMAND && machine_entry_splits(payload_slice(entry->payload));
 }
 
 /* Returns how many of these entries belong to the next job. */
-static unsigned count_job(struct shard *shard, const struct log_entry *entries, unsigned n) {
+static unsigned next_job_size(struct shard *shard, const struct log_entry *entries, unsigned n) {
     unsigned taken = 0;
-    while (taken < n && !splits(&entries[taken])) {
+    while (taken < n && !is_split(&entries[taken])) {
         taken++;
     }
-    return taken == 0 && n > 0 && shard_may_pass(shard, entries) ? 1 : taken;
+    return taken == 0 && n > 0 && shard_may_apply_split(shard, entries) ? 1 : taken;
 }
 
 struct fetch {
@@ -201,12 +201,12 @@ static void fetched(void *data, enum error_code code, uint64_t first, struct log
     /* During a shutdown, the log completes its reads after the workers have stopped. */
     bool takes = !shard->stopped && !group_is_installing(shard->group);
     unsigned taken =
-        current && first == shard->applier->next && takes ? count_job(shard, entries, n) : 0;
+        current && first == shard->applier->next && takes ? next_job_size(shard, entries, n) : 0;
     while (n > taken) {
         payload_unref(entries[--n].payload);
     }
     if (n == 0) {
-        shard_pump(shard);
+        shard_apply_committed(shard);
         return;
     }
     struct job *job = new_apply(shard, n);
@@ -214,7 +214,7 @@ static void fetched(void *data, enum error_code code, uint64_t first, struct log
         add_entry(shard, job, &entries[i]);
     }
     submit_apply(shard, job);
-    shard_pump(shard);
+    shard_apply_committed(shard);
     shard_note_reads(shard);
 }
 
@@ -234,12 +234,12 @@ static bool can_apply(const struct shard *shard, uint64_t commit) {
            !shard->applier->is_fetching && !shard->is_replacing && !shard_awaits_child(shard) &&
            !shard->state.is_full &&
            (shard->paced_until_ms == 0 || shard->applier->jobs_in_flight == 0) &&
-           shard_now_of(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
+           shard_now_ms(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
            shard->applier->bytes_in_flight < THRESHOLD(APPLY_BYTES_OUT);
 }
 
 /* Keeps entries cached until they are applied here and stored by all responsive followers. */
-static void keep_ahead(struct shard *shard) {
+static void keep_entries_cached(struct shard *shard) {
     uint64_t held = group_held_by_followers(shard->group);
     uint64_t next =
         shard_is_bypassed(shard) ? group_commit(shard->group) + 1 : shard->applier->next;
@@ -251,12 +251,12 @@ static void apply_cached(struct shard *shard, struct log_entry entry, uint64_t c
     uint64_t left = commit - shard->applier->next + 1;
     struct job *job = new_apply(shard, left < APPLY_ENTRIES ? (unsigned)left : APPLY_ENTRIES);
     uint64_t bytes = entry.payload->size;
-    bool is_alone = splits(&entry);
+    bool is_alone = is_split(&entry);
     add_entry(shard, job, &entry);
     while (!is_alone && shard->applier->next <= commit && job->n_entries < APPLY_ENTRIES &&
            bytes < THRESHOLD(APPLY_BYTES) &&
            log_cached(shard->options.log, shard->options.number, shard->applier->next, &entry)) {
-        if (splits(&entry)) {
+        if (is_split(&entry)) {
             payload_unref(entry.payload);
             break;
         }
@@ -266,25 +266,25 @@ static void apply_cached(struct shard *shard, struct log_entry entry, uint64_t c
     submit_apply(shard, job);
 }
 
-void shard_pump(struct shard *shard) {
+void shard_apply_committed(struct shard *shard) {
     uint64_t commit = group_commit(shard->group);
     if (shard_is_quarantined(shard) && shard_lead_term(shard) == 0) {
         commit = shard->apply_limit;
-    } else if (shard->proven_commit > commit) {
-        commit = shard->proven_commit;
+    } else if (shard->known_commit > commit) {
+        commit = shard->known_commit;
     }
     if (shard->recovery.step == RECOVERY_APPLYING) {
         commit = group_last(shard->group);
     } else if (shard->recovery.step == RECOVERY_REPLAYING) {
         commit = shard->settled;
     }
-    keep_ahead(shard);
-    shard_go_on_splitting(shard);
+    keep_entries_cached(shard);
+    shard_advance_split(shard);
     while (can_apply(shard, commit)) {
         struct log_entry entry;
         if (!log_cached(shard->options.log, shard->options.number, shard->applier->next, &entry)) {
             fetch_entries(shard, commit);
-        } else if (count_job(shard, &entry, 1) > 0) {
+        } else if (next_job_size(shard, &entry, 1) > 0) {
             apply_cached(shard, entry, commit);
         } else {
             payload_unref(entry.payload);

@@ -54,7 +54,7 @@ static bool may_propose(const struct shard *shard) {
 static void search_done(struct job *job) {
     struct shard *shard = job->data;
     struct shard_expiry *expiry = shard->expiry;
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     if (shard_found_corruption(shard, job)) {
         expiry->search_term = 0;
         job_free(job);
@@ -124,7 +124,7 @@ void shard_expire(struct shard *shard, uint64_t now_ms) {
 
 void shard_await_clock(struct shard *shard, uint64_t time_ms) {
     shard->expiry->awaited_ms = time_ms;
-    shard_expire(shard, shard_now_of(shard));
+    shard_expire(shard, shard_now_ms(shard));
 }
 
 /* A full follower may still have room for the entry, so only one that does not commit counts. */
@@ -132,7 +132,7 @@ bool shard_clock_lacks_space(const struct shard *shard) {
     enum { COMMIT_WAIT_MS = 1000 };
     const struct shard_expiry *expiry = shard->expiry;
     return !tick_fits(shard) || (group_commit(shard->group) < expiry->index &&
-                                 shard_now_of(shard) >= expiry->began_ms + COMMIT_WAIT_MS &&
+                                 shard_now_ms(shard) >= expiry->began_ms + COMMIT_WAIT_MS &&
                                  !group_quorum_has_space(shard->group));
 }
 

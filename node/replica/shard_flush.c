@@ -8,10 +8,10 @@
 
 enum {
     IDLE_MS = 10000,           /* idle time before a flush, so that a burst needs only one */
-    SHORT_MS = 200,            /* replaces IDLE_MS while the disk is nearly full */
+    LOW_DISK_IDLE_MS = 200,    /* replaces IDLE_MS while the disk is nearly full */
     FLUSH_MS = 30000,          /* the maximum time that an entry waits for a flush */
     RETRY_MS = 500,            /* the delay after a failed job */
-    QUIET_MS = 60000,          /* the minimum interval between log messages about such failures */
+    LOG_INTERVAL_MS = 60000,   /* the minimum interval between log messages about such failures */
     IDLE_COMPACTION_MS = 5000, /* idle time after which compaction reclaims more space */
     PACE_MS = 5                /* the pause between apply jobs while compaction is behind */
 };
@@ -61,7 +61,7 @@ static void submit(struct shard *shard, enum job_kind kind, void (*done)(struct 
 }
 
 /* A full disk is not fatal: nothing became durable, and the next attempt includes all changes. */
-static bool has_worked(struct shard *shard, const struct job *job, const char *what) {
+static bool job_succeeded(struct shard *shard, const struct job *job, const char *what) {
     if (shard_found_corruption(shard, job)) {
         return false;
     }
@@ -69,9 +69,9 @@ static bool has_worked(struct shard *shard, const struct job *job, const char *w
         job->code != ERROR_LOCKED) {
         assert_fatal("shard %u: cannot %s: %s", shard->options.number, what, job->error.message);
     }
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     if (job->code != ERROR_NONE && now_ms >= shard->flusher->quiet_until_ms) {
-        shard->flusher->quiet_until_ms = now_ms + QUIET_MS;
+        shard->flusher->quiet_until_ms = now_ms + LOG_INTERVAL_MS;
         say_info("cannot write to the shard's files; retrying", "shard=%u reason=%s",
                  shard->options.number, job->error.message);
     }
@@ -87,22 +87,22 @@ static void flush_ended(struct job *job) {
     shard->room = job->has_halted ? shard->room : job->room;
     shard->flusher->is_flushing = false;
     shard->flusher->has_compacted_all = false;
-    if (job->is_written && has_worked(shard, job, "flush")) {
+    if (job->is_written && job_succeeded(shard, job, "flush")) {
         shard_set_durable(shard, &job->flushed, buffer_slice(&job->config));
         shard->stats.checkpoints++;
-        shard->stats.checkpoint_ms += shard_now_of(shard) - shard->flusher->began_ms;
-        shard_cut_log(shard);
+        shard->stats.checkpoint_ms += shard_now_ms(shard) - shard->flusher->began_ms;
+        shard_truncate_log(shard);
     }
     job_free(job);
-    shard_go_on(shard);
-    shard_pump(shard); /* A full memtable may have blocked entries. */
+    shard_resume_after_job(shard);
+    shard_apply_committed(shard); /* A full memtable may have blocked entries. */
 }
 
 static void flush_written(struct job *job) {
     struct shard *shard = job->data;
     struct job *end = job_new(JOB_END_FLUSH, shard->options.number, flush_ended, shard);
     shard->flusher->is_writing = false;
-    end->is_written = has_worked(shard, job, "flush the memtable");
+    end->is_written = job_succeeded(shard, job, "flush the memtable");
     job_free(job);
     workers_submit(shard->options.workers, end);
 }
@@ -110,7 +110,7 @@ static void flush_written(struct job *job) {
 static void flush_begun(struct job *job) {
     struct shard *shard = job->data;
     shard_take_state(shard, job);
-    bool has_begun = has_worked(shard, job, "begin a flush");
+    bool has_begun = job_succeeded(shard, job, "begin a flush");
     job_free(job);
     shard->flusher->is_writing = has_begun;
     if (has_begun) {
@@ -129,12 +129,12 @@ static bool is_flushed(const struct shard *shard) {
 
 static void begin_flush(struct shard *shard, uint64_t throttle_ms) {
     if (shard->flusher->is_flushing || shard->stopped || shard->is_replacing || is_flushed(shard) ||
-        shard_is_halted(shard) || shard_now_of(shard) < shard->flusher->retry_after_ms) {
+        shard_is_halted(shard) || shard_now_ms(shard) < shard->flusher->retry_after_ms) {
         return;
     }
     shard->flusher->is_flushing = true;
     shard->flusher->throttle_ms = throttle_ms;
-    shard->flusher->began_ms = shard_now_of(shard);
+    shard->flusher->began_ms = shard_now_ms(shard);
     shard->flusher->due_ms = 0;
     submit(shard, JOB_BEGIN_FLUSH, flush_begun);
 }
@@ -150,20 +150,20 @@ void shard_flush(struct shard *shard) {
 /* Throttles the flush for a fraction of the time in which its rows arrived, unless the memtable is
  * filling up again or the disk is nearly full. */
 static void flush_in_background(struct shard *shard) {
-    enum { SHARE = 3, MOST_MS = 5000 };
-    uint64_t ms = (shard_now_of(shard) - shard->flusher->began_ms) / SHARE;
-    bool is_pressed = shard->flusher->is_writing && shard->state.has_many_rows;
-    if (is_pressed || shard->state.is_full || shard->is_short_of_room) {
+    enum { SHARE = 3, MAX_MS = 5000 };
+    uint64_t ms = (shard_now_ms(shard) - shard->flusher->began_ms) / SHARE;
+    bool is_urgent = shard->flusher->is_writing && shard->state.has_many_rows;
+    if (is_urgent || shard->state.is_full || shard->disk_is_low) {
         shard_flush(shard);
     } else {
-        begin_flush(shard, ms < MOST_MS ? ms : MOST_MS);
+        begin_flush(shard, ms < MAX_MS ? ms : MAX_MS);
     }
 }
 
 /* When the node exceeds its replay budget, the shards with at least an average share flush. */
-static bool replays_much(const struct shard *shard) {
+static bool exceeds_replay_budget(const struct shard *shard) {
     const struct shard_replay *replay = shard->options.replay;
-    return replay->us + replay->change_us >= replay->most_us &&
+    return replay->us + replay->change_us >= replay->max_us &&
            shard->state.replay_us * replay->shards >= replay->us;
 }
 
@@ -172,7 +172,7 @@ void shard_note_replay(struct shard *shard, const struct machine_state *state) {
     replay->us = replay->us - shard->state.replay_us + state->replay_us;
     replay->change_us = replay->change_us - shard->state.change_us + state->change_us;
     if (state->replay_us > 0 && shard->flusher->due_ms == 0) {
-        shard->flusher->due_ms = shard_now_of(shard) + FLUSH_MS;
+        shard->flusher->due_ms = shard_now_ms(shard) + FLUSH_MS;
     }
 }
 
@@ -185,11 +185,11 @@ static void flush_credentials(struct shard *shard) {
 }
 
 void shard_note_applied(struct shard *shard) {
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     shard->flusher->last_applied_ms = now_ms;
     shard->paced_until_ms = shard->room.is_behind ? now_ms + PACE_MS : 0;
     flush_credentials(shard);
-    if (shard->state.has_many_rows || replays_much(shard)) {
+    if (shard->state.has_many_rows || exceeds_replay_budget(shard)) {
         flush_in_background(shard);
     }
 }
@@ -203,27 +203,27 @@ static bool offset_is_due(const struct shard *shard, uint64_t now_ms) {
            now_ms >= shard->flusher->began_ms + OFFSET_EVERY_MS;
 }
 
-void shard_want_cut(struct shard *shard) {
+void shard_request_truncation(struct shard *shard) {
     if (is_flushed(shard) && !shard->flusher->is_flushing) {
-        shard_cut_log(shard);
+        shard_truncate_log(shard);
     } else {
         flush_in_background(shard);
     }
 }
 
-void shard_flush_due(struct shard *shard, uint64_t now_ms) {
+void shard_flush_if_due(struct shard *shard, uint64_t now_ms) {
     flush_credentials(shard);
     /* Deletions free disk space only after a flush. */
-    uint64_t idle_ms = shard->is_short_of_room ? SHORT_MS : IDLE_MS;
+    uint64_t idle_ms = shard->disk_is_low ? LOW_DISK_IDLE_MS : IDLE_MS;
     bool is_due =
         shard->flusher->due_ms > 0 &&
         (now_ms >= shard->flusher->due_ms || now_ms >= shard->flusher->last_applied_ms + idle_ms);
-    if (is_due || replays_much(shard) || shard->state.has_many_rows) {
+    if (is_due || exceeds_replay_budget(shard) || shard->state.has_many_rows) {
         flush_in_background(shard);
-    } else if (shard_cut_is_due(shard) || offset_is_due(shard, now_ms)) {
-        shard_want_cut(shard);
+    } else if (shard_truncation_is_due(shard) || offset_is_due(shard, now_ms)) {
+        shard_request_truncation(shard);
     } else {
-        shard_cut_again(shard, now_ms);
+        shard_recheck_retention(shard, now_ms);
     }
 }
 
@@ -234,30 +234,30 @@ static void manifest_saved(struct job *job) {
     shard_take_state(shard, job);
     shard->room = job->has_halted ? shard->room : job->room;
     shard->flusher->is_compacting = false;
-    (void)has_worked(shard, job, "save the manifest");
+    (void)job_succeeded(shard, job, "save the manifest");
     job_free(job);
-    shard_go_on(shard);
-    shard_compaction_due(shard, shard_now_of(shard)); /* the next step */
+    shard_resume_after_job(shard);
+    shard_compact_if_due(shard, shard_now_ms(shard)); /* the next step */
 }
 
 static void compacted(struct job *job) {
     enum { RECHECK_SOON_MS = 1000, RECHECK_MS = 60000 };
     struct shard *shard = job->data;
-    bool did = has_worked(shard, job, "compact files") && job->did;
+    bool did = job_succeeded(shard, job, "compact files") && job->did;
     shard->flusher->has_compacted_all = job->code == ERROR_NONE && !job->did;
     shard->flusher->has_compacted_idle = shard->flusher->has_compacted_all && job->is_idle;
     if (job->code == ERROR_CORRUPT) {
-        shard->flusher->corrupt_until_ms = shard_now_of(shard) + RECHECK_MS;
+        shard->flusher->corrupt_until_ms = shard_now_ms(shard) + RECHECK_MS;
     }
     /* A compaction may be waiting for space that another shard or program frees without notice. */
     shard->flusher->compact_again_ms =
-        shard_now_of(shard) + (shard->is_short_of_room ? RECHECK_SOON_MS : RECHECK_MS);
+        shard_now_ms(shard) + (shard->disk_is_low ? RECHECK_SOON_MS : RECHECK_MS);
     job_free(job);
     if (did) {
         submit(shard, JOB_SAVE_MANIFEST, manifest_saved);
     } else {
         shard->flusher->is_compacting = false;
-        shard_go_on(shard);
+        shard_resume_after_job(shard);
     }
 }
 
@@ -274,10 +274,10 @@ static uint64_t compaction_rate(struct shard_replay *replay, uint64_t now_ms) {
     return TIMES * replay->inflow.bytes_per_s + 1;
 }
 
-void shard_compaction_due(struct shard *shard, uint64_t now_ms) {
+void shard_compact_if_due(struct shard *shard, uint64_t now_ms) {
     const struct shard_port *port = &shard->options.port;
     bool is_idle =
-        shard->is_short_of_room || now_ms >= shard->flusher->last_applied_ms + IDLE_COMPACTION_MS;
+        shard->disk_is_low || now_ms >= shard->flusher->last_applied_ms + IDLE_COMPACTION_MS;
     bool is_done = shard->flusher->has_compacted_all &&
                    (shard->flusher->has_compacted_idle || !is_idle) &&
                    now_ms < shard->flusher->compact_again_ms;

@@ -58,7 +58,7 @@ void shard_end_rebuild(struct shard *shard, uint64_t from) {
              (unsigned long long)from, (unsigned long long)state->applied_index);
     shard_end_quarantine(shard);
     if (!group_is_started(shard->group) && !shard->stopped &&
-        group_start(shard->group, shard_now_of(shard), state->applied_index, state->applied_term,
+        group_start(shard->group, shard_now_ms(shard), state->applied_index, state->applied_term,
                     state->config_index, buffer_slice(&shard->durable_config),
                     &error) != ERROR_NONE) {
         assert_fatal("cannot start: %s", error.message);
@@ -72,7 +72,7 @@ static void install_done(struct job *job) {
                      job->error.message);
     }
     if (job->code == ERROR_NONE) {
-        shard_take_place(shard, job, buffer_slice(&shard->install->config));
+        shard_replace_state(shard, job, buffer_slice(&shard->install->config));
         if (shard_awaits_recovered(shard, &shard->install->info)) {
             job_free(job);
             shard_install_free(shard);
@@ -100,7 +100,7 @@ static void install_done(struct job *job) {
 }
 
 /* `fault` is NULL if the snapshot is intact but obsolete. */
-static void say_discarded(const struct shard *shard, const char *fault) {
+static void log_discarded(const struct shard *shard, const char *fault) {
     unsigned long long number = shard->install->info.index;
     if (fault == NULL) {
         say_info("discarding an obsolete snapshot", "shard=%u number=%llu detail=%s",
@@ -117,14 +117,14 @@ static void say_discarded(const struct shard *shard, const char *fault) {
 static bool keeps_old_files(const struct shard *shard) {
     const struct shard_port *port = &shard->options.port;
     uint64_t bytes = shard->room.file_bytes;
-    return shard_is_quarantined(shard) && !shard->is_short_of_room && bytes > 0 &&
+    return shard_is_quarantined(shard) && !shard->disk_is_low && bytes > 0 &&
            bytes <= shard->options.quarantine_size && bytes <= port->room_bytes(port->data);
 }
 
 static void verify_done(struct job *job) {
     struct shard *shard = job->data;
     struct shard_port *port = &shard->options.port;
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     bool good = job->code == ERROR_NONE && job->state.applied_index == shard->install->info.index &&
                 job->state.applied_term == shard->install->info.term;
     /* A deposed leader may still be sending its own files, and has to keep them until it has
@@ -147,10 +147,10 @@ static void verify_done(struct job *job) {
         (!is_in_place && !group_offer_snapshot(shard->group, now_ms, shard->install->from,
                                                &shard->install->info))) {
         shard->stats.snapshots_failed += good ? 0 : 1;
-        say_discarded(shard, good ? NULL : error.message);
+        log_discarded(shard, good ? NULL : error.message);
         port->discard(port->data, shard->install->path);
         shard_install_free(shard);
-        shard_pump(shard);
+        shard_apply_committed(shard);
         return;
     }
     shard_cancel_fetch(shard); /* entries being read belong to the log that is replaced */

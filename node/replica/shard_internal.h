@@ -6,13 +6,13 @@
 
 /* ---- shard.c ---- */
 
-uint64_t shard_now_of(const struct shard *shard);
+uint64_t shard_now_ms(const struct shard *shard);
 /* Adopts the state machine's state after a job. */
 void shard_take_state(struct shard *shard, const struct job *job);
 void shard_set_durable(struct shard *shard, const struct machine_state *state, struct slice config);
 /* Adopts a state that has replaced the previous one. shard_note_new_state() follows once the Raft
  * group continues from it. */
-void shard_take_place(struct shard *shard, const struct job *job, struct slice config);
+void shard_replace_state(struct shard *shard, const struct job *job, struct slice config);
 void shard_note_new_state(struct shard *shard);
 /* These queue events for shard_take(). shard_note_results() takes ownership of the job. */
 void shard_note_results(struct shard *shard, struct job *job);
@@ -23,13 +23,13 @@ bool shard_has_results(const struct shard *shard);
 /* Whether a background job uses the files, which must not be replaced until it ends. */
 bool shard_uses_files(const struct shard *shard);
 /* Resumes the work that waited for such a job. */
-void shard_go_on(struct shard *shard);
+void shard_resume_after_job(struct shard *shard);
 
 /* ---- shard_apply.c ---- */
 
 void shard_applier_init(struct shard *shard);
 /* Submits as many committed entries as the limits allow. */
-void shard_pump(struct shard *shard);
+void shard_apply_committed(struct shard *shard);
 void shard_apply_after(struct shard *shard, uint64_t index);
 bool shard_is_applying(const struct shard *shard);
 bool shard_is_fetching(const struct shard *shard);
@@ -38,7 +38,7 @@ void shard_cancel_fetch(struct shard *shard);
 /* ---- shard_lead.c ---- */
 
 /* An entry that this node has proposed for the shard itself. */
-struct shard_asked {
+struct shard_proposal {
     uint64_t index; /* 0 if nothing was proposed */
     uint64_t term;
 };
@@ -56,10 +56,10 @@ uint64_t shard_inherited_index(const struct shard *shard);
 bool shard_has_opened(const struct shard *shard);
 bool shard_opening_awaits_clock(const struct shard *shard);
 /* Proposes a command as an entry of its own. Returns false if that is not possible now. */
-bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
-               struct shard_asked *asked);
+bool shard_propose_command(struct shard *shard, enum command_kind kind, struct slice arg,
+                           struct shard_proposal *proposal);
 /* Whether that entry may still be applied. */
-bool shard_is_asked(const struct shard *shard, const struct shard_asked *asked);
+bool shard_proposal_is_pending(const struct shard *shard, const struct shard_proposal *proposal);
 /* Proposes the batch with the current cluster time, and frees it. Sets *index only on success. */
 bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t *index);
 
@@ -90,8 +90,8 @@ void shard_flusher_reset(struct shard *shard);
 void shard_note_replay(struct shard *shard, const struct machine_state *state);
 void shard_note_applied(struct shard *shard);
 /* These start a flush or a compaction step if one is due. */
-void shard_flush_due(struct shard *shard, uint64_t now_ms);
-void shard_compaction_due(struct shard *shard, uint64_t now_ms);
+void shard_flush_if_due(struct shard *shard, uint64_t now_ms);
+void shard_compact_if_due(struct shard *shard, uint64_t now_ms);
 bool shard_is_compacting(const struct shard *shard);
 
 /* ---- shard_log.c ---- */
@@ -102,10 +102,10 @@ void shard_count_entry(struct shard *shard, uint64_t size);
 /* Restarts that count after the given entry. */
 void shard_count_log_from(struct shard *shard, uint64_t durable_index);
 uint64_t shard_untruncated_bytes(const struct shard *shard);
-bool shard_cut_is_due(const struct shard *shard);
-void shard_cut_log(struct shard *shard);
+bool shard_truncation_is_due(const struct shard *shard);
+void shard_truncate_log(struct shard *shard);
 /* Removes retained entries that are no longer needed, which requires no flush. */
-void shard_cut_again(struct shard *shard, uint64_t now_ms);
+void shard_recheck_retention(struct shard *shard, uint64_t now_ms);
 
 /* ---- shard_snapshots.c ---- */
 
@@ -157,9 +157,9 @@ void shard_split_reset(struct shard *shard);
 void shard_split_free(struct shard *shard);
 /* Returns whether the next entry, a SPLIT, may be applied. Otherwise it blocks all entries until
  * the child exists, and shard_awaits_child() is true. */
-bool shard_may_pass(struct shard *shard, const struct log_entry *entry);
+bool shard_may_apply_split(struct shard *shard, const struct log_entry *entry);
 bool shard_awaits_child(const struct shard *shard);
-void shard_go_on_splitting(struct shard *shard);
-bool shard_is_opening_spares(const struct shard *shard);
-bool shard_has_spares(const struct shard *shard);
-void shard_drop_old_spares(struct shard *shard, uint64_t now_ms);
+void shard_advance_split(struct shard *shard);
+bool shard_is_preparing_split(const struct shard *shard);
+bool shard_has_child_metadata(const struct shard *shard);
+void shard_expire_child_metadata(struct shard *shard, uint64_t now_ms);

@@ -13,8 +13,8 @@ struct shard_lead {
     uint64_t inherited_index;  /* the last index of the log when this leadership began */
     uint64_t opening_index;    /* of the batch that opened the clock; 0 before that */
     uint64_t opening_clock_ms; /* If not 0, the leader is not ready before the clock reaches it. */
-    unsigned level_asked;      /* the feature level that this node proposed last, or 0 */
-    struct shard_asked level_entry;
+    unsigned proposed_level;   /* the feature level that this node proposed last, or 0 */
+    struct shard_proposal level_entry;
     struct wall_time wall;
     uint64_t poll_at_ms;     /* when to ask for the voters' wall clocks again */
     int64_t proposed_lag_ms; /* of the last batch that this node proposed */
@@ -27,7 +27,7 @@ void shard_lead_init(struct shard *shard) {
 }
 
 void shard_lead_reset(struct shard *shard) {
-    shard->lead->level_asked = 0;
+    shard->lead->proposed_level = 0;
 }
 
 uint64_t shard_lead_term(const struct shard *shard) {
@@ -57,7 +57,7 @@ bool shard_is_ready(const struct shard *shard) {
 }
 
 uint64_t shard_time_ms(const struct shard *shard) {
-    return cluster_time_estimate(&shard->clock, shard_now_of(shard));
+    return cluster_time_estimate(&shard->clock, shard_now_ms(shard));
 }
 
 static uint64_t host_wall_ms(const struct shard *shard) {
@@ -78,7 +78,7 @@ static int64_t lag_at(const struct shard *shard, uint64_t now_ms) {
 }
 
 int64_t shard_time_lag_ms(const struct shard *shard) {
-    return lag_at(shard, shard_now_of(shard));
+    return lag_at(shard, shard_now_ms(shard));
 }
 
 void shard_note_applied_lag(struct shard *shard, int64_t lag_ms) {
@@ -125,7 +125,7 @@ static bool propose_with_wall(struct shard *shard, struct payload *const *batche
 
 bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned n,
                    uint64_t *first) {
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     int64_t lag_ms = lag_at(shard, now_ms);
     for (unsigned i = 0; i < n; i++) {
         command_batch_set_time(batches[i], cluster_time_estimate(&shard->clock, now_ms));
@@ -147,12 +147,13 @@ bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t *in
 }
 
 /* Once its index or a later term is applied, the entry has either been applied or been lost. */
-bool shard_is_asked(const struct shard *shard, const struct shard_asked *asked) {
-    return shard->state.applied_index < asked->index && shard->state.applied_term <= asked->term;
+bool shard_proposal_is_pending(const struct shard *shard, const struct shard_proposal *proposal) {
+    return shard->state.applied_index < proposal->index &&
+           shard->state.applied_term <= proposal->term;
 }
 
-bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
-               struct shard_asked *asked) {
+bool shard_propose_command(struct shard *shard, enum command_kind kind, struct slice arg,
+                           struct shard_proposal *proposal) {
     const struct command head = {.kind = kind};
     struct buffer command = {0};
     struct buffer batch = {0};
@@ -160,43 +161,45 @@ bool shard_ask(struct shard *shard, enum command_kind kind, struct slice arg,
     command_batch_begin(&batch, shard_time_ms(shard), LIMIT_QUOTA_DEFAULT);
     command_batch_add(&batch, (struct command_origin){0}, buffer_slice(&command));
     buffer_free(&command);
-    *asked = (struct shard_asked){.term = group_term(shard->group)};
-    return shard_propose_batch(shard, &batch, &asked->index);
+    *proposal = (struct shard_proposal){.term = group_term(shard->group)};
+    return shard_propose_batch(shard, &batch, &proposal->index);
 }
 
-unsigned shard_level_asked(const struct shard *shard) {
-    return shard_is_asked(shard, &shard->lead->level_entry) ? shard->lead->level_asked : 0;
+unsigned shard_proposed_level(const struct shard *shard) {
+    return shard_proposal_is_pending(shard, &shard->lead->level_entry) ? shard->lead->proposed_level
+                                                                       : 0;
 }
 
 void shard_raise_level(struct shard *shard, unsigned level) {
-    if (!shard_is_ready(shard) || shard_level_asked(shard) != 0) {
+    if (!shard_is_ready(shard) || shard_proposed_level(shard) != 0) {
         return;
     }
     /* The state machine accepts one step at a time, but the entries need not wait for each other.
      */
     for (unsigned next = shard->state.level + 1; next <= level; next++) {
         uint8_t number[sizeof(uint64_t)];
-        struct shard_asked entry;
+        struct shard_proposal entry;
         bytes_put_u64(number, next);
-        if (!shard_ask(shard, COMMAND_RAISE_LEVEL, slice_make(number, sizeof number), &entry)) {
+        if (!shard_propose_command(shard, COMMAND_RAISE_LEVEL, slice_make(number, sizeof number),
+                                   &entry)) {
             return;
         }
         shard->lead->level_entry = entry;
-        shard->lead->level_asked = next;
+        shard->lead->proposed_level = next;
     }
 }
 
 static void update_wall_time(struct shard *shard) {
     uint64_t voters[LIMIT_NODES];
     unsigned n_voters = group_voters(shard->group, voters);
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     wall_time_add(&shard->lead->wall, shard->options.self, host_wall_ms(shard), 0, now_ms);
     wall_time_update(&shard->lead->wall, voters, n_voters, now_ms);
 }
 
 static void take_wall_reading(struct shard *shard, uint64_t from, const struct group_clock *clock) {
     struct wall_time *wall = &shard->lead->wall;
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     if (!shard->clock.opening) {
         /* The voter's cluster time in the same reply shows how old the reply can be. */
         uint64_t time_ms = cluster_time_estimate(&shard->clock, now_ms);
@@ -213,7 +216,7 @@ static void take_wall_reading(struct shard *shard, uint64_t from, const struct g
 
 static void follow_wall_time(struct shard *shard) {
     struct shard_lead *lead = shard->lead;
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     bool polls = now_ms >= lead->poll_at_ms;
     if (polls) {
         /* All shards poll at the same moments, so that their messages share socket writes. */
@@ -267,7 +270,7 @@ static void try_open(struct shard *shard, uint64_t now_ms) {
 /* The shard's clock stands still without a leader, possibly for hours. A new leader serves no
  * requests until the clock has caught up. */
 void shard_lead_on_applied(struct shard *shard) {
-    try_open(shard, shard_now_of(shard));
+    try_open(shard, shard_now_ms(shard));
     if (shard->lead->opening_clock_ms > 0 &&
         shard->state.clock_ms >= shard->lead->opening_clock_ms) {
         shard->lead->opening_clock_ms = 0;
@@ -281,7 +284,7 @@ static void forget_opening(struct shard *shard) {
 }
 
 static void begin_leading(struct shard *shard) {
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     struct group_clock clock;
     shard_clock(shard, &clock);
     struct cluster_time_sample own = {.node = shard->options.self,
@@ -338,7 +341,7 @@ void shard_take_clock(struct shard *shard, uint64_t from, const struct group_clo
     if (group_role(shard->group) != GROUP_LEADER) {
         if (clock->anchored) {
             cluster_time_follow(&shard->clock, clock->time_ms, clock->age_max_ms,
-                                shard_now_of(shard));
+                                shard_now_ms(shard));
         }
         return;
     }
@@ -350,5 +353,5 @@ void shard_take_clock(struct shard *shard, uint64_t from, const struct group_clo
     if (clock->host_wall_ms != 0) {
         take_wall_reading(shard, from, clock);
     }
-    try_open(shard, shard_now_of(shard));
+    try_open(shard, shard_now_ms(shard));
 }

@@ -14,7 +14,7 @@ void shard_set_condition(struct shard *shard, enum group_condition condition) {
     shard->apply_limit = 0;
     shard->repair = REPAIR_POSSIBLE;
     shard->is_paused = false;
-    group_set_condition(shard->group, shard_now_of(shard), condition);
+    group_set_condition(shard->group, shard_now_ms(shard), condition);
     shard_update_last_resort(shard);
     shard_note_role(shard);
     shard_note_reads(shard);
@@ -23,7 +23,7 @@ void shard_set_condition(struct shard *shard, enum group_condition condition) {
 void shard_update_last_resort(struct shard *shard) {
     bool serves = shard->condition == GROUP_CORRUPT && !shard->is_paused &&
                   shard->recovery.step == RECOVERY_NONE &&
-                  group_is_last_resort(shard->group, shard_now_of(shard));
+                  group_is_last_resort(shard->group, shard_now_ms(shard));
     if (serves == shard->is_last_resort) {
         return;
     }
@@ -104,17 +104,17 @@ void shard_note_committed(struct shard *shard, struct log_position entry) {
     uint64_t term = 0;
     enum log_entry_kind kind;
     if (group_is_started(shard->group) && group_leader(shard->group) == 0 &&
-        entry.index > shard->proven_commit &&
+        entry.index > shard->known_commit &&
         log_lookup(shard->options.log, shard->options.number, entry.index, &term, &kind) &&
         term == entry.term) {
-        shard->proven_commit = entry.index;
-        shard_pump(shard);
+        shard->known_commit = entry.index;
+        shard_apply_committed(shard);
     }
 }
 
 void shard_catch_up(struct shard *shard) {
     shard->apply_limit = group_commit(shard->group);
-    shard_pump(shard);
+    shard_apply_committed(shard);
 }
 
 static void on_discarded(struct job *job) {
@@ -150,13 +150,13 @@ static void on_scrubbed(struct job *job) {
     (void)shard_found_corruption(shard, job);
     scrub->done(scrub, job);
     job_free(job);
-    shard_go_on(shard);
+    shard_resume_after_job(shard);
 }
 
 static void submit_scrub(struct shard_scrub *scrub, struct machine_export *export) {
     const struct shard *shard = scrub->shard;
     struct job *job = job_new(JOB_SCRUB, shard->options.number, on_scrubbed, scrub);
-    scrub->cursor.is_urgent = scrub->cursor.is_urgent || shard->is_short_of_room;
+    scrub->cursor.is_urgent = scrub->cursor.is_urgent || shard->disk_is_low;
     job->scrub = &scrub->cursor;
     job->export = export;
     workers_submit(shard->options.workers, job);

@@ -22,7 +22,7 @@ void shard_begin_recovery(struct shard *shard, const struct recovery_point *poin
         (struct shard_recovery){.point = point,
                                 .uses_snapshot = uses_snapshot,
                                 .step = uses_snapshot ? RECOVERY_RECEIVING : RECOVERY_APPLYING};
-    shard_pump(shard);
+    shard_apply_committed(shard);
 }
 
 bool shard_cancel_recovery(struct shard *shard) {
@@ -50,7 +50,7 @@ void shard_on_base_installed(struct shard *shard, uint64_t from) {
     shard_split_reset(shard);
     shard_flusher_reset(shard);
     shard_set_condition(shard, GROUP_CORRUPT);
-    shard_pump(shard);
+    shard_apply_committed(shard);
 }
 
 static bool has_applied(const struct shard *shard, uint64_t index) {
@@ -97,12 +97,12 @@ static void on_rebased(struct job *job) {
         shard->is_replacing = false;
         (void)shard_cancel_recovery(shard);
     } else if (job->code == ERROR_NONE) {
-        shard_take_place(shard, job, buffer_slice(&job->config));
+        shard_replace_state(shard, job, buffer_slice(&job->config));
         shard_on_recovered(shard);
     } else if (job->code == ERROR_NOSPACE || job->code == ERROR_BUSY || job->code == ERROR_LOCKED) {
         say_warn("cannot recover a shard; retrying", "shard=%u reason=%s", job->shard,
                  job->error.message);
-        shard->recovery.retry_ms = shard_now_of(shard) + RETRY_MS;
+        shard->recovery.retry_ms = shard_now_ms(shard) + RETRY_MS;
     } else {
         assert_fatal("shard %u: cannot recover: %s", job->shard, job->error.message);
     }
@@ -123,7 +123,7 @@ void shard_advance_recovery(struct shard *shard) {
         recovery->step = RECOVERY_REBASING;
     }
     if (recovery->step == RECOVERY_REBASING && !shard_uses_files(shard) &&
-        shard_now_of(shard) >= recovery->retry_ms) {
+        shard_now_ms(shard) >= recovery->retry_ms) {
         struct job *job = job_new(JOB_REBASE, shard->options.number, on_rebased, shard);
         job->recovery = recovery->point;
         recovery->retry_ms = UINT64_MAX;
@@ -145,8 +145,8 @@ bool shard_finish_recovery(struct shard *shard) {
     shard->is_replacing = false;
     shard_sender_reset(shard);
     shard_split_reset(shard);
-    group_set_condition(shard->group, shard_now_of(shard), shard->condition);
-    if (group_start(shard->group, shard_now_of(shard), state->applied_index, state->applied_term,
+    group_set_condition(shard->group, shard_now_ms(shard), shard->condition);
+    if (group_start(shard->group, shard_now_ms(shard), state->applied_index, state->applied_term,
                     state->config_index, buffer_slice(&shard->durable_config),
                     &error) != ERROR_NONE) {
         assert_fatal("cannot start: %s", error.message);

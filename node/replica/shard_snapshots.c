@@ -21,15 +21,15 @@ struct pin {
     struct shard *shard;
     uint64_t match; /* the follower's match index at the time of the request */
     uint64_t to;    /* the follower, or 0 for a backup, which uses the callback */
-    void (*held)(void *data, struct job *job);
+    void (*on_pinned)(void *data, struct job *job);
     void *data;
     bool wants_old_form;
     bool is_rebuild; /* The receiver needs it whatever its log holds, and from any replica. */
 };
 
 /* The leader's latest check for followers that are stuck because their disk is full. */
-struct shard_help {
-    uint64_t looked_ms;
+struct stuck_check {
+    uint64_t checked_ms;
     uint64_t index;  /* the durable index at that time */
     uint64_t bytes;  /* the size of the state at that time */
     unsigned offers; /* the number of consecutive snapshot offers */
@@ -47,7 +47,7 @@ struct shard_sender {
         uint64_t since_ms;
         uint64_t retained_until_ms; /* of the previous hold, in case this snapshot is declined */
     } sending;
-    struct shard_help help;
+    struct stuck_check stuck_check;
 };
 
 void shard_sender_init(struct shard *shard) {
@@ -80,7 +80,7 @@ static void release(struct shard *shard) {
 }
 
 static void note_sending(struct shard *shard, uint64_t to, uint64_t index) {
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     bool has_one = to == shard->sender->hold.follower && now_ms < shard->sender->hold.until_ms;
     shard->sender->sending.index = index;
     shard->sender->sending.since_ms = now_ms;
@@ -117,7 +117,7 @@ static void refuse(struct shard *shard, uint64_t to, const struct job *job) {
              shard->options.number, (unsigned long long)to, job->error.message,
              "it is retried if still needed; `number` is the ID of the node that needs it");
     shard->stats.snapshots_failed++;
-    shard->sender->pin_after_ms = shard_now_of(shard) + PIN_RETRY_MS;
+    shard->sender->pin_after_ms = shard_now_ms(shard) + PIN_RETRY_MS;
     release(shard);
 }
 
@@ -125,11 +125,11 @@ static void end_pin(struct job *job) {
     struct pin pin = *(struct pin *)job->data;
     mem_free(job->data);
     (void)shard_found_corruption(pin.shard, job);
-    if (pin.held != NULL) {
+    if (pin.on_pinned != NULL) {
         if (job->code != ERROR_NONE) {
             release(pin.shard);
         }
-        pin.held(pin.data, job);
+        pin.on_pinned(pin.data, job);
     } else if (job->code != ERROR_NONE) {
         refuse(pin.shard, pin.to, job);
     } else {
@@ -192,7 +192,7 @@ void shard_submit_waiting_pin(struct shard *shard) {
 static bool may_send(const struct shard *shard) {
     return !shard->stopped && !shard_is_quarantined(shard) && !shard->is_replacing &&
            shard->recovery.step == RECOVERY_NONE && shard->sender->pins == 0 &&
-           shard->state.config_index > 0 && shard_now_of(shard) >= shard->sender->pin_after_ms;
+           shard->state.config_index > 0 && shard_now_ms(shard) >= shard->sender->pin_after_ms;
 }
 
 void shard_send_rebuild(struct shard *shard, uint64_t to, uint64_t min_index) {
@@ -204,7 +204,7 @@ void shard_send_rebuild(struct shard *shard, uint64_t to, uint64_t min_index) {
 void shard_send_snapshot(struct shard *shard, uint64_t to) {
     uint64_t match = group_match(shard->group, to);
     bool installs = to == shard->sender->hold.follower && match < shard->sender->hold.index &&
-                    shard_now_of(shard) < shard->sender->installs_until_ms;
+                    shard_now_ms(shard) < shard->sender->installs_until_ms;
     /* A shard sends one snapshot at a time. libraft repeats its requests for other followers. */
     if (!may_send(shard) || installs) {
         return;
@@ -229,29 +229,30 @@ static uint64_t full_follower(const struct shard *shard, uint64_t index) {
  * log. Once the state is small, a snapshot delivers them all at once. The snapshot may not fit
  * either, so the offers back off until the state shrinks further. */
 void shard_help_full_followers(struct shard *shard, uint64_t now_ms) {
-    struct shard_help *help = &shard->sender->help;
+    struct stuck_check *stuck_check = &shard->sender->stuck_check;
     uint64_t bytes = shard->room.data_bytes;
-    unsigned offers = 2 * bytes < help->bytes ? 0 : help->offers;
+    unsigned offers = 2 * bytes < stuck_check->bytes ? 0 : stuck_check->offers;
     if (group_role(shard->group) != GROUP_LEADER || bytes > THRESHOLD(SMALL_BYTES) ||
-        now_ms < help->looked_ms + ((uint64_t)STUCK_MS << offers)) {
+        now_ms < stuck_check->checked_ms + ((uint64_t)STUCK_MS << offers)) {
         return;
     }
-    uint64_t to = full_follower(shard, help->index);
-    *help = (struct shard_help){
-        .looked_ms = now_ms, .index = shard->durable.applied_index, .bytes = bytes};
+    uint64_t to = full_follower(shard, stuck_check->index);
+    *stuck_check = (struct stuck_check){
+        .checked_ms = now_ms, .index = shard->durable.applied_index, .bytes = bytes};
     if (to != 0) {
-        help->offers = offers < DOUBLINGS ? offers + 1 : offers;
+        stuck_check->offers = offers < DOUBLINGS ? offers + 1 : offers;
         shard_send_snapshot(shard, to);
     }
 }
 
 bool shard_pin_backup(struct shard *shard, bool wants_old_form,
-                      void (*held)(void *data, struct job *job), void *data) {
+                      void (*on_pinned)(void *data, struct job *job), void *data) {
     if (shard->stopped || shard->sender->pins > 0 || shard->is_replacing ||
         shard_is_bypassed(shard) || shard->state.config_index == 0) {
         return false;
     }
-    submit_pin(shard, (struct pin){.held = held, .data = data, .wants_old_form = wants_old_form});
+    submit_pin(shard, (struct pin){
+                          .on_pinned = on_pinned, .data = data, .wants_old_form = wants_old_form});
     return true;
 }
 
@@ -260,7 +261,7 @@ void shard_unpin_backup(struct shard *shard) {
 }
 
 void shard_on_snapshot_sent(struct shard *shard, uint64_t to, enum error_code code) {
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     release(shard);
     if (code == ERROR_NONE) {
         shard->sender->installs_until_ms =

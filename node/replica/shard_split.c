@@ -7,23 +7,24 @@
 #include "node/replica/shard_internal.h"
 
 enum {
-    RETRY_MS = 500,   /* the delay after a failure for lack of disk space */
-    SPARES_MS = 30000 /* Prepared metadata expires, because this node may never create the child. */
+    RETRY_MS = 500, /* the delay after a failure for lack of disk space */
+    CHILD_METADATA_MS =
+        30000 /* Prepared metadata expires, because this node may never create the child. */
 };
 
 struct shard_split {
     /* As the parent. */
-    struct shard_asked asked;
+    struct shard_proposal proposal;
     struct job_entry entry; /* the SPLIT that waits for its child; no payload if there is none */
     uint64_t passed;        /* the index of a SPLIT that no longer has to wait */
     bool is_making;
     uint64_t retry_after_ms;
     bool is_opening;             /* `spares` is being prepared. */
     struct lsm_metadata *spares; /* file metadata for the child, or NULL */
-    uint64_t spares_until_ms;
+    uint64_t metadata_until_ms;
     /* As the child. */
-    bool is_being_born;
-    bool stands_first; /* This node led the parent, so it campaigns at once. */
+    bool is_opening_child;
+    bool campaigns_first; /* This node led the parent, so it campaigns at once. */
 };
 
 void shard_split_init(struct shard *shard) {
@@ -36,7 +37,7 @@ static void end_waiting(struct shard *shard) {
 }
 
 void shard_split_reset(struct shard *shard) {
-    shard->split->asked = (struct shard_asked){0};
+    shard->split->proposal = (struct shard_proposal){0};
     shard->split->passed = 0;
     end_waiting(shard);
 }
@@ -55,42 +56,42 @@ bool shard_is_making_child(const struct shard *shard) {
     return shard->split->is_making;
 }
 
-bool shard_is_being_born(const struct shard *shard) {
-    return shard->split->is_being_born;
+bool shard_is_opening_child(const struct shard *shard) {
+    return shard->split->is_opening_child;
 }
 
-bool shard_has_spares(const struct shard *shard) {
+bool shard_has_child_metadata(const struct shard *shard) {
     return shard->split->spares != NULL;
 }
 
-bool shard_is_opening_spares(const struct shard *shard) {
+bool shard_is_preparing_split(const struct shard *shard) {
     return shard->split->is_opening;
 }
 
 /* ---- the parent ---- */
 
-static void spares_opened(struct job *job) {
+static void split_prepared(struct job *job) {
     struct shard *shard = job->data;
     shard->split->is_opening = false;
     shard->split->spares = job->spares;
-    shard->split->spares_until_ms = shard_now_of(shard) + SPARES_MS;
+    shard->split->metadata_until_ms = shard_now_ms(shard) + CHILD_METADATA_MS;
     job->spares = NULL;
     job_free(job);
-    shard_go_on(shard);
+    shard_resume_after_job(shard);
 }
 
-void shard_open_spares(struct shard *shard) {
+void shard_prepare_split(struct shard *shard) {
     if (shard->split->spares == NULL && shard->state.applied_index > 0 &&
         !shard->split->is_opening && !shard->stopped && !shard_is_quarantined(shard) &&
         !shard->is_replacing) {
         shard->split->is_opening = true;
         workers_submit(shard->options.workers,
-                       job_new(JOB_OPEN_SPARES, shard->options.number, spares_opened, shard));
+                       job_new(JOB_OPEN_SPARES, shard->options.number, split_prepared, shard));
     }
 }
 
-void shard_drop_old_spares(struct shard *shard, uint64_t now_ms) {
-    if (shard_has_spares(shard) && now_ms >= shard->split->spares_until_ms) {
+void shard_expire_child_metadata(struct shard *shard, uint64_t now_ms) {
+    if (shard_has_child_metadata(shard) && now_ms >= shard->split->metadata_until_ms) {
         lsm_metadata_free(shard->split->spares);
         shard->split->spares = NULL;
     }
@@ -98,16 +99,16 @@ void shard_drop_old_spares(struct shard *shard, uint64_t now_ms) {
 
 void shard_propose_split(struct shard *shard, const struct slot_map *slots) {
     struct buffer list = {0};
-    if (!shard_is_ready(shard) || shard_is_asked(shard, &shard->split->asked)) {
+    if (!shard_is_ready(shard) || shard_proposal_is_pending(shard, &shard->split->proposal)) {
         return;
     }
     slot_map_encode(slots, &list);
-    (void)shard_ask(shard, COMMAND_SPLIT, buffer_slice(&list), &shard->split->asked);
+    (void)shard_propose_command(shard, COMMAND_SPLIT, buffer_slice(&list), &shard->split->proposal);
     buffer_free(&list);
 }
 
 bool shard_has_proposed_split(const struct shard *shard) {
-    return shard_is_asked(shard, &shard->split->asked);
+    return shard_proposal_is_pending(shard, &shard->split->proposal);
 }
 
 static void child_made(struct job *job) {
@@ -118,7 +119,7 @@ static void child_made(struct job *job) {
     } else if (job->code == ERROR_NOSPACE) {
         say_warn("cannot split a shard; retrying", "shard=%u reason=%s", shard->options.number,
                  job->error.message);
-        shard->split->retry_after_ms = shard_now_of(shard) + RETRY_MS;
+        shard->split->retry_after_ms = shard_now_ms(shard) + RETRY_MS;
     } else if (job->code != ERROR_NONE) {
         assert_fatal("shard %u: cannot split: %s", shard->options.number, job->error.message);
     } else {
@@ -126,16 +127,16 @@ static void child_made(struct job *job) {
         end_waiting(shard);
     }
     job_free(job);
-    shard_pump(shard);
+    shard_apply_committed(shard);
 }
 
 /* The child is a copy of the last flush, so all entries before the SPLIT must be flushed first. */
-void shard_go_on_splitting(struct shard *shard) {
+void shard_advance_split(struct shard *shard) {
     struct shard_split *split = shard->split;
     const struct shard_port *port = &shard->options.port;
     if (split->entry.payload == NULL || split->is_making || shard->stopped ||
         shard_is_halted(shard) || shard_is_applying(shard) || shard->is_replacing ||
-        shard_now_of(shard) < split->retry_after_ms) {
+        shard_now_ms(shard) < split->retry_after_ms) {
         return;
     }
     /* A snapshot has superseded the entry. */
@@ -163,31 +164,31 @@ void shard_go_on_splitting(struct shard *shard) {
     workers_submit(shard->options.workers, job);
 }
 
-bool shard_may_pass(struct shard *shard, const struct log_entry *entry) {
+bool shard_may_apply_split(struct shard *shard, const struct log_entry *entry) {
     if (shard->split->passed != shard_enqueued(shard) + 1) {
         shard->split->entry = (struct job_entry){.index = shard_enqueued(shard) + 1,
                                                  .term = entry->term,
                                                  .kind = MACHINE_COMMANDS,
                                                  .payload = payload_ref(entry->payload)};
-        shard_go_on_splitting(shard);
+        shard_advance_split(shard);
     }
     return shard->split->passed == shard_enqueued(shard) + 1;
 }
 
 /* ---- the child ---- */
 
-static void born(struct job *job) {
+static void child_opened(struct job *job) {
     struct shard *shard = job->data;
     const struct machine_state *state = &job->state;
-    uint64_t now_ms = shard_now_of(shard);
+    uint64_t now_ms = shard_now_ms(shard);
     shard->is_replacing = false;
-    shard->split->is_being_born = false;
+    shard->split->is_opening_child = false;
     if (shard_found_corruption(shard, job)) {
         job_free(job);
         return;
     }
     if (job->code == ERROR_NONE) {
-        shard_take_place(shard, job, buffer_slice(&job->config));
+        shard_replace_state(shard, job, buffer_slice(&job->config));
         job->code = group_start(shard->group, now_ms, state->applied_index, state->applied_term,
                                 state->config_index, buffer_slice(&job->config), &job->error);
     }
@@ -195,7 +196,7 @@ static void born(struct job *job) {
         assert_fatal("shard %u: cannot open the state created by a split: %s",
                      shard->options.number, job->error.message);
     }
-    if (shard->split->stands_first) {
+    if (shard->split->campaigns_first) {
         group_stand_first(shard->group, now_ms);
     }
     say_info("shard created by a split", "shard=%u index=%llu keys=%llu", shard->options.number,
@@ -204,8 +205,8 @@ static void born(struct job *job) {
     job_free(job);
 }
 
-static void take_birth(struct shard *shard, struct lsm_metadata *spares) {
-    struct job *job = job_new(JOB_BIRTH, shard->options.number, born, shard);
+static void submit_open_child(struct shard *shard, struct lsm_metadata *spares) {
+    struct job *job = job_new(JOB_BIRTH, shard->options.number, child_opened, shard);
     job->spares = spares;
     if (shard->stopped) {
         job_free(job);
@@ -215,27 +216,27 @@ static void take_birth(struct shard *shard, struct lsm_metadata *spares) {
 }
 
 static void group_is_reset(struct log_request *request) {
-    take_birth(request->data, NULL);
+    submit_open_child(request->data, NULL);
 }
 
 /* A group that has started without a state may have voted, and keeps its vote. */
-bool shard_take_birth(struct shard *shard, struct shard *parent) {
+bool shard_open_child(struct shard *shard, struct shard *parent) {
     const struct log_position no_floor = {0};
     bool has_begun = group_is_started(shard->group);
-    if (shard->is_replacing || (has_begun && !shard_may_vacate(shard, no_floor))) {
+    if (shard->is_replacing || (has_begun && !shard_may_remove(shard, no_floor))) {
         return false;
     }
     shard->is_replacing = true;
-    shard->split->is_being_born = true;
-    shard->split->stands_first = group_role(parent->group) == GROUP_LEADER;
+    shard->split->is_opening_child = true;
+    shard->split->campaigns_first = group_role(parent->group) == GROUP_LEADER;
     if (shard_knows_time(parent)) {
         shard->clock = parent->clock;
     }
     if (has_begun) {
-        shard->vacating = (struct log_request){.done = group_is_reset, .data = shard};
-        group_vacate(shard->group, no_floor, &shard->vacating);
+        shard->log_removal = (struct log_request){.done = group_is_reset, .data = shard};
+        group_vacate(shard->group, no_floor, &shard->log_removal);
     } else {
-        take_birth(shard, parent->split->spares);
+        submit_open_child(shard, parent->split->spares);
         parent->split->spares = NULL;
     }
     return true;

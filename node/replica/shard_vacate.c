@@ -5,12 +5,12 @@
 #include "node/process/logging.h"
 #include "node/replica/shard_internal.h"
 
-bool shard_has_anything(const struct shard *shard) {
+bool shard_has_data(const struct shard *shard) {
     return shard->state.applied_index > 0 || group_last(shard->group) > 0 ||
            shard_is_quarantined(shard);
 }
 
-bool shard_may_vacate(const struct shard *shard, struct log_position floor) {
+bool shard_may_remove(const struct shard *shard, struct log_position floor) {
     bool applies = shard_is_applying(shard) || shard_is_fetching(shard) ||
                    shard_has_results(shard) || shard_is_making_child(shard);
     return !shard->stopped && !applies && !shard_uses_files(shard) &&
@@ -18,7 +18,7 @@ bool shard_may_vacate(const struct shard *shard, struct log_position floor) {
            group_may_vacate(shard->group, floor);
 }
 
-static void begin_anew(struct shard *shard, const struct job *job) {
+static void reset_to_empty(struct shard *shard, const struct job *job) {
     shard_take_state(shard, job);
     shard->room = job->room;
     shard->settled = 0;
@@ -30,7 +30,7 @@ static void begin_anew(struct shard *shard, const struct job *job) {
     shard_lead_reset(shard);
     shard_split_reset(shard);
     shard_end_quarantine(shard);
-    cluster_time_init(&shard->clock, 0, shard_now_of(shard));
+    cluster_time_init(&shard->clock, 0, shard_now_ms(shard));
     shard->is_replacing = false;
 }
 
@@ -39,9 +39,9 @@ static void state_is_gone(struct job *job) {
     const struct shard_port *port = &shard->options.port;
     if (job->code == ERROR_NONE) {
         port->discard(port->data, job->path);
-        begin_anew(shard, job);
+        reset_to_empty(shard, job);
         job->code =
-            group_start(shard->group, shard_now_of(shard), 0, 0, 0, (struct slice){0}, &job->error);
+            group_start(shard->group, shard_now_ms(shard), 0, 0, 0, (struct slice){0}, &job->error);
     }
     if (job->code != ERROR_NONE) {
         assert_fatal("shard %u: cannot remove the replica: %s", shard->options.number,
@@ -61,9 +61,9 @@ static void log_is_gone(struct log_request *request) {
     workers_submit(shard->options.workers, job);
 }
 
-void shard_vacate(struct shard *shard, struct log_position floor) {
-    ASSERT(shard_may_vacate(shard, floor));
+void shard_remove(struct shard *shard, struct log_position floor) {
+    ASSERT(shard_may_remove(shard, floor));
     shard->is_replacing = true;
-    shard->vacating = (struct log_request){.done = log_is_gone, .data = shard};
-    group_vacate(shard->group, floor, &shard->vacating);
+    shard->log_removal = (struct log_request){.done = log_is_gone, .data = shard};
+    group_vacate(shard->group, floor, &shard->log_removal);
 }

@@ -10,15 +10,15 @@ static void note_low(struct space *space, uint64_t node, uint64_t now_ms) {
         oldest = space->seen[i].low_ms < space->seen[oldest].low_ms ? i : oldest;
     }
     /* A full table contains former members, so the oldest entry is replaced. */
-    unsigned place = space->n_seen < LIMIT_NODES ? space->n_seen++ : oldest;
-    space->seen[place].node = node;
-    space->seen[place].low_ms = now_ms;
+    unsigned slot = space->n_seen < LIMIT_NODES ? space->n_seen++ : oldest;
+    space->seen[slot].node = node;
+    space->seen[slot].low_ms = now_ms;
 }
 
-static bool is_calm(const struct space *space, uint64_t node, uint64_t now_ms) {
+static bool is_stable(const struct space *space, uint64_t node, uint64_t now_ms) {
     for (unsigned i = 0; i < space->n_seen; i++) {
         if (space->seen[i].node == node) {
-            return now_ms >= space->seen[i].low_ms + SPACE_CALM_MS;
+            return now_ms >= space->seen[i].low_ms + SPACE_STABLE_MS;
         }
     }
     return true;
@@ -26,7 +26,7 @@ static bool is_calm(const struct space *space, uint64_t node, uint64_t now_ms) {
 
 bool space_may_lead(const struct space *space, const struct group *group, uint64_t node,
                     uint64_t now_ms) {
-    return group_peer_space(group, node) == GROUP_SPACE_FINE && is_calm(space, node, now_ms);
+    return group_peer_space(group, node) == GROUP_SPACE_FINE && is_stable(space, node, now_ms);
 }
 
 /* The previous target is chosen again only if there is no alternative. */
@@ -54,11 +54,11 @@ static uint64_t choose(const struct space *space, const struct group *group, uns
 
 static void note_attempt(struct space *space, unsigned shard, uint64_t node, uint64_t now_ms) {
     uint64_t wait_ms = space->shards[shard].wait_ms;
-    bool is_first = wait_ms == 0 || now_ms >= space->shards[shard].again_ms + SPACE_CALM_MS;
+    bool is_first = wait_ms == 0 || now_ms >= space->shards[shard].retry_at_ms + SPACE_STABLE_MS;
     wait_ms = is_first ? SPACE_RETRY_MS : 2 * wait_ms;
     wait_ms = wait_ms > SPACE_RETRY_MAX_MS ? SPACE_RETRY_MAX_MS : wait_ms;
     space->shards[shard].wait_ms = wait_ms;
-    space->shards[shard].again_ms = now_ms + wait_ms;
+    space->shards[shard].retry_at_ms = now_ms + wait_ms;
     space->shards[shard].tried = node;
 }
 
@@ -75,14 +75,14 @@ static void note_voters(struct space *space, const struct group *group, uint64_t
 uint64_t space_update(struct space *space, struct group *group, unsigned shard, bool low,
                       uint64_t now_ms) {
     /* The backoff outlasts the leadership, because a successor that is leaving hands it back. */
-    if (!low && now_ms >= space->shards[shard].again_ms) {
+    if (!low && now_ms >= space->shards[shard].retry_at_ms) {
         space->shards[shard].wait_ms = 0;
     }
     if (group_role(group) != GROUP_LEADER) {
         return 0;
     }
     note_voters(space, group, now_ms);
-    if (!low || now_ms < space->shards[shard].again_ms || group_is_transferring(group) ||
+    if (!low || now_ms < space->shards[shard].retry_at_ms || group_is_transferring(group) ||
         group_is_changing(group) || !group_quorum_has_space(group)) {
         return 0;
     }

@@ -10,7 +10,7 @@
 enum {
     /* A disk that was nearly full must have had space for this long. Otherwise two nodes near their
      * limits would pass a shard back and forth. */
-    SPACE_CALM_MS = 10000,
+    SPACE_STABLE_MS = 10000,
     /* Failed transfers are retried with exponential backoff, because a leader accepts no writes
      * during a transfer. */
     SPACE_RETRY_MS = 1000,
@@ -25,9 +25,9 @@ struct space {
     } seen[LIMIT_NODES];
     unsigned n_seen;
     struct {
-        uint64_t again_ms; /* the earliest time of the next attempt */
-        uint64_t wait_ms;  /* the current backoff, or 0 before the first attempt */
-        uint64_t tried;    /* the target of the last attempt */
+        uint64_t retry_at_ms; /* the earliest time of the next attempt */
+        uint64_t wait_ms;     /* the current backoff, or 0 before the first attempt */
+        uint64_t tried;       /* the target of the last attempt */
     } shards[LIMIT_SHARDS];
 };
 

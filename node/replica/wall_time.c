@@ -33,8 +33,8 @@ void wall_time_add(struct wall_time *wall, uint64_t node, uint64_t wall_ms, uint
     wall->readings[position_of(wall, node)] =
         (struct wall_reading){.node = node,
                               .valid_until_ms = now_ms + WALL_TIME_VALID_MS,
-                              .least_ms = (int64_t)(wall_ms - now_ms),
-                              .most_ms = (int64_t)(wall_ms + age_max_ms - now_ms)};
+                              .min_ms = (int64_t)(wall_ms - now_ms),
+                              .max_ms = (int64_t)(wall_ms + age_max_ms - now_ms)};
     wall->has_new_readings = true;
 }
 
@@ -51,26 +51,26 @@ static int compare_offsets(const void *a, const void *b) {
 
 void wall_time_update(struct wall_time *wall, const uint64_t *voters, unsigned n_voters,
                       uint64_t now_ms) {
-    int64_t least_ms[READINGS] = {0};
-    int64_t most_ms[READINGS] = {0};
+    int64_t min_ms[READINGS] = {0};
+    int64_t max_ms[READINGS] = {0};
     unsigned n = 0;
     wall->has_new_readings = false;
     for (unsigned i = 0; i < n_voters && n < READINGS; i++) {
         if (wall_time_has_reading(wall, voters[i], now_ms)) {
             const struct wall_reading *reading = &wall->readings[position_of(wall, voters[i])];
-            least_ms[n] = reading->least_ms;
-            most_ms[n++] = reading->most_ms;
+            min_ms[n] = reading->min_ms;
+            max_ms[n++] = reading->max_ms;
         }
     }
     unsigned quorum = quorum_size(n_voters);
     if (n < quorum) {
         return;
     }
-    qsort(least_ms, n, sizeof least_ms[0], compare_offsets);
-    qsort(most_ms, n, sizeof most_ms[0], compare_offsets);
-    if (wall->offset_ms < least_ms[n - quorum]) {
-        wall->offset_ms = least_ms[n - quorum];
-    } else if (wall->offset_ms > most_ms[quorum - 1]) {
-        wall->offset_ms = most_ms[quorum - 1];
+    qsort(min_ms, n, sizeof min_ms[0], compare_offsets);
+    qsort(max_ms, n, sizeof max_ms[0], compare_offsets);
+    if (wall->offset_ms < min_ms[n - quorum]) {
+        wall->offset_ms = min_ms[n - quorum];
+    } else if (wall->offset_ms > max_ms[quorum - 1]) {
+        wall->offset_ms = max_ms[quorum - 1];
     }
 }

@@ -24,8 +24,8 @@ enum {
 struct wall_reading {
     uint64_t node;
     uint64_t valid_until_ms;
-    int64_t least_ms;
-    int64_t most_ms;
+    int64_t min_ms;
+    int64_t max_ms;
 };
 
 /* A zero-initialized value has no readings. */

@@ -12,36 +12,36 @@
 #include "node/router/op.h"
 
 enum {
-    TURNS_QUANTUM = 8192,
-    TURNS_OP_BYTES = 2048 /* the fixed CPU cost of an operation, expressed in bytes of I/O */
+    FAIR_QUEUE_QUANTUM = 8192,
+    FAIR_QUEUE_OP_BYTES = 2048 /* the fixed CPU cost of an operation, expressed in bytes of I/O */
 };
 
-struct turns {
-    struct list_node lines;       /* the nonempty queues, starting with the one being served */
+struct fair_queue {
+    struct list_node projects;    /* the nonempty queues, starting with the one being served */
     struct hash_table by_project; /* the same queues */
 };
 
-void turns_init(struct turns *turns);
+void fair_queue_init(struct fair_queue *queue);
 
 /* Returns the bytes that an operation is charged, both here and in the router's window. */
-static inline uint64_t turns_weight(const struct op *op) {
-    return TURNS_OP_BYTES + op->bytes + op->extra_bytes;
+static inline uint64_t fair_queue_weight(const struct op *op) {
+    return FAIR_QUEUE_OP_BYTES + op->bytes + op->extra_bytes;
 }
 
-static inline bool turns_is_empty(const struct turns *turns) {
-    return list_empty(&turns->lines);
+static inline bool fair_queue_is_empty(const struct fair_queue *queue) {
+    return list_empty(&queue->projects);
 }
-bool turns_has(const struct turns *turns, uint64_t project);
+bool fair_queue_has_project(const struct fair_queue *queue, uint64_t project);
 
-void turns_wait(struct turns *turns, struct op *op);
-/* Returns the operation that turns_take() takes next, or NULL. */
-struct op *turns_peek(struct turns *turns);
+void fair_queue_push(struct fair_queue *queue, struct op *op);
+/* Returns the operation that fair_queue_pop() takes next, or NULL. */
+struct op *fair_queue_peek(struct fair_queue *queue);
 /* Removes and returns the next operation, or NULL if the queue is empty. */
-struct op *turns_take(struct turns *turns);
+struct op *fair_queue_pop(struct fair_queue *queue);
 /* Returns the operation that was just taken to the front of the queue. */
-void turns_give_back(struct turns *turns, struct op *op);
+void fair_queue_put_back(struct fair_queue *queue, struct op *op);
 
 /* Moves the operations whose deadline has passed to `late`. All must have the same timeout. */
-void turns_take_late(struct turns *turns, uint64_t now_ms, struct list_node *late);
+void fair_queue_take_expired(struct fair_queue *queue, uint64_t now_ms, struct list_node *late);
 /* The earliest deadline, or `otherwise` if that is earlier. */
-uint64_t turns_deadline(const struct turns *turns, uint64_t otherwise);
+uint64_t fair_queue_deadline(const struct fair_queue *queue, uint64_t otherwise);

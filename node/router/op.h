@@ -65,10 +65,10 @@ struct op {
 
     /* Private to the router. */
     struct list_node link;
-    struct list_node among_all;
-    uint64_t arrival; /* increases in order of submission */
-    bool is_astray;   /* OP_MOVING: `shard` has replied that the project has moved */
-    bool is_script;   /* write: an EVAL, which the leader runs before it proposes anything */
+    struct list_node all_link;
+    uint64_t arrival;  /* increases in order of submission */
+    bool is_misrouted; /* OP_MOVING: `shard` has replied that the project has moved */
+    bool is_script;    /* write: an EVAL, which the leader runs before it proposes anything */
     enum op_state state;
     uint64_t sequence;    /* 0 until the operation is first sent */
     uint64_t project;     /* see router_project() */

@@ -17,19 +17,19 @@ struct op *router_find(const struct router *router, uint64_t sequence) {
 }
 
 /* Returns false at the limit, which guarantees a free slot for every admitted operation. */
-static bool enter_op(struct router *router, struct op *op) {
+static bool admit_op(struct router *router, struct op *op) {
     if (router->stats.inflight >= ROUTER_SLOTS) {
         return false;
     }
     router->stats.inflight++;
     op->arrival = ++router->arrivals;
-    list_push(&router->ops, &op->among_all);
+    list_push(&router->ops, &op->all_link);
     op->bytes = op->command.size;
     router->stats.inflight_bytes += op->bytes;
     return true;
 }
 
-void router_number(struct router *router, struct op *op) {
+void router_assign_sequence(struct router *router, struct op *op) {
     ASSERT(op->sequence == 0);
     while (router->slots[router->next_sequence % ROUTER_SLOTS] != NULL) {
         router->next_sequence++;
@@ -39,14 +39,14 @@ void router_number(struct router *router, struct op *op) {
 }
 
 /* The operation has either finished or never been sent. */
-static void unnumber_op(struct router *router, struct op *op) {
+static void release_sequence(struct router *router, struct op *op) {
     ASSERT(router_find(router, op->sequence) == op);
     router->slots[op->sequence % ROUTER_SLOTS] = NULL;
     op->sequence = 0;
 }
 
-static void leave_op(struct router *router, struct op *op) {
-    list_remove(&op->among_all);
+static void release_op(struct router *router, struct op *op) {
+    list_remove(&op->all_link);
     router->stats.inflight--;
     router->stats.inflight_bytes -= op->bytes;
 }
@@ -64,13 +64,13 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
     if (!op->is_remote) {
         router_leave_window(&router->routes[op->shard], op);
         if (op->sequence != 0) {
-            unnumber_op(router, op);
+            release_sequence(router, op);
         }
         if (moves_take(router, op, result)) {
             result_free(result);
             return;
         }
-        leave_op(router, op);
+        release_op(router, op);
     }
     if (op->job != NULL) {
         /* A worker may still be reading the command if the operation has timed out, or has received
@@ -81,8 +81,8 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
     keep_result(router, op, result);
 }
 
-void router_hand_out(struct router *router) {
-    moves_go_on(router);
+void router_deliver_results(struct router *router) {
+    moves_resume(router);
     LIST_DRAIN(struct op, op, &router->finished, link) {
         struct result result = op->result;
         list_remove(&op->link);
@@ -130,7 +130,7 @@ static bool is_large(const struct op *op) {
 /* Messages of different priorities can overtake each other, so all operations in flight use the
  * same one. Small operations follow large ones with the bulk priority. Once no large one is left,
  * they wait until nothing is in flight, and return to the normal priority. */
-static bool priority_takes(const struct route *route, const struct op *op) {
+static bool priority_allows(const struct route *route, const struct op *op) {
     if (route->priority == PEER_PRIORITY_NORMAL) {
         return !is_large(op);
     }
@@ -159,7 +159,7 @@ static bool may_send(struct route *route, const struct op *next, uint64_t leader
     if (leader == route->router->options.self) {
         return op->state != OP_FORWARDED;
     }
-    return op->state == OP_FORWARDED && op->link_epoch == epoch && priority_takes(route, next);
+    return op->state == OP_FORWARDED && op->link_epoch == epoch && priority_allows(route, next);
 }
 
 bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
@@ -227,8 +227,8 @@ static bool dispatch(struct route *route, struct op *op) {
     if (leader == 0) {
         return fail_if_halted(route, op);
     }
-    if ((op->is_script && !router_knows_scripts(route)) ||
-        !(route->is_scripts || router_window_takes(route, op))) {
+    if ((op->is_script && !route_supports_scripts(route)) ||
+        !(route->is_scripts || router_window_admits(route, op))) {
         return false;
     }
     if (leader == route->router->options.self) {
@@ -241,12 +241,12 @@ static bool dispatch(struct route *route, struct op *op) {
 /* Sends an operation for the first time. The sequence number defines the order of this node's
  * writes, so the operation keeps it only if it is sent. */
 static bool dispatch_new(struct route *route, struct op *op) {
-    router_number(route->router, op);
+    router_assign_sequence(route->router, op);
     if (dispatch(route, op)) {
         return true;
     }
-    unnumber_op(route->router, op);
-    route->held = route->is_scripts || router_window_takes(route, op);
+    release_sequence(route->router, op);
+    route->held = route->is_scripts || router_window_admits(route, op);
     return false;
 }
 
@@ -261,11 +261,11 @@ static bool send_parked(struct route *route) {
 
 static bool send_waiting(struct route *route) {
     struct op *op;
-    while (list_empty(&route->parked) && (op = turns_peek(&route->turns)) != NULL) {
+    while (list_empty(&route->parked) && (op = fair_queue_peek(&route->queue)) != NULL) {
         router_weigh(route, op);
-        (void)turns_take(&route->turns);
+        (void)fair_queue_pop(&route->queue);
         if (!dispatch_new(route, op)) {
-            turns_give_back(&route->turns, op);
+            fair_queue_put_back(&route->queue, op);
             return false;
         }
     }
@@ -289,17 +289,17 @@ static bool must_queue(const struct route *route, const struct op *op) {
     if (!list_empty(&route->parked)) {
         return true;
     }
-    return !turns_is_empty(&route->turns) &&
+    return !fair_queue_is_empty(&route->queue) &&
            (op->is_write || route->held ||
-            (op->after_writes && turns_has(&route->turns, op->project)));
+            (op->after_writes && fair_queue_has_project(&route->queue, op->project)));
 }
 
-static void begin_way(struct op *op) {
+static void reset_routing(struct op *op) {
     list_init(&op->link);
     op->state = OP_NEW;
     op->outcome_lost = false;
     op->in_window = false;
-    op->is_astray = false;
+    op->is_misrouted = false;
     op->job = NULL;
     op->sequence = 0;
     op->term = 0;
@@ -307,7 +307,7 @@ static void begin_way(struct op *op) {
     op->tries = 0;
 }
 
-static void send_off(struct router *router, struct op *op, uint64_t now_ms) {
+static void route_op(struct router *router, struct op *op, uint64_t now_ms) {
     struct route *route = router_route_of(router, op);
     shard_set_add(&router->ticking, op->shard);
     router_note_use(router, op->shard, now_ms);
@@ -317,29 +317,29 @@ static void send_off(struct router *router, struct op *op, uint64_t now_ms) {
         local_submit(route, op);
     } else if (must_queue(route, op) || !dispatch_new(route, op)) {
         op->state = OP_PARKED;
-        turns_wait(&route->turns, op);
+        fair_queue_push(&route->queue, op);
     }
 }
 
-void router_set_out(struct router *router, struct op *op) {
+void router_resubmit(struct router *router, struct op *op) {
     /* Its deadline is earlier than a new operation's. */
     router_route_of(router, op)->expire_at_ms = 0;
-    begin_way(op);
-    send_off(router, op, router_now(router));
+    reset_routing(op);
+    route_op(router, op, router_now(router));
 }
 
 void router_submit(struct router *router, struct op *op) {
     ASSERT(op->shard < router->options.n_shards);
     op->is_script = command_is(buffer_slice(&op->command), COMMAND_EVAL);
     op->is_remote = false;
-    begin_way(op);
+    reset_routing(op);
     uint64_t now_ms = router_now(router);
     op->deadline_ms = now_ms + router->options.request_timeout_ms;
     op->project = router_project(router, command_project(buffer_slice(&op->command)));
     uint64_t max = router->options.inflight_bytes_max;
     bool fits =
         router->stats.inflight == 0 || router->stats.inflight_bytes + op->command.size <= max;
-    if (!fits || !enter_op(router, op)) {
+    if (!fits || !admit_op(router, op)) {
         struct result result = {0};
         router->stats.busy++;
         result_set_error(&result, ERROR_BUSY,
@@ -350,7 +350,7 @@ void router_submit(struct router *router, struct op *op) {
                          (unsigned long long)max);
         keep_result(router, op, &result);
     } else if (!moves_hold(router, op)) {
-        send_off(router, op, now_ms);
+        route_op(router, op, now_ms);
     }
 }
 
@@ -361,7 +361,7 @@ static void tick_route(struct route *route, uint64_t now_ms) {
     router_expire(route, now_ms);
     fence_if_needed(route, now_ms);
     recall_if_needed(route, now_ms);
-    far_tick(route, now_ms);
+    remote_tick(route, now_ms);
     lead_run_reads(route); /* resumes reads that waited for a peer's send queue */
     local_run(route);
     if (now_ms >= route->retry_at_ms) {
@@ -369,23 +369,23 @@ static void tick_route(struct route *route, uint64_t now_ms) {
     }
 }
 
-static bool is_at_rest(const struct route *route) {
-    return turns_is_empty(&route->turns) && list_empty(&route->parked) &&
+static bool is_idle(const struct route *route) {
+    return fair_queue_is_empty(&route->queue) && list_empty(&route->parked) &&
            list_empty(&route->inflight) && list_empty(&route->reading) &&
            list_empty(&route->deferred.reads) && list_empty(&route->executing) &&
-           list_empty(&route->local) && list_empty(&route->far_reads.sent) &&
-           route->far_reads.skip == 0;
+           list_empty(&route->local) && list_empty(&route->remote_reads.sent) &&
+           route->remote_reads.skip == 0;
 }
 
 void router_tick(struct router *router, uint64_t now_ms) {
     outcomes_tick(router->outcomes, now_ms);
     SHARD_SET_EACH (i, &router->ticking) {
         struct route *route = router_route(router, i, false);
-        struct route *of_scripts = router_route(router, i, true);
+        struct route *script_route = router_route(router, i, true);
         tick_route(route, now_ms);
-        if (!is_at_rest(of_scripts)) {
-            tick_route(of_scripts, now_ms);
-        } else if (route->place.is_far && is_at_rest(route)) {
+        if (!is_idle(script_route)) {
+            tick_route(script_route, now_ms);
+        } else if (route->location.is_remote && is_idle(route)) {
             shard_set_remove(&router->ticking, i);
         }
     }
@@ -435,14 +435,14 @@ static void init_route(struct router *router, unsigned shard, bool is_scripts) {
     route->number = shard;
     route->shard = &router->options.shards[shard];
     list_init(&route->scripts);
-    turns_init(&route->turns);
+    fair_queue_init(&route->queue);
     list_init(&route->parked);
     list_init(&route->inflight);
     list_init(&route->reading);
     list_init(&route->deferred.reads);
     list_init(&route->executing);
     list_init(&route->local);
-    list_init(&route->far_reads.sent);
+    list_init(&route->remote_reads.sent);
     route->applied.index = route->shard->state.applied_index;
     route->applied.term = route->shard->state.applied_term;
 }
@@ -478,7 +478,7 @@ struct router *router_new(const struct router_options *options) {
 void router_add_shard(struct router *router) {
     unsigned shard = router->options.n_shards++;
     init_shard(router, shard);
-    router_route(router, shard, false)->born_ms = router_now(router);
+    router_route(router, shard, false)->created_ms = router_now(router);
     shard_set_add(&router->gated, shard);
 }
 
@@ -497,7 +497,7 @@ void router_free(struct router *router) {
                 router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
             }
         }
-        turns_take_late(&route->turns, UINT64_MAX, &route->parked);
+        fair_queue_take_expired(&route->queue, UINT64_MAX, &route->parked);
         LIST_DRAIN(struct op, op, &route->parked, link) {
             router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
         }
@@ -505,7 +505,7 @@ void router_free(struct router *router) {
         buffer_free(&route->batch);
         buffer_free(&route->lost);
     }
-    router_hand_out(router);
+    router_deliver_results(router);
     outcomes_free(router->outcomes);
     buffer_free(&router->header);
     mem_free(router->routes);
@@ -521,8 +521,9 @@ uint64_t router_fresh_time_ms(const struct router *router, unsigned shard) {
     return router->routes[shard].fresh_time_ms;
 }
 
-uint64_t router_led(const struct router *router, unsigned shard) {
-    return router_route(router, shard, false)->led + router_route(router, shard, true)->led;
+uint64_t router_leader_ops(const struct router *router, unsigned shard) {
+    return router_route(router, shard, false)->leader_ops +
+           router_route(router, shard, true)->leader_ops;
 }
 
 struct router_stats router_stats(const struct router *router) {

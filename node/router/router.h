@@ -69,23 +69,23 @@ void router_add_shard(struct router *router);
 void router_on_shard(struct router *router, unsigned shard, const struct shard_event *event);
 
 /* Where to reach a shard. */
-struct router_place {
-    bool is_far;     /* If this is false, only `replicas` is used. */
+struct router_location {
+    bool is_remote;  /* If this is false, only `replicas` is used. */
     uint64_t leader; /* 0 if unknown */
     uint64_t term;
     uint64_t commit;                 /* an index that is known to be committed */
     uint64_t replicas[LIMIT_VOTERS]; /* on other nodes, nearest first */
     unsigned n_replicas;
 };
-void router_locate(struct router *router, unsigned shard, const struct router_place *place);
+void router_locate(struct router *router, unsigned shard, const struct router_location *location);
 /* Returns the first connected replica after the `skip` nearest ones, wrapping around, or 0. */
 uint64_t router_replica(const struct router *router, unsigned shard, unsigned skip);
 /* Whether this node is asking the leader for the outcome of writes. */
 bool router_is_recalling(const struct router *router, unsigned shard);
 /* Call this when the local replica is removed. */
-void router_on_vacated(struct router *router, unsigned shard);
+void router_on_replica_removed(struct router *router, unsigned shard);
 /* Returns the number of operations that this process has accepted as the shard's leader. */
-uint64_t router_led(const struct router *router, unsigned shard);
+uint64_t router_leader_ops(const struct router *router, unsigned shard);
 
 /* Call this when the link to a peer goes up or down. */
 void router_on_link(struct router *router, uint64_t node, bool up);
@@ -94,7 +94,7 @@ bool router_receive(struct router *router, uint64_t from, const struct peer_mess
 
 /* Runs the callbacks of finished operations, which may submit new ones. Apart from router_free(),
  * no other function runs them. */
-void router_hand_out(struct router *router);
+void router_deliver_results(struct router *router);
 /* Proposes the batches that are due. Call this and router_deliver_results() at the end of each loop
  * iteration. Returns the deadline for the next call. */
 uint64_t router_flush(struct router *router, uint64_t now_ms);
@@ -120,9 +120,9 @@ uint64_t router_fresh_time_ms(const struct router *router, unsigned shard);
 
 /* Whether the local replica has a state to read. It has none before the node has joined the
  * cluster, or while it installs a snapshot. */
-bool router_replica_is_whole(const struct router *router, unsigned shard);
+bool router_replica_is_readable(const struct router *router, unsigned shard);
 /* The -STALE message for reads and subscriptions while the replica is not readable. */
-#define ROUTER_NOT_WHOLE                                                                           \
+#define ROUTER_NOT_READABLE                                                                        \
     "this replica has not started or is being replaced by a snapshot; try another node"
 
 /* Whether the shard's feature level supports scripts. The leader runs scripts asynchronously in a

@@ -56,7 +56,7 @@ struct recent_use {
 };
 
 /* Reads that this gateway has sent to a remote replica: see router_remote.c. */
-struct route_far_reads {
+struct route_remote_reads {
     struct list_node sent; /* in order of arrival */
     unsigned n_answered;   /* how many of them are OP_ANSWERED */
     uint64_t source;       /* the node that they were sent to */
@@ -93,11 +93,11 @@ struct route {
     unsigned number;
     struct shard *shard;
     bool is_scripts; /* This is the shard's second route: see router_scripts.c. */
-    struct router_place place;
-    uint64_t born_ms; /* when this node learned of the split that created the shard */
+    struct router_location location;
+    uint64_t created_ms; /* when this node learned of the split that created the shard */
 
     /* Local operations that have never been sent, and so have no sequence number. */
-    struct turns turns;
+    struct fair_queue queue;
     bool held; /* They wait for the leader or the link, and not only for the window. */
     /* Both lists are sorted by sequence number. Parked operations must be resent before any new
      * one. Those in flight were all sent in the same term and, if forwarded, with the same stream,
@@ -133,17 +133,17 @@ struct route {
     struct list_node executing; /* in a read job */
     unsigned read_jobs;         /* the number of running jobs with linearizable reads */
     struct route_deferred deferred;
-    uint64_t led; /* see router_led() */
+    uint64_t leader_ops; /* see router_leader_ops() */
 
     /* Session and eventual reads. */
     struct list_node local; /* reads that wait for their index or for the previous job */
     bool local_job;         /* A job is running. There is at most one, to keep reads in order. */
     uint64_t fresh_ms;      /* see router_fresh_ms() */
     uint64_t fresh_time_ms; /* see router_fresh_time_ms() */
-    struct route_far_reads far_reads;
-    uint64_t shown; /* the highest index that a session read has seen */
-    uint64_t floor; /* the index that a replica needs before it takes over session reads */
-    struct group_contact mark; /* becomes `fresh_ms` once its index is applied */
+    struct route_remote_reads remote_reads;
+    uint64_t seen_index; /* the highest index that a session read has seen */
+    uint64_t floor;      /* the index that a replica needs before it takes over session reads */
+    struct group_contact pending_contact; /* becomes `fresh_ms` once its index is applied */
     struct {
         uint64_t node;
         uint64_t boot;
@@ -187,7 +187,7 @@ struct router {
     uint64_t arrivals;
     struct list_node gate;     /* the OP_MOVING operations, in order of arrival */
     struct shard_set gated;    /* New operations for these shards also wait in `gate`. */
-    struct list_node finished; /* operations with their result, see router_hand_out() */
+    struct list_node finished; /* operations with their result, see router_deliver_results() */
 };
 
 /* Each shard has two routes. The script routes form the second half of the array. */
@@ -208,19 +208,19 @@ static inline uint64_t router_fence_number(uint64_t sequence) {
 }
 
 /* Scripts need feature level 2, which a new cluster reaches shortly after its bootstrap. */
-static inline bool router_knows_scripts(const struct route *route) {
-    return route->place.is_far || route->shard->state.level >= MACHINE_LEVEL_2;
+static inline bool route_supports_scripts(const struct route *route) {
+    return route->location.is_remote || route->shard->state.level >= MACHINE_LEVEL_2;
 }
 
 /* The shard's Raft state, as far as this node knows it. */
 static inline uint64_t route_leader(const struct route *route) {
-    return route->place.is_far ? route->place.leader : group_leader(route->shard->group);
+    return route->location.is_remote ? route->location.leader : group_leader(route->shard->group);
 }
 static inline uint64_t route_term(const struct route *route) {
-    return route->place.is_far ? route->place.term : group_term(route->shard->group);
+    return route->location.is_remote ? route->location.term : group_term(route->shard->group);
 }
 static inline uint64_t route_commit(const struct route *route) {
-    return route->place.is_far ? route->place.commit : group_commit(route->shard->group);
+    return route->location.is_remote ? route->location.commit : group_commit(route->shard->group);
 }
 
 /* router.c */
@@ -237,12 +237,12 @@ struct op *router_find(const struct router *router, uint64_t sequence);
 void router_drain(struct route *route);
 bool router_leads(const struct route *route);
 /* Assigns the next sequence number whose slot is free. */
-void router_number(struct router *router, struct op *op);
+void router_assign_sequence(struct router *router, struct op *op);
 bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
                  const struct forward *forward);
 
 /* Routes an operation that has waited at the gate to op->shard. */
-void router_set_out(struct router *router, struct op *op);
+void router_resubmit(struct router *router, struct op *op);
 
 /* router_moves.c */
 /* Assigns a new operation to its shard. Returns true if it now waits at the gate. */
@@ -251,7 +251,7 @@ bool moves_hold(struct router *router, struct op *op);
  * true. */
 bool moves_take(struct router *router, struct op *op, const struct result *result);
 /* Releases the operations that no longer have to wait. */
-void moves_go_on(struct router *router);
+void moves_resume(struct router *router);
 void moves_close(struct router *router);
 
 /* router_settle.c */
@@ -270,14 +270,14 @@ void recall_if_needed(struct route *route, uint64_t now_ms);
 /* Handles a RECALL or RECALLED message. Returns false if it is malformed. */
 bool recall_receive(struct router *router, uint64_t from, const struct peer_message *message);
 
-/* router_far.c */
+/* router_remote.c */
 /* Sends the reads that wait in route->local to another node's replica. */
-void far_send_reads(struct route *route);
-void far_on_reply(struct route *route, struct op *op, struct forward_reply *reply);
+void remote_send_reads(struct route *route);
+void remote_on_reply(struct route *route, struct op *op, struct forward_reply *reply);
 /* Moves the reads that were sent back to route->local. */
-void far_take_back(struct route *route);
+void remote_requeue_reads(struct route *route);
 /* Switches to another replica if the current one does not reply. */
-void far_tick(struct route *route, uint64_t now_ms);
+void remote_tick(struct route *route, uint64_t now_ms);
 
 /* Returns true if the read was withdrawn, and has now been finished without being executed. */
 static inline bool router_skip_withdrawn(struct router *router, struct op *op) {
@@ -287,7 +287,7 @@ static inline bool router_skip_withdrawn(struct router *router, struct op *op) {
     return op->is_withdrawn;
 }
 
-/* router_late.c */
+/* router_timeouts.c */
 /* Fails the operations whose deadline has passed. */
 void router_expire(struct route *route, uint64_t now_ms);
 
@@ -302,7 +302,7 @@ void router_note_cost(struct route *route, const struct job_result *result);
 /* Sets op->extra_bytes. The operation must not be in the window. */
 void router_weigh(const struct route *route, struct op *op);
 /* Whether the window has space for the operation. */
-bool router_window_takes(const struct route *route, const struct op *op);
+bool router_window_admits(const struct route *route, const struct op *op);
 /* Charges a write that is being proposed or forwarded to the window. */
 void router_enter_window(struct route *route, struct op *op);
 /* Does nothing if the operation is not in the window. */

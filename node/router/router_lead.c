@@ -121,7 +121,7 @@ static void add_to_batch(struct route *route, struct command_origin origin, stru
                          struct payload *holder) {
     uint64_t quota = route->router->options.default_quota;
     size_t added = COMMAND_FRAME_SIZE + command.size;
-    route->led++;
+    route->leader_ops++;
     shard_set_add(&route->router->gathering, route->number);
     if (command.size > THRESHOLD(ROUTER_ALONE)) {
         close_batch(route);
@@ -184,7 +184,7 @@ static void refuse_remotes(struct route *route, struct route_batches *gathered) 
 
 /* Discards batches that were not proposed. Local operations are parked, and forwarded ones are
  * refused. */
-static void take_back(struct route *route) {
+static void cancel_batches(struct route *route) {
     LIST_EACH_SAFE(struct op, op, &route->inflight, link) {
         if (op->state == OP_BATCHED) {
             router_park(route, op);
@@ -238,7 +238,7 @@ bool lead_flush(struct route *route) {
     }
     if (!shard_is_ready(route->shard) ||
         !shard_propose(route->shard, gathered->closed, gathered->n_closed, &first)) {
-        take_back(route);
+        cancel_batches(route);
         return false;
     }
     mark_proposed(route);
@@ -276,7 +276,7 @@ static bool note_read_index(struct route *route, struct op *op) {
 }
 
 static void begin_read(struct route *route, struct op *op) {
-    route->led++;
+    route->leader_ops++;
     op->state = OP_READING;
     op->read_at_ms = 0;
     op->round = group_read(route->shard->group);
@@ -509,7 +509,7 @@ void lead_return_read(struct route *route, struct op *op) {
 }
 
 void lead_abandon(struct route *route) {
-    take_back(route);
+    cancel_batches(route);
     deferred_release(route);
     while (!list_empty(&route->reading)) {
         lead_return_read(route, LIST_ENTRY(list_first(&route->reading), struct op, link));

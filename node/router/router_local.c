@@ -17,9 +17,9 @@
 /* Whether everything that was committed at the time of the pending contact is applied. This
  * requires an entry of the current term, because until then a new leader may not know its
  * predecessor's commit index. */
-static bool mark_is_reached(const struct route *route) {
+static bool contact_is_applied(const struct route *route) {
     const struct shard *shard = route->shard;
-    return shard->state.applied_index >= route->mark.commit &&
+    return shard->state.applied_index >= route->pending_contact.commit &&
            shard->state.applied_term == group_term(shard->group);
 }
 
@@ -33,31 +33,31 @@ static void note_fresh_time(struct route *route) {
     }
 }
 
-static void settle_mark(struct route *route) {
-    if (route->mark.at_ms == 0 || !mark_is_reached(route)) {
+static void settle_contact(struct route *route) {
+    if (route->pending_contact.at_ms == 0 || !contact_is_applied(route)) {
         return;
     }
-    if (route->mark.at_ms > route->fresh_ms) {
-        route->fresh_ms = route->mark.at_ms;
+    if (route->pending_contact.at_ms > route->fresh_ms) {
+        route->fresh_ms = route->pending_contact.at_ms;
         note_fresh_time(route);
     }
-    route->mark.at_ms = 0;
+    route->pending_contact.at_ms = 0;
 }
 
 /* Under load, the latest contact with the leader is always slightly ahead of the applied index, so
  * an older contact is kept until it is reached. A contact from an earlier term is dropped. */
 void local_note_fresh(struct route *route) {
     struct group_contact contact;
-    settle_mark(route);
+    settle_contact(route);
     if (!group_contact(route->shard->group, &contact)) {
-        route->mark.at_ms = 0;
+        route->pending_contact.at_ms = 0;
         return;
     }
-    struct group_contact kept = route->mark;
-    route->mark = contact;
-    settle_mark(route);
-    if (route->mark.at_ms > 0 && kept.at_ms > 0) {
-        route->mark = kept;
+    struct group_contact kept = route->pending_contact;
+    route->pending_contact = contact;
+    settle_contact(route);
+    if (route->pending_contact.at_ms > 0 && kept.at_ms > 0) {
+        route->pending_contact = kept;
     }
 }
 
@@ -67,20 +67,20 @@ static void fail_stale(struct route *route, struct op *op, const char *text) {
     router_fail(route->router, op, ERROR_STALE, text);
 }
 
-static bool replica_is_whole(const struct route *route) {
+static bool replica_is_readable(const struct route *route) {
     const struct shard *shard = route->shard;
-    return !route->place.is_far && !shard->stopped && group_is_started(shard->group) &&
+    return !route->location.is_remote && !shard->stopped && group_is_started(shard->group) &&
            shard->state.applied_index > 0 && !group_is_installing(shard->group);
 }
 
-bool router_replica_is_whole(const struct router *router, unsigned shard) {
-    return replica_is_whole(&router->routes[shard]);
+bool router_replica_is_readable(const struct router *router, unsigned shard) {
+    return replica_is_readable(&router->routes[shard]);
 }
 
 /* The intact data of a quarantined replica is better than no answer to an eventual read. */
 static bool is_only_copy(const struct route *route) {
     const struct shard *shard = route->shard;
-    return shard->condition == GROUP_CORRUPT && route->place.is_far && !shard->stopped &&
+    return shard->condition == GROUP_CORRUPT && route->location.is_remote && !shard->stopped &&
            !shard->is_replacing && shard->state.applied_index > 0 &&
            (shard->repair == REPAIR_NO_COPY ||
             router_replica(route->router, route->number, 0) == 0);
@@ -123,8 +123,8 @@ static bool is_too_old(const struct route *route, const struct op *op, uint64_t 
 
 /* Returns false if the read was refused. */
 static bool admit_eventual(struct route *route, struct op *op) {
-    if (!replica_is_whole(route)) {
-        fail_stale(route, op, ROUTER_NOT_WHOLE);
+    if (!replica_is_readable(route)) {
+        fail_stale(route, op, ROUTER_NOT_READABLE);
         return false;
     }
     uint64_t now_ms = router_now(route->router);
@@ -144,7 +144,7 @@ void local_submit(struct route *route, struct op *op) {
      * before. */
     op->index = op->level == READ_SESSION ? op->min_index : route->shard->settled;
     list_push(&route->local, &op->link);
-    if (op->level == READ_SESSION || route->place.is_far || admit_eventual(route, op)) {
+    if (op->level == READ_SESSION || route->location.is_remote || admit_eventual(route, op)) {
         local_run(route);
     }
 }
@@ -157,17 +157,17 @@ void local_receive(struct route *route, uint64_t from, const struct forward *for
     bool is_session = forward->flags == FORWARD_SESSION;
     op->level = is_session ? READ_SESSION : READ_EVENTUAL;
     *(is_session ? &op->min_index : &op->max_stale_ms) = forward->bound;
-    if (replica_is_whole(route) || is_only_copy(route)) {
+    if (replica_is_readable(route) || is_only_copy(route)) {
         local_submit(route, op);
     } else {
-        fail_stale(route, op, ROUTER_NOT_WHOLE);
+        fail_stale(route, op, ROUTER_NOT_READABLE);
     }
 }
 
 void local_on_moved(struct route *route) {
-    far_take_back(route);
+    remote_requeue_reads(route);
     LIST_EACH_SAFE(struct op, op, &route->local, link) {
-        if (op->level == READ_EVENTUAL && !route->place.is_far) {
+        if (op->level == READ_EVENTUAL && !route->location.is_remote) {
             (void)admit_eventual(route, op);
         }
     }
@@ -175,8 +175,8 @@ void local_on_moved(struct route *route) {
 }
 
 void local_finish(struct route *route, struct op *op, uint64_t index, struct result *result) {
-    if (op->level == READ_SESSION && index > route->shown) {
-        route->shown = index;
+    if (op->level == READ_SESSION && index > route->seen_index) {
+        route->seen_index = index;
     }
     op->seen_index = index;
     router_finish(route->router, op, result);
@@ -189,7 +189,7 @@ static void finish_read(struct route *route, struct op *op, struct job *job, uns
     op->job = NULL;
     if (is_too_old(route, op, now_ms)) {
         refuse_old(route, op, now_ms);
-    } else if (route->place.is_far && job->reads[i].result.kind == RESULT_ERROR &&
+    } else if (route->location.is_remote && job->reads[i].result.kind == RESULT_ERROR &&
                job->reads[i].result.code == ERROR_CORRUPT) {
         fail_stale(route, op,
                    "this replica's copy of the data is corrupt, and no healthy replica is "
@@ -224,7 +224,7 @@ static void local_done(struct job *job) {
     route->local_job = false;
     (void)shard_found_corruption(route->shard, job);
     local_note_fresh(route);
-    if (route->place.is_far && job->state.applied_index > route->floor) {
+    if (route->location.is_remote && job->state.applied_index > route->floor) {
         route->floor = job->state.applied_index;
     }
     unsigned first = spread_pauses(job);
@@ -248,11 +248,11 @@ static void local_done(struct job *job) {
 }
 
 static bool is_runnable(const struct route *route, const struct op *op) {
-    if (route->place.is_far) {
+    if (route->location.is_remote) {
         return op->level == READ_EVENTUAL; /* see is_only_copy() */
     }
     return (op->level == READ_EVENTUAL ||
-            (replica_is_whole(route) && route->floor <= shard_enqueued(route->shard))) &&
+            (replica_is_readable(route) && route->floor <= shard_enqueued(route->shard))) &&
            op->index <= shard_enqueued(route->shard) && !shard_is_bypassed(route->shard);
 }
 
@@ -280,16 +280,16 @@ static void submit_runnable(struct route *route) {
         op->job = &job->reads[i];
     }
     route->local_job = true;
-    job->is_last_resort = route->shard->is_last_resort || route->place.is_far;
+    job->is_last_resort = route->shard->is_last_resort || route->location.is_remote;
     workers_submit(route->shard->options.workers, job);
 }
 
 void local_run(struct route *route) {
-    if (!route->local_job && (!route->place.is_far || is_only_copy(route))) {
+    if (!route->local_job && (!route->location.is_remote || is_only_copy(route))) {
         submit_runnable(route);
     }
-    if (!route->local_job && route->place.is_far) {
-        far_send_reads(route);
+    if (!route->local_job && route->location.is_remote) {
+        remote_send_reads(route);
     }
 }
 
@@ -297,7 +297,7 @@ void local_run(struct route *route) {
 
 static void refuse_late(struct route *route, struct op *op) {
     char text[ERROR_MESSAGE_SIZE];
-    if (route->place.is_far) {
+    if (route->location.is_remote) {
         fail_stale(route, op,
                    "this node has no replica of the project's shard, and no sufficiently "
                    "up-to-date replica answered in time; try another node");
@@ -319,15 +319,15 @@ static void take_late(struct list_node *reads, uint64_t now_ms, struct list_node
 }
 
 void local_expire(struct route *route, uint64_t now_ms) {
-    const struct list_node *sent = list_first(&route->far_reads.sent);
+    const struct list_node *sent = list_first(&route->remote_reads.sent);
     struct list_node late;
     list_init(&late);
     if (sent != NULL && LIST_ENTRY(sent, const struct op, link)->deadline_ms <= now_ms) {
-        far_take_back(route);
+        remote_requeue_reads(route);
     }
     take_late(&route->local, now_ms, &late);
     LIST_DRAIN(struct op, op, &late, link) {
-        if (!route->place.is_far && is_runnable(route, op)) {
+        if (!route->location.is_remote && is_runnable(route, op)) {
             router_fail(route->router, op, ERROR_BUSY,
                         "this shard's state machine did not answer in time; try again");
         } else {
@@ -337,7 +337,7 @@ void local_expire(struct route *route, uint64_t now_ms) {
 }
 
 void local_close(struct route *route) {
-    far_take_back(route);
+    remote_requeue_reads(route);
     LIST_DRAIN(struct op, op, &route->local, link) {
         router_fail(route->router, op, ERROR_NOLEADER, "this node is shutting down");
     }

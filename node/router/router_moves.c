@@ -7,7 +7,7 @@
 #include "node/machine/codec/project_name.h"
 #include "node/router/router_internal.h"
 
-enum { BIRTH_MS = 2000 }; /* how long the gate waits for a new shard to become usable */
+enum { NEW_SHARD_WAIT_MS = 2000 }; /* how long the gate waits for a new shard to become usable */
 
 static struct op *op_of(struct list_node *link) {
     return LIST_ENTRY(link, struct op, link);
@@ -24,7 +24,7 @@ static unsigned owner_of(const struct router *router, const struct op *op) {
 
 /* A child starts with its parent's state at the split. A session that has seen a later state of the
  * parent may need a later state of the child too, which only the leader can guarantee. */
-static void turn_to(const struct router *router, struct op *op, unsigned shard) {
+static void retarget(const struct router *router, struct op *op, unsigned shard) {
     const struct split *split = slot_map_split(router->options.slots, shard);
     if (op->shard == shard) {
         return;
@@ -50,7 +50,7 @@ bool moves_hold(struct router *router, struct op *op) {
     if (router->options.slots->n_splits == 0) {
         return false;
     }
-    turn_to(router, op, owner_of(router, op));
+    retarget(router, op, owner_of(router, op));
     if (op->stays || !shard_set_has(&router->gated, op->shard)) {
         return false;
     }
@@ -72,7 +72,7 @@ bool moves_take(struct router *router, struct op *op, const struct result *resul
         op->command = copy;
         op->job = NULL;
     }
-    op->is_astray = true;
+    op->is_misrouted = true;
     wait_at_gate(router, op);
     port->on_split(port->data, child, index);
     return true;
@@ -81,34 +81,34 @@ bool moves_take(struct router *router, struct op *op, const struct result *resul
 /* --- the gate --------------------------------------------------------------------------------- */
 
 /* Returns the shards that have to wait for an operation on another shard's route. */
-static struct shard_set find_owed(const struct router *router) {
-    struct shard_set owed = {0};
-    LIST_EACH(const struct op, op, &router->ops, among_all) {
+static struct shard_set find_blocked(const struct router *router) {
+    struct shard_set blocked = {0};
+    LIST_EACH(const struct op, op, &router->ops, all_link) {
         unsigned owner = op->state != OP_MOVING ? owner_of(router, op) : op->shard;
         if (owner != op->shard) {
-            shard_set_add(&owed, owner);
+            shard_set_add(&blocked, owner);
         }
     }
-    return owed;
+    return blocked;
 }
 
-static bool has_a_way(const struct router *router, unsigned shard, uint64_t now_ms) {
+static bool is_usable(const struct router *router, unsigned shard, uint64_t now_ms) {
     const struct route *route = router_route(router, shard, false);
-    return now_ms >= route->born_ms + BIRTH_MS ||
-           (route->place.is_far ? route->place.leader != 0
-                                : router_replica_is_whole(router, shard));
+    return now_ms >= route->created_ms + NEW_SHARD_WAIT_MS ||
+           (route->location.is_remote ? route->location.leader != 0
+                                      : router_replica_is_readable(router, shard));
 }
 
 static void open_gates(struct router *router, uint64_t now_ms) {
     struct shard_set ready = {0};
     SHARD_SET_EACH (shard, &router->gated) {
-        if (has_a_way(router, shard, now_ms)) {
+        if (is_usable(router, shard, now_ms)) {
             shard_set_add(&ready, shard);
         }
     }
-    const struct shard_set owed = shard_set_is_empty(&ready) ? ready : find_owed(router);
+    const struct shard_set blocked = shard_set_is_empty(&ready) ? ready : find_blocked(router);
     SHARD_SET_EACH (shard, &ready) {
-        if (!shard_set_has(&owed, shard)) {
+        if (!shard_set_has(&blocked, shard)) {
             shard_set_remove(&router->gated, shard);
         }
     }
@@ -122,7 +122,7 @@ static void fail_moving(struct router *router, struct op *op) {
 
 /* A misrouted operation waits while this node still maps its project to the shard that rejected it,
  * because shard 0 has not announced the split yet. */
-void moves_go_on(struct router *router) {
+void moves_resume(struct router *router) {
     if (list_empty(&router->gate) && shard_set_is_empty(&router->gated)) {
         return;
     }
@@ -137,11 +137,12 @@ void moves_go_on(struct router *router) {
         list_remove(&op->link);
         if (now_ms >= op->deadline_ms) {
             fail_moving(router, op);
-        } else if (shard_set_has(&router->gated, owner) || (op->is_astray && owner == op->shard)) {
+        } else if (shard_set_has(&router->gated, owner) ||
+                   (op->is_misrouted && owner == op->shard)) {
             wait_at_gate(router, op);
         } else {
-            turn_to(router, op, owner);
-            router_set_out(router, op);
+            retarget(router, op, owner);
+            router_resubmit(router, op);
         }
     }
 }

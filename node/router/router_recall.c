@@ -21,12 +21,12 @@ static void send_recall(struct route *route, uint64_t to, uint8_t type,
  * operations in flight have the same term and precede the same fences. */
 static const struct op *first_decided(const struct route *route) {
     const struct list_node *first = list_first(&route->inflight);
-    if (!route->place.is_far || first == NULL) {
+    if (!route->location.is_remote || first == NULL) {
         return NULL;
     }
     const struct op *op = LIST_ENTRY(first, const struct op, link);
     bool is_fenced = op->state == OP_FORWARDED && op->fence < route->fence_passed;
-    return op->term < route->place.term || is_fenced ? op : NULL;
+    return op->term < route->location.term || is_fenced ? op : NULL;
 }
 
 bool router_is_recalling(const struct router *router, unsigned shard) {
@@ -36,12 +36,12 @@ bool router_is_recalling(const struct router *router, unsigned shard) {
 
 void recall_if_needed(struct route *route, uint64_t now_ms) {
     const struct op *op = first_decided(route);
-    if (op != NULL && route->place.leader != 0 && now_ms >= route->recall_after_ms) {
+    if (op != NULL && route->location.leader != 0 && now_ms >= route->recall_after_ms) {
         const struct forward_recall recall = {.boot = route->router->options.boot,
                                               .lowest = op->sequence,
                                               .is_scripts = route->is_scripts};
         route->recall_after_ms = now_ms + ROUTER_FENCE_MS;
-        send_recall(route, route->place.leader, PEER_MESSAGE_RECALL, &recall);
+        send_recall(route, route->location.leader, PEER_MESSAGE_RECALL, &recall);
     }
 }
 
@@ -97,7 +97,8 @@ static bool take_answer(struct route *route, const struct forward_recall *recall
         router_settle_fence(route, fence);
         router_settle_terms(route, recall->term);
     }
-    if (recall->term < route->place.term) { /* The new leader has yet to apply its first entry. */
+    if (recall->term <
+        route->location.term) { /* The new leader has yet to apply its first entry. */
         route->recall_after_ms = router_now(route->router) + ROUTER_RETRY_MS;
     }
     router_drain(router_route(route->router, route->number, false));

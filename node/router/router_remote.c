@@ -10,9 +10,9 @@ enum { SKIP_MS = 5000 /* how long a replica is avoided after a failure */ };
 
 uint64_t router_replica(const struct router *router, unsigned shard, unsigned skip) {
     const struct router_port *port = &router->options.port;
-    const struct router_place *place = &router->routes[shard].place;
-    for (unsigned i = 0; i < place->n_replicas; i++) {
-        uint64_t node = place->replicas[(skip + i) % place->n_replicas];
+    const struct router_location *location = &router->routes[shard].location;
+    for (unsigned i = 0; i < location->n_replicas; i++) {
+        uint64_t node = location->replicas[(skip + i) % location->n_replicas];
         if (port->link_epoch(port->data, node) != 0) {
             return node;
         }
@@ -26,8 +26,8 @@ static struct op *op_of(const struct list_node *link) {
 
 /* --- sending ---------------------------------------------------------------------------------- */
 
-void far_take_back(struct route *route) {
-    struct route_far_reads *reads = &route->far_reads;
+void remote_requeue_reads(struct route *route) {
+    struct route_remote_reads *reads = &route->remote_reads;
     for (struct list_node *at = reads->sent.next; at != &reads->sent; at = at->next) {
         if (op_of(at)->state == OP_ANSWERED) {
             result_free(&op_of(at)->result);
@@ -38,12 +38,12 @@ void far_take_back(struct route *route) {
     list_take(&route->local, &reads->sent);
     reads->n_answered = 0;
     reads->source = 0;
-    route->floor = route->shown > route->floor ? route->shown : route->floor;
+    route->floor = route->seen_index > route->floor ? route->seen_index : route->floor;
 }
 
 static void try_another(struct route *route, uint64_t now_ms) {
-    struct route_far_reads *reads = &route->far_reads;
-    far_take_back(route);
+    struct route_remote_reads *reads = &route->remote_reads;
+    remote_requeue_reads(route);
     reads->skip++;
     reads->skip_until_ms = now_ms + SKIP_MS;
     reads->send_after_ms = now_ms + ROUTER_RETRY_MS;
@@ -53,9 +53,9 @@ static bool send_read(struct route *route, struct op *op, uint64_t to) {
     bool is_session = op->level == READ_SESSION;
     uint64_t least = op->min_index > route->floor ? op->min_index : route->floor;
     if (op->sequence == 0) {
-        router_number(route->router, op);
+        router_assign_sequence(route->router, op);
     }
-    op->stream = ++route->far_reads.attempts;
+    op->stream = ++route->remote_reads.attempts;
     op->sent_ms = router_now(route->router);
     const struct forward forward = {.stream = op->stream,
                                     .boot = route->router->options.boot,
@@ -68,10 +68,10 @@ static bool send_read(struct route *route, struct op *op, uint64_t to) {
 }
 
 /* A forwarded read is not forwarded again, and an eventual read does not wait for a replica. */
-static void refuse_hopeless(struct route *route, bool has_replica) {
+static void refuse_unservable(struct route *route, bool has_replica) {
     LIST_EACH_SAFE(struct op, op, &route->local, link) {
         if (op->is_remote) {
-            router_fail(route->router, op, ERROR_STALE, ROUTER_NOT_WHOLE);
+            router_fail(route->router, op, ERROR_STALE, ROUTER_NOT_READABLE);
         } else if (op->level == READ_EVENTUAL && !has_replica) {
             router_fail(route->router, op, ERROR_STALE,
                         "this node has no replica of the project's shard, and cannot reach one; "
@@ -80,17 +80,17 @@ static void refuse_hopeless(struct route *route, bool has_replica) {
     }
 }
 
-void far_send_reads(struct route *route) {
-    struct route_far_reads *reads = &route->far_reads;
+void remote_send_reads(struct route *route) {
+    struct route_remote_reads *reads = &route->remote_reads;
     if (list_empty(&route->local) || router_now(route->router) < reads->send_after_ms) {
         return;
     }
     uint64_t source = router_replica(route->router, route->number, reads->skip);
     if (source != reads->source) {
-        far_take_back(route);
+        remote_requeue_reads(route);
         reads->source = source;
     }
-    refuse_hopeless(route, source != 0);
+    refuse_unservable(route, source != 0);
     struct list_node *first;
     while (source != 0 && (first = list_first(&route->local)) != NULL &&
            send_read(route, op_of(first), source)) {
@@ -100,9 +100,9 @@ void far_send_reads(struct route *route) {
 }
 
 /* The timeout doubles with each attempt, because the read itself may be slow. */
-void far_tick(struct route *route, uint64_t now_ms) {
+void remote_tick(struct route *route, uint64_t now_ms) {
     enum { DOUBLINGS = 8 };
-    struct route_far_reads *reads = &route->far_reads;
+    struct route_remote_reads *reads = &route->remote_reads;
     struct list_node *first = list_first(&reads->sent);
     reads->skip = now_ms < reads->skip_until_ms ? reads->skip : 0;
     if (first == NULL) {
@@ -123,7 +123,7 @@ static bool is_in_order_with(const struct op *op, uint64_t client) {
 
 /* Finishes the client's reads up to its first one without an answer. */
 static void finish_answered(struct route *route, uint64_t client) {
-    struct route_far_reads *reads = &route->far_reads;
+    struct route_remote_reads *reads = &route->remote_reads;
     for (struct list_node *at = reads->sent.next; at != &reads->sent && reads->n_answered > 0;) {
         struct op *op = op_of(at);
         at = at->next;
@@ -145,7 +145,7 @@ static void answer_eventual(struct route *route, struct op *op, struct forward_r
                             bool is_stale) {
     uint64_t leader = route_leader(route);
     uint64_t age_ms = reply->age_ms + (router_now(route->router) - op->sent_ms);
-    if (is_stale && op->tries++ == 0 && leader != 0 && leader != route->far_reads.source &&
+    if (is_stale && op->tries++ == 0 && leader != 0 && leader != route->remote_reads.source &&
         send_read(route, op, leader)) {
         return;
     }
@@ -154,7 +154,7 @@ static void answer_eventual(struct route *route, struct op *op, struct forward_r
     }
 }
 
-void far_on_reply(struct route *route, struct op *op, struct forward_reply *reply) {
+void remote_on_reply(struct route *route, struct op *op, struct forward_reply *reply) {
     bool is_stale = reply->result.kind == RESULT_ERROR && reply->result.code == ERROR_STALE;
     if (op->state != OP_FORWARDED || op->stream != reply->stream ||
         reply->kind == FORWARD_REPLY_REFUSED) {
@@ -169,7 +169,7 @@ void far_on_reply(struct route *route, struct op *op, struct forward_reply *repl
         op->seen_index = reply->index;
         op->result = reply->result;
         reply->result = (struct result){0};
-        route->far_reads.n_answered++;
+        route->remote_reads.n_answered++;
         finish_answered(route, op->client);
     }
 }

@@ -131,11 +131,12 @@ bool router_take_lost(struct router *router, struct command_origin *origin) {
 }
 
 bool router_has_scripts(const struct router *router, unsigned shard) {
-    return router_knows_scripts(&router->routes[shard]);
+    return route_supports_scripts(&router->routes[shard]);
 }
 
 uint64_t router_time_ms(const struct router *router, unsigned shard) {
-    return shard_time_ms(router->routes[router->routes[shard].place.is_far ? 0 : shard].shard);
+    return shard_time_ms(
+        router->routes[router->routes[shard].location.is_remote ? 0 : shard].shard);
 }
 
 uint64_t router_committed(const struct router *router, unsigned shard) {

@@ -217,7 +217,7 @@ void router_on_shard(struct router *router, unsigned shard, const struct shard_e
         on_role(route, event->lead_was_lost);
         on_role(router_route(router, shard, true), event->lead_was_lost);
         return;
-    case SHARD_READS_MOVED:
+    case SHARD_READS_ADVANCED:
         lead_run_reads(route);
         local_run(route);
         return;
@@ -226,14 +226,15 @@ void router_on_shard(struct router *router, unsigned shard, const struct shard_e
 
 /* --- remote shards ---------------------------------------------------------------------------- */
 
-static void locate(struct route *route, const struct router_place *place) {
-    struct router_place before = route->place;
-    route->place = *place;
-    route->place.commit = before.commit > place->commit ? before.commit : place->commit;
-    if (before.is_far != place->is_far) {
+static void locate(struct route *route, const struct router_location *location) {
+    struct router_location before = route->location;
+    route->location = *location;
+    route->location.commit = before.commit > location->commit ? before.commit : location->commit;
+    if (before.is_remote != location->is_remote) {
         router_settle_terms(route, route->applied.term);
         local_on_moved(route);
-    } else if (!place->is_far || (before.leader == place->leader && before.term == place->term)) {
+    } else if (!location->is_remote ||
+               (before.leader == location->leader && before.term == location->term)) {
         return;
     }
     route->recall_after_ms = 0;
@@ -241,21 +242,21 @@ static void locate(struct route *route, const struct router_place *place) {
     recall_if_needed(route, router_now(route->router));
 }
 
-void router_locate(struct router *router, unsigned shard, const struct router_place *place) {
-    if (!place->is_far) {
+void router_locate(struct router *router, unsigned shard, const struct router_location *location) {
+    if (!location->is_remote) {
         shard_set_add(&router->ticking, shard);
     }
-    locate(router_route(router, shard, false), place);
-    locate(router_route(router, shard, true), place);
+    locate(router_route(router, shard, false), location);
+    locate(router_route(router, shard, true), location);
 }
 
-void router_on_vacated(struct router *router, unsigned shard) {
+void router_on_replica_removed(struct router *router, unsigned shard) {
     struct route *route = router_route(router, shard, false);
     route->applied = (struct log_position){0};
     router_route(router, shard, true)->applied = route->applied;
     route->fresh_ms = 0;
     route->fresh_time_ms = 0;
-    route->mark.at_ms = 0;
+    route->pending_contact.at_ms = 0;
     outcomes_restart(router->outcomes, shard, route->applied);
 }
 
@@ -307,8 +308,8 @@ void router_on_link(struct router *router, uint64_t node, bool up) {
     for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
         struct route *route = router_route(router, i / 2, i % 2 != 0);
         struct list_node taken;
-        if (route->far_reads.source == node && !up) {
-            far_take_back(route);
+        if (route->remote_reads.source == node && !up) {
+            remote_requeue_reads(route);
             local_run(route);
         }
         if (route_leader(route) != node) {
@@ -349,9 +350,10 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
         return;
     }
     struct route *route = router_route_of(router, op);
-    route->place.commit = reply->index > route->place.commit ? reply->index : route->place.commit;
+    route->location.commit =
+        reply->index > route->location.commit ? reply->index : route->location.commit;
     if (!op->is_write && op->level != READ_LINEARIZABLE) {
-        far_on_reply(route, op, reply);
+        remote_on_reply(route, op, reply);
         return;
     }
     bool is_result = reply->kind == FORWARD_REPLY_RESULT || reply->kind == FORWARD_REPLY_BULK;
@@ -397,12 +399,12 @@ bool router_receive(struct router *router, uint64_t from, const struct peer_mess
         return recall_receive(router, from, message);
     }
     struct forward_reply reply;
-    bool sound = message->type == PEER_MESSAGE_REPLY && forward_reply_decode(message, &reply);
-    if (sound) {
+    bool is_valid = message->type == PEER_MESSAGE_REPLY && forward_reply_decode(message, &reply);
+    if (is_valid) {
         receive_reply(router, message->group, &reply);
     }
     if (message->type == PEER_MESSAGE_REPLY) {
         result_free(&reply.result);
     }
-    return sound;
+    return is_valid;
 }

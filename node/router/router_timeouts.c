@@ -35,7 +35,7 @@ static void expire_list(struct route *route, struct list_node *list, uint64_t no
 static void expire_waiting(struct route *route, uint64_t now_ms) {
     struct list_node late;
     list_init(&late);
-    turns_take_late(&route->turns, now_ms, &late);
+    fair_queue_take_expired(&route->queue, now_ms, &late);
     fail_late(route, &late);
 }
 
@@ -60,12 +60,12 @@ void router_expire(struct route *route, uint64_t now_ms) {
     local_expire(route, now_ms);
     lead_expire_executing(route, now_ms);
     uint64_t at_ms = now_ms + route->router->options.request_timeout_ms;
-    at_ms = turns_deadline(&route->turns, at_ms);
+    at_ms = fair_queue_deadline(&route->queue, at_ms);
     at_ms = earliest_deadline(&route->parked, at_ms);
     at_ms = earliest_deadline(&route->inflight, at_ms);
     at_ms = earliest_deadline(&route->reading, at_ms);
     at_ms = earliest_deadline(&route->deferred.reads, at_ms);
     at_ms = earliest_deadline(&route->local, at_ms);
-    at_ms = earliest_deadline(&route->far_reads.sent, at_ms);
+    at_ms = earliest_deadline(&route->remote_reads.sent, at_ms);
     route->expire_at_ms = earliest_deadline(&route->executing, at_ms);
 }

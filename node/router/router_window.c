@@ -81,7 +81,8 @@ void router_weigh(const struct route *route, struct op *op) {
     ASSERT(!op->in_window);
     const struct route_costs *costs = &route->costs;
     /* Without a local replica, nothing would correct an old estimate. */
-    unsigned at = op->is_write && !route->place.is_far ? find_cost(costs, op->project) : costs->n;
+    unsigned at =
+        op->is_write && !route->location.is_remote ? find_cost(costs, op->project) : costs->n;
     bool is_costly = at < costs->n && costs->items[at].extra_bytes >= COSTLY_BYTES &&
                      command_includes(buffer_slice(&op->command), TRAIT_COPIES);
     op->extra_bytes = is_costly ? costs->items[at].extra_bytes : 0;
@@ -90,7 +91,7 @@ void router_weigh(const struct route *route, struct op *op) {
 /* Even the only active project has a limit, because the next project's first write has to wait for
  * everything that is in flight. */
 static bool fits_alone(const struct route *route, const struct op *op) {
-    uint64_t bytes = route->window_bytes - (uint64_t)route->window_ops * TURNS_OP_BYTES;
+    uint64_t bytes = route->window_bytes - (uint64_t)route->window_ops * FAIR_QUEUE_OP_BYTES;
     uint64_t most =
         THRESHOLD(ROUTER_WINDOW_ALONE_BYTES) / (op->extra_bytes > 0 ? COPY_DISCOUNT : 1);
     return route->window_ops < ROUTER_WINDOW_ALONE_OPS &&
@@ -100,10 +101,10 @@ static bool fits_alone(const struct route *route, const struct op *op) {
 /* Shards share the log, the links, the workers and the CPU, and the projects of a shard also share
  * its entries. A backlog in any of these delays all clients, so excess writes wait in the router.
  * Two writes are always admitted, so that a write larger than the window can proceed. */
-bool router_window_takes(const struct route *route, const struct op *op) {
+bool router_window_admits(const struct route *route, const struct op *op) {
     const struct router *router = route->router;
     if (!op->is_write || route->window_ops < ROUTER_WINDOW_OPS ||
-        route->window_bytes + turns_weight(op) <= router->options.window_bytes) {
+        route->window_bytes + fair_queue_weight(op) <= router->options.window_bytes) {
         return true;
     }
     uint64_t now_ms = router_now(router);
@@ -114,15 +115,15 @@ bool router_window_takes(const struct route *route, const struct op *op) {
 void router_enter_window(struct route *route, struct op *op) {
     ASSERT(op->is_write && !op->in_window);
     op->in_window = true;
-    route->window_bytes += turns_weight(op);
+    route->window_bytes += fair_queue_weight(op);
     route->window_ops++;
 }
 
 void router_leave_window(struct route *route, struct op *op) {
     if (op->in_window) {
-        ASSERT(route->window_ops > 0 && route->window_bytes >= turns_weight(op));
+        ASSERT(route->window_ops > 0 && route->window_bytes >= fair_queue_weight(op));
         op->in_window = false;
-        route->window_bytes -= turns_weight(op);
+        route->window_bytes -= fair_queue_weight(op);
         route->window_ops--;
     }
 }

@@ -113,7 +113,7 @@ static uint64_t settle(struct server *server, uint64_t now_ms) {
         workers_flush(shards_workers(server->shards), round++ < ROUNDS_HERE);
         take_shard_events(server);
         census_hand_out(server->census);
-        router_hand_out(server->router);
+        router_deliver_results(server->router);
         scripts_run(server->scripts);
         if (server->local.is_started) {
             flush_ms = router_flush(server->router, now_ms);
@@ -130,7 +130,7 @@ static void on_wake(uv_timer_t *timer) {
 
 static void follow_credentials(struct server *server) {
     const struct machine_state *state = &shards_get(server->shards, 0)->state;
-    if (!server->local.is_closing && router_replica_is_whole(server->router, 0)) {
+    if (!server->local.is_closing && router_replica_is_readable(server->router, 0)) {
         keyring_follow(server->sessions.keyring, state->applied_index, state->credentials);
     }
 }

@@ -20,7 +20,7 @@ static void check_disk(struct server *server) {
     disk_measure(server->disk, space);
     bool is_tight = disk_usage(server->disk)->is_tight;
     for (unsigned i = 0; i < shards_count(server->shards); i++) {
-        shard_set_short_of_room(shards_get(server->shards, i), is_tight);
+        shard_set_disk_low(shards_get(server->shards, i), is_tight);
     }
     log_set_short_of_room(shards_log(server->shards), is_tight);
 }

@@ -81,8 +81,8 @@ static enum error_code archive(void *data, const struct archive_request *request
     return archive_command(((struct server *)data)->archive, request, out, version, error);
 }
 
-static enum error_code order_level(void *data, const struct level_request *request,
-                                   struct buffer *out, int version, struct error *error) {
+static enum error_code change_level(void *data, const struct level_request *request,
+                                    struct buffer *out, int version, struct error *error) {
     return upgrade_command(((struct server *)data)->upgrade, request, out, version, error);
 }
 
@@ -101,11 +101,11 @@ static void write_history(void *data, const struct history_question *question, s
     recorder_query(((struct server *)data)->recorder, question, out, version);
 }
 
-static bool replica_is_whole(void *data, unsigned shard) {
+static bool replica_is_readable(void *data, unsigned shard) {
     return relay_is_serving(((struct server *)data)->relay, shard);
 }
 
-static bool feed_is_far(void *data, unsigned shard) {
+static bool feed_is_remote(void *data, unsigned shard) {
     return relay_must_wait(((struct server *)data)->relay, shard);
 }
 
@@ -144,14 +144,14 @@ struct session_port server_session_port(struct server *server) {
                                  .change_cluster = change_cluster,
                                  .backup = backup,
                                  .archive = archive,
-                                 .order_level = order_level,
+                                 .change_level = change_level,
                                  .recover = recover,
                                  .write_health = server_write_health,
                                  .write_history = write_history,
                                  .write_plan = write_plan,
                                  .feed = server->feed,
-                                 .replica_is_whole = replica_is_whole,
-                                 .feed_is_far = feed_is_far,
+                                 .replica_is_readable = replica_is_readable,
+                                 .feed_is_remote = feed_is_remote,
                                  .memory = memory,
                                  .on_slow = on_slow,
                                  .on_login_refused = on_login_refused,

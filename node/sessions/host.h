@@ -65,9 +65,9 @@ struct backup_request {
         BACKUP_STATE,
         BACKUP_READ,
         BACKUP_END,
-        BACKUP_PROVED,
+        BACKUP_VERIFIED,
         BACKUP_PLAN,
-        BACKUP_TROUBLE,
+        BACKUP_FAILURE,
         BACKUP_FORGET
     } kind;
     unsigned shard;  /* BEGIN, FILES */
@@ -192,8 +192,8 @@ struct session_port {
                               int version, struct error *error);
     enum error_code (*archive)(void *data, const struct archive_request *request,
                                struct buffer *out, int version, struct error *error);
-    enum error_code (*order_level)(void *data, const struct level_request *request,
-                                   struct buffer *out, int version, struct error *error);
+    enum error_code (*change_level)(void *data, const struct level_request *request,
+                                    struct buffer *out, int version, struct error *error);
     enum error_code (*recover)(void *data, const struct recover_request *request,
                                struct buffer *out, int version, struct error *error);
     /* These append the RESP replies to CLUSTER HEALTH, PLAN and HISTORY. */
@@ -205,10 +205,10 @@ struct session_port {
     /* The change feed, or NULL. It must outlive the sessions. */
     struct feed *feed;
     /* See router_replica_is_readable(). If this is NULL, every replica is readable. */
-    bool (*replica_is_whole)(void *data, unsigned shard);
+    bool (*replica_is_readable)(void *data, unsigned shard);
     /* Whether the shard's feed must first be fetched from another node (see op.needs_feed). May be
      * NULL. */
-    bool (*feed_is_far)(void *data, unsigned shard);
+    bool (*feed_is_remote)(void *data, unsigned shard);
     /* The clock of now_ms in microseconds. Required only with session_host.requests. */
     uint64_t (*now_us)(void *data);
     /* Slices are valid during the call. */

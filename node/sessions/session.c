@@ -74,11 +74,11 @@ const struct slot_map *session_slots(const struct session *session) {
 
 /* A client that is unaware of splits treats an initial shard and its descendants as one shard, and
  * expects session consistency across all of them. */
-static bool has_seen_kin(const struct session *session, unsigned shard) {
+static bool has_seen_related_shard(const struct session *session, unsigned shard) {
     const struct slot_map *slots = session_slots(session);
-    unsigned founder = slot_map_founder(slots, shard);
+    unsigned ancestor = slot_map_founder(slots, shard);
     for (unsigned i = 0; i < session->n_seen && slots->n_splits > 0; i++) {
-        if (session->seen[i] != 0 && slot_map_founder(slots, i) == founder) {
+        if (session->seen[i] != 0 && slot_map_founder(slots, i) == ancestor) {
             return true;
         }
     }
@@ -87,7 +87,7 @@ static bool has_seen_kin(const struct session *session, unsigned shard) {
 
 uint64_t session_seen(const struct session *session, unsigned shard) {
     uint64_t seen = shard < session->n_seen ? session->seen[shard] : 0;
-    return seen == 0 && has_seen_kin(session, shard) ? SESSION_SEEN_UNKNOWN : seen;
+    return seen == 0 && has_seen_related_shard(session, shard) ? SESSION_SEEN_UNKNOWN : seen;
 }
 
 void session_note_seen(struct session *session, unsigned shard, uint64_t index, bool is_newest) {

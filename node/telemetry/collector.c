@@ -138,7 +138,7 @@ static bool is_excluded(const struct collector *collector, unsigned shard,
 }
 
 static bool is_young(const struct status_shard *shard, uint64_t now_ms) {
-    return shard->born_ms != 0 && now_ms < shard->born_ms + STATUS_YOUNG_MS;
+    return shard->created_ms != 0 && now_ms < shard->created_ms + STATUS_NEW_SHARD_MS;
 }
 
 static enum status_role role_of(enum group_role role, bool votes, bool is_reader) {
@@ -212,7 +212,7 @@ static void gather_shard(struct collector *collector, unsigned i, uint64_t now_m
     const struct group *group = shards_group(collector->shards, i);
     const struct shard *shard = shards_get(collector->shards, i);
     uint64_t fresh_ms = router_fresh_ms(collector->router, i);
-    uint64_t begun_ms = to->born_ms != 0 ? to->born_ms : collector->local->started_ms;
+    uint64_t begun_ms = to->created_ms != 0 ? to->created_ms : collector->local->started_ms;
     uint64_t since_ms = fresh_ms > 0 ? fresh_ms : begun_ms;
     to->leader = group_leadership(group, now_ms).leader;
     to->successor = group_successor(group, now_ms);
@@ -249,9 +249,9 @@ static void gather_shard(struct collector *collector, unsigned i, uint64_t now_m
 
 static void gather_shards(struct collector *collector, struct status *to, uint64_t now_ms) {
     for (unsigned i = to->n_shards; i < shards_count(collector->shards); i++) {
-        to->shards[i].born_ms = i >= shards_slots(collector->shards)->n_founded
-                                    ? splitter_split_ms(collector->splitter, i)
-                                    : 0;
+        to->shards[i].created_ms = i >= shards_slots(collector->shards)->n_founded
+                                       ? splitter_split_ms(collector->splitter, i)
+                                       : 0;
     }
     to->n_shards = shards_count(collector->shards);
     to->shards_young = 0;
@@ -273,8 +273,8 @@ static uint64_t split_known_ms(const struct collector *collector, unsigned child
     if (child >= shards_count(collector->shards)) {
         return now_ms; /* the next tick notes it */
     }
-    uint64_t born_ms = collector->status.shards[child].born_ms;
-    return born_ms != 0 ? born_ms : collector->local->started_ms;
+    uint64_t created_ms = collector->status.shards[child].created_ms;
+    return created_ms != 0 ? created_ms : collector->local->started_ms;
 }
 
 static void gather_splits(const struct collector *collector, struct status *to, uint64_t now_ms) {
@@ -336,7 +336,7 @@ static void gather_phase(const struct collector *collector, struct status *to) {
     bool lacks_something = !collector->local->is_started;
     to->is_stopping = collector->local->is_stopping;
     to->is_joining = !collector->local->is_started;
-    to->is_unadded =
+    to->is_not_member =
         collector->local->is_started && !shard_is_halted(shards_get(collector->shards, 0)) &&
         member_presence(shards_group(collector->shards, 0), collector->local->id) == ABSENT;
     for (unsigned i = 0; i < to->n_shards; i++) {

@@ -2,18 +2,18 @@
 
 #include <string.h>
 
-const struct health_question health_now = {.lag_max = 10000};
-const struct health_question health_to_spare = {.lag_max = 1000, .is_about_members = true};
+const struct health_criteria health_for_status = {.lag_max = 10000};
+const struct health_criteria health_for_maintenance = {.lag_max = 1000, .is_for_maintenance = true};
 
 const char *health_name(enum health health) {
     static const char *const names[] = {"good", "degraded", "down"};
     return names[health];
 }
 
-struct judging {
+struct evaluation {
     const struct cluster_info *cluster;
-    const struct health_question *question;
-    health_tell tell;
+    const struct health_criteria *criteria;
+    health_problem_cb on_problem;
     void *data;
     unsigned replicas; /* 0 if every node has every shard */
     enum health health;
@@ -23,32 +23,33 @@ struct judging {
     bool is_blamed[INFO_NODES]; /* the nodes that are down, by position */
     bool is_full;               /* full disks */
     /* The current check concerns a read replica, which does not affect the cluster's health. */
-    bool is_of_reader;
+    bool is_of_read_replica;
 };
 
-static void report(struct judging *judging, enum health health, const struct reason *reason) {
-    health = judging->is_of_reader ? HEALTH_GOOD : health;
-    judging->health = health > judging->health ? health : judging->health;
-    if (judging->tell != NULL) {
+static void report(struct evaluation *evaluation, enum health health, const struct reason *reason) {
+    health = evaluation->is_of_read_replica ? HEALTH_GOOD : health;
+    evaluation->health = health > evaluation->health ? health : evaluation->health;
+    if (evaluation->on_problem != NULL) {
         char text[2 * INFO_REASON];
         bool has_cause = reason_table[reason->cause].advice != NULL;
         const struct reason_info *info = &reason_table[has_cause ? reason->cause : reason->code];
         const struct health_problem problem = {.health = health,
-                                               .is_critical =
-                                                   info->is_critical && !judging->is_of_reader,
+                                               .is_critical = info->is_critical &&
+                                                              !evaluation->is_of_read_replica,
                                                .reason = reason,
                                                .text = text,
                                                .advice = info->advice};
         reason_format(reason, false, text, sizeof text);
-        judging->tell(judging->data, &problem);
+        evaluation->on_problem(evaluation->data, &problem);
     }
 }
-#define FOUND(judging, health, ...) report(judging, health, &(struct reason){.code = __VA_ARGS__})
+#define REPORT(evaluation, health, ...)                                                            \
+    report(evaluation, health, &(struct reason){.code = __VA_ARGS__})
 
 /* Whether the node is a member of any shard. A node counts as one if no report lists the members,
  * or, with placement, those of shard 0, which is the only shard that has them all. */
 static bool is_member(const struct cluster_info *cluster, uint64_t id) {
-    bool is_told = false;
+    bool is_reported = false;
     if (cluster_replicas(cluster) > 0 && !cluster_knows_members(cluster, 0)) {
         return true;
     }
@@ -56,9 +57,9 @@ static bool is_member(const struct cluster_info *cluster, uint64_t id) {
         if (cluster_known_member(cluster, i, id) != NULL) {
             return true;
         }
-        is_told = is_told || cluster_knows_members(cluster, i);
+        is_reported = is_reported || cluster_knows_members(cluster, i);
     }
-    return !is_told;
+    return !is_reported;
 }
 
 /* A refusal by a node without data says nothing about the other side. */
@@ -103,8 +104,8 @@ static bool may_vote_in(const struct cluster_info *cluster, const struct numbers
 }
 
 /* Reports all shards without a leader as one problem, with the voters whose absence caused it. */
-static void judge_leaders(struct judging *judging, const bool *votes) {
-    const struct cluster_info *cluster = judging->cluster;
+static void check_leaders(struct evaluation *evaluation, const bool *votes) {
+    const struct cluster_info *cluster = evaluation->cluster;
     struct numbers shards = {0};
     struct numbers down = {0};
     const char *reason = "";
@@ -120,31 +121,31 @@ static void judge_leaders(struct judging *judging, const bool *votes) {
         bool is_down = !is_running(cluster, node);
         if (votes[i] && (is_down || is_refused(cluster, node->id)) &&
             may_vote_in(cluster, &shards, node->id)) {
-            judging->is_blamed[i] = true;
+            evaluation->is_blamed[i] = true;
             code = is_down ? code : REASON_QUORUM_REFUSED;
             reason = down.n == 0 ? node->reason : reason;
             down.list[down.n++] = node->id;
         }
     }
     if (shards.n > 0) {
-        FOUND(judging, HEALTH_DOWN, down.n > 0 ? code : REASON_SHARDS_LEADERLESS,
-              .shards = {shards.list, shards.n, shards.n == cluster->n_shards},
-              .nodes = ids_of(&down), .detail = reason);
-        judging->is_leaderless = true;
+        REPORT(evaluation, HEALTH_DOWN, down.n > 0 ? code : REASON_SHARDS_LEADERLESS,
+               .shards = {shards.list, shards.n, shards.n == cluster->n_shards},
+               .nodes = ids_of(&down), .detail = reason);
+        evaluation->is_leaderless = true;
     }
 }
 
 /* Requests only pause during a leader change, but it is the wrong moment to stop a node. */
-static void judge_leader_changes(struct judging *judging) {
+static void check_leader_changes(struct evaluation *evaluation) {
     struct numbers shards = {0};
-    for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
-        if (cluster_is_changing_leader(judging->cluster, i)) {
+    for (unsigned i = 0; i < evaluation->cluster->n_shards; i++) {
+        if (cluster_is_changing_leader(evaluation->cluster, i)) {
             shards.list[shards.n++] = i;
         }
     }
     if (shards.n > 0) {
-        FOUND(judging, judging->question->is_about_members ? HEALTH_DEGRADED : HEALTH_GOOD,
-              REASON_LEADER_TRANSFER, .shards = ids_of(&shards));
+        REPORT(evaluation, evaluation->criteria->is_for_maintenance ? HEALTH_DEGRADED : HEALTH_GOOD,
+               REASON_LEADER_TRANSFER, .shards = ids_of(&shards));
     }
 }
 
@@ -180,9 +181,9 @@ static bool is_unwritable(const struct cluster_info *cluster, unsigned shard, co
     return is_blocked;
 }
 
-/* With placement, a full node may block no shard, so judge_node() still reports it. */
-static void judge_disks(struct judging *judging) {
-    const struct cluster_info *cluster = judging->cluster;
+/* With placement, a full node may block no shard, so check_node() still reports it. */
+static void check_disks(struct evaluation *evaluation) {
+    const struct cluster_info *cluster = evaluation->cluster;
     bool is_cause[INFO_NODES] = {false};
     struct numbers shards = {0};
     struct numbers full = {0};
@@ -202,9 +203,9 @@ static void judge_disks(struct judging *judging) {
         }
     }
     if (shards.n > 0) {
-        judging->is_full = judging->replicas == 0;
-        FOUND(judging, HEALTH_DEGRADED, REASON_SHARDS_READ_ONLY, .nodes = ids_of(&full),
-              .shards = {shards.list, shards.n, shards.n == cluster->n_shards});
+        evaluation->is_full = evaluation->replicas == 0;
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_SHARDS_READ_ONLY, .nodes = ids_of(&full),
+               .shards = {shards.list, shards.n, shards.n == cluster->n_shards});
     }
 }
 
@@ -216,10 +217,10 @@ static bool is_linked(const struct node_info *from, uint64_t to) {
 }
 
 /* Whether another problem already covers the first reason why the node is not ready. */
-static bool is_told_already(const struct judging *judging, const struct node_info *node) {
-    return (judging->is_full && is_full(node)) ||
+static bool is_already_reported(const struct evaluation *evaluation, const struct node_info *node) {
+    return (evaluation->is_full && is_full(node)) ||
            node->unready_code == REASON_REPLICA_QUARANTINED ||
-           (judging->is_leaderless && node->unready_code == REASON_NO_LEADER);
+           (evaluation->is_leaderless && node->unready_code == REASON_NO_LEADER);
 }
 
 const char *cluster_node_state(const struct cluster_info *cluster, const struct node_info *node) {
@@ -229,45 +230,46 @@ const char *cluster_node_state(const struct cluster_info *cluster, const struct 
     return is_running(cluster, node) ? "unresponsive" : "down";
 }
 
-static void judge_node(struct judging *judging, const struct node_info *node) {
+static void check_node(struct evaluation *evaluation, const struct node_info *node) {
     if (!node->is_up) {
-        bool is_connected = is_running(judging->cluster, node);
-        if (!judging->is_blamed[node - judging->cluster->nodes] || is_connected) {
-            FOUND(judging, HEALTH_DEGRADED,
-                  is_connected ? REASON_NODE_UNRESPONSIVE : REASON_NODE_DOWN, .node = node->id,
-                  .nodes = {&node->id, 1, false}, .detail = node->reason,
-                  .is_of_read_replica = judging->is_of_reader);
+        bool is_connected = is_running(evaluation->cluster, node);
+        if (!evaluation->is_blamed[node - evaluation->cluster->nodes] || is_connected) {
+            REPORT(evaluation, HEALTH_DEGRADED,
+                   is_connected ? REASON_NODE_UNRESPONSIVE : REASON_NODE_DOWN, .node = node->id,
+                   .nodes = {&node->id, 1, false}, .detail = node->reason,
+                   .is_of_read_replica = evaluation->is_of_read_replica);
         }
         return;
     }
-    if (!node->is_ready && !is_told_already(judging, node)) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_NODE_NOT_READY, .node = node->id,
-              .cause = node->unready_code, .detail = node->unready,
-              .n_more = node->n_unready > 0 ? node->n_unready - 1 : 0,
-              .is_of_read_replica = judging->is_of_reader);
+    if (!node->is_ready && !is_already_reported(evaluation, node)) {
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_NODE_NOT_READY, .node = node->id,
+               .cause = node->unready_code, .detail = node->unready,
+               .n_more = node->n_unready > 0 ? node->n_unready - 1 : 0,
+               .is_of_read_replica = evaluation->is_of_read_replica);
     }
     if (node->order[0] != '\0') {
         /* With replica placement, drains and removals can take hours, but do not reduce
          * redundancy. */
-        bool moves = judging->replicas > 0 && node->order_empties_node;
-        FOUND(judging, moves ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_MEMBERSHIP_CHANGE,
-              .node = node->id, .detail = node->order);
+        bool moves = evaluation->replicas > 0 && node->order_empties_node;
+        REPORT(evaluation, moves ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_MEMBERSHIP_CHANGE,
+               .node = node->id, .detail = node->order);
     }
 }
 
-static void judge_drain(struct judging *judging, uint64_t id) {
+static void check_drain(struct evaluation *evaluation, uint64_t id) {
     struct numbers shards = {0};
-    if (!cluster_is_draining(judging->cluster, id)) {
+    if (!cluster_is_draining(evaluation->cluster, id)) {
         return;
     }
-    for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
-        const struct member_info *member = cluster_known_member(judging->cluster, i, id);
+    for (unsigned i = 0; i < evaluation->cluster->n_shards; i++) {
+        const struct member_info *member = cluster_known_member(evaluation->cluster, i, id);
         if (member != NULL && member->votes) {
             shards.list[shards.n++] = i;
         }
     }
     if (shards.n > 0) {
-        FOUND(judging, HEALTH_GOOD, REASON_NODE_DRAINING, .node = id, .shards = ids_of(&shards));
+        REPORT(evaluation, HEALTH_GOOD, REASON_NODE_DRAINING, .node = id,
+               .shards = ids_of(&shards));
     }
 }
 
@@ -283,33 +285,34 @@ static const char *refusal(const struct node_info *node, const struct node_info 
     return theirs != NULL && theirs->refused_by[0] != '\0' ? theirs->refused_by : NULL;
 }
 
-static bool judge_refusal(struct judging *judging, const struct node_info *node,
+static bool check_refusal(struct evaluation *evaluation, const struct node_info *node,
                           const struct node_info *other) {
     const char *reason = refusal(node, other);
     if (reason == NULL) {
         return false;
     }
-    bool is_same = judging->refusal != NULL && strcmp(judging->refusal, reason) == 0;
-    FOUND(judging, HEALTH_DEGRADED, REASON_PEER_REFUSED, .node = node->id, .peer = other->id,
-          .cause = reason_of(reason), .detail = is_same ? "same reason" : reason);
-    judging->refusal = reason;
+    bool is_same = evaluation->refusal != NULL && strcmp(evaluation->refusal, reason) == 0;
+    REPORT(evaluation, HEALTH_DEGRADED, REASON_PEER_REFUSED, .node = node->id, .peer = other->id,
+           .cause = reason_of(reason), .detail = is_same ? "same reason" : reason);
+    evaluation->refusal = reason;
     return true;
 }
 
-static void judge_pair(struct judging *judging, const struct node_info *a,
+static void check_pair(struct evaluation *evaluation, const struct node_info *a,
                        const struct node_info *b) {
-    bool refused = judge_refusal(judging, a, b);
-    refused = judge_refusal(judging, b, a) || refused;
+    bool refused = check_refusal(evaluation, a, b);
+    refused = check_refusal(evaluation, b, a) || refused;
     if (refused || !a->is_up || !b->is_up) {
         return;
     }
     bool there = is_linked(a, b->id);
     bool back = is_linked(b, a->id);
     if (!there && !back) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_PEERS_DISCONNECTED, .node = a->id, .peer = b->id);
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_PEERS_DISCONNECTED, .node = a->id,
+               .peer = b->id);
     } else if (!there || !back) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_PEER_UNREACHABLE, .node = there ? b->id : a->id,
-              .peer = there ? a->id : b->id);
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_PEER_UNREACHABLE, .node = there ? b->id : a->id,
+               .peer = there ? a->id : b->id);
     }
 }
 
@@ -330,18 +333,18 @@ static bool has_members_of_root(const struct cluster_info *cluster, unsigned sha
 }
 
 /* The list of nodes comes from one node's configuration, which may omit a member. */
-static void judge_unlisted(struct judging *judging) {
-    const struct node_info *root = cluster_leader(judging->cluster, 0);
+static void check_unlisted(struct evaluation *evaluation) {
+    const struct node_info *root = cluster_leader(evaluation->cluster, 0);
     for (unsigned i = 0; root != NULL && i < node_info_shard(root, 0)->n_members; i++) {
         uint64_t id = node_info_shard(root, 0)->members[i].id;
-        if (cluster_find_node(judging->cluster, id) == NULL) {
-            FOUND(judging, HEALTH_DEGRADED, REASON_NODE_NOT_CONFIGURED, .node = id);
+        if (cluster_find_node(evaluation->cluster, id) == NULL) {
+            REPORT(evaluation, HEALTH_DEGRADED, REASON_NODE_NOT_CONFIGURED, .node = id);
         }
     }
 }
 
-static void judge_equal_shards(struct judging *judging) {
-    const struct cluster_info *cluster = judging->cluster;
+static void check_equal_shards(struct evaluation *evaluation) {
+    const struct cluster_info *cluster = evaluation->cluster;
     struct numbers changing = {0};
     struct numbers odd = {0};
     for (unsigned i = 0; i < cluster->n_shards; i++) {
@@ -355,28 +358,28 @@ static void judge_equal_shards(struct judging *judging) {
         }
     }
     if (changing.n > 0) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_MEMBERS_CHANGING, .shards = ids_of(&changing));
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_MEMBERS_CHANGING, .shards = ids_of(&changing));
     }
     if (odd.n > 0) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_MEMBERS_DIFFER, .shards = ids_of(&odd));
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_MEMBERS_DIFFER, .shards = ids_of(&odd));
     }
 }
 
 /* Returns `replicas`, limited to the number of nodes that can vote. */
-static unsigned voters_wanted(const struct judging *judging) {
-    const struct node_info *root = cluster_leader(judging->cluster, 0);
+static unsigned voters_wanted(const struct evaluation *evaluation) {
+    const struct node_info *root = cluster_leader(evaluation->cluster, 0);
     unsigned n = 0;
     for (unsigned i = 0; root != NULL && i < node_info_shard(root, 0)->n_members; i++) {
         const struct member_info *member = &node_info_shard(root, 0)->members[i];
         n += member->votes || member->is_standby || member->is_copy;
     }
-    return n > 0 && n < judging->replicas ? n : judging->replicas;
+    return n > 0 && n < evaluation->replicas ? n : evaluation->replicas;
 }
 
 /* A move is not a fault, because the new replica is promoted before the old one leaves. Returns the
  * number of voters. A moving shard that is not reported individually is added to `moving`. */
-static unsigned judge_move(struct judging *judging, unsigned number, const struct shard_info *shard,
-                           struct numbers *moving) {
+static unsigned check_move(struct evaluation *evaluation, unsigned number,
+                           const struct shard_info *shard, struct numbers *moving) {
     struct numbers to;
     to.n = 0;
     unsigned n_voters = 0;
@@ -386,77 +389,77 @@ static unsigned judge_move(struct judging *judging, unsigned number, const struc
             to.list[to.n++] = shard->members[i].id;
         }
     }
-    if (to.n > 0 && judging->cluster->n_shards <= LIMIT_FEW_SHARDS) {
-        FOUND(judging, HEALTH_GOOD, REASON_SHARD_MOVING, .shard = number, .nodes = ids_of(&to));
-    } else if (to.n > 0 || shard->is_changing || n_voters > judging->replicas) {
+    if (to.n > 0 && evaluation->cluster->n_shards <= LIMIT_FEW_SHARDS) {
+        REPORT(evaluation, HEALTH_GOOD, REASON_SHARD_MOVING, .shard = number, .nodes = ids_of(&to));
+    } else if (to.n > 0 || shard->is_changing || n_voters > evaluation->replicas) {
         moving->list[moving->n++] = number;
     }
     return n_voters;
 }
 
-static void judge_placed_shards(struct judging *judging) {
-    unsigned wanted = voters_wanted(judging);
+static void check_placed_shards(struct evaluation *evaluation) {
+    unsigned wanted = voters_wanted(evaluation);
     struct numbers lacking = {0};
     struct numbers moving = {0};
-    for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
-        const struct node_info *leader = cluster_leader(judging->cluster, i);
+    for (unsigned i = 0; i < evaluation->cluster->n_shards; i++) {
+        const struct node_info *leader = cluster_leader(evaluation->cluster, i);
         if (leader != NULL && node_info_shard(leader, i)->n_members > 0 &&
-            judge_move(judging, i, node_info_shard(leader, i), &moving) < wanted) {
+            check_move(evaluation, i, node_info_shard(leader, i), &moving) < wanted) {
             lacking.list[lacking.n++] = i;
         }
     }
     if (moving.n > 0) {
-        FOUND(judging, HEALTH_GOOD, REASON_SHARDS_MOVING, .shards = ids_of(&moving));
+        REPORT(evaluation, HEALTH_GOOD, REASON_SHARDS_MOVING, .shards = ids_of(&moving));
     }
     if (lacking.n > 0) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_UNDER_REPLICATED, .shards = ids_of(&lacking),
-              .limit = wanted);
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_UNDER_REPLICATED, .shards = ids_of(&lacking),
+               .limit = wanted);
     }
 }
 
-static void judge_shards(struct judging *judging) {
-    if (judging->replicas > 0) {
-        judge_placed_shards(judging);
+static void check_shards(struct evaluation *evaluation) {
+    if (evaluation->replicas > 0) {
+        check_placed_shards(evaluation);
     } else {
-        judge_equal_shards(judging);
+        check_equal_shards(evaluation);
     }
 }
 
 /* Checks all replicas on one node. */
-static void judge_replicas(struct judging *judging, const struct node_info *node) {
-    const struct cluster_info *cluster = judging->cluster;
+static void check_replicas(struct evaluation *evaluation, const struct node_info *node) {
+    const struct cluster_info *cluster = evaluation->cluster;
     unsigned n_voteless = 0;
     unsigned n_behind = 0;
     uint64_t worst = 0;
     for (unsigned i = 0; i < cluster->n_shards; i++) {
         const struct member_info *member = cluster_member(cluster, i, node->id);
         bool is_voteless =
-            member != NULL && !member->votes && !member->is_copy && !judging->is_of_reader;
-        if (is_voteless && judging->replicas > 0) {
-            continue; /* see judge_move() */
+            member != NULL && !member->votes && !member->is_copy && !evaluation->is_of_read_replica;
+        if (is_voteless && evaluation->replicas > 0) {
+            continue; /* see check_move() */
         }
         uint64_t lag = member != NULL ? member->behind : 0;
         n_voteless += is_voteless;
         (void)cluster_lag(cluster, node, i, &lag);
-        n_behind += lag > judging->question->lag_max;
+        n_behind += lag > evaluation->criteria->lag_max;
         worst = lag > worst ? lag : worst;
     }
     if (n_voteless > 0) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_NODE_LEARNER, .node = node->id, .count = n_voteless,
-              .total = cluster->n_shards);
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_NODE_LEARNER, .node = node->id,
+               .count = n_voteless, .total = cluster->n_shards);
     }
     /* A node that is down is not catching up, and is already reported. */
     if (n_behind > 0 && (node->is_up || cluster_reaches(cluster, node->id))) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_NODE_LAGGING, .node = node->id, .count = n_behind,
-              .total = cluster->n_shards, .entries = worst,
-              .is_of_read_replica = judging->is_of_reader);
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_NODE_LAGGING, .node = node->id,
+               .count = n_behind, .total = cluster->n_shards, .entries = worst,
+               .is_of_read_replica = evaluation->is_of_read_replica);
     }
 }
 
 /* --- zones ------------------------------------------------------------------------------------ */
 
 /* The extra voter of a move is removed at once, so such a shard is not reported. */
-static bool depends_on_zone(const struct judging *judging, unsigned number, const char *zone,
+static bool depends_on_zone(const struct evaluation *evaluation, unsigned number, const char *zone,
                             const struct node_info *leader) {
     const struct shard_info *shard = node_info_shard(leader, number);
     unsigned voters = 0;
@@ -464,13 +467,13 @@ static bool depends_on_zone(const struct judging *judging, unsigned number, cons
     for (unsigned i = 0; i < shard->n_members; i++) {
         if (shard->members[i].votes) {
             const struct node_info *node =
-                cluster_find_node(judging->cluster, shard->members[i].id);
+                cluster_find_node(evaluation->cluster, shard->members[i].id);
             voters++;
             inside += node != NULL && strcmp(node->zone, zone) == 0;
         }
     }
     return inside > 1 && 2 * inside >= voters &&
-           (judging->replicas == 0 || voters <= judging->replicas);
+           (evaluation->replicas == 0 || voters <= evaluation->replicas);
 }
 
 /* Lists the zones that contain several nodes. A cluster in a single zone is not meant to survive
@@ -493,19 +496,19 @@ static unsigned list_shared_zones(const struct cluster_info *cluster, const char
     return has_several ? n : 0;
 }
 
-static void judge_zones(struct judging *judging) {
+static void check_zones(struct evaluation *evaluation) {
     const char *zones[INFO_NODES];
-    for (unsigned k = 0, n = list_shared_zones(judging->cluster, zones); k < n; k++) {
+    for (unsigned k = 0, n = list_shared_zones(evaluation->cluster, zones); k < n; k++) {
         struct numbers shards = {0};
-        for (unsigned i = 0; i < judging->cluster->n_shards; i++) {
-            const struct node_info *leader = cluster_leader(judging->cluster, i);
-            if (leader != NULL && depends_on_zone(judging, i, zones[k], leader)) {
+        for (unsigned i = 0; i < evaluation->cluster->n_shards; i++) {
+            const struct node_info *leader = cluster_leader(evaluation->cluster, i);
+            if (leader != NULL && depends_on_zone(evaluation, i, zones[k], leader)) {
                 shards.list[shards.n++] = i;
             }
         }
         if (shards.n > 0) {
-            FOUND(judging, HEALTH_GOOD, REASON_ZONE_MAJORITY, .shards = ids_of(&shards),
-                  .name = zones[k]);
+            REPORT(evaluation, HEALTH_GOOD, REASON_ZONE_MAJORITY, .shards = ids_of(&shards),
+                   .name = zones[k]);
         }
     }
 }
@@ -514,30 +517,30 @@ static void judge_zones(struct judging *judging) {
 
 enum { SUSPECT_CORRUPTIONS = 3, REPLICA_HALTED = 2 };
 
-static void judge_corrupt_replicas(struct judging *judging, const struct node_info *node) {
+static void check_corrupt_replicas(struct evaluation *evaluation, const struct node_info *node) {
     struct numbers shards = {0};
     /* A node stays ready if only the upgrade of a peer can repair its replicas. */
-    bool may_proceed = judging->question->is_about_members && node->is_ready;
-    for (unsigned i = 0; i < judging->cluster->n_shards && node->is_up; i++) {
+    bool may_proceed = evaluation->criteria->is_for_maintenance && node->is_ready;
+    for (unsigned i = 0; i < evaluation->cluster->n_shards && node->is_up; i++) {
         if (node_info_shard(node, i)->corrupt != 0) {
             may_proceed = may_proceed && node_info_shard(node, i)->corrupt < REPLICA_HALTED;
             shards.list[shards.n++] = i;
         }
     }
     if (shards.n > 0) {
-        FOUND(judging, may_proceed ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_REPLICA_CORRUPT,
-              .node = node->id, .shards = ids_of(&shards));
+        REPORT(evaluation, may_proceed ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_REPLICA_CORRUPT,
+               .node = node->id, .shards = ids_of(&shards));
     }
     /* This is only a warning, so that it does not block the replacement of the node. */
     if (node->is_up && node->recent_corruptions >= SUSPECT_CORRUPTIONS &&
-        !judging->question->is_about_members) {
-        FOUND(judging, HEALTH_GOOD, REASON_DISK_SUSPECT, .node = node->id,
-              .count = node->recent_corruptions);
+        !evaluation->criteria->is_for_maintenance) {
+        REPORT(evaluation, HEALTH_GOOD, REASON_DISK_SUSPECT, .node = node->id,
+               .count = node->recent_corruptions);
     }
 }
 
-static void judge_corrupt_shards(struct judging *judging) {
-    const struct cluster_info *cluster = judging->cluster;
+static void check_corrupt_shards(struct evaluation *evaluation) {
+    const struct cluster_info *cluster = evaluation->cluster;
     struct numbers shards = {0};
     enum health health = HEALTH_DEGRADED;
     for (unsigned i = 0; i < cluster->n_shards; i++) {
@@ -554,7 +557,7 @@ static void judge_corrupt_shards(struct judging *judging) {
         }
     }
     if (shards.n > 0) {
-        FOUND(judging, health, REASON_SHARDS_CORRUPT, .shards = ids_of(&shards));
+        REPORT(evaluation, health, REASON_SHARDS_CORRUPT, .shards = ids_of(&shards));
     }
 }
 
@@ -567,13 +570,13 @@ enum {
 };
 
 /* Whether a node before position `before` has reported the same failure. */
-static bool is_told(const struct cluster_info *cluster, unsigned before,
-                    const struct trouble_info *trouble) {
+static bool is_duplicate(const struct cluster_info *cluster, unsigned before,
+                         const struct backup_failure_info *failure) {
     for (unsigned i = 0; i < before; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        for (unsigned k = 0; k < node->n_troubles && node->is_up; k++) {
-            if (strcmp(node->troubles[k].host, trouble->host) == 0 &&
-                strcmp(node->troubles[k].task, trouble->task) == 0) {
+        for (unsigned k = 0; k < node->n_backup_failures && node->is_up; k++) {
+            if (strcmp(node->backup_failures[k].host, failure->host) == 0 &&
+                strcmp(node->backup_failures[k].task, failure->task) == 0) {
                 return true;
             }
         }
@@ -581,44 +584,45 @@ static bool is_told(const struct cluster_info *cluster, unsigned before,
     return false;
 }
 
-static void judge_troubles(struct judging *judging) {
-    const struct cluster_info *cluster = judging->cluster;
+static void check_backup_failures(struct evaluation *evaluation) {
+    const struct cluster_info *cluster = evaluation->cluster;
     const char *reason = NULL;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        for (unsigned k = 0; k < node->n_troubles && node->is_up; k++) {
-            const struct trouble_info *trouble = &node->troubles[k];
-            if (is_told(cluster, i, trouble)) {
+        for (unsigned k = 0; k < node->n_backup_failures && node->is_up; k++) {
+            const struct backup_failure_info *failure = &node->backup_failures[k];
+            if (is_duplicate(cluster, i, failure)) {
                 continue;
             }
-            if (strcmp(trouble->host, BACKUP_TARGET_HOST) == 0) {
-                FOUND(judging, HEALTH_DEGRADED, REASON_BACKUP_CORRUPT, .detail = trouble->reason);
+            if (strcmp(failure->host, BACKUP_TARGET_HOST) == 0) {
+                REPORT(evaluation, HEALTH_DEGRADED, REASON_BACKUP_CORRUPT,
+                       .detail = failure->reason);
                 continue;
             }
-            bool is_same = reason != NULL && strcmp(reason, trouble->reason) == 0;
-            bool is_partial = reason_of(trouble->reason) == REASON_BACKUP_PARTIAL;
+            bool is_same = reason != NULL && strcmp(reason, failure->reason) == 0;
+            bool is_partial = reason_of(failure->reason) == REASON_BACKUP_PARTIAL;
             bool is_first = reason == NULL && cluster_backups(cluster).is_missing;
             enum reason_code code = is_first ? REASON_FIRST_BACKUP_FAILING : REASON_BACKUP_FAILING;
-            FOUND(judging, HEALTH_DEGRADED,
-                  strcmp(trouble->task, "archive") == 0 ? REASON_ARCHIVE_FAILING : code,
-                  .cause = is_partial ? REASON_BACKUP_PARTIAL : REASON_NONE, .name = trouble->host,
-                  .detail = is_same ? "same reason" : trouble->reason);
-            reason = trouble->reason;
+            REPORT(evaluation, HEALTH_DEGRADED,
+                   strcmp(failure->task, "archive") == 0 ? REASON_ARCHIVE_FAILING : code,
+                   .cause = is_partial ? REASON_BACKUP_PARTIAL : REASON_NONE, .name = failure->host,
+                   .detail = is_same ? "same reason" : failure->reason);
+            reason = failure->reason;
         }
     }
 }
 
-static void judge_backups(struct judging *judging) {
-    struct backup_summary backups = cluster_backups(judging->cluster);
-    uint64_t behind_s = cluster_archive_age(judging->cluster);
-    judge_troubles(judging);
+static void check_backups(struct evaluation *evaluation) {
+    struct backup_summary backups = cluster_backups(evaluation->cluster);
+    uint64_t behind_s = cluster_archive_age(evaluation->cluster);
+    check_backup_failures(evaluation);
     if (backups.is_missing && backups.age_s > MISSING_S) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_BACKUP_MISSING, .seconds = backups.age_s);
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_BACKUP_MISSING, .seconds = backups.age_s);
     } else if (!backups.is_missing && backups.age_s > LATE_S) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_BACKUP_OVERDUE, .seconds = backups.age_s);
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_BACKUP_OVERDUE, .seconds = backups.age_s);
     }
     if (behind_s > ARCHIVE_LATE_S) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_ARCHIVE_LAGGING, .seconds = behind_s);
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_ARCHIVE_LAGGING, .seconds = behind_s);
     }
 }
 
@@ -626,49 +630,49 @@ static void judge_backups(struct judging *judging) {
 
 enum { SPLIT_SLOW_S = 3 /* Most splits take under a second. */, SPLIT_LATE_S = 5 * 60 };
 
-static void judge_split(struct judging *judging) {
-    const struct node_info *node = cluster_open_split(judging->cluster);
+static void check_split(struct evaluation *evaluation) {
+    const struct node_info *node = cluster_open_split(evaluation->cluster);
     if (node != NULL && node->split_age_s >= SPLIT_LATE_S) {
-        FOUND(judging, HEALTH_DEGRADED, REASON_SPLIT_STUCK, .shard = node->split_parent,
-              .seconds = node->split_age_s);
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_SPLIT_STUCK, .shard = node->split_parent,
+               .seconds = node->split_age_s);
     } else if (node != NULL && node->split_age_s >= SPLIT_SLOW_S) {
-        FOUND(judging, HEALTH_GOOD, REASON_SPLITTING, .shard = node->split_parent,
-              .child = node->split_child);
+        REPORT(evaluation, HEALTH_GOOD, REASON_SPLITTING, .shard = node->split_parent,
+               .child = node->split_child);
     }
 }
 
 /* Nodes report at different times, so a new shard may seem to lack a leader or followers. That is
  * not a fault, but it is a reason not to stop a node now. */
-static struct cluster_info with_judged_shards(const struct cluster_info *cluster,
-                                              const struct health_question *question) {
-    struct cluster_info judged = *cluster;
-    judged.n_shards = question->is_about_members ? cluster->n_shards + cluster->n_unled
-                                                 : cluster->n_shards - cluster->n_young;
-    judged.n_young = 0;
-    judged.n_unled = 0;
-    return judged;
+static struct cluster_info with_checked_shards(const struct cluster_info *cluster,
+                                               const struct health_criteria *criteria) {
+    struct cluster_info checked = *cluster;
+    checked.n_shards = criteria->is_for_maintenance ? cluster->n_shards + cluster->n_new_leaderless
+                                                    : cluster->n_shards - cluster->n_new;
+    checked.n_new = 0;
+    checked.n_new_leaderless = 0;
+    return checked;
 }
 
 /* --- certificates ----------------------------------------------------------------------------- */
 
 enum { CERTIFICATE_SOON_S = 14 * 86400 };
 
-static void judge_certificate(struct judging *judging, const struct node_info *node,
+static void check_certificate(struct evaluation *evaluation, const struct node_info *node,
                               const char *use, uint64_t until_s) {
-    uint64_t now_s = judging->cluster->now_s;
+    uint64_t now_s = evaluation->cluster->now_s;
     if (until_s > now_s && until_s <= now_s + CERTIFICATE_SOON_S) {
-        FOUND(judging, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRING, .node = node->id, .name = use,
-              .seconds = until_s - now_s);
+        REPORT(evaluation, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRING, .node = node->id, .name = use,
+               .seconds = until_s - now_s);
     } else if (until_s > 0 && until_s <= now_s) {
-        FOUND(judging, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRED, .node = node->id, .name = use);
+        REPORT(evaluation, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRED, .node = node->id, .name = use);
     }
 }
 
-static void judge_certificates(struct judging *judging) {
-    for (unsigned i = 0; i < judging->cluster->n_nodes; i++) {
-        const struct node_info *node = &judging->cluster->nodes[i];
-        judge_certificate(judging, node, "clients", node->clients_certificate_s);
-        judge_certificate(judging, node, "nodes", node->peers_certificate_s);
+static void check_certificates(struct evaluation *evaluation) {
+    for (unsigned i = 0; i < evaluation->cluster->n_nodes; i++) {
+        const struct node_info *node = &evaluation->cluster->nodes[i];
+        check_certificate(evaluation, node, "clients", node->clients_certificate_s);
+        check_certificate(evaluation, node, "nodes", node->peers_certificate_s);
     }
 }
 
@@ -677,69 +681,71 @@ static void judge_certificates(struct judging *judging) {
 enum { CLOCK_ERROR_LARGE_S = 5 };
 
 /* This is only a warning, because slewing can take days and must not block maintenance. */
-static void judge_clocks(struct judging *judging) {
+static void check_clocks(struct evaluation *evaluation) {
     uint64_t error_s = 0;
-    for (unsigned i = 0; i < judging->cluster->n_nodes; i++) {
-        const struct node_info *node = &judging->cluster->nodes[i];
+    for (unsigned i = 0; i < evaluation->cluster->n_nodes; i++) {
+        const struct node_info *node = &evaluation->cluster->nodes[i];
         error_s = node->is_up && node->clock_error_s > error_s ? node->clock_error_s : error_s;
     }
     if (error_s >= CLOCK_ERROR_LARGE_S) {
-        FOUND(judging, HEALTH_GOOD, REASON_CLOCK_OFFSET, .seconds = error_s);
+        REPORT(evaluation, HEALTH_GOOD, REASON_CLOCK_OFFSET, .seconds = error_s);
     }
 }
 
-static enum health judge(const struct cluster_info *cluster, const struct health_question *question,
-                         health_tell tell, void *data) {
-    struct judging judging = {.cluster = cluster,
-                              .question = question,
-                              .tell = tell,
-                              .data = data,
-                              .replicas = cluster_replicas(cluster)};
+static enum health evaluate(const struct cluster_info *cluster,
+                            const struct health_criteria *criteria, health_problem_cb on_problem,
+                            void *data) {
+    struct evaluation evaluation = {.cluster = cluster,
+                                    .criteria = criteria,
+                                    .on_problem = on_problem,
+                                    .data = data,
+                                    .replicas = cluster_replicas(cluster)};
     bool counts[INFO_NODES] = {false};
     bool votes[INFO_NODES] = {false};
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         counts[i] = is_member(cluster, cluster->nodes[i].id);
         votes[i] = counts[i] && !cluster_is_reader(cluster, cluster->nodes[i].id);
     }
-    judge_leaders(&judging, votes);
-    judge_corrupt_shards(&judging);
-    judge_leader_changes(&judging);
-    judge_disks(&judging);
+    check_leaders(&evaluation, votes);
+    check_corrupt_shards(&evaluation);
+    check_leader_changes(&evaluation);
+    check_disks(&evaluation);
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        judging.is_of_reader = counts[i] && !votes[i];
+        evaluation.is_of_read_replica = counts[i] && !votes[i];
         if (counts[i]) {
-            judge_node(&judging, node);
-            judge_drain(&judging, node->id);
-            judge_replicas(&judging, node);
-            judge_corrupt_replicas(&judging, node);
-        } else if (!question->is_about_members) {
-            FOUND(&judging, HEALTH_DEGRADED, REASON_NODE_NOT_MEMBER, .node = node->id);
+            check_node(&evaluation, node);
+            check_drain(&evaluation, node->id);
+            check_replicas(&evaluation, node);
+            check_corrupt_replicas(&evaluation, node);
+        } else if (!criteria->is_for_maintenance) {
+            REPORT(&evaluation, HEALTH_DEGRADED, REASON_NODE_NOT_MEMBER, .node = node->id);
         }
     }
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         for (unsigned k = i + 1; k < cluster->n_nodes; k++) {
-            judging.is_of_reader = !votes[i] || !votes[k];
+            evaluation.is_of_read_replica = !votes[i] || !votes[k];
             if (counts[i] && counts[k] && (votes[i] || votes[k])) {
-                judge_pair(&judging, &cluster->nodes[i], &cluster->nodes[k]);
+                check_pair(&evaluation, &cluster->nodes[i], &cluster->nodes[k]);
             }
         }
     }
-    judging.is_of_reader = false;
-    judge_unlisted(&judging);
-    judge_shards(&judging);
-    if (!question->is_about_members) {
-        judge_zones(&judging);
-        judge_split(&judging);
-        judge_backups(&judging);
-        judge_certificates(&judging);
-        judge_clocks(&judging);
+    evaluation.is_of_read_replica = false;
+    check_unlisted(&evaluation);
+    check_shards(&evaluation);
+    if (!criteria->is_for_maintenance) {
+        check_zones(&evaluation);
+        check_split(&evaluation);
+        check_backups(&evaluation);
+        check_certificates(&evaluation);
+        check_clocks(&evaluation);
     }
-    return judging.health;
+    return evaluation.health;
 }
 
 enum health cluster_health(const struct cluster_info *cluster,
-                           const struct health_question *question, health_tell tell, void *data) {
-    const struct cluster_info judged = with_judged_shards(cluster, question);
-    return judge(&judged, question, tell, data);
+                           const struct health_criteria *criteria, health_problem_cb on_problem,
+                           void *data) {
+    const struct cluster_info checked = with_checked_shards(cluster, criteria);
+    return evaluate(&checked, criteria, on_problem, data);
 }

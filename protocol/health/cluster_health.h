@@ -8,15 +8,15 @@
 enum health { HEALTH_GOOD, HEALTH_DEGRADED, HEALTH_DOWN /* a shard has no leader */ };
 const char *health_name(enum health health);
 
-struct health_question {
-    uint64_t lag_max;      /* entries that a healthy replica may be behind */
-    bool is_about_members; /* ignore backups, and configured nodes that are not members */
+struct health_criteria {
+    uint64_t lag_max;        /* entries that a healthy replica may be behind */
+    bool is_for_maintenance; /* ignore backups, and configured nodes that are not members */
 };
 
 /* The criteria of `cluster status`, which tolerate a lag of under a second at full load. */
-extern const struct health_question health_now;
+extern const struct health_criteria health_for_status;
 /* The criteria for whether another node may be stopped. */
-extern const struct health_question health_to_spare;
+extern const struct health_criteria health_for_maintenance;
 
 struct health_problem {
     enum health health; /* the effect on the cluster; HEALTH_GOOD for a warning */
@@ -25,11 +25,12 @@ struct health_problem {
     const char *text;
     const char *advice;
 };
-typedef void (*health_tell)(void *data, const struct health_problem *problem);
+typedef void (*health_problem_cb)(void *data, const struct health_problem *problem);
 
 /* Returns "up", "not ready", "unresponsive" or "down"; see docs/reasons.md#node-states. */
 const char *cluster_node_state(const struct cluster_info *cluster, const struct node_info *node);
 
 /* Calls `on_problem`, which may be NULL, for each problem. */
 enum health cluster_health(const struct cluster_info *cluster,
-                           const struct health_question *question, health_tell tell, void *data);
+                           const struct health_criteria *criteria, health_problem_cb on_problem,
+                           void *data);

@@ -34,14 +34,14 @@ const struct node_info *cluster_leader(const struct cluster_info *cluster, unsig
     return leader;
 }
 
-void cluster_count_shards(struct cluster_info *cluster, unsigned n_founded) {
-    uint64_t n_all = n_founded;
-    uint64_t n_old = n_founded;
+void cluster_count_shards(struct cluster_info *cluster, unsigned n_initial) {
+    uint64_t n_all = n_initial;
+    uint64_t n_old = n_initial;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        if (node->n_shards == n_founded + node->splits && node->n_shards <= INFO_SHARDS &&
-            node->n_young <= node->splits) {
-            uint64_t n = node->n_shards - node->n_young;
+        if (node->n_shards == n_initial + node->splits && node->n_shards <= INFO_SHARDS &&
+            node->n_new <= node->splits) {
+            uint64_t n = node->n_shards - node->n_new;
             n_old = n > n_old ? n : n_old;
             n_all = node->n_shards > n_all ? node->n_shards : n_all;
         }
@@ -50,8 +50,8 @@ void cluster_count_shards(struct cluster_info *cluster, unsigned n_founded) {
     while (cluster->n_shards < n_all && cluster_leader(cluster, cluster->n_shards) != NULL) {
         cluster->n_shards++;
     }
-    cluster->n_young = cluster->n_shards - (unsigned)n_old;
-    cluster->n_unled = (unsigned)n_all - cluster->n_shards;
+    cluster->n_new = cluster->n_shards - (unsigned)n_old;
+    cluster->n_new_leaderless = (unsigned)n_all - cluster->n_shards;
 }
 
 /* A partitioned node never learns that the split has finished. */
@@ -172,9 +172,9 @@ bool cluster_holds(const struct cluster_info *cluster, const struct node_info *n
 /* The leader adds a learner before that node knows of it. */
 const char *cluster_role(const struct node_info *node, unsigned shard) {
     const char *role = node_info_shard(node, shard)->role;
-    bool is_untold = role[0] == '\0' && (node->n_shards > LIMIT_FEW_SHARDS ||
-                                         (node->n_shards > 0 && shard >= node->n_shards));
-    return is_untold || strcmp(role, "none") == 0 ? "standby" : role;
+    bool is_unreported = role[0] == '\0' && (node->n_shards > LIMIT_FEW_SHARDS ||
+                                             (node->n_shards > 0 && shard >= node->n_shards));
+    return is_unreported || strcmp(role, "none") == 0 ? "standby" : role;
 }
 
 bool cluster_is_reader(const struct cluster_info *cluster, uint64_t id) {
@@ -198,7 +198,7 @@ bool cluster_lag(const struct cluster_info *cluster, const struct node_info *nod
         (member == NULL && !cluster_holds(cluster, node, shard))) {
         return false;
     }
-    if (shard >= cluster->n_shards - cluster->n_young && member != NULL &&
+    if (shard >= cluster->n_shards - cluster->n_new && member != NULL &&
         member->behind >= node_info_shard(leader, shard)->commit) {
         return false; /* The child's first leader has not heard from this replica yet. */
     }
@@ -225,12 +225,12 @@ static void take_times(const struct cluster_info *cluster, struct backup_summary
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
         if (node->is_up) {
-            take_newest(&backups->proved_s, node->backup_proved_s);
+            take_newest(&backups->verified_s, node->backup_verified_s);
             take_newest(&backups->newest_s, node->backup_newest_s);
             take_newest(&backups->next_s, node->backup_next_s);
         }
     }
-    take_newest(&backups->newest_s, backups->proved_s);
+    take_newest(&backups->newest_s, backups->verified_s);
 }
 
 /* A node that was down when a backup was verified may know only older backups, or none. */

@@ -142,12 +142,12 @@ static bool parse_numbered(struct slice name, const char *word, uint64_t *number
 }
 
 /* The format is "TASK HOST REASON". */
-static void parse_trouble(struct node_info *node, struct slice words) {
-    if (node->n_troubles < INFO_TROUBLES) {
-        struct trouble_info *trouble = &node->troubles[node->n_troubles++];
-        copy_text(trouble->task, slice_cut(&words, ' '));
-        copy_text(trouble->host, slice_cut(&words, ' '));
-        copy_words(trouble->reason, sizeof trouble->reason, words);
+static void parse_backup_failure(struct node_info *node, struct slice words) {
+    if (node->n_backup_failures < INFO_BACKUP_FAILURES) {
+        struct backup_failure_info *failure = &node->backup_failures[node->n_backup_failures++];
+        copy_text(failure->task, slice_cut(&words, ' '));
+        copy_text(failure->host, slice_cut(&words, ' '));
+        copy_words(failure->reason, sizeof failure->reason, words);
     }
 }
 
@@ -159,7 +159,7 @@ static bool parse_backups(struct node_info *node, struct slice name, struct slic
         node->knows_archive = true;
         node->archive_age_s = read_number(value);
     } else if (is(name, "trouble")) {
-        parse_trouble(node, value);
+        parse_backup_failure(node, value);
     } else {
         return false;
     }
@@ -190,13 +190,13 @@ static const struct {
     const char *field; /* the name in the report */
     const char *name;  /* the name in JSON, or NULL to omit it */
     size_t offset;
-} figures[] = {
+} metrics[] = {
 #define AT(member) offsetof(struct node_info, member)
     {"node_id", NULL, AT(id)},
     {"shards", NULL, AT(n_shards)},
     {"replicas", NULL, AT(replicas)},
     {"splits", NULL, AT(splits)},
-    {"shards_young", NULL, AT(n_young)},
+    {"shards_young", NULL, AT(n_new)},
     {"split_child", NULL, AT(split_child)},
     {"split_parent", NULL, AT(split_parent)},
     {"split_age_s", NULL, AT(split_age_s)},
@@ -223,78 +223,79 @@ static const struct {
     {"clients_certificate_s", NULL, AT(clients_certificate_s)},
     {"peers_certificate_s", NULL, AT(peers_certificate_s)},
     {"backup_age_s", NULL, AT(backup_age_s)},
-    {"backup_proved_s", NULL, AT(backup_proved_s)},
+    {"backup_proved_s", NULL, AT(backup_verified_s)},
     {"backup_newest_s", NULL, AT(backup_newest_s)},
     {"backup_next_s", NULL, AT(backup_next_s)},
 #undef AT
 };
-enum { FIGURES = sizeof figures / sizeof figures[0] };
+enum { METRICS = sizeof metrics / sizeof metrics[0] };
 
 /* Returns false if the name is not in the table. */
-static bool parse_figure(struct node_info *node, struct slice name, struct slice value) {
-    for (size_t i = 0; i < FIGURES; i++) {
-        if (is(name, figures[i].field)) {
-            *(uint64_t *)((char *)node + figures[i].offset) = read_number(value);
+static bool parse_metric(struct node_info *node, struct slice name, struct slice value) {
+    for (size_t i = 0; i < METRICS; i++) {
+        if (is(name, metrics[i].field)) {
+            *(uint64_t *)((char *)node + metrics[i].offset) = read_number(value);
             return true;
         }
     }
     return false;
 }
 
-void node_info_put_figures(const struct node_info *node, struct buffer *out) {
-    for (size_t i = 0; i < FIGURES; i++) {
-        if (figures[i].name != NULL && node->n_shards > 0) {
-            json_put_unsigned(out, figures[i].name,
-                              *(const uint64_t *)((const char *)node + figures[i].offset));
-        } else if (figures[i].name != NULL) {
-            json_put_null(out, figures[i].name);
+void node_info_put_metrics(const struct node_info *node, struct buffer *out) {
+    for (size_t i = 0; i < METRICS; i++) {
+        if (metrics[i].name != NULL && node->n_shards > 0) {
+            json_put_unsigned(out, metrics[i].name,
+                              *(const uint64_t *)((const char *)node + metrics[i].offset));
+        } else if (metrics[i].name != NULL) {
+            json_put_null(out, metrics[i].name);
         }
     }
 }
 
-static void keep_figure(struct node_info *node, struct slice name, struct slice value) {
-    struct figure_info figure;
-    if (name.size == 0 || !number_parse_integer(value, &figure.value)) {
+static void keep_metric(struct node_info *node, struct slice name, struct slice value) {
+    struct metric_info metric;
+    if (name.size == 0 || !number_parse_integer(value, &metric.value)) {
         return;
     }
-    copy_text(figure.name, name);
+    copy_text(metric.name, name);
     unsigned i = 0;
-    while (i < node->n_figures && strcmp(node->figures[i].name, figure.name) != 0) {
+    while (i < node->n_metrics && strcmp(node->metrics[i].name, metric.name) != 0) {
         i++;
     }
-    if (i < INFO_FIGURES) {
-        node->figures[i] = figure;
-        node->n_figures += i == node->n_figures;
+    if (i < INFO_METRICS) {
+        node->metrics[i] = metric;
+        node->n_metrics += i == node->n_metrics;
     }
 }
 
-void node_info_put_all_figures(const struct node_info *node, struct buffer *out) {
+void node_info_put_all_metrics(const struct node_info *node, struct buffer *out) {
     json_open(out, "figures", '{');
-    for (unsigned i = 0; i < node->n_figures; i++) {
-        json_put_integer(out, node->figures[i].name, node->figures[i].value);
+    for (unsigned i = 0; i < node->n_metrics; i++) {
+        json_put_integer(out, node->metrics[i].name, node->metrics[i].value);
     }
     json_close(out, '}');
 }
 
 /* A report gives the number of shards first, so the array is normally allocated only once. */
-static struct shard_info *place_of(struct node_info *node, uint64_t shard) {
-    if (shard >= node->n_told) {
+static struct shard_info *shard_entry(struct node_info *node, uint64_t shard) {
+    if (shard >= node->n_shard_entries) {
         bool is_within = shard < node->n_shards && node->n_shards <= INFO_SHARDS;
         unsigned n = (unsigned)(is_within ? node->n_shards : shard + 1);
-        node->told = mem_realloc(node->told, n * sizeof *node->told);
-        memset(node->told + node->n_told, 0, (n - node->n_told) * sizeof *node->told);
-        node->n_told = n;
+        node->shards = mem_realloc(node->shards, n * sizeof *node->shards);
+        memset(node->shards + node->n_shard_entries, 0,
+               (n - node->n_shard_entries) * sizeof *node->shards);
+        node->n_shard_entries = n;
     }
-    return &node->told[shard];
+    return &node->shards[shard];
 }
 
 /* Returns false if the line is not about a shard. */
 static bool parse_of_shard(struct node_info *node, struct slice name, struct slice value) {
     uint64_t number;
     if (parse_numbered(name, "shard", &number) && number < INFO_SHARDS) {
-        parse_shard(place_of(node, number), value);
+        parse_shard(shard_entry(node, number), value);
     } else if (parse_numbered(name, "members", &number) && number < INFO_SHARDS) {
-        parse_members(place_of(node, number), value);
+        parse_members(shard_entry(node, number), value);
     } else {
         return false;
     }
@@ -310,8 +311,8 @@ static void parse_line(struct node_info *node, struct slice name, struct slice v
         copy_text(node->zone, value);
         return;
     }
-    keep_figure(node, name, value);
-    if (parse_figure(node, name, value)) {
+    keep_metric(node, name, value);
+    if (parse_metric(node, name, value)) {
         return;
     }
     if (is(name, "invoke_kv_version")) {
@@ -343,17 +344,17 @@ void node_info_parse(struct node_info *node, struct slice report) {
 }
 
 void node_info_free(struct node_info *node) {
-    for (unsigned i = 0; i < node->n_told; i++) {
-        mem_free(node->told[i].members);
+    for (unsigned i = 0; i < node->n_shard_entries; i++) {
+        mem_free(node->shards[i].members);
     }
-    mem_free(node->told);
-    node->told = NULL;
-    node->n_told = 0;
+    mem_free(node->shards);
+    node->shards = NULL;
+    node->n_shard_entries = 0;
 }
 
 const struct shard_info *node_info_shard(const struct node_info *node, unsigned shard) {
-    static const struct shard_info untold = {.is_known = false};
-    return shard < node->n_told ? &node->told[shard] : &untold;
+    static const struct shard_info unreported = {.is_known = false};
+    return shard < node->n_shard_entries ? &node->shards[shard] : &unreported;
 }
 
 bool node_info_has_shard(const struct node_info *node, unsigned shard) {

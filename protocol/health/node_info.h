@@ -14,7 +14,7 @@
 #define BACKUP_TARGET_HOST "(target)"
 
 enum { INFO_SHARDS = LIMIT_SHARDS, INFO_NODES = LIMIT_NODES };
-enum { INFO_TEXT = 64, INFO_REASON = 300, INFO_TROUBLES = 32, INFO_FIGURES = 256 };
+enum { INFO_TEXT = 64, INFO_REASON = 300, INFO_BACKUP_FAILURES = 32, INFO_METRICS = 256 };
 
 /* A member of a shard, as its leader sees it. */
 struct member_info {
@@ -48,14 +48,14 @@ struct link_info {
 };
 
 /* The reason why backups or archiving fail on a host. */
-struct trouble_info {
+struct backup_failure_info {
     char task[INFO_TEXT]; /* "backup" or "archive" */
     char host[INFO_TEXT];
     char reason[INFO_REASON];
 };
 
 /* A numeric field of a report. The set of names depends on the node's release. */
-struct figure_info {
+struct metric_info {
     char name[INFO_TEXT];
     int64_t value;
 };
@@ -70,15 +70,15 @@ struct node_info {
     char version[INFO_TEXT];
     char zone[INFO_TEXT]; /* empty if not configured */
 
-    unsigned n_figures;
-    struct figure_info figures[INFO_FIGURES];
+    unsigned n_metrics;
+    struct metric_info metrics[INFO_METRICS];
 
     /* The metrics that health checks and displays use. node_info.c maps their names. */
     uint64_t n_shards; /* 0 if the node has sent no report */
     /* The target number of voters per shard, or 0 if every node has every shard. */
     uint64_t replicas;
-    uint64_t splits;  /* the number of shards that splits have created */
-    uint64_t n_young; /* how many of those are only a few seconds old */
+    uint64_t splits; /* the number of shards that splits have created */
+    uint64_t n_new;  /* how many of those are only a few seconds old */
     uint64_t split_child, split_parent, split_age_s; /* The child is 0 without a split. */
     uint64_t uptime_s, requests_total, requests_per_1000s, latency_p50_us, latency_p99_us;
     uint64_t errors_per_1000s, unserved_per_1000s; /* request rates */
@@ -91,7 +91,7 @@ struct node_info {
     uint64_t peers_certificate_s;
     uint64_t backup_age_s; /* see backup_summary.age_s; 0 if backups are disabled */
     /* Unix times, or 0 if unknown: see struct backup_summary. */
-    uint64_t backup_proved_s, backup_newest_s, backup_next_s;
+    uint64_t backup_verified_s, backup_newest_s, backup_next_s;
 
     uint64_t recent_corruptions;
     uint64_t clock_error_s;
@@ -107,14 +107,14 @@ struct node_info {
     bool backup_is_missing;  /* backups are enabled, but none has been verified */
     bool knows_archive;      /* `archive_age_s` was reported */
     uint64_t archive_age_s;
-    unsigned n_troubles;
-    struct trouble_info troubles[INFO_TROUBLES];
+    unsigned n_backup_failures;
+    struct backup_failure_info backup_failures[INFO_BACKUP_FAILURES];
     unsigned n_draining;
     uint64_t draining[INFO_NODES]; /* the nodes whose replicas must move away */
     unsigned n_links;
     struct link_info links[INFO_NODES];
-    unsigned n_told;
-    struct shard_info *told; /* see node_info_shard() */
+    unsigned n_shard_entries;
+    struct shard_info *shards; /* see node_info_shard() */
 };
 
 /* Consumes the next "name:value" line of a report. Returns false at the end. */
@@ -127,9 +127,9 @@ void node_info_free(struct node_info *node);
 const struct shard_info *node_info_shard(const struct node_info *node, unsigned shard);
 /* Appends the node's metrics for the API and `cluster status --json` to an open JSON object. They
  * are null if the node has sent no report. */
-void node_info_put_figures(const struct node_info *node, struct buffer *out);
+void node_info_put_metrics(const struct node_info *node, struct buffer *out);
 /* Appends the object "figures", which has every numeric field of the report. */
-void node_info_put_all_figures(const struct node_info *node, struct buffer *out);
+void node_info_put_all_metrics(const struct node_info *node, struct buffer *out);
 /* Whether the node reports a replica of the shard, even one that is still catching up. */
 bool node_info_has_shard(const struct node_info *node, unsigned shard);
 /* Returns NULL if the report does not mention that peer. */
@@ -139,8 +139,9 @@ struct cluster_info {
     char name[256];
     unsigned n_nodes;
     unsigned n_shards;
-    unsigned n_young;        /* how many of the last shards were just created by splits */
-    unsigned n_unled;        /* new shards beyond `n_shards` that have not reported a leader yet */
+    unsigned n_new; /* how many of the last shards were just created by splits */
+    unsigned
+        n_new_leaderless;    /* new shards beyond `n_shards` that have not reported a leader yet */
     uint64_t now_s;          /* since the Unix epoch */
     struct node_info *nodes; /* owned by the caller */
 };
@@ -151,7 +152,7 @@ void cluster_free(struct cluster_info *cluster);
 struct node_info *cluster_find_node(const struct cluster_info *cluster, uint64_t id);
 /* Derives the three shard counts from the reports, which may differ because nodes learn of a split
  * at different times. Ignores nodes that were bootstrapped with a different number of shards. */
-void cluster_count_shards(struct cluster_info *cluster, unsigned n_founded);
+void cluster_count_shards(struct cluster_info *cluster, unsigned n_initial);
 /* Returns the node that first learned of the split in progress, or NULL if there is no split. */
 const struct node_info *cluster_open_split(const struct cluster_info *cluster);
 /* Returns the node that claims the shard's leadership in the highest term, or NULL. */
@@ -184,9 +185,9 @@ struct backup_summary {
     bool is_wanted;
     bool is_missing; /* no backup has been verified */
     uint64_t age_s; /* of the latest verified backup, or else the time since backups were enabled */
-    uint64_t proved_s; /* when that backup began, in Unix time; 0 if unknown */
-    uint64_t newest_s; /* when the latest backup began, verified or not */
-    uint64_t next_s;   /* when the next backup is due; 0 if unknown */
+    uint64_t verified_s; /* when that backup began, in Unix time; 0 if unknown */
+    uint64_t newest_s;   /* when the latest backup began, verified or not */
+    uint64_t next_s;     /* when the next backup is due; 0 if unknown */
 };
 struct backup_summary cluster_backups(const struct cluster_info *cluster);
 /* Returns the lowest archive lag that any node reports, in seconds, or 0 if there is no archive. */

@@ -57,7 +57,7 @@ int acceptor_take(struct acceptor *acceptor, uv_tcp_t *tcp) {
     return uv_accept((uv_stream_t *)&acceptor->tcp, (uv_stream_t *)tcp);
 }
 
-void acceptor_go_on(struct acceptor *acceptor) {
+void acceptor_resume(struct acceptor *acceptor) {
     (void)acceptor;
 }
 

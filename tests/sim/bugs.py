@@ -562,7 +562,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/no_circle_of_a_full", "node/replica/space.c",
         "    if (group_role(group) != GROUP_LEADER) {\n",
         "    if (group_role(group) != GROUP_LEADER) {\n"
-        "        space->shards[shard].again_ms = space->shards[shard].tried = 0;\n"),
+        "        space->shards[shard].retry_at_ms = space->shards[shard].tried = 0;\n"),
     "slew-follows-one-clock": (
         "cluster time follows a single wall clock that is ahead",
         "scenario/slew_ignores", "node/replica/wall_time.c",

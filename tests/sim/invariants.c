@@ -48,7 +48,7 @@ struct shard_facts {
     unsigned n_commits;
     unsigned commits_capacity;
     struct members members; /* the newest committed configuration */
-    uint64_t born_ms;       /* the clock at the split that created the shard */
+    uint64_t created_ms;    /* the clock at the split that created the shard */
     struct term_leader *leaders;
     unsigned n_leaders;
     unsigned leaders_capacity;
@@ -492,7 +492,7 @@ void invariants_note_split(unsigned child, uint64_t config_index, struct slice c
                            uint64_t clock_ms) {
     const struct split *split = slot_map_split(splits_known(), child);
     shards[child].members = read_members(child, config_index, config);
-    shards[child].born_ms = clock_ms;
+    shards[child].created_ms = clock_ms;
     note_commit(&shards[child], split->index);
     origins_note_split(child, split->index, clock_ms);
     for (unsigned i = 1; i <= SIM_NODES; i++) {
@@ -512,12 +512,12 @@ static void check_child(const struct node *node, unsigned k, const struct split 
     const struct machine_state *state = &shards_get(node->server->shards, k)->state;
     bool leads = shards_is_leader(node->server->shards, k);
     if ((leads || state->applied_index > 0) &&
-        (state->applied_index < split->index || state->clock_ms < shards[k].born_ms)) {
+        (state->applied_index < split->index || state->clock_ms < shards[k].created_ms)) {
         sim_fail("CHILD shard %u: node %u %s with entry %llu at the time %llu, and the split was "
                  "entry %llu at %llu",
                  k, node->id, leads ? "leads" : "follows", (unsigned long long)state->applied_index,
                  (unsigned long long)state->clock_ms, (unsigned long long)split->index,
-                 (unsigned long long)shards[k].born_ms);
+                 (unsigned long long)shards[k].created_ms);
     }
 }
 
@@ -566,7 +566,7 @@ static void check_shard(const struct node *node, unsigned k) {
     uint64_t commit = group_commit(group);
     /* A snapshot replaces the database before the log is reset to follow it. */
     bool ahead = shard->state.applied_index > commit &&
-                 shard->state.applied_index > shard->proven_commit && !group_is_installing(group);
+                 shard->state.applied_index > shard->known_commit && !group_is_installing(group);
     if (commit < own->commit || ahead) {
         sim_fail("COMMIT shard %u: node %u has commit index %llu after %llu, applied %llu", k,
                  node->id, (unsigned long long)commit, (unsigned long long)own->commit,

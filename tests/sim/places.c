@@ -91,7 +91,7 @@ static bool has_assigned_replicas(const struct node *node, const struct placemen
     for (unsigned k = 1; k < map->n_shards; k++) {
         bool is_to_have = shard_set_has(&placed->shards, k);
         if (locator_is_remote(node->server->locator, k) == is_to_have ||
-            shard_has_anything(shards_get(node->server->shards, k)) != is_to_have) {
+            shard_has_data(shards_get(node->server->shards, k)) != is_to_have) {
             return false;
         }
     }

@@ -46,7 +46,7 @@ static void write_problem(void *data, const struct health_problem *problem) {
 
 void reports_write_problems(uint64_t lag_max, struct buffer *out) {
     struct cluster_info cluster = reports_gather(0);
-    (void)cluster_health(&cluster, &(struct health_question){.lag_max = lag_max}, write_problem,
+    (void)cluster_health(&cluster, &(struct health_criteria){.lag_max = lag_max}, write_problem,
                          out);
     cluster_free(&cluster);
 }

@@ -131,9 +131,10 @@ static bool needs_attention(const struct cluster_info *cluster, unsigned shard) 
         const struct node_info *node = &cluster->nodes[i];
         const struct member_info *member = cluster_member(cluster, shard, node->id);
         uint64_t lag = 0;
-        is_unhealthy = member != NULL &&
-                       (member->is_standby || (member->votes && !node->is_up) ||
-                        (cluster_lag(cluster, node, shard, &lag) && lag > health_now.lag_max));
+        is_unhealthy =
+            member != NULL &&
+            (member->is_standby || (member->votes && !node->is_up) ||
+             (cluster_lag(cluster, node, shard, &lag) && lag > health_for_status.lag_max));
     }
     return is_unhealthy;
 }
@@ -291,7 +292,7 @@ static void print_backups(struct cli *cli, const struct cluster_info *cluster) {
 
 static void print_text(struct cli *cli, const struct cluster_info *cluster) {
     static const char *const verdicts[] = {"healthy", "DEGRADED:", "UNAVAILABLE shards:"};
-    enum health health = cluster_health(cluster, &health_now, NULL, NULL);
+    enum health health = cluster_health(cluster, &health_for_status, NULL, NULL);
     unsigned replicas = cluster_replicas(cluster);
     cli_print(cli, "cluster %s: %u nodes, %u shards", cluster->name, cluster->n_nodes,
               cluster->n_shards);
@@ -299,7 +300,7 @@ static void print_text(struct cli *cli, const struct cluster_info *cluster) {
         cli_print(cli, " with %u replicas", replicas);
     }
     cli_print(cli, "; %s\n", verdicts[health]);
-    (void)cluster_health(cluster, &health_now, print_problem, cli);
+    (void)cluster_health(cluster, &health_for_status, print_problem, cli);
     print_unreached(cli, cluster);
     print_level(cli, cluster);
     print_backups(cli, cluster);
@@ -326,7 +327,7 @@ static void json_details(void *data, const struct health_problem *problem) {
 }
 
 static void json_problems(struct buffer *out, const struct cluster_info *cluster,
-                          const struct health_question *question) {
+                          const struct health_criteria *question) {
     json_open(out, "problems", '[');
     (void)cluster_health(cluster, question, json_problem, out);
     json_close(out, ']');
@@ -365,9 +366,9 @@ static void json_node(struct buffer *out, const struct cluster_info *cluster,
     if (node->is_up) {
         json_put_text(out, "version", node->version);
         json_put_bool(out, "disk_has_space", !node->disk_is_full);
-        node_info_put_figures(node, out);
+        node_info_put_metrics(node, out);
         json_put_unsigned(out, "lag", worst_lag(cluster, node));
-        node_info_put_all_figures(node, out);
+        node_info_put_all_metrics(node, out);
     }
     json_close(out, '}');
 }
@@ -424,8 +425,9 @@ static void print_json(struct cli *cli, const struct cluster_info *cluster) {
     if (cluster_replicas(cluster) > 0) {
         json_put_unsigned(out, "replicas", cluster_replicas(cluster));
     }
-    json_put_text(out, "health", health_name(cluster_health(cluster, &health_now, NULL, NULL)));
-    json_problems(out, cluster, &health_now);
+    json_put_text(out, "health",
+                  health_name(cluster_health(cluster, &health_for_status, NULL, NULL)));
+    json_problems(out, cluster, &health_for_status);
     json_backups(out, cluster);
     json_open(out, "nodes", '[');
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
@@ -459,7 +461,7 @@ static void sleep_ms(int64_t ms) {
 static int gather_with_retry(struct cli *cli, struct cluster_info *cluster) {
     int code = cluster_gather(cli, cluster);
     if (code != EXIT_OK || cluster_replicas(cluster) == 0 ||
-        cluster_health(cluster, &health_now, NULL, NULL) != HEALTH_DOWN) {
+        cluster_health(cluster, &health_for_status, NULL, NULL) != HEALTH_DOWN) {
         return code;
     }
     cluster_free(cluster);
@@ -479,7 +481,7 @@ static int show_once(struct cli *cli, bool clears) {
         } else {
             print_text(cli, &cluster);
         }
-        code = exit_code_of(cluster_health(&cluster, &health_now, NULL, NULL));
+        code = exit_code_of(cluster_health(&cluster, &health_for_status, NULL, NULL));
     }
     cluster_free(&cluster);
     return code;
@@ -504,16 +506,16 @@ static int watch_status(struct cli *cli, int64_t interval_ms, int64_t count) {
 }
 
 static void print_wait(struct cli *cli, const struct cluster_info *cluster, int64_t waited_ms) {
-    enum health health = cluster_health(cluster, &health_to_spare, NULL, NULL);
+    enum health health = cluster_health(cluster, &health_for_maintenance, NULL, NULL);
     if (!cli->json) {
         cli_print(cli, health == HEALTH_GOOD ? "healthy\n" : "not healthy:\n");
-        (void)cluster_health(cluster, &health_to_spare, print_problem, cli);
+        (void)cluster_health(cluster, &health_for_maintenance, print_problem, cli);
         return;
     }
     json_open(&cli->out, NULL, '{');
     json_put_bool(&cli->out, "healthy", health == HEALTH_GOOD);
     json_put_integer(&cli->out, "waited_ms", waited_ms);
-    json_problems(&cli->out, cluster, &health_to_spare);
+    json_problems(&cli->out, cluster, &health_for_maintenance);
     cli_json_close(cli);
 }
 
@@ -537,7 +539,7 @@ static int wait_healthy(struct cli *cli, int64_t within_ms) {
         bool over = code != EXIT_OK || (int64_t)clock_monotonic_ms() >= began_ms + within_ms ||
                     cli_interrupted;
         if (code == EXIT_OK) {
-            code = exit_code_of(cluster_health(&cluster, &health_to_spare, NULL, NULL));
+            code = exit_code_of(cluster_health(&cluster, &health_for_maintenance, NULL, NULL));
             over = over || code == EXIT_OK;
             if (over) {
                 print_wait(cli, &cluster, (int64_t)clock_monotonic_ms() - began_ms);

@@ -240,7 +240,7 @@ static int poll_change(struct cli *cli, const struct cluster_info *cluster,
     }
     change->n_done =
         change->sent_ms != 0 && !is_outdated ? count_done(cluster, goal, change->id) : 0;
-    change->is_reached = change->n_done == cluster->n_shards && cluster->n_unled == 0 &&
+    change->is_reached = change->n_done == cluster->n_shards && cluster->n_new_leaderless == 0 &&
                          (goal->is_settled == NULL || goal->is_settled(cli, cluster, change->id));
     return EXIT_OK;
 }

@@ -166,7 +166,7 @@ static unsigned required_level(const struct admission *admission) {
     unsigned level = 1;
     for (unsigned i = 0; i < shards_count(admission->shards); i++) {
         const struct shard *shard = shards_get(admission->shards, i);
-        unsigned asked = shard_level_asked(shard);
+        unsigned asked = shard_proposed_level(shard);
         level = shard->state.level > level ? shard->state.level : level;
         level = asked > level ? asked : level;
     }

@@ -42,8 +42,8 @@ static bool delete_replica(struct placer *placer, unsigned shard,
     struct shard *replica = shards_get(placer->shards, shard);
     struct identity *identity = &placer->local->identity;
     struct error error = {0};
-    if (!shard_has_anything(replica) || archive_needs_log(placer->archive, shard) ||
-        !shard_may_vacate(replica, floor) ||
+    if (!shard_has_data(replica) || archive_needs_log(placer->archive, shard) ||
+        !shard_may_remove(replica, floor) ||
         log_position_is_before(floor, identity->floors[shard])) {
         return false;
     }
@@ -52,8 +52,8 @@ static bool delete_replica(struct placer *placer, unsigned shard,
         say_warn("cannot delete a replica; retrying", "shard=%u reason=%s", shard, error.message);
         return true;
     }
-    shard_vacate(replica, floor);
-    router_on_vacated(placer->router, shard);
+    shard_remove(replica, floor);
+    router_on_replica_removed(placer->router, shard);
     relay_on_replica_deleted(placer->relay, shard);
     return true;
 }
@@ -66,7 +66,7 @@ void placer_update(struct placer *placer) {
         struct shard *replica = shards_get(placer->shards, i);
         shard_set_placed(replica, map->is_enabled && i != 0);
         locator_locate(placer->locator, i);
-        bool has_data = shard_has_anything(replica) || replica->is_replacing;
+        bool has_data = shard_has_data(replica) || replica->is_replacing;
         shards_set_active(placer->shards, i, has_data || !locator_is_remote(placer->locator, i));
     }
     const struct cluster_view *view = observer_capture(placer->observer);

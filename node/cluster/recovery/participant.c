@@ -72,7 +72,7 @@ void participant_update(struct participant *participant, uint64_t now_ms) {
 
 bool participant_has_data(const struct participant *participant) {
     for (unsigned i = 0; i < shards_count(participant->shards); i++) {
-        if (shard_has_anything(shards_get(participant->shards, i))) {
+        if (shard_has_data(shards_get(participant->shards, i))) {
             return participant->local->is_started;
         }
     }

@@ -127,7 +127,7 @@ static bool is_being_created(const struct relay *relay, unsigned shard) {
         shard >= relay->local->config->shards &&
         clock_monotonic_ms() < splitter_split_ms(relay->splitter, shard) + CHILD_WAIT_MS;
     return shard >= relay->n_fed || (is_young && !is_served_elsewhere(relay, shard) &&
-                                     !router_replica_is_whole(relay->router, shard));
+                                     !router_replica_is_readable(relay->router, shard));
 }
 
 /* --- serving a local replica's events --------------------------------------------------------- */
@@ -178,7 +178,7 @@ static void receive_poll(struct relay *relay, unsigned shard, const struct feed_
         i++;
     }
     if (i < LIMIT_NODES && feed_is_on(relay->feed) &&
-        router_replica_is_whole(relay->router, shard)) {
+        router_replica_is_readable(relay->router, shard)) {
         state->polls[i] = *poll;
         state->n_polls += i == state->n_polls ? 1 : 0;
         answer_due(relay, shard, poll->asked_ms);
@@ -213,7 +213,7 @@ bool relay_must_wait(const struct relay *relay, unsigned shard) {
 bool relay_is_serving(const struct relay *relay, unsigned shard) {
     return relay->local->is_started &&
            (is_served_elsewhere(relay, shard) ? !relay_must_wait(relay, shard)
-                                              : router_replica_is_whole(relay->router, shard));
+                                              : router_replica_is_readable(relay->router, shard));
 }
 
 /* --- following a remote replica --------------------------------------------------------------- */

@@ -22,7 +22,7 @@ void relay_close(struct relay *relay);
 void relay_update(struct relay *relay, uint64_t now_ms);
 void relay_on_applied(struct relay *relay, unsigned shard, const struct shard_event *event);
 void relay_on_replica_deleted(struct relay *relay, unsigned shard);
-/* See session_port.replica_is_whole and session_port.feed_is_far. */
+/* See session_port.replica_is_readable and session_port.feed_is_remote. */
 bool relay_is_serving(const struct relay *relay, unsigned shard);
 bool relay_must_wait(const struct relay *relay, unsigned shard);
 /* Submits the operation once its shard's feed is available, or at its deadline. */

@@ -37,7 +37,7 @@ struct splitter {
     struct request plan;      /* finds the split point, and then plans the split */
     enum split_weight weight; /* why the candidate was chosen */
     struct split_history history;
-    uint64_t led[LIMIT_SHARDS]; /* router_led() at `led_ms` */
+    uint64_t led[LIMIT_SHARDS]; /* router_leader_ops() at `led_ms` */
     uint64_t led_ms;
     unsigned n_asked; /* selects the peer in ask_next_peer() */
 };
@@ -210,7 +210,7 @@ enum error_code splitter_open(struct splitter *splitter, struct error *error) {
 static bool has_own_state(const struct splitter *splitter, unsigned child) {
     return splitter->local->identity.floors[child].index > 0 ||
            (child < shards_count(splitter->shards) &&
-            shard_has_anything(shards_get(splitter->shards, child)));
+            shard_has_data(shards_get(splitter->shards, child)));
 }
 
 /* A replacement node may replay entries that refer to its predecessor with the same id. */
@@ -231,7 +231,7 @@ char *splitter_child_path(const struct splitter *splitter, struct slice entry,
     unsigned child = slot_map_newest(&learned);
     char *path = mem_strdup(shards_path(splitter->shards, child).text);
     bool is_opening = child < shards_count(splitter->shards) &&
-                      shard_is_being_born(shards_get(splitter->shards, child));
+                      shard_is_opening_child(shards_get(splitter->shards, child));
     const struct split *split = slot_map_split(&learned, child);
     const struct shard *parent = shards_get(splitter->shards, split != NULL ? split->parent : 0);
     bool is_wanted = parent->recovery.step == RECOVERY_APPLYING
@@ -258,7 +258,7 @@ static void start_child(struct splitter *splitter, unsigned child, uint64_t now_
 static bool parent_will_create(const struct splitter *splitter, unsigned child, uint64_t now_ms) {
     const struct split *split = slot_map_split(splitter->slots, child);
     const struct shard *parent = shards_get(splitter->shards, split->parent);
-    return shard_has_anything(parent) && parent->state.applied_index < split->index &&
+    return shard_has_data(parent) && parent->state.applied_index < split->index &&
            now_ms < splitter->history.split_ms[child] + AWAIT_PARENT_MS;
 }
 
@@ -276,7 +276,7 @@ static bool try_start_child(struct splitter *splitter, unsigned child, uint64_t 
         return false; /* The rebuild starts its group. */
     }
     if (!has_own_state(splitter, child) && machine_is_born(path)) {
-        return shard_take_birth(shard, parent);
+        return shard_open_child(shard, parent);
     }
     if (!has_own_state(splitter, child) && !group_is_started(shard->group) &&
         parent_will_create(splitter, child, now_ms)) {
@@ -319,7 +319,7 @@ bool splitter_may_send_snapshot(const struct splitter *splitter, unsigned shard,
 bool splitter_is_imminent(const struct splitter *splitter) {
     const struct split *open = slot_map_open_split(splitter->slots);
     return open != NULL && clock_monotonic_ms() < splitter->planned_ms + IMMINENT_MS &&
-           shard_has_anything(shards_get(splitter->shards, open->parent));
+           shard_has_data(shards_get(splitter->shards, open->parent));
 }
 
 static void report_to_root(struct splitter *splitter) {
@@ -348,7 +348,7 @@ static void advance(struct splitter *splitter, struct split split, uint64_t now_
     if (split.index == 0) {
         splitter->planned_ms = splitter->planned == child ? splitter->planned_ms : now_ms;
         splitter->planned = child;
-        shard_open_spares(parent);
+        shard_prepare_split(parent);
     }
     enum split_step step =
         split_next_step(observer_capture(splitter->observer), splitter->planned_ms);
@@ -422,7 +422,7 @@ static void measure_load(struct splitter *splitter, uint64_t now_ms) {
     uint64_t most = 0;
     unsigned busiest = 0;
     for (unsigned i = 0; i < shards_count(splitter->shards); i++) {
-        uint64_t led = router_led(splitter->router, i) - splitter->led[i];
+        uint64_t led = router_leader_ops(splitter->router, i) - splitter->led[i];
         splitter->led[i] += led;
         all += led;
         busiest = led > most ? i : busiest;

@@ -160,7 +160,8 @@ static bool is_in_own_zone(const struct locator *locator, uint64_t node) {
 }
 
 /* Replicas in this node's zone come first. Among equals the leader does, as it never lags. */
-static void add_replica(const struct locator *locator, struct router_place *place, uint64_t node) {
+static void add_replica(const struct locator *locator, struct router_location *place,
+                        uint64_t node) {
     if (node == locator->local->id || place->n_replicas == LIMIT_VOTERS) {
         return;
     }
@@ -177,7 +178,7 @@ static void add_replica(const struct locator *locator, struct router_place *plac
 }
 
 static void find_replicas(const struct locator *locator, unsigned shard,
-                          struct router_place *place) {
+                          struct router_location *place) {
     const struct announcement *latest = &locator->announced[shard];
     const struct placement *map = &locator->map;
     for (unsigned i = 0; i < latest->n_members; i++) {
@@ -193,13 +194,13 @@ static void find_replicas(const struct locator *locator, unsigned shard,
 }
 
 /* Routes around a quarantined replica. Its Raft group still knows the leader. */
-static struct router_place bypass(const struct locator *locator, unsigned shard) {
+static struct router_location bypass(const struct locator *locator, unsigned shard) {
     const struct group *group = shards_group(locator->shards, shard);
     const struct group_leadership known = group_leadership(group, clock_monotonic_ms());
-    struct router_place place = {.is_far = true,
-                                 .leader = known.leader != locator->local->id ? known.leader : 0,
-                                 .term = known.term,
-                                 .commit = known.commit};
+    struct router_location place = {.is_remote = true,
+                                    .leader = known.leader != locator->local->id ? known.leader : 0,
+                                    .term = known.term,
+                                    .commit = known.commit};
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(group, voters);
     for (unsigned i = 0; i < n; i++) {
@@ -213,19 +214,19 @@ static struct router_place bypass(const struct locator *locator, unsigned shard)
 
 void locator_locate(struct locator *locator, unsigned shard) {
     const struct announcement *latest = &locator->announced[shard];
-    struct router_place place = {.is_far = lacks_replica(locator, shard),
-                                 .leader =
-                                     latest->leader != locator->local->id ? latest->leader : 0,
-                                 .term = latest->term,
-                                 .commit = latest->commit};
-    if (place.is_far) {
+    struct router_location place = {.is_remote = lacks_replica(locator, shard),
+                                    .leader =
+                                        latest->leader != locator->local->id ? latest->leader : 0,
+                                    .term = latest->term,
+                                    .commit = latest->commit};
+    if (place.is_remote) {
         shard_set_add(&locator->remote, shard);
     } else {
         shard_set_remove(&locator->remote, shard);
         shards_set_active(locator->shards, shard, true);
     }
     find_replicas(locator, shard, &place);
-    if (!place.is_far && shard_is_bypassed(shards_get(locator->shards, shard))) {
+    if (!place.is_remote && shard_is_bypassed(shards_get(locator->shards, shard))) {
         place = bypass(locator, shard);
     }
     router_locate(locator->router, shard, &place);
@@ -348,7 +349,7 @@ static void put_announcement(const struct locator *locator, unsigned shard, stru
     buffer_put_u64(out, group_term(group));
     buffer_put_u64(out, group_commit(group));
     buffer_put_u64(out, shards_get(locator->shards, shard)->room.file_bytes);
-    buffer_put_u64(out, router_led(locator->router, shard));
+    buffer_put_u64(out, router_leader_ops(locator->router, shard));
     buffer_put_u8(out, group_is_changing(group));
     buffer_put_u8(out, (uint8_t)n);
     for (unsigned i = 0; i < n; i++) {

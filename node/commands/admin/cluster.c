@@ -147,7 +147,7 @@ static bool parse_failure_report(struct call *call, struct backup_request *reque
         return false;
     }
     *request =
-        (struct backup_request){.kind = BACKUP_TROUBLE,
+        (struct backup_request){.kind = BACKUP_FAILURE,
                                 .task = is_archive ? BACKUP_TASK_ARCHIVE : BACKUP_TASK_BACKUP,
                                 .host = call->argv[4],
                                 .reason = call->argv[5]};
@@ -161,8 +161,8 @@ static bool parse_backup(struct call *call, struct backup_request *request) {
         unsigned argc;
     } kinds[] = {[BACKUP_BEGIN] = {"BEGIN", 4},  [BACKUP_FILES] = {"FILES", 4},
                  [BACKUP_STATE] = {"STATE", 4},  [BACKUP_READ] = {"READ", 5},
-                 [BACKUP_END] = {"END", 4},      [BACKUP_PROVED] = {"PROVED", 6},
-                 [BACKUP_PLAN] = {"PLAN", 5},    [BACKUP_TROUBLE] = {"TROUBLE", 6},
+                 [BACKUP_END] = {"END", 4},      [BACKUP_VERIFIED] = {"PROVED", 6},
+                 [BACKUP_PLAN] = {"PLAN", 5},    [BACKUP_FAILURE] = {"TROUBLE", 6},
                  [BACKUP_FORGET] = {"FORGET", 3}};
     int64_t numbers[3] = {0};
     unsigned kind = 0;
@@ -173,7 +173,7 @@ static bool parse_backup(struct call *call, struct backup_request *request) {
         call_syntax_error(call);
         return false;
     }
-    if (kind == BACKUP_TROUBLE) {
+    if (kind == BACKUP_FAILURE) {
         return parse_failure_report(call, request);
     }
     for (unsigned i = 3; i < call->argc; i++) {
@@ -297,7 +297,7 @@ void verb_cluster_level(struct call *call) {
         permission_of(call->session->access.role, VERB_ADMIN) != PERMISSION_GIVEN) {
         call_error(call, "NOPERM", "only an administrator can change the feature level");
     } else if (parse_level(call, &request)) {
-        (void)port->order_level(port->data, &request, &reply, call_version(call), &error);
+        (void)port->change_level(port->data, &request, &reply, call_version(call), &error);
         reply_or_fail(call, &error, &reply);
     }
 }

@@ -103,7 +103,7 @@ static void begin(struct session *session, const struct feed_step *step, struct 
     subscriptions_end_reservation(session);
     if (!subscriptions_are_served(session)) {
         if (!drop_if_stale(session, step)) {
-            resp_write_error(out, "STALE", ROUTER_NOT_WHOLE);
+            resp_write_error(out, "STALE", ROUTER_NOT_READABLE);
         }
     } else if (step->is_watch) {
         watch(session, step, out);

@@ -97,7 +97,7 @@ static void put_problem(void *data, const struct health_problem *problem) {
 
 static void put_problems(struct buffer *out, const struct cluster_info *cluster) {
     json_open(out, "problems", '[');
-    enum health health = cluster_health(cluster, &health_now, put_problem, out);
+    enum health health = cluster_health(cluster, &health_for_status, put_problem, out);
     json_close(out, ']');
     json_put_text(out, "state", health_name(health));
 }
@@ -110,7 +110,7 @@ static void put_backups(struct buffer *out, const struct cluster_info *cluster) 
     json_open(out, "backups", '{');
     json_put_bool(out, "wanted", backups.is_wanted);
     json_put_optional(out, "newest_ms", backups.newest_s > 0, backups.newest_s * 1000);
-    json_put_optional(out, "proved_ms", backups.proved_s > 0, backups.proved_s * 1000);
+    json_put_optional(out, "proved_ms", backups.verified_s > 0, backups.verified_s * 1000);
     json_put_optional(out, "next_ms", backups.next_s > 0, backups.next_s * 1000);
     json_put_optional(out, "archive_behind_ms", archive_age_s > 0, archive_age_s * 1000);
     json_close(out, '}');
@@ -207,14 +207,14 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
     put_rate(out, "requests_per_second", node, node->requests_per_1000s);
     put_rate(out, "errors_per_second", node, node->errors_per_1000s);
     put_rate(out, "unserved_per_second", node, node->unserved_per_1000s);
-    node_info_put_figures(node, out);
+    node_info_put_metrics(node, out);
     json_open(out, "certificates", '[');
     put_certificate(out, "clients", node->clients_certificate_s);
     put_certificate(out, "nodes", node->peers_certificate_s);
     json_close(out, ']');
     put_led_shards(out, &view->cluster, node);
     if (view->includes_metrics) {
-        node_info_put_all_figures(node, out);
+        node_info_put_all_metrics(node, out);
     }
     json_close(out, '}');
 }

@@ -200,7 +200,7 @@ static void on_tick(uv_timer_t *timer) {
     struct http_loop *loop = timer->loop->data;
     scheduler_tick(loop->scheduler);
     close_expired(loop, clock_coarse_ms());
-    acceptor_go_on(loop->acceptor);
+    acceptor_resume(loop->acceptor);
 }
 
 static void on_wakeup(uv_async_t *wakeup) {

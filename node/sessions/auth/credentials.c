@@ -121,8 +121,8 @@ enum session_role credentials_check(const struct credentials *credentials, struc
     return ROLE_NONE;
 }
 
-bool credentials_are(const struct credentials *credentials,
-                     const uint8_t digest[SECRET_DIGEST_SIZE]) {
+bool credentials_match_any(const struct credentials *credentials,
+                           const uint8_t digest[SECRET_DIGEST_SIZE]) {
     bool service = is_either(credentials->service, credentials->next_service, digest);
     bool admin = is_either(credentials->admin, credentials->next_admin, digest);
     return (service && credentials->has_service) || (admin && credentials->has_admin);

@@ -67,8 +67,8 @@ enum session_role credentials_check(const struct credentials *credentials, struc
                                     const uint8_t digest[SECRET_DIGEST_SIZE]);
 
 /* Whether the digest matches either credential, regardless of the user name. */
-bool credentials_are(const struct credentials *credentials,
-                     const uint8_t digest[SECRET_DIGEST_SIZE]);
+bool credentials_match_any(const struct credentials *credentials,
+                           const uint8_t digest[SECRET_DIGEST_SIZE]);
 
 /* These write NUL-terminated text. */
 void token_text_write(char text[TOKEN_TEXT_SIZE + 1], uint64_t id,

@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "node/lsm/row/digest.h"
 
-enum { SETS = 1024, WAYS = 4, KIND = 0, ADDRESS = 1, NETWORK_SIZE = 64 };
+enum { SETS = 1024, WAYS = 4, IDENTITY = 0, ADDRESS = 1, NETWORK_SIZE = 64 };
 static_assert((SETS & (SETS - 1)) == 0, "a set is chosen by the low bits of a hash");
 static_assert(LOGINS_WINDOW_MS / LIMIT_LOGIN_FAILURES / LOGINS_PER_ADDRESS > 0,
               "every failure costs at least a millisecond");
@@ -16,9 +16,9 @@ static_assert(LOGINS_WINDOW_MS / LIMIT_LOGIN_FAILURES / LOGINS_PER_ADDRESS > 0,
 /* A token bucket, stored as the time at which it is full again. Each failure delays that time. */
 struct budget {
     uint64_t key;
-    uint64_t whole_at_ms;
+    uint64_t full_at_ms;
     uint64_t known_until_ms; /* Until then, the identity counts as recently successful. */
-    uint32_t under_way;      /* admitted logins whose outcome is not known yet */
+    uint32_t in_flight;      /* admitted logins whose outcome is not known yet */
 };
 
 struct logins {
@@ -33,7 +33,7 @@ struct logins *logins_new(unsigned failures, uint64_t seed) {
     struct logins *logins = mem_zalloc(1, sizeof *logins);
     logins->seed = seed;
     if (failures > 0) {
-        logins->cost_ms[KIND] = LOGINS_WINDOW_MS / failures;
+        logins->cost_ms[IDENTITY] = LOGINS_WINDOW_MS / failures;
         logins->cost_ms[ADDRESS] = LOGINS_WINDOW_MS / (failures * LOGINS_PER_ADDRESS);
     }
     return logins;
@@ -99,7 +99,7 @@ static uint64_t key_of(uint64_t hash) {
 /* --- the table -------------------------------------------------------------------------------- */
 
 static uint64_t used_ms(const struct budget *budget, uint64_t now_ms) {
-    return budget->whole_at_ms > now_ms ? budget->whole_at_ms - now_ms : 0;
+    return budget->full_at_ms > now_ms ? budget->full_at_ms - now_ms : 0;
 }
 
 /* The budget with the lowest weight is evicted first. */
@@ -143,12 +143,12 @@ static uint64_t wait_ms(struct logins *logins, unsigned which, uint64_t key, uin
         return 0;
     }
     uint64_t cost_ms = logins->cost_ms[which];
-    uint64_t needed = used + cost_ms * (budget->under_way + UINT64_C(1));
+    uint64_t needed = used + cost_ms * (budget->in_flight + UINT64_C(1));
     return needed > LOGINS_WINDOW_MS ? needed - LOGINS_WINDOW_MS : 0;
 }
 
 static bool is_known(struct logins *logins, const struct login *login, uint64_t now_ms) {
-    const struct budget *budget = find(logins, login->keys[KIND]);
+    const struct budget *budget = find(logins, login->keys[IDENTITY]);
     return budget != NULL && budget->known_until_ms > now_ms;
 }
 
@@ -158,14 +158,14 @@ static uint64_t begin(struct logins *logins, uint64_t now_ms, const char *peer, 
     struct slice network = network_of(peer, bytes);
     uint64_t address = digest_bytes(logins->seed, network);
     login->keys[ADDRESS] = key_of(address);
-    login->keys[KIND] = key_of(digest_bytes(digest_mix(address ^ digest_mix(token)), user));
-    if (logins->cost_ms[KIND] == 0) {
+    login->keys[IDENTITY] = key_of(digest_bytes(digest_mix(address ^ digest_mix(token)), user));
+    if (logins->cost_ms[IDENTITY] == 0) {
         return 0;
     }
     uint64_t longest_ms = 0;
     /* A known identity skips ADDRESS. */
-    unsigned looked_at = is_known(logins, login, now_ms) ? 1 : 2;
-    for (unsigned i = 0; i < looked_at; i++) {
+    unsigned n_budgets = is_known(logins, login, now_ms) ? 1 : 2;
+    for (unsigned i = 0; i < n_budgets; i++) {
         uint64_t each_ms = wait_ms(logins, i, login->keys[i], now_ms);
         longest_ms = each_ms > longest_ms ? each_ms : longest_ms;
     }
@@ -176,7 +176,7 @@ static uint64_t begin(struct logins *logins, uint64_t now_ms, const char *peer, 
     for (unsigned i = 0; i < 2; i++) {
         struct budget *budget = find(logins, login->keys[i]);
         if (budget != NULL) {
-            budget->under_way++;
+            budget->in_flight++;
         }
     }
     return 0;
@@ -197,12 +197,12 @@ uint64_t logins_begin_named(struct logins *logins, uint64_t now_ms, const char *
 static void charge(struct logins *logins, unsigned which, uint64_t key, uint64_t now_ms) {
     struct budget *budget = find_or_make(logins, key, now_ms);
     uint64_t used = used_ms(budget, now_ms) + logins->cost_ms[which];
-    uint64_t most = LOGINS_WINDOW_MS + LOGINS_WAIT_MAX_MS - logins->cost_ms[which];
-    budget->whole_at_ms = now_ms + (used < most ? used : most);
+    uint64_t max = LOGINS_WINDOW_MS + LOGINS_WAIT_MAX_MS - logins->cost_ms[which];
+    budget->full_at_ms = now_ms + (used < max ? used : max);
 }
 
 static void remember(struct logins *logins, const struct login *login, uint64_t now_ms) {
-    struct budget *budget = find_or_make(logins, login->keys[KIND], now_ms);
+    struct budget *budget = find_or_make(logins, login->keys[IDENTITY], now_ms);
     budget->known_until_ms = now_ms + LOGINS_KNOWN_MS;
 }
 
@@ -215,14 +215,14 @@ void logins_end(struct logins *logins, uint64_t now_ms, const struct login *logi
     for (unsigned i = 0; i < 2 && logins->cost_ms[i] > 0; i++) {
         struct budget *budget = find(logins, login->keys[i]);
         /* The budget may have been created, or evicted and recreated, since the login began. */
-        if (budget != NULL && budget->under_way > 0) {
-            budget->under_way--;
+        if (budget != NULL && budget->in_flight > 0) {
+            budget->in_flight--;
         }
         if (outcome == LOGIN_WRONG) {
             charge(logins, i, login->keys[i], now_ms);
         }
     }
-    if (outcome == LOGIN_GOOD && logins->cost_ms[KIND] > 0) {
+    if (outcome == LOGIN_GOOD && logins->cost_ms[IDENTITY] > 0) {
         remember(logins, login, now_ms);
     }
 }

@@ -18,7 +18,7 @@ static bool is_file_secret(const struct credentials *credentials, struct slice t
         return false;
     }
     secret_digest(text, digest);
-    return credentials_are(credentials, digest);
+    return credentials_match_any(credentials, digest);
 }
 
 /* The node has only digests of these secrets, so it tests each field of the word. White space

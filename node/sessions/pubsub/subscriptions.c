@@ -478,13 +478,13 @@ void subscriptions_drop_stale(struct session *session) {
 
 bool subscriptions_are_served(const struct session *session) {
     const struct session_port *port = &session->host->port;
-    return port->replica_is_whole == NULL ||
-           port->replica_is_whole(port->data, session_shard(session));
+    return port->replica_is_readable == NULL ||
+           port->replica_is_readable(port->data, session_shard(session));
 }
 
 bool subscriptions_are_far(const struct session *session) {
     const struct session_port *port = &session->host->port;
-    return port->feed_is_far != NULL && port->feed_is_far(port->data, session_shard(session));
+    return port->feed_is_remote != NULL && port->feed_is_remote(port->data, session_shard(session));
 }
 
 uint64_t subscriptions_index(const struct session *session) {

@@ -434,7 +434,7 @@ SCENARIO(what_a_crash_repeats_is_bounded) {
     struct node *node = leader_of(0);
     const uint64_t *replay_us = &shard_of(node)->state.replay_us;
     struct talk *talk = talk_to(node->id);
-    shards_replay(node->server->shards)->most_us = MOST_US;
+    shards_replay(node->server->shards)->max_us = MOST_US;
     for (unsigned kind = 0; kind < 3; kind++) {
         uint64_t largest_us = 0;
         unsigned commits = 0;

@@ -116,12 +116,12 @@ SCENARIO(a_gateway_that_loses_its_replica_does_not_throttle_copies) {
     talk_send_value(talk, slice_make(value, sizeof value), "SET large");
     EXPECT_NEXT("OK", talk);
     order("DRAIN", gateway);
-    UNTIL(route->place.is_far && places_are_done());
+    UNTIL(route->location.is_remote && places_are_done());
     /* The write must stay in flight for long enough to be observed. */
     net_path(gateway->id, leader_of(SHARD)->id)->distance_ns = 50 * SIM_MS;
     talk_send(talk, "APPEND small x");
     UNTIL(route->window_ops > 0);
-    EXPECT(route->window_bytes < TURNS_OP_BYTES + 256);
+    EXPECT(route->window_bytes < FAIR_QUEUE_OP_BYTES + 256);
     EXPECT_NEXT("1", talk);
 }
 
@@ -133,7 +133,7 @@ SCENARIO_SEEDS(a_drained_leader_hands_its_shard_over_and_no_write_fails, 3) {
                             talk_in(find_node(false, node_without_replica()->id, 0), SHARD)};
     unsigned n = 0;
     order("DRAIN", drained);
-    while (shard_has_anything(shards_get(drained->server->shards, SHARD))) {
+    while (shard_has_data(shards_get(drained->server->shards, SHARD))) {
         for (unsigned i = 0; i < 3; i++) {
             talk_send(talks[i], "INCR a");
         }
@@ -319,7 +319,7 @@ SCENARIO(replicas_move_off_two_full_nodes) {
         disk->capacity = disk->used + full[i]->config.min_free_disk / 4;
     }
     for (unsigned i = 0; i < 2; i++) {
-        UNTIL(!shard_has_anything(shards_get(full[i]->server->shards, SHARD)));
+        UNTIL(!shard_has_data(shards_get(full[i]->server->shards, SHARD)));
         UNTIL(member_presence(group_of(leader_of(0), 0), full[i]->id) == STANDBY);
     }
     EXPECT_OF("1", talks[0], "INCR a");
@@ -399,7 +399,7 @@ SCENARIO(a_corrupt_database_that_has_moved_is_deleted_without_a_rebuild) {
     node_start(node);
     UNTIL(node->server != NULL);
     const struct shard *replica = shards_get(node->server->shards, SHARD);
-    UNTIL(!shard_has_anything(replica));
+    UNTIL(!shard_has_data(replica));
     EXPECT(replica->stats.corruptions == 1 && replica->stats.rebuilds == 0);
     EXPECT_OF("1", talk_in(node, SHARD), "GET a");
 }
@@ -528,7 +528,7 @@ SCENARIO_SEEDS(an_emptied_replica_elects_nobody_who_lacks_what_it_had, 2) {
     struct node *last = find_node(false, 0, 0);
     EXPECT_OF("OK", talk_in(last, SHARD), "SET a 1");
     order("DRAIN", emptied);
-    UNTIL(!shard_has_anything(shards_get(emptied->server->shards, SHARD)));
+    UNTIL(!shard_has_data(shards_get(emptied->server->shards, SHARD)));
     starved = emptied->id;
     lose_messages(is_later_entries);
     order("ADD", emptied);
@@ -583,9 +583,9 @@ SCENARIO(a_replica_is_not_deleted_until_its_floor_is_saved) {
     order("DRAIN", drained);
     UNTIL(!votes(drained));
     run_for_ms(5000);
-    EXPECT(shard_has_anything(replica));
+    EXPECT(shard_has_data(replica));
     EXPECT(disk_unlink(drained->host->disk, "/data/identity.tmp") == 0);
-    UNTIL(!shard_has_anything(replica));
+    UNTIL(!shard_has_data(replica));
 }
 
 SCENARIO(a_replica_removal_that_fails_is_finished_after_a_restart) {
@@ -597,7 +597,7 @@ SCENARIO(a_replica_removal_that_fails_is_finished_after_a_restart) {
     UNTIL(drained->state == NODE_DOWN);
     verify_and_start(drained);
     UNTIL(drained->server != NULL && places_are_done() &&
-          !shard_has_anything(shards_get(drained->server->shards, SHARD)));
+          !shard_has_data(shards_get(drained->server->shards, SHARD)));
 }
 
 /* --- write outcomes on a node without a replica ----------------------------------------------- */

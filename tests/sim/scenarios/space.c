@@ -30,7 +30,7 @@ SCENARIO_SEEDS(a_full_leader_hands_over, 3) {
     run_for_ms(1000);
     EXPECT(may_lead(second, other_node(first->id, second->id)) && !may_lead(second, first));
     set_full(first, false);
-    run_for_ms(SPACE_CALM_MS - 1000);
+    run_for_ms(SPACE_STABLE_MS - 1000);
     EXPECT(group_peer_space(group_of(second, 0), first->id) == GROUP_SPACE_FINE);
     EXPECT(!may_lead(second, first));
     run_for_ms(3000);
@@ -58,7 +58,7 @@ SCENARIO(a_leader_stays_when_most_disks_are_full) {
     set_full(other_node(leader->id, 0), true);
     run_for_ms(2000);
     set_full(leader, true);
-    run_for_ms(3 * SPACE_CALM_MS);
+    run_for_ms(3 * SPACE_STABLE_MS);
     EXPECT(leader_of(0) == leader && group_term(group_of(leader, 0)) == term);
 }
 
@@ -90,7 +90,7 @@ static void fail_transfer(void *data) {
     for (uint64_t ms = 20; ms < 400; ms += 20) {
         EXPECT(try_at(node, now_ms + ms) == 0);
     }
-    EXPECT(node->server->space.shards[0].again_ms >= now_ms + SPACE_RETRY_MS);
+    EXPECT(node->server->space.shards[0].retry_at_ms >= now_ms + SPACE_RETRY_MS);
     part_network((uint64_t)1 << first);
 }
 

@@ -430,7 +430,7 @@ SCENARIO_SEEDS(power_fails_while_a_late_split_replaces_an_empty_child, 6) {
         UNTIL(has_file(late->host->disk, "shard-2.db-wal"));
     }
     silent_shards = 1U << child;
-    UNTIL(shard_is_being_born(shards_get(late->server->shards, child)));
+    UNTIL(shard_is_opening_child(shards_get(late->server->shards, child)));
     if (scenario_seed() > 1) {
         late->process->die_by_power = true;
         late->process->die_after_ios = 4 * scenario_seed() - 7;
@@ -452,10 +452,10 @@ SCENARIO(a_node_that_misses_a_split_closes_the_files_it_had_prepared) {
     silent_shards = 1U << parent;
     lose_messages(is_silenced);
     plan_split(leader_of(parent));
-    UNTIL(shard_has_spares(replica));
+    UNTIL(shard_has_child_metadata(replica));
     run_for_ms(25000);
-    EXPECT(shard_has_spares(replica));
-    UNTIL(!shard_has_spares(replica));
+    EXPECT(shard_has_child_metadata(replica));
+    UNTIL(!shard_has_child_metadata(replica));
     lose_messages(NULL);
     expect_done();
 }
@@ -639,7 +639,7 @@ SCENARIO(files_are_opened_for_the_child_beside_a_merge) {
         EXPECT_NEXT("OK", talk);
     }
     plan_split(leader);
-    UNTIL(shard_has_spares(shard));
+    UNTIL(shard_has_child_metadata(shard));
     EXPECT(shard_is_compacting(shard));
     expect_done();
 }

@@ -144,7 +144,7 @@ static void compare_status(bool asks_all) {
     struct cluster_info cluster = reports_gather(asks_all ? 0 : observer);
     struct findings found = {0};
     buffer_printf(&shown, "%s:\n", asks_all ? "status" : "console");
-    enum health health = cluster_health(&cluster, &health_now, note_problem, &found);
+    enum health health = cluster_health(&cluster, &health_for_status, note_problem, &found);
     bool is_faulty = false;
     for (unsigned shard = 0; shard < SHARDS; shard++) {
         compare_shard(&cluster, &found, shard);

@@ -179,7 +179,7 @@ static void expect_cheap_copies(struct talk *talk, const struct route *route) {
         talk_send(talk, "SETRANGE small 0 value");
     }
     UNTIL(route->window_ops > 0);
-    EXPECT(route->window_bytes / route->window_ops < TURNS_OP_BYTES + 256);
+    EXPECT(route->window_bytes / route->window_ops < FAIR_QUEUE_OP_BYTES + 256);
     for (unsigned i = 0; i < MANY; i++) {
         EXPECT_NEXT("5", talk);
     }

@@ -61,7 +61,7 @@ static void add_line(void *data, const struct health_problem *problem) {
     }
 }
 
-static void assert_health(enum health health, const struct health_question *question,
+static void assert_health(enum health health, const struct health_criteria *question,
                           const char *problems) {
     told[0] = '\0';
     assert_int_equal(cluster_health(&cluster, question, add_line, NULL), health);
@@ -78,17 +78,18 @@ TEST_WITH(all_is_well, setup, NULL) {
     /* As the leader sees it, and what the node has yet to apply of what it knows. */
     assert_true(cluster_lag(&cluster, &nodes[1], 0, &lag));
     assert_int_equal(lag, 3);
-    assert_health(HEALTH_GOOD, &health_now, "");
-    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_health(HEALTH_GOOD, &health_for_status, "");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
 }
 
 TEST_WITH(links, setup, NULL) {
     says(1, "node3:connected=0\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare, "node 1 cannot reach node 3\n");
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance, "node 1 cannot reach node 3\n");
     says(3, "node1:connected=0\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare, "nodes 1 and 3 cannot reach each other\n");
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance,
+                  "nodes 1 and 3 cannot reach each other\n");
     says(1, "node3:connected=1\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare, "node 3 cannot reach node 1\n");
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance, "node 3 cannot reach node 1\n");
 }
 
 TEST_WITH(node_states, setup, NULL) {
@@ -105,26 +106,26 @@ TEST_WITH(node_states, setup, NULL) {
 TEST_WITH(refusals, setup, NULL) {
     says(1, "node3:connected=0\r\nrefuses:3 another directory, x = y\r\n");
     says(2, "refuses:3 another directory, x = y\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare,
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance,
                   "node 1 refuses node 3: another directory, x = y\n"
                   "node 2 refuses node 3: same reason\n");
     /* Nobody can ask the refused one, and it leads nothing. */
     nodes[2].is_up = false;
-    assert_health(HEALTH_DEGRADED, &health_to_spare,
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance,
                   "node 3 is connected but unresponsive: gone\n"
                   "node 1 refuses node 3: another directory, x = y\n"
                   "node 2 refuses node 3: same reason\n");
     /* An older release does not tell whom it refuses: who is refused does. */
     assert_int_equal(setup(state), 0);
     says(3, "refused_by:1 too old\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare, "node 1 refuses node 3: too old\n");
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance, "node 1 refuses node 3: too old\n");
 }
 
 TEST_WITH(own_word, setup, NULL) {
     says(2, "ready:0\r\nunready:draining\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now, "node 2 is not ready: draining\n");
+    assert_health(HEALTH_DEGRADED, &health_for_status, "node 2 is not ready: draining\n");
     says(2, "unready:shard 1: no leader known\r\norder:remove 3\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "node 2 is not ready: draining (and 1 more)\nnode 2 is applying a membership "
                   "change: remove 3\n");
 }
@@ -136,9 +137,9 @@ TEST_WITH(a_young_shard, setup, NULL) {
     says(3, "shards:8\r\n"); /* of another founding */
     cluster_count_shards(&cluster, SHARDS);
     assert_int_equal(cluster.n_shards, 2);
-    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_health(HEALTH_GOOD, &health_for_status, "");
     const char *outage = "!shard 2 is unavailable: no leader is elected\n";
-    assert_health(HEALTH_DOWN, &health_to_spare, outage);
+    assert_health(HEALTH_DOWN, &health_for_maintenance, outage);
 
     says(
         1,
@@ -146,29 +147,29 @@ TEST_WITH(a_young_shard, setup, NULL) {
     cluster_count_shards(&cluster, SHARDS);
     assert_int_equal(cluster.n_shards, 3);
     assert_string_equal(cluster_role(&nodes[1], 2), "standby");
-    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_health(HEALTH_GOOD, &health_for_status, "");
 
     says(1, "shards_young:0\r\n");
     cluster_count_shards(&cluster, SHARDS);
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "node 2 is behind in 1 of 3 shards, by up to 20001 entries\n");
     says(1, "shard2:role=candidate\r\n");
     cluster_count_shards(&cluster, SHARDS);
-    assert_health(HEALTH_DOWN, &health_now, outage);
+    assert_health(HEALTH_DOWN, &health_for_status, outage);
 }
 
 TEST_WITH(a_split_under_way, setup, NULL) {
     says(1, "shards:2\r\nsplit_child:2\r\nsplit_parent:1\r\nsplit_age_s:2\r\n");
-    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_health(HEALTH_GOOD, &health_for_status, "");
     says(1, "split_age_s:299\r\n");
-    assert_health(HEALTH_GOOD, &health_now,
+    assert_health(HEALTH_GOOD, &health_for_status,
                   "shard 1 is splitting: part of it moves to the new shard 2\n");
     says(2, "shards:2\r\nsplit_child:2\r\nsplit_parent:1\r\nsplit_age_s:420\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "shard 1 has been splitting for 7 minutes, which is longer than expected\n");
-    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
     says(3, "shards:3\r\nsplits:1\r\n"); /* the others have not heard of its end */
-    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_health(HEALTH_GOOD, &health_for_status, "");
 }
 
 /* They are told before they do harm. */
@@ -176,33 +177,33 @@ TEST_WITH(certificates, setup, NULL) {
     cluster.now_s = 1800000000;
     says(1, "clients_certificate_s:1801209601\r\npeers_certificate_s:1800864000\r\n");
     says(2, "clients_certificate_s:1799999999\r\n");
-    assert_health(HEALTH_GOOD, &health_now,
+    assert_health(HEALTH_GOOD, &health_for_status,
                   "the certificate of node 1 for nodes expires in 10 days\n"
                   "!the certificate of node 2 for clients has expired\n");
-    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
 }
 
 TEST_WITH(backups, setup, NULL) {
     /* Nobody wants any, or all is well with them. */
     says(1, "backup_age_s:0\r\nbackup_is_missing:0\r\narchive_age_s:0\r\n");
-    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_health(HEALTH_GOOD, &health_for_status, "");
     says(1, "backup_age_s:80000\r\narchive_age_s:3\r\n");
     says(2, "backup_age_s:200000\r\narchive_age_s:900\r\n"); /* it was down, and has not heard */
     says(3, "backup_age_s:200000\r\nbackup_is_missing:1\r\n");
-    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_health(HEALTH_GOOD, &health_for_status, "");
     /* Late. */
     says(1, "backup_age_s:180000\r\narchive_age_s:660\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "the last verified backup started 2 days ago\n"
                   "writes of the last 11 minutes are not archived\n");
-    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
     /* None ever. */
     assert_int_equal(setup(state), 0);
     says(1, "backup_age_s:3600\r\nbackup_is_missing:1\r\n");
-    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_health(HEALTH_GOOD, &health_for_status, "");
     assert_true(cluster_backups(&cluster).is_missing);
     says(2, "backup_age_s:36000\r\nbackup_is_missing:1\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "there is no verified backup, although backups were enabled 10 hours ago\n");
 }
 
@@ -214,30 +215,30 @@ TEST_WITH(troubles_of_backups, setup, NULL) {
     says(1, said);
     says(2, said);
     says(2, "trouble:archive kv1 no access\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "backups fail on kv1: no directory /srv/\xd0\xb1: ?[2J??? 100%s\n"
                   "backups fail on kv2: full\nbackups fail on kv3: same reason\n"
                   "archiving fails on kv1: no access\n");
-    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
     assert_int_equal(setup(state), 0);
     says(3, "backup_age_s:60\r\nbackup_is_missing:1\r\ntrouble:backup kv1 full\r\n"
             "trouble:backup kv2 full\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "there is no backup yet: backups fail on kv1: full\n"
                   "backups fail on kv2: same reason\n");
 }
 
 TEST_WITH(replicas, setup, NULL) {
     says(1, "members0:changing=0,1=0,2=1001,3=standby\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare,
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance,
                   "node 2 is behind in 1 of 2 shards, by up to 1001 entries\n"
                   "node 3 does not vote yet in 1 of 2 shards\n");
     says(1, "members0:changing=1,1=0,2=1001,3=0\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now, "the members of shard 0 are changing\n");
+    assert_health(HEALTH_DEGRADED, &health_for_status, "the members of shard 0 are changing\n");
     /* On its disk, and not applied. */
     says(1, "members0:changing=0,1=0,2=0,3=0\r\n");
     says(3, "shard0:commit=20000,applied=9999\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "node 3 is behind in 1 of 2 shards, by up to 10001 entries\n");
 }
 
@@ -246,13 +247,13 @@ TEST_WITH(members, setup, NULL) {
     says(1, "members0:changing=0,1=0,2=0\r\n");
     says(2, "members1:changing=0,1=0,2=0\r\n");
     nodes[2].is_up = false;
-    assert_health(HEALTH_GOOD, &health_to_spare, "");
-    assert_health(HEALTH_DEGRADED, &health_now, "node 3 is not a member of the cluster\n");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
+    assert_health(HEALTH_DEGRADED, &health_for_status, "node 3 is not a member of the cluster\n");
     says(2, "members1:changing=0,1=0,2=0,4=0\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare,
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance,
                   "the members of shard 1 differ from those of shard 0\n");
     says(1, "members0:changing=0,1=0,2=0,4=0\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare,
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance,
                   "node 4 is a member, but the queried node has no `node` line for it\n");
 }
 
@@ -260,19 +261,19 @@ TEST_WITH(members, setup, NULL) {
 TEST_WITH(full_disks, setup, NULL) {
     const char *full = "ready:0\r\nunready:disk nearly full: 5 bytes free; writes are refused\r\n";
     says(2, full);
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "!node 2 is not ready: disk nearly full: 5 bytes free; writes are refused\n");
     says(1, full);
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "!all shards are read-only: nodes 1 and 2 are low on disk space\n");
 }
 
 TEST_WITH(codes_decide_in_a_mixed_cluster, setup, NULL) {
     says(1, "ready:0\r\nunready:reworded [disk_full bytes=5]\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now, "!node 1 is not ready: reworded\n");
+    assert_health(HEALTH_DEGRADED, &health_for_status, "!node 1 is not ready: reworded\n");
     says(2, "ready:0\r\nunready:disk nearly full: 5 bytes free; writes are refused\r\n");
     says(3, "ready:0\r\nunready:disk nearly full [from_a_later_release]\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "!all shards are read-only: nodes 1 and 2 are low on disk space\n"
                   "node 3 is not ready: disk nearly full\n");
 }
@@ -281,40 +282,41 @@ TEST_WITH(a_leadership_transfer_is_not_an_outage, setup, NULL) {
     const char *moving = "the leadership of shard 0 is moving to another node\n";
     const char *outage = "!shard 0 is unavailable: no leader is elected\n";
     says(1, "shard0:role=follower,leader=0,term=4\r\n");
-    assert_health(HEALTH_DOWN, &health_now, outage);
+    assert_health(HEALTH_DOWN, &health_for_status, outage);
     says(1, "shard0:successor=3\r\n");
-    assert_health(HEALTH_GOOD, &health_now, moving);
-    assert_health(HEALTH_DEGRADED, &health_to_spare, moving);
+    assert_health(HEALTH_GOOD, &health_for_status, moving);
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance, moving);
     /* Node 3 has won, and its report is still on the way. */
     says(1, "shard0:leader=3,successor=0\r\n");
-    assert_health(HEALTH_GOOD, &health_now, moving);
+    assert_health(HEALTH_GOOD, &health_for_status, moving);
     /* Node 3 has stepped down, and the report of node 1 is the outdated one. */
     says(3, "shard0:role=follower,leader=0,term=4\r\n");
-    assert_health(HEALTH_DOWN, &health_now, outage);
+    assert_health(HEALTH_DOWN, &health_for_status, outage);
     says(1, "shard0:leader=0,successor=3\r\n");
     nodes[2].is_up = false;
-    assert_int_equal(cluster_health(&cluster, &health_now, NULL, NULL), HEALTH_DOWN);
+    assert_int_equal(cluster_health(&cluster, &health_for_status, NULL, NULL), HEALTH_DOWN);
 }
 
 TEST_WITH(a_learner_that_names_a_deposed_leader_does_not_hide_an_outage, setup, NULL) {
     says(1, "shard0:role=candidate,leader=0,term=4\r\n");
     says(2, "shard0:role=candidate,leader=0,term=4\r\n");
     says(3, "shard0:role=standby,leader=1,term=4\r\n");
-    assert_health(HEALTH_DOWN, &health_now, "!shard 0 is unavailable: no leader is elected\n");
+    assert_health(HEALTH_DOWN, &health_for_status,
+                  "!shard 0 is unavailable: no leader is elected\n");
 }
 
 TEST_WITH(silence, setup, NULL) {
     nodes[2].is_up = false;
     says(1, "node3:connected=0\r\n");
     says(2, "node3:connected=0\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare, "node 3 is down: gone\n");
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance, "node 3 is down: gone\n");
     nodes[1].is_up = false;
     says(1, "node2:connected=0\r\n");
-    assert_health(HEALTH_DOWN, &health_to_spare,
+    assert_health(HEALTH_DOWN, &health_for_maintenance,
                   "!shard 1 is unavailable: quorum lost, nodes 2 and 3 are down (gone)\n");
     says(1, "ready:0\r\nunready:shard 0: no leader known\r\nunready:shard 1: no leader known\r\n"
             "shard0:role=follower,leader=0\r\n");
-    assert_health(HEALTH_DOWN, &health_now,
+    assert_health(HEALTH_DOWN, &health_for_status,
                   "!all shards are unavailable: quorum lost, nodes 2 and 3 are down (gone)\n");
     assert_int_equal(setup(state), 0);
     nodes[1].is_up = false;
@@ -322,7 +324,7 @@ TEST_WITH(silence, setup, NULL) {
     says(1, "node3:connected=0\r\n");
     /* Others follow it: whoever cannot ask it knows no more. */
     says(1, "node2:connected=1\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare,
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance,
                   "node 2 is connected but unresponsive: gone\n"
                   "node 3 is down: gone\n");
     /* Two that say that they lead: the newer term counts. */
@@ -333,26 +335,27 @@ TEST_WITH(silence, setup, NULL) {
 
 TEST_WITH(a_corrupt_replica_blocks_a_restart_unless_it_awaits_an_upgrade, setup, NULL) {
     says(3, "shard1:corrupt=1\r\n");
-    assert_int_equal(cluster_health(&cluster, &health_to_spare, NULL, NULL), HEALTH_GOOD);
-    assert_int_equal(cluster_health(&cluster, &health_now, NULL, NULL), HEALTH_DEGRADED);
+    assert_int_equal(cluster_health(&cluster, &health_for_maintenance, NULL, NULL), HEALTH_GOOD);
+    assert_int_equal(cluster_health(&cluster, &health_for_status, NULL, NULL), HEALTH_DEGRADED);
     says(3, "ready:0\r\noutage:partial\r\nunready:corrupt [replica_quarantined shard=1]\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare,
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance,
                   "node 3 has quarantined its corrupt copy of shard 1\n");
     assert_true(cluster_node_is_ready(&cluster, &nodes[2]));
 }
 
 TEST_WITH(corruption_degrades_a_shard_until_every_replica_has_halted, setup, NULL) {
     says(3, "recent_corruptions:3\r\n");
-    assert_health(HEALTH_GOOD, &health_now, "node 3 has found corruption 3 times in 24 hours\n");
+    assert_health(HEALTH_GOOD, &health_for_status,
+                  "node 3 has found corruption 3 times in 24 hours\n");
     says(3, "shard1:corrupt=2\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare,
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance,
                   "node 3 has quarantined its corrupt copy of shard 1\n");
     says(1, "shard1:corrupt=2\r\n");
     says(2, "shard1:corrupt=1\r\n");
-    assert_int_equal(cluster_health(&cluster, &health_now, add_line, NULL), HEALTH_DEGRADED);
+    assert_int_equal(cluster_health(&cluster, &health_for_status, add_line, NULL), HEALTH_DEGRADED);
     assert_non_null(strstr(told, "!shard 1 is corrupt on every replica that is up\n"));
     says(2, "shard1:corrupt=2\r\n");
-    assert_int_equal(cluster_health(&cluster, &health_now, NULL, NULL), HEALTH_DOWN);
+    assert_int_equal(cluster_health(&cluster, &health_for_status, NULL, NULL), HEALTH_DOWN);
 }
 
 /* --- placed shards ---------------------------------------------------------------------------- */
@@ -375,8 +378,8 @@ static int setup_placed(void **state) {
 
 TEST_WITH(nobody_misses_what_is_placed_elsewhere, setup_placed, NULL) {
     uint64_t lag = 0;
-    assert_health(HEALTH_GOOD, &health_now, "");
-    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_health(HEALTH_GOOD, &health_for_status, "");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
     assert_string_equal(nodes[3].zone, "7");
     assert_int_equal(cluster_replicas(&cluster), 3);
     assert_false(cluster_holds(&cluster, &nodes[0], 1));
@@ -386,10 +389,10 @@ TEST_WITH(nobody_misses_what_is_placed_elsewhere, setup_placed, NULL) {
     assert_int_equal(lag, 2);
     /* It has left, and does not know yet. */
     says(1, "shard1:role=follower,commit=5,applied=5\r\n");
-    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
     /* Every request is routed by shard 0: a copy of it has to keep up. */
     says(1, "members0:changing=0,1=0,2=0,3=0,4=copy+1001\r\n");
-    assert_health(HEALTH_DEGRADED, &health_to_spare,
+    assert_health(HEALTH_DEGRADED, &health_for_maintenance,
                   "node 4 is behind in 1 of 2 shards, by up to 1001 entries\n");
 }
 
@@ -401,42 +404,42 @@ TEST_WITH(without_a_leader_nodes_say_what_they_hold, setup_placed, NULL) {
 
 TEST_WITH(a_zone_with_a_majority_is_a_warning, setup_placed, NULL) {
     says(3, "zone:7\r\n");
-    assert_health(HEALTH_GOOD, &health_now, "");
+    assert_health(HEALTH_GOOD, &health_for_status, "");
     says(2, "zone:8\r\n");
-    assert_health(HEALTH_GOOD, &health_now, "shard 1 would lose quorum if zone 7 failed\n");
-    assert_health(HEALTH_GOOD, &health_to_spare, "");
+    assert_health(HEALTH_GOOD, &health_for_status, "shard 1 would lose quorum if zone 7 failed\n");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "");
     says(2, "members1:changing=0,1=0,2=0,3=0,4=0\r\n");
-    assert_health(HEALTH_GOOD, &health_now, "shard 1 is moving\n");
+    assert_health(HEALTH_GOOD, &health_for_status, "shard 1 is moving\n");
 }
 
 TEST_WITH(a_move_is_a_note, setup_placed, NULL) {
     says(2, "members1:changing=0,1=standby,2=0,3=0,4=0\r\n");
-    assert_health(HEALTH_GOOD, &health_to_spare, "shard 1 is moving to node 1\n");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "shard 1 is moving to node 1\n");
     assert_string_equal(cluster_role(&nodes[0], 1), "standby");
     says(1, "shard1:role=standby,commit=50000,applied=7\r\n");
-    assert_health(HEALTH_GOOD, &health_to_spare, "shard 1 is moving to node 1\n");
+    assert_health(HEALTH_GOOD, &health_for_maintenance, "shard 1 is moving to node 1\n");
     says(1, "shard1:role=follower,applied=50000\r\norder:remove 4\r\n");
     says(2, "members1:changing=0,1=0,2=0,3=0,4=0\r\n");
-    assert_health(HEALTH_GOOD, &health_now,
+    assert_health(HEALTH_GOOD, &health_for_status,
                   "node 1 is applying a membership change: remove 4\nshard 1 is moving\n");
 }
 
 TEST_WITH(too_few_voters, setup_placed, NULL) {
     says(2, "members1:changing=0,1=standby,2=0,3=0\r\n");
     assert_health(
-        HEALTH_DEGRADED, &health_to_spare,
+        HEALTH_DEGRADED, &health_for_maintenance,
         "shard 1 is moving to node 1\nshard 1 is under-replicated: fewer than 3 voters\n");
     /* No more than there are nodes. */
     says(1, "replicas:5\r\n");
     says(2, "members1:changing=0,2=0,3=0,4=0\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "shards 0 and 1 are under-replicated: fewer than 4 voters\n");
 }
 
 TEST_WITH(full_disks_stop_their_shards, setup_placed, NULL) {
     says(3, "ready:0\r\nunready:disk nearly full\r\n");
     says(4, "ready:0\r\nunready:disk nearly full\r\n");
-    assert_health(HEALTH_DEGRADED, &health_now,
+    assert_health(HEALTH_DEGRADED, &health_for_status,
                   "!shard 1 is read-only: nodes 3 and 4 are low on disk space\n"
                   "!node 3 is not ready: disk nearly full\n"
                   "!node 4 is not ready: disk nearly full\n");
@@ -451,7 +454,7 @@ TEST_WITH(many_shards_are_told_of_together, setup, NULL) {
                  i >= 698 ? ",4=standby" : "");
         says(1, line);
     }
-    assert_health(HEALTH_DOWN, &health_now,
+    assert_health(HEALTH_DOWN, &health_for_status,
                   "!shards 700, 701, 702, 703, 704, 705, 706, 707, 708, 709 and 290 more "
                   "are unavailable: no leader is elected\n"
                   "shards 698 and 699 are moving\n");
@@ -462,6 +465,6 @@ TEST_WITH(without_shard_0_nobody_is_taken_for_a_stranger, setup, NULL) {
     says(2, "shard0:leader=0\r\nmembers1:1=0,2=0\r\n");
     says(3, "shard0:leader=0\r\n");
     told[0] = '\0';
-    assert_int_equal(cluster_health(&cluster, &health_now, add_line, NULL), HEALTH_DOWN);
+    assert_int_equal(cluster_health(&cluster, &health_for_status, add_line, NULL), HEALTH_DOWN);
     assert_null(strstr(told, "not a member"));
 }

@@ -4,53 +4,53 @@
 
 enum { MANY = 1000, LOUD = 1, QUIET = 2, SMALL = 100, MIB = 1 << 20 };
 
-static void wait_all(struct turns *turns, struct op *ops, unsigned n, uint64_t project,
+static void wait_all(struct fair_queue *queue, struct op *ops, unsigned n, uint64_t project,
                      uint64_t bytes) {
     for (unsigned i = 0; i < n; i++) {
         ops[i] = (struct op){.project = project, .bytes = bytes, .deadline_ms = i};
         list_init(&ops[i].link);
-        turns_wait(turns, &ops[i]);
+        fair_queue_push(queue, &ops[i]);
     }
 }
 
 /* Takes until it is `op`; tells how many were before it. */
-static unsigned take_until(struct turns *turns, const struct op *op) {
+static unsigned take_until(struct fair_queue *queue, const struct op *op) {
     unsigned before = 0;
-    const struct op *taken = turns_take(turns);
+    const struct op *taken = fair_queue_pop(queue);
     while (taken != op) {
         assert_non_null(taken);
         before++;
-        taken = turns_take(turns);
+        taken = fair_queue_pop(queue);
     }
     return before;
 }
 
 TEST(one_project_keeps_its_order) {
     static struct op ops[MANY];
-    struct turns turns;
-    turns_init(&turns);
-    assert_null(turns_take(&turns));
-    wait_all(&turns, ops, MANY, LOUD, SMALL);
+    struct fair_queue queue;
+    fair_queue_init(&queue);
+    assert_null(fair_queue_pop(&queue));
+    wait_all(&queue, ops, MANY, LOUD, SMALL);
     for (unsigned i = 0; i < MANY; i++) {
-        assert_true(turns_has(&turns, LOUD));
-        assert_ptr_equal(turns_take(&turns), &ops[i]);
+        assert_true(fair_queue_has_project(&queue, LOUD));
+        assert_ptr_equal(fair_queue_pop(&queue), &ops[i]);
     }
-    assert_false(turns_has(&turns, LOUD));
-    assert_true(turns_is_empty(&turns));
+    assert_false(fair_queue_has_project(&queue, LOUD));
+    assert_true(fair_queue_is_empty(&queue));
 }
 
 TEST(flood_of_small_ones) {
     static struct op loud[MANY];
     struct op quiet[2];
-    struct turns turns;
-    turns_init(&turns);
-    wait_all(&turns, loud, MANY, LOUD, SMALL);
-    take_until(&turns, &loud[MANY / 2]); /* what it had while it was alone counts for nothing */
-    wait_all(&turns, quiet, 2, QUIET, SMALL);
-    assert_in_range(take_until(&turns, &quiet[0]), 0, TURNS_QUANTUM / TURNS_OP_BYTES);
-    assert_in_range(take_until(&turns, &quiet[1]), 0, TURNS_QUANTUM / TURNS_OP_BYTES);
-    take_until(&turns, &loud[MANY - 1]);
-    assert_true(turns_is_empty(&turns));
+    struct fair_queue queue;
+    fair_queue_init(&queue);
+    wait_all(&queue, loud, MANY, LOUD, SMALL);
+    take_until(&queue, &loud[MANY / 2]); /* what it had while it was alone counts for nothing */
+    wait_all(&queue, quiet, 2, QUIET, SMALL);
+    assert_in_range(take_until(&queue, &quiet[0]), 0, FAIR_QUEUE_QUANTUM / FAIR_QUEUE_OP_BYTES);
+    assert_in_range(take_until(&queue, &quiet[1]), 0, FAIR_QUEUE_QUANTUM / FAIR_QUEUE_OP_BYTES);
+    take_until(&queue, &loud[MANY - 1]);
+    assert_true(fair_queue_is_empty(&queue));
 }
 
 /* Bytes are shared out, not operations: while one project sends a value of 1 MiB, another one sends
@@ -58,56 +58,56 @@ TEST(flood_of_small_ones) {
 TEST(large_ones_cost_turns) {
     static struct op loud[4];
     static struct op quiet[MANY];
-    struct turns turns;
-    turns_init(&turns);
-    wait_all(&turns, loud, 4, LOUD, MIB);
-    wait_all(&turns, quiet, MANY, QUIET, SMALL);
-    assert_in_range(take_until(&turns, &loud[0]), 0, 4);
-    unsigned fair = MIB / (TURNS_OP_BYTES + SMALL);
-    assert_in_range(take_until(&turns, &loud[1]), fair - 8, fair + 8);
-    take_until(&turns, &loud[3]);
-    assert_true(turns_is_empty(&turns));
+    struct fair_queue queue;
+    fair_queue_init(&queue);
+    wait_all(&queue, loud, 4, LOUD, MIB);
+    wait_all(&queue, quiet, MANY, QUIET, SMALL);
+    assert_in_range(take_until(&queue, &loud[0]), 0, 4);
+    unsigned fair = MIB / (FAIR_QUEUE_OP_BYTES + SMALL);
+    assert_in_range(take_until(&queue, &loud[1]), fair - 8, fair + 8);
+    take_until(&queue, &loud[3]);
+    assert_true(fair_queue_is_empty(&queue));
 }
 
 /* One that cannot go yet loses neither its place nor its turn. */
 TEST(give_back) {
     struct op loud[3];
     struct op quiet[1];
-    struct turns turns;
-    turns_init(&turns);
-    wait_all(&turns, loud, 3, LOUD, MIB);
-    wait_all(&turns, quiet, 1, QUIET, MIB);
+    struct fair_queue queue;
+    fair_queue_init(&queue);
+    wait_all(&queue, loud, 3, LOUD, MIB);
+    wait_all(&queue, quiet, 1, QUIET, MIB);
     for (unsigned i = 0; i < 10; i++) {
-        assert_ptr_equal(turns_take(&turns), &loud[0]);
-        turns_give_back(&turns, &loud[0]);
+        assert_ptr_equal(fair_queue_pop(&queue), &loud[0]);
+        fair_queue_put_back(&queue, &loud[0]);
     }
-    take_until(&turns, &loud[0]);
+    take_until(&queue, &loud[0]);
     for (unsigned i = 0; i < 10; i++) { /* the last of its project */
-        assert_ptr_equal(turns_take(&turns), &quiet[0]);
-        turns_give_back(&turns, &quiet[0]);
+        assert_ptr_equal(fair_queue_pop(&queue), &quiet[0]);
+        fair_queue_put_back(&queue, &quiet[0]);
     }
-    assert_ptr_equal(turns_take(&turns), &quiet[0]);
-    take_until(&turns, &loud[2]);
-    assert_true(turns_is_empty(&turns));
+    assert_ptr_equal(fair_queue_pop(&queue), &quiet[0]);
+    take_until(&queue, &loud[2]);
+    assert_true(fair_queue_is_empty(&queue));
 }
 
 TEST(late_ones) {
     struct op loud[4];
     struct op quiet[2];
-    struct turns turns;
+    struct fair_queue queue;
     struct list_node late;
     list_init(&late);
-    turns_init(&turns);
-    wait_all(&turns, loud, 4, LOUD, SMALL);
-    wait_all(&turns, quiet, 2, QUIET, SMALL);
-    assert_int_equal(turns_deadline(&turns, 9), 0);
-    turns_take_late(&turns, 1, &late);
-    assert_false(turns_has(&turns, QUIET));
-    assert_int_equal(turns_deadline(&turns, 9), 2);
-    assert_int_equal(turns_deadline(&turns, 1), 1);
-    assert_ptr_equal(turns_take(&turns), &loud[2]);
-    turns_take_late(&turns, UINT64_MAX, &late);
-    assert_true(turns_is_empty(&turns));
+    fair_queue_init(&queue);
+    wait_all(&queue, loud, 4, LOUD, SMALL);
+    wait_all(&queue, quiet, 2, QUIET, SMALL);
+    assert_int_equal(fair_queue_deadline(&queue, 9), 0);
+    fair_queue_take_expired(&queue, 1, &late);
+    assert_false(fair_queue_has_project(&queue, QUIET));
+    assert_int_equal(fair_queue_deadline(&queue, 9), 2);
+    assert_int_equal(fair_queue_deadline(&queue, 1), 1);
+    assert_ptr_equal(fair_queue_pop(&queue), &loud[2]);
+    fair_queue_take_expired(&queue, UINT64_MAX, &late);
+    assert_true(fair_queue_is_empty(&queue));
     unsigned n = 0;
     for (const struct list_node *at = late.next; at != &late; at = at->next) {
         n++;

@@ -175,9 +175,9 @@ TEST(memory_of_many_projects) {
 TEST(a_line_is_due_now_and_then) {
     struct bounds bounds = {0};
     assert_true(bounds_note(&bounds, BOUND_IDLE, 1, 0));
-    assert_false(bounds_note(&bounds, BOUND_IDLE, 5, BOUNDS_SAY_AGAIN_MS));
+    assert_false(bounds_note(&bounds, BOUND_IDLE, 5, BOUNDS_LOG_INTERVAL_MS));
     assert_true(bounds_note(&bounds, BOUND_MEMORY, 1, 10));
-    assert_true(bounds_note(&bounds, BOUND_IDLE, 1, BOUNDS_SAY_AGAIN_MS + 1));
+    assert_true(bounds_note(&bounds, BOUND_IDLE, 1, BOUNDS_LOG_INTERVAL_MS + 1));
     assert_int_equal(bounds.reached[BOUND_IDLE], 7);
     for (int i = 0; i < BOUNDS; i++) {
         assert_non_null(bound_name((enum bound)i));
@@ -744,11 +744,11 @@ TEST(rest) {
     ask(session, "PING\r\n");
     uint64_t used = t.host.input_bytes;
     assert_true(used > fresh);
-    session_rest(session);
+    session_trim(session);
     assert_int_equal(t.host.input_bytes, fresh);
     assert_string_equal(ask(session, "PING\r\n"), "+PONG\r\n");
     ask(session, "ECH");
-    session_rest(session);
+    session_trim(session);
     assert_int_equal(t.host.input_bytes, used);
     assert_string_equal(ask(session, "O a\r\n"), "$1\r\na\r\n");
     session_free(session);

@@ -33,7 +33,7 @@ TEST(every_reason_counts) {
         {.taken_ms = 0},
         {.taken_ms = 1, .is_stopping = true},
         {.taken_ms = 1, .is_joining = true},
-        {.taken_ms = 1, .is_unadded = true},
+        {.taken_ms = 1, .is_not_member = true},
         {.taken_ms = 1, .disk_is_low = true},
         {.taken_ms = 1, .digest_mismatches = 1},
         {.taken_ms = 1,

@@ -78,7 +78,7 @@ static void open_host(size_t history) {
     const struct session_port port = {.submit = fake_submit,
                                       .now_ms = fake_now_ms,
                                       .feed = t.feed,
-                                      .replica_is_whole = fake_replica_is_whole};
+                                      .replica_is_readable = fake_replica_is_whole};
     session_host_init(&t.host, &limits, &port);
     t.session = session_new(&t.host, "127.0.0.1:5000", "127.0.0.1:7101", on_wake, NULL);
 }
