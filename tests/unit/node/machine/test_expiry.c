@@ -337,6 +337,16 @@ static void add_some_write(struct buffer *batch) {
 
 static void assert_same_result(const struct result *a, const struct result *b) {
     assert_int_equal(a->kind, b->kind);
+    assert_int_equal(a->code, b->code);
+    if (a->kind == RESULT_ERROR) { /* The encoding depends on the feature level. */
+        struct buffer x = {0}, y = {0};
+        refusal_describe(&x, a->code, a->integer, buffer_slice(&a->data));
+        refusal_describe(&y, b->code, b->integer, buffer_slice(&b->data));
+        assert_true(slice_equal(buffer_slice(&x), buffer_slice(&y)));
+        buffer_free(&x);
+        buffer_free(&y);
+        return;
+    }
     assert_int_equal(a->integer, b->integer);
     assert_true(slice_equal(buffer_slice(&a->data), buffer_slice(&b->data)));
 }

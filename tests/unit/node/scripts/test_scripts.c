@@ -169,6 +169,22 @@ TEST_WITH(a_quota_stops_all_of_a_script, setup, teardown) {
     assert_int_equal(machine_recount(f.machine, &f.error), ERROR_NONE);
 }
 
+/* Earlier releases decide the same, so replicas would diverge without this rule. */
+TEST_WITH(a_key_that_expired_after_the_script_ran_counts_toward_the_quota, setup, teardown) {
+    const struct command expired = {
+        .kind = COMMAND_SET, .expiry_mode = COMMAND_EXPIRY_AT, .expiry_ms = 999};
+    batch_begin(&f.batch, 1000, 5);
+    set("p", "a", "1");
+    write_command(expired, "a", "2");
+    done("+OK\r\n");
+    write_command(expired, "b", "too large");
+    done("+OK\r\n");
+    fixture_apply(&f);
+    expect_reply(1, "+OK\r\n");
+    expect_stored("a", NULL);
+    assert_int_equal(f.results[2].code, ERROR_QUOTA);
+}
+
 TEST_WITH(effects_that_name_a_key_twice_are_refused, setup, teardown) {
     batch_begin(&f.batch, 1000, QUOTA);
     write_value("a", "value");
