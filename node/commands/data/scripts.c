@@ -200,13 +200,14 @@ static void follow_up_script(struct guarded *guarded, const struct session *sess
 }
 
 static void submit_guarded(struct call *call, struct guarded *guarded) {
-    const struct command persist = {.kind = COMMAND_PERSIST};
-    struct command first = call_complete(call->session, &persist);
-    struct slice key = slice_of("-");
+    /* No key ever has this version. */
+    const struct command probe = {.kind = COMMAND_DELETE_MATCHING, .flags = COMMAND_FLAG_IFVER};
+    const struct slice args[] = {slice_of("-"), SLICE_U64(UINT64_MAX)};
+    struct command first = call_complete(call->session, &probe);
     guarded->step.done = continue_guarded;
     guarded->step.release = release_guarded;
     guarded->step.blocks = true;
-    call_step_prepare(&guarded->step, call->session, &first, &key, 1);
+    call_step_prepare(&guarded->step, call->session, &first, args, 2);
     call_submit_step(call, &guarded->step);
 }
 

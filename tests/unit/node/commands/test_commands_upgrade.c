@@ -66,7 +66,7 @@ TEST_WITH(a_node_that_catches_up_refuses_nothing_for_good, setup, session_fixtur
 
 TEST_WITH(script_flush_waits, setup, session_fixture_end) {
     feed("SCRIPT FLUSH\r\n");
-    assert_int_equal(command_of(0).kind, COMMAND_PERSIST);
+    assert_int_equal(command_of(0).kind, COMMAND_DELETE_MATCHING);
     complete_integer(0, 0);
     resume();
     assert_int_equal(command_of(1).kind, COMMAND_EVAL); /* which waits */
