@@ -175,8 +175,8 @@ static void admit(enum command_kind operation, struct slice channel, uint64_t si
     /* One byte too many is enough for the node to refuse the channel. */
     channel.size = channel.size > LIMIT_KEY_SIZE ? LIMIT_KEY_SIZE + 1 : channel.size;
     script_frame_begin(&question);
-    buffer_put_u8(&question,
-                  operation == COMMAND_PUBLISH ? SCRIPT_PUBLISHES : SCRIPT_PUBLISHES_SHARDED);
+    buffer_put_u8(&question, SCRIPT_ADMITS);
+    buffer_put_u8(&question, (uint8_t)operation);
     buffer_put_bytes(&question, channel);
     buffer_put_u64(&question, size_bytes);
     enum error_code code = result_decode(ask_node(&question), result, NULL);

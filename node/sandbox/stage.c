@@ -24,6 +24,7 @@ struct stage {
     stage_ask ask;
     void *ask_data;
     stage_admit admit;
+    unsigned level; /* the highest feature level that the node has confirmed */
     struct machine *machine;
     uint64_t time_ms;
     struct machine_events events;
@@ -91,11 +92,26 @@ static void wake(void *data) {
     (void)data;
 }
 
-static void run_ops(struct stage *stage) {
+/* The feature level never falls, so the node is asked only until it has confirmed a level. Scripts
+ * have always been able to use the operations below level 5. */
+static bool check_level(struct stage *stage, const struct verb *verb, struct slice command,
+                        struct result *result) {
+    const struct command_rule *rule = &command_rules[command.data[0]];
+    if (rule->level >= MACHINE_LEVEL_5 && rule->level > stage->level) {
+        stage->admit(rule->kind, slice_of(verb->name), 0, result);
+        stage->level = result->kind != RESULT_ERROR ? rule->level : stage->level;
+    }
+    return result->kind != RESULT_ERROR;
+}
+
+static void run_ops(struct stage *stage, const struct verb *verb) {
     LIST_DRAIN(struct op, op, &stage->ops, link) {
         struct slice command = buffer_slice(&op->command);
         list_remove(&op->link);
-        struct result result = execute(stage, command, VERSION_PENDING);
+        struct result result = {0};
+        if (check_level(stage, verb, command, &result)) {
+            result = execute(stage, command, VERSION_PENDING);
+        }
         op->done(op, &result);
         result_free(&result);
     }
@@ -120,7 +136,7 @@ static void run_verb(struct stage *stage, const struct verb *verb, const struct 
     session->answered = false;
     verb_run(&call, verb);
     call_end(session);
-    run_ops(stage);
+    run_ops(stage, verb);
     take_output(stage);
 }
 

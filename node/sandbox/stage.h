@@ -16,7 +16,7 @@ struct stage;
 /* Fetches a key that was not sent with the batch. The value must stay valid until the next call. */
 typedef void (*stage_ask)(void *data, struct slice key, struct script_row *row);
 
-/* Asks the node for the result of a PUBLISH: see publish_admit(). */
+/* Asks the node whether the script may use an operation: see scripts_options.admit. */
 typedef void (*stage_admit)(enum command_kind operation, struct slice channel, uint64_t size_bytes,
                             struct result *result);
 

@@ -5,7 +5,6 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "node/machine/codec/project_name.h"
-#include "node/machine/machine.h"
 #include "node/scripts/scripts_internal.h"
 #include "node/scripts/shebang.h"
 
@@ -494,8 +493,7 @@ static bool validate_results(struct lane *lane, struct reader done, uint32_t cou
     for (uint32_t i = 0; i < count; i++, at = at->next) {
         struct run *run = LIST_ENTRY(at, struct run, link);
         if (at == &lane->batch || !parse_effects(run, reader_bytes(&done)) ||
-            (!lane->may_publish && command_level(run->effects) >= MACHINE_LEVEL_4) ||
-            (!lane->may_publish_sharded && command_level(run->effects) >= MACHINE_LEVEL_5)) {
+            command_level(run->effects) > lane->admitted_level) {
             return false;
         }
         mark_text_if_valid(lane, run);

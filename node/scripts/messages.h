@@ -18,8 +18,8 @@
  *
  *   u8 'r'                             ready for batches; sent once
  *   u8 'a', u32+ key                   requests a ROW
- *   u8 'p', u32+ channel, u64 size     requests the result of a PUBLISH
- *   u8 's', u32+ channel, u64 size     requests the result of an SPUBLISH
+ *   u8 'p', u8 operation, u32+ name,   asks whether the script may use an operation; see
+ *           u64 size                   scripts_options.admit
  *   u8 'd', u32 count, u32+ each       the effects of the first `count` scripts, as SCRIPT commands
  *   u8 'k', u32 index                  this script timed out or was killed, and the process exits
  */
@@ -79,8 +79,7 @@ void script_frame_end(struct buffer *out);
 enum script_answer {
     SCRIPT_READY = 'r',
     SCRIPT_ASKS = 'a',
-    SCRIPT_PUBLISHES = 'p',
-    SCRIPT_PUBLISHES_SHARDED = 's',
+    SCRIPT_ADMITS = 'p',
     SCRIPT_DONE = 'd',
     SCRIPT_KILLED = 'k'
 };

@@ -475,21 +475,22 @@ static bool handle_row_request(struct lane *lane, struct slice key) {
     return true;
 }
 
-/* Nothing is published yet: the message becomes one of the script's effects. Returns false if the
+/* Nothing is published yet: a message becomes one of the script's effects. Returns false if the
  * question is malformed. */
-static bool answer_publish(struct lane *lane, bool is_sharded, struct reader *question) {
+static bool answer_admission(struct lane *lane, struct reader *question) {
     const struct scripts_options *options = &lane->scripts->options;
-    struct slice channel = reader_bytes(question);
+    const struct command_rule *rule = command_rule_of(reader_u8(question));
+    struct slice name = reader_bytes(question);
     uint64_t size_bytes = reader_u64(question);
     struct result result = {0};
     struct buffer frame = {0};
-    if (lane->is_fetching_row || !reader_done(question)) {
+    if (lane->is_fetching_row || rule == NULL || !reader_done(question)) {
         return false;
     }
-    options->admit_message(options->data, is_sharded ? COMMAND_SPUBLISH : COMMAND_PUBLISH,
-                           lane_project(lane), channel, size_bytes, &result);
-    bool *is_allowed = is_sharded ? &lane->may_publish_sharded : &lane->may_publish;
-    *is_allowed = *is_allowed || result.kind != RESULT_ERROR;
+    options->admit(options->data, rule->kind, lane_project(lane), name, size_bytes, &result);
+    if (result.kind != RESULT_ERROR && rule->level > lane->admitted_level) {
+        lane->admitted_level = rule->level;
+    }
     script_frame_begin(&frame);
     result_encode(&frame, &result);
     script_frame_end(&frame);
@@ -505,8 +506,7 @@ static bool take_frame(struct lane *lane, struct slice frame) {
     if (kind == SCRIPT_ASKS && handle_row_request(lane, reader_bytes(&reader))) {
         return false;
     }
-    if ((kind == SCRIPT_PUBLISHES || kind == SCRIPT_PUBLISHES_SHARDED) &&
-        answer_publish(lane, kind == SCRIPT_PUBLISHES_SHARDED, &reader)) {
+    if (kind == SCRIPT_ADMITS && answer_admission(lane, &reader)) {
         return false;
     }
     if (kind == SCRIPT_KILLED) {

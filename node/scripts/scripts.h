@@ -25,9 +25,10 @@ struct scripts_options {
     struct sandboxes *sandboxes; /* outlives the scripts */
     uint64_t max_value;
     uint64_t default_quota;
-    /* See publish_admit(). */
-    void (*admit_message)(void *data, enum command_kind operation, struct slice project,
-                          struct slice channel, uint64_t size_bytes, struct result *result);
+    /* For a message, `name` is the channel; see publish_admit(). For any other operation, it is the
+     * command's name, and the result is an error if the feature level is too low. */
+    void (*admit)(void *data, enum command_kind operation, struct slice project, struct slice name,
+                  uint64_t size_bytes, struct result *result);
     uint64_t (*now_ms)(void *data);
     void *data;
 };

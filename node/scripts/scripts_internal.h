@@ -90,13 +90,12 @@ struct lane {
     struct result rows_read;
     struct result texts_read;
     struct result row_read;
-    unsigned n_unbatched; /* scripts to run individually, to find the one that failed a batch */
-    bool may_publish;     /* the node has admitted a message, so the feature level allows them */
-    bool may_publish_sharded;
-    bool is_fetching_row;           /* the sandbox waits for a key */
-    bool has_begun;                 /* the sandbox process is ready */
-    bool is_signaled;               /* the sandbox was signaled because the batch timed out */
-    bool is_killed;                 /* by SCRIPT KILL */
+    unsigned n_unbatched;    /* scripts to run individually, to find the one that failed a batch */
+    unsigned admitted_level; /* the highest feature level of an admitted operation */
+    bool is_fetching_row;    /* the sandbox waits for a key */
+    bool has_begun;          /* the sandbox process is ready */
+    bool is_signaled;        /* the sandbox was signaled because the batch timed out */
+    bool is_killed;          /* by SCRIPT KILL */
     struct batch_text *batch_texts; /* the batch's distinct sources */
     uint32_t n_texts;
     uint64_t texts_used; /* total size of the project's stored sources */

@@ -75,10 +75,18 @@ static void make_router(struct server *server) {
     server->router = router_new(&options);
 }
 
-static void admit_message(void *data, enum command_kind operation, struct slice project,
-                          struct slice channel, uint64_t size_bytes, struct result *result) {
-    publish_admit(&((struct server *)data)->sessions, operation, project, channel, size_bytes,
-                  result);
+static void admit_script_operation(void *data, enum command_kind operation, struct slice project,
+                                   struct slice name, uint64_t size_bytes, struct result *result) {
+    struct session_host *host = &((struct server *)data)->sessions;
+    char text[32];
+    struct error error;
+    slice_to_text(name, text, sizeof text);
+    if (command_has(operation, TRAIT_PUBLISHES)) {
+        publish_admit(host, operation, project, name, size_bytes, result);
+    } else if (session_host_require_level(host, command_rules[operation].level, text, &error) !=
+               ERROR_NONE) {
+        result_set_error(result, error.code, "%s", error.message);
+    }
 }
 
 static void make_scripts(struct server *server) {
@@ -86,7 +94,7 @@ static void make_scripts(struct server *server) {
     server->sandboxes = sandboxes_new(server->local.loop);
     const struct scripts_options options = {.router = server->router,
                                             .sandboxes = server->sandboxes,
-                                            .admit_message = admit_message,
+                                            .admit = admit_script_operation,
                                             .max_value = config->max_value,
                                             .default_quota = config->default_quota,
                                             .now_ms = server_now,
