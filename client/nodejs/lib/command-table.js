@@ -52,6 +52,7 @@ module.exports = {
   command: [-1, 'read'],
   'command|count': [2, 'read'],
   'command|docs': [-2, 'read'],
+  'command|getkeys': [-3, 'read'],
   'command|help': [2, 'read'],
   'command|info': [-2, 'read'],
   'command|list': [-2, 'read'],

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/glob.h"
+#include "node/commands/data/atomic.h"
 #include "node/commands/handlers.h"
 #include "protocol/resp.h"
 
@@ -30,9 +31,10 @@ static unsigned shown_flags(unsigned flags) {
     return flags;
 }
 
-static void write_flags(struct buffer *out, unsigned flags, bool categories) {
-    size_t count = 0;
-    flags = shown_flags(flags);
+static void write_flags(struct buffer *out, const struct verb *verb, bool categories) {
+    bool is_movable = !categories && (verb->keys.numkeys > 0 || verb->keys.streams > 0);
+    size_t count = is_movable;
+    unsigned flags = shown_flags(verb->flags);
     for (unsigned i = 0; i < COUNT(flag_names); i++) {
         count += (flags & flag_names[i].flag) != 0;
     }
@@ -41,6 +43,9 @@ static void write_flags(struct buffer *out, unsigned flags, bool categories) {
         if ((flags & flag_names[i].flag) != 0) {
             resp_write_simple(out, categories ? flag_names[i].category : flag_names[i].name);
         }
+    }
+    if (is_movable) {
+        resp_write_simple(out, "movablekeys");
     }
 }
 
@@ -57,11 +62,11 @@ static void write_verb_info(struct buffer *out, const struct verb *verb) {
     resp_write_array(out, 10);
     resp_write_bulk(out, slice_of(verb->name));
     resp_write_integer(out, verb->arity);
-    write_flags(out, verb->flags, false);
+    write_flags(out, verb, false);
     resp_write_integer(out, verb->keys.first);
     resp_write_integer(out, verb->keys.last);
     resp_write_integer(out, verb->keys.step);
-    write_flags(out, verb->flags, true);
+    write_flags(out, verb, true);
     resp_write_array(out, 0);
     resp_write_array(out, 0);
     resp_write_array(out, verb->n_subcommands);
@@ -165,6 +170,52 @@ void verb_command_docs(struct call *call) {
     resp_write_map(out, found, call_version(call));
     buffer_append_slice(out, buffer_slice(&docs));
     buffer_free(&docs);
+}
+
+/* Writes the command's keys and returns their number, which is 0 for invalid arguments. */
+static size_t write_keys(struct buffer *out, const struct verb *verb, unsigned argc,
+                         const struct slice *argv) {
+    struct verb_keys keys;
+    size_t count = 0;
+    if (verb->operation == COMMAND_ATOMIC) { /* The table can describe only its first key. */
+        for (unsigned at = 1; at < argc; count++) {
+            unsigned size = atomic_part_size(argv + at, argc - at);
+            if (size == 0) {
+                out->size = 0;
+                return 0;
+            }
+            resp_write_bulk(out, argv[at + 1]);
+            at += size;
+        }
+    } else if (verb_keys_begin(&keys, verb, argc, argv)) {
+        for (unsigned at; (at = verb_keys_next(&keys)) != 0; count++) {
+            resp_write_bulk(out, argv[at]);
+        }
+    }
+    return count;
+}
+
+void verb_command_getkeys(struct call *call) {
+    unsigned argc = call->argc - 2;
+    const struct slice *argv = call->argv + 2;
+    const struct verb *verb = verb_leaf(verb_find(argv[0]), argc, argv);
+    if (verb == NULL || (verb->n_subcommands > 0 && argc > 1)) {
+        call_error(call, "ERR", "Invalid command specified");
+        return;
+    }
+    struct buffer keys = {0};
+    size_t count = write_keys(&keys, verb, argc, argv);
+    if (!verb_has_keys(verb) && verb->keys.numkeys == 0) {
+        call_error(call, "ERR", "The command has no key arguments");
+    } else if (!verb_accepts(verb, argc)) {
+        call_error(call, "ERR", "Invalid number of arguments specified for command");
+    } else if (count == 0 && (verb->flags & VERB_SCRIPT) == 0) {
+        call_error(call, "ERR", "Invalid arguments specified for command");
+    } else {
+        resp_write_array(call_reply(call), count);
+        buffer_append_slice(call_reply(call), buffer_slice(&keys));
+    }
+    buffer_free(&keys);
 }
 
 enum list_filter { LIST_ALL, LIST_PATTERN, LIST_CATEGORY, LIST_MODULE };

@@ -1,4 +1,5 @@
 /* ATOMIC: all-or-nothing reads, checks and writes of several keys. */
+#include "node/commands/data/atomic.h"
 #include "base/mem.h"
 #include "node/commands/handlers.h"
 
@@ -27,6 +28,27 @@ static const struct part_rule {
     {"PERSIST", "key", 2, COMMAND_PERSIST, 0},
 };
 
+static int find_expiry_option(struct slice word) {
+    return ARGS_KEYWORD(word, "EX", "PX", "EXAT", "PXAT");
+}
+
+unsigned atomic_part_size(const struct slice *words, unsigned n_words) {
+    for (const struct part_rule *rule = rules; rule < rules + COUNT(rules); rule++) {
+        unsigned size = rule->n_words;
+        if (!slice_equal_nocase(words[0], rule->name)) {
+            continue;
+        }
+        if (size < n_words && command_has(rule->kind, TRAIT_EXPIRES) &&
+            !command_has(rule->kind, TRAIT_NEEDS_EXPIRY)) {
+            size += find_expiry_option(words[size]) >= 0
+                        ? 2
+                        : slice_equal_nocase(words[size], "KEEPTTL");
+        }
+        return size <= n_words ? size : 0;
+    }
+    return 0;
+}
+
 /* Returns the rule for the part that starts at argv[at], or NULL after an error reply. */
 static const struct part_rule *find_rule(struct call *call, unsigned at) {
     struct slice word = call->argv[at];
@@ -52,7 +74,7 @@ static const struct part_rule *find_rule(struct call *call, unsigned at) {
 static bool parse_expiry(struct call *call, const struct part_rule *rule, unsigned *at,
                          struct command *command) {
     struct slice word = *at < call->argc ? call->argv[*at] : (struct slice){0};
-    int option = ARGS_KEYWORD(word, "EX", "PX", "EXAT", "PXAT");
+    int option = find_expiry_option(word);
     if (option < 0 && !command_has(rule->kind, TRAIT_NEEDS_EXPIRY)) {
         if (slice_equal_nocase(word, "KEEPTTL")) {
             command->flags = COMMAND_FLAG_KEEPTTL;
