@@ -42,6 +42,9 @@ enum {
 
 /* A reply with multiple keys or values fails with an error if it would exceed this size. */
 #define LIMIT_ANSWER_SIZE (64 * MIB)
+/* The total size of BITOP's sources. Replicas must agree on it, so a change needs a feature level.
+ */
+#define LIMIT_BITOP_BYTES (128 * MIB)
 #define LIMIT_ATOMIC_PARTS 1000
 /* In a transaction, KEYS and SCAN count as this many extra arguments, because they examine many
  * keys. */

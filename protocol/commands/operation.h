@@ -1,6 +1,8 @@
 /* The vocabulary of the WRITE and READ rows in the command table. */
 #pragma once
 
+#include "protocol/commands/bits.h"
+
 enum command_kind {
 #define WRITE(name, number, ...) COMMAND_##name = (number),
 #define READ(name, number, ...) COMMAND_##name = (number),
@@ -42,7 +44,8 @@ enum operation_trait {
     /* Result. */
     TRAIT_RETURNS_VALUE = 1 << 21, /* a write that returns a key's value */
     TRAIT_RETURNS_FLOAT = 1 << 22,
-    TRAIT_RETURNS_VERSIONS = 1 << 23 /* no write may follow it in the same log entry */
+    TRAIT_RETURNS_INTEGERS = 1 << 23, /* a write whose array is no larger than its arguments */
+    TRAIT_RETURNS_VERSIONS = 1 << 24  /* no write may follow it in the same log entry */
 };
 
 /* The last `n` arguments repeat as a group, and occur at least once. */

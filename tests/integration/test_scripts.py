@@ -174,6 +174,7 @@ def generate(rng):
             f"'GETDEL', {key}", f"'MSET', {key}, 1, 'b', 2", f"'SETRANGE', {key}, 2, 'q'",
             f"'GETRANGE', {key}, 0, 2", f"'SETNX', {key}, 5", f"'RENAME', {key}, 'b'",
             f"'TYPE', {key}", f"'INCRBYFLOAT', {key}, 0.5",
+            f"'SETBIT', {key}, 7, 1", f"'BITCOUNT', {key}", f"'BITOP', 'OR', {key}, 'a', 'b'",
         ])
 
     lines = ["local r = {}"]

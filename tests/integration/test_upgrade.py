@@ -252,6 +252,15 @@ class UpgradeTest(ClusterTest):
         cluster[3].start()
         self.wait_for_level(cluster, LEVEL - 1)
         self.assertEqual(cluster[1].call(*script), 0)
+        bits = [("SETBIT", "bits", 1, 1), ("EVAL", "return redis.call('GETBIT', 'bits', 0)", 0)]
+        for command in bits:
+            with self.assertRaisesRegex(ReplyError, "bit' needs feature level 5, see CLUSTER"):
+                cluster[1].call(*command)
+        wait_for(lambda: all(map(self.sees_all, cluster.nodes)), "all links to be up")
+        for node in cluster.nodes:
+            node.call("CLUSTER", "LEVEL", "RAISE", LEVEL)
+        self.wait_for_level(cluster, LEVEL)
+        self.assertEqual([cluster[1].call(*command) for command in bits], [0, 0])
 
     def test_going_back_is_killed(self):
         """Whenever that is, another attempt ends it, and nothing is lost."""

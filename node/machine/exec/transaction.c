@@ -17,6 +17,9 @@ bool transaction_check_watches(struct operation *op) {
 
 /* Returns an upper bound for the data in a write's reply. Integers and statuses count as 0. */
 static uint64_t reply_size(const struct operation *op, const struct command *write) {
+    if (command_has(write->kind, TRAIT_RETURNS_INTEGERS)) {
+        return write->args.size;
+    }
     if (!command_answers_value(write)) {
         return command_has(write->kind, TRAIT_RETURNS_FLOAT) ? FLOAT_REPLY_MAX : 0;
     }

@@ -30,6 +30,8 @@ def _commands(generator):
         ("SET", key, value), ("SET", key, value, "EX", number), ("GET", key), ("DEL", key, "x", "y"),
         ("MSET", key, value, "b", "c"), ("MGET", key, "b", "c"), ("INCR", "n"), ("INCRBYFLOAT", "f", "1.5"),
         ("APPEND", key, value), ("SETRANGE", key, number % 5000, value), ("GETRANGE", key, number, -1),
+        ("SETBIT", key, number % 5000, 1), ("BITPOS", key, 0, number, -1, "BIT"),
+        ("BITOP", "XOR", key, key, "b"), ("BITFIELD", key, "INCRBY", "i64", "#3", number),
         ("EXPIRE", key, number), ("PEXPIREAT", key, number), ("SCAN", number, "MATCH", "*[a-", "COUNT", "9"),
         ("KEYS", "*" * 20 + "x"), ("RENAME", key, "z"), ("COPY", key, "z", "REPLACE"), ("FLUSHDB",),
         ("MULTI",), ("EXEC",), ("DISCARD",), ("WATCH", key), ("WATCHVER", key, number), ("HELLO", 3),
