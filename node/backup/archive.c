@@ -496,8 +496,8 @@ static void take_report(struct archive *archive, const struct archive_request *r
         archive->is_abandoned[i] =
             archive->is_abandoned[i] && request->archived[i] + 1 < log_state(archive->log, i).first;
     }
-    if (!archive->is_enabled || archive->place != request->place) {
-        enable(archive, request->place);
+    if (!archive->is_enabled || archive->place != request->target_id) {
+        enable(archive, request->target_id);
     }
     ledger_clear_failures(archive->ledger, BACKUP_TASK_ARCHIVE);
 }

@@ -87,7 +87,7 @@ struct op {
     uint64_t read_at_ms;  /* OP_READING: cluster time of its first execution, or 0 */
     struct result result; /* valid once the operation has finished */
     struct job_read *job; /* OP_READING: its entry in the running read job, or NULL */
-    bool is_remote;       /* a read forwarded by another node */
+    bool is_forwarded;    /* a read forwarded by another node */
     bool outcome_lost;    /* a snapshot may have hidden its log entry */
     uint64_t deadline_ms; /* monotonic */
 };

@@ -61,7 +61,7 @@ static void keep_result(struct router *router, struct op *op, struct result *res
 
 void router_finish(struct router *router, struct op *op, struct result *result) {
     list_remove(&op->link);
-    if (!op->is_remote) {
+    if (!op->is_forwarded) {
         router_leave_window(&router->routes[op->shard], op);
         if (op->sequence != 0) {
             release_sequence(router, op);
@@ -331,7 +331,7 @@ void router_resubmit(struct router *router, struct op *op) {
 void router_submit(struct router *router, struct op *op) {
     ASSERT(op->shard < router->options.n_shards);
     op->is_script = command_is(buffer_slice(&op->command), COMMAND_EVAL);
-    op->is_remote = false;
+    op->is_forwarded = false;
     reset_routing(op);
     uint64_t now_ms = router_now(router);
     op->deadline_ms = now_ms + router->options.request_timeout_ms;

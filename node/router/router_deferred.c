@@ -14,8 +14,8 @@
 
 /* A stream is a connection. Forwarded reads do not name theirs, so the project stands in for it. */
 unsigned deferred_stream_of(const struct op *op) {
-    uint64_t hash = op->is_remote ? digest_bytes(0, command_project(buffer_slice(&op->command)))
-                                  : digest_mix(op->client);
+    uint64_t hash = op->is_forwarded ? digest_bytes(0, command_project(buffer_slice(&op->command)))
+                                     : digest_mix(op->client);
     return (unsigned)(hash % ((uint64_t)ROUTER_STREAM_WORDS * 64));
 }
 

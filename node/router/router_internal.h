@@ -8,13 +8,13 @@
 #include "node/router/router.h"
 
 enum {
-    ROUTER_REMOTE_READS = 1 << 17,   /* the limit for forwarded reads in flight */
-    ROUTER_RETRY_MS = 10,            /* after a refusal or while nobody leads */
-    ROUTER_FENCE_MS = 500,           /* between two fences */
-    ROUTER_SILENCE_MS = 1000,        /* the time without a reply after which a fence is sent */
-    ROUTER_SCRIPT_SILENCE_MS = 4000, /* the same for scripts, which may run for a while */
-    ROUTER_READ_JOB = 1024,          /* reads of one job */
-    ROUTER_READ_JOBS = 4,            /* concurrent jobs per shard, each with a limited reply size */
+    ROUTER_FORWARDED_READS = 1 << 17, /* the limit for forwarded reads in flight */
+    ROUTER_RETRY_MS = 10,             /* after a refusal or while nobody leads */
+    ROUTER_FENCE_MS = 500,            /* between two fences */
+    ROUTER_SILENCE_MS = 1000,         /* the time without a reply after which a fence is sent */
+    ROUTER_SCRIPT_SILENCE_MS = 4000,  /* the same for scripts, which may run for a while */
+    ROUTER_READ_JOB = 1024,           /* reads of one job */
+    ROUTER_READ_JOBS = 4, /* concurrent jobs per shard, each with a limited reply size */
     ROUTER_UNCOMMITTED_BYTES = 96 << 20, /* proposed by this leader and not yet applied */
     ROUTER_REPLY_QUEUE = 16 << 20, /* A peer's reads pause while more bytes are queued for it. */
     ROUTER_BATCHES = 256,          /* entries proposed at once */
@@ -169,7 +169,7 @@ struct router {
     struct route *routes;
     struct op **slots; /* by sequence modulo ROUTER_SLOTS */
     uint64_t next_sequence;
-    unsigned remote_reads;
+    unsigned forwarded_reads;
     struct outcomes *outcomes;
     struct router_stats stats;
     struct buffer header; /* Forwarded operations and their replies are encoded here. */

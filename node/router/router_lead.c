@@ -323,41 +323,41 @@ enum lead_answer lead_submit(struct route *route, struct op *op) {
     return LEAD_TAKEN;
 }
 
-struct remote_read {
+struct forwarded_read {
     struct op op;
     struct route *route;
     uint64_t node;
     struct forward_reply reply;
 };
 
-static void remote_read_done(struct op *op, struct result *result) {
-    struct remote_read *read = op->data;
+static void forwarded_read_done(struct op *op, struct result *result) {
+    struct forwarded_read *read = op->data;
     read->reply.kind = FORWARD_REPLY_RESULT;
     read->reply.index = op->seen_index;
     read->reply.age_ms = op->age_ms;
     read->reply.result = *result;
     send_reply(read->route, read->node, &read->reply);
-    read->route->router->remote_reads--;
+    read->route->router->forwarded_reads--;
     buffer_free(&op->command);
     mem_free(read);
 }
 
-static void refuse_remote_read(struct op *op) {
-    struct remote_read *read = op->data;
+static void refuse_forwarded_read(struct op *op) {
+    struct forwarded_read *read = op->data;
     struct forward forward = {.term = read->reply.term,
                               .stream = read->reply.stream,
                               .boot = read->reply.boot,
                               .sequence = read->reply.sequence};
     list_remove(&op->link);
     refuse(read->route, read->node, &forward);
-    read->route->router->remote_reads--;
+    read->route->router->forwarded_reads--;
     buffer_free(&op->command);
     mem_free(read);
 }
 
-static struct op *new_remote_read(struct route *route, uint64_t from,
-                                  const struct forward *forward) {
-    struct remote_read *read = mem_zalloc(1, sizeof *read);
+static struct op *new_forwarded_read(struct route *route, uint64_t from,
+                                     const struct forward *forward) {
+    struct forwarded_read *read = mem_zalloc(1, sizeof *read);
     struct router *router = route->router;
     read->route = route;
     read->node = from;
@@ -367,21 +367,22 @@ static struct op *new_remote_read(struct route *route, uint64_t from,
                                          .sequence = forward->sequence};
     struct op *op = &read->op;
     list_init(&op->link);
-    op->is_remote = true;
-    op->done = remote_read_done;
+    op->is_forwarded = true;
+    op->done = forwarded_read_done;
     op->data = read;
     op->shard = route->number;
     op->after_writes = (forward->flags & FORWARD_AFTER_WRITES) != 0;
     op->deadline_ms = router_now(router) + router->options.request_timeout_ms;
     buffer_append_slice(&op->command, forward->command);
-    router->remote_reads++;
+    router->forwarded_reads++;
     return op;
 }
 
-static void begin_remote_read(struct route *route, uint64_t from, const struct forward *forward) {
-    struct op *op = new_remote_read(route, from, forward);
+static void begin_forwarded_read(struct route *route, uint64_t from,
+                                 const struct forward *forward) {
+    struct op *op = new_forwarded_read(route, from, forward);
     if (!note_read_index(route, op)) {
-        refuse_remote_read(op);
+        refuse_forwarded_read(op);
         return;
     }
     begin_read(route, op);
@@ -440,12 +441,12 @@ static void fail_for_memory(struct route *route, uint64_t from, const struct for
 
 struct op *lead_take_read(struct route *route, uint64_t from, const struct forward *forward) {
     const struct router_port *port = &route->router->options.port;
-    if (route->router->remote_reads >= ROUTER_REMOTE_READS || lacks_memory(route, forward) ||
+    if (route->router->forwarded_reads >= ROUTER_FORWARDED_READS || lacks_memory(route, forward) ||
         port->queued_bytes(port->data, from) > THRESHOLD(ROUTER_REPLY_QUEUE)) {
         fail_for_memory(route, from, forward, "the nearest replica");
         return NULL;
     }
-    return new_remote_read(route, from, forward);
+    return new_forwarded_read(route, from, forward);
 }
 
 void lead_receive(struct route *route, uint64_t from, const struct forward *forward) {
@@ -462,7 +463,7 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
                     !is_refused(route, from, forward);
     bool room = is_write ? (is_fence(forward) ? has_slots(route) : has_room(route)) &&
                                !group_is_transferring(route->shard->group)
-                         : router->remote_reads < ROUTER_REMOTE_READS;
+                         : router->forwarded_reads < ROUTER_FORWARDED_READS;
     if (!can_take || !room) {
         refuse(route, from, forward);
         return;
@@ -472,7 +473,7 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
         return;
     }
     if (!is_write) {
-        begin_remote_read(route, from, forward);
+        begin_forwarded_read(route, from, forward);
         return;
     }
     if (refuses_for_space(route, forward->command)) {
@@ -501,8 +502,8 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
 }
 
 void lead_return_read(struct route *route, struct op *op) {
-    if (op->is_remote) {
-        refuse_remote_read(op);
+    if (op->is_forwarded) {
+        refuse_forwarded_read(op);
     } else {
         router_park(route, op);
     }
@@ -594,8 +595,8 @@ void lead_expire_executing(struct route *route, uint64_t now_ms) {
 
 static bool is_runnable(const struct route *route, const struct op *op) {
     const struct router_port *port = &route->router->options.port;
-    if (op->is_remote) {
-        const struct remote_read *read = op->data;
+    if (op->is_forwarded) {
+        const struct forwarded_read *read = op->data;
         if (port->queued_bytes(port->data, read->node) > THRESHOLD(ROUTER_REPLY_QUEUE)) {
             return false; /* its reply would be dropped */
         }

@@ -62,7 +62,7 @@ bool moves_take(struct router *router, struct op *op, const struct result *resul
     const struct router_port *port = &router->options.port;
     unsigned child;
     uint64_t index;
-    if (op->is_remote || op->stays || !result_is_elsewhere(result, &child, &index)) {
+    if (op->is_forwarded || op->stays || !result_is_elsewhere(result, &child, &index)) {
         return false;
     }
     if (op->job != NULL) { /* A later attempt is running, and its job takes over the command. */

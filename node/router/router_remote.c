@@ -70,7 +70,7 @@ static bool send_read(struct route *route, struct op *op, uint64_t to) {
 /* A forwarded read is not forwarded again, and an eventual read does not wait for a replica. */
 static void refuse_unservable(struct route *route, bool has_replica) {
     LIST_EACH_SAFE(struct op, op, &route->local, link) {
-        if (op->is_remote) {
+        if (op->is_forwarded) {
             router_fail(route->router, op, ERROR_STALE, ROUTER_NOT_READABLE);
         } else if (op->level == READ_EVENTUAL && !has_replica) {
             router_fail(route->router, op, ERROR_STALE,

@@ -99,13 +99,13 @@ struct archive_request {
     struct incomplete_reports *incomplete; /* of the client's connection */
     const char *peer;                      /* the client's address */
     enum { ARCHIVE_STATE, ARCHIVE_READ, ARCHIVE_REPORT } kind;
-    unsigned shard;  /* READ */
-    uint64_t index;  /* READ: the first entry */
-    uint64_t writer; /* REPORT: the archiver's random ID */
-    uint64_t age_ms; /* REPORT: everything that was committed this long ago is archived */
-    uint64_t gaps;   /* REPORT: how often entries were truncated before they were archived */
-    uint64_t place;  /* REPORT: identifies the target directory; 0 for S3 */
-    unsigned n;      /* REPORT: the number of shards, whose last archived indexes follow */
+    unsigned shard;     /* READ */
+    uint64_t index;     /* READ: the first entry */
+    uint64_t writer;    /* REPORT: the archiver's random ID */
+    uint64_t age_ms;    /* REPORT: everything that was committed this long ago is archived */
+    uint64_t gaps;      /* REPORT: how often entries were truncated before they were archived */
+    uint64_t target_id; /* REPORT: identifies the target directory; 0 for S3 */
+    unsigned n;         /* REPORT: the number of shards, whose last archived indexes follow */
     uint64_t archived[LIMIT_SHARDS];
 };
 

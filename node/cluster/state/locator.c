@@ -160,35 +160,35 @@ static bool is_in_own_zone(const struct locator *locator, uint64_t node) {
 }
 
 /* Replicas in this node's zone come first. Among equals the leader does, as it never lags. */
-static void add_replica(const struct locator *locator, struct router_location *place,
+static void add_replica(const struct locator *locator, struct router_location *location,
                         uint64_t node) {
-    if (node == locator->local->id || place->n_replicas == LIMIT_VOTERS) {
+    if (node == locator->local->id || location->n_replicas == LIMIT_VOTERS) {
         return;
     }
     bool is_near = is_in_own_zone(locator, node);
-    unsigned at = place->n_replicas++;
+    unsigned at = location->n_replicas++;
     for (; at > 0; at--) {
-        bool other_is_near = is_in_own_zone(locator, place->replicas[at - 1]);
-        if (is_near == other_is_near ? node != place->leader : other_is_near) {
+        bool other_is_near = is_in_own_zone(locator, location->replicas[at - 1]);
+        if (is_near == other_is_near ? node != location->leader : other_is_near) {
             break;
         }
-        place->replicas[at] = place->replicas[at - 1];
+        location->replicas[at] = location->replicas[at - 1];
     }
-    place->replicas[at] = node;
+    location->replicas[at] = node;
 }
 
 static void find_replicas(const struct locator *locator, unsigned shard,
-                          struct router_location *place) {
+                          struct router_location *location) {
     const struct announcement *latest = &locator->announced[shard];
     const struct placement *map = &locator->map;
     for (unsigned i = 0; i < latest->n_members; i++) {
         if (latest->members[i].votes) {
-            add_replica(locator, place, latest->members[i].id);
+            add_replica(locator, location, latest->members[i].id);
         }
     }
     for (unsigned i = 0; i < map->n_nodes && latest->term == 0 && locator->map.is_enabled; i++) {
         if (shard_set_has(&map->nodes[i].shards, shard)) {
-            add_replica(locator, place, map->nodes[i].id);
+            add_replica(locator, location, map->nodes[i].id);
         }
     }
 }
@@ -197,39 +197,40 @@ static void find_replicas(const struct locator *locator, unsigned shard,
 static struct router_location bypass(const struct locator *locator, unsigned shard) {
     const struct group *group = shards_group(locator->shards, shard);
     const struct group_leadership known = group_leadership(group, clock_monotonic_ms());
-    struct router_location place = {.is_remote = true,
-                                    .leader = known.leader != locator->local->id ? known.leader : 0,
-                                    .term = known.term,
-                                    .commit = known.commit};
+    struct router_location location = {.is_remote = true,
+                                       .leader =
+                                           known.leader != locator->local->id ? known.leader : 0,
+                                       .term = known.term,
+                                       .commit = known.commit};
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(group, voters);
     for (unsigned i = 0; i < n; i++) {
-        add_replica(locator, &place, voters[i]);
+        add_replica(locator, &location, voters[i]);
     }
-    if (n == 0 && place.leader != 0) {
-        add_replica(locator, &place, place.leader);
+    if (n == 0 && location.leader != 0) {
+        add_replica(locator, &location, location.leader);
     }
-    return place;
+    return location;
 }
 
 void locator_locate(struct locator *locator, unsigned shard) {
     const struct announcement *latest = &locator->announced[shard];
-    struct router_location place = {.is_remote = lacks_replica(locator, shard),
-                                    .leader =
-                                        latest->leader != locator->local->id ? latest->leader : 0,
-                                    .term = latest->term,
-                                    .commit = latest->commit};
-    if (place.is_remote) {
+    struct router_location location = {
+        .is_remote = lacks_replica(locator, shard),
+        .leader = latest->leader != locator->local->id ? latest->leader : 0,
+        .term = latest->term,
+        .commit = latest->commit};
+    if (location.is_remote) {
         shard_set_add(&locator->remote, shard);
     } else {
         shard_set_remove(&locator->remote, shard);
         shards_set_active(locator->shards, shard, true);
     }
-    find_replicas(locator, shard, &place);
-    if (!place.is_remote && shard_is_bypassed(shards_get(locator->shards, shard))) {
-        place = bypass(locator, shard);
+    find_replicas(locator, shard, &location);
+    if (!location.is_remote && shard_is_bypassed(shards_get(locator->shards, shard))) {
+        location = bypass(locator, shard);
     }
-    router_locate(locator->router, shard, &place);
+    router_locate(locator->router, shard, &location);
     uint64_t leader = locator_leader(locator, shard);
     if (leader != 0 && leader != locator->last_leaders[shard]) {
         locator->leader_changes[shard] += locator->last_leaders[shard] != 0;

@@ -250,7 +250,7 @@ static bool parse_archive(struct call *call, struct archive_request *request) {
         request->writer = numbers[0];
         request->age_ms = numbers[1];
         request->gaps = numbers[2];
-        request->place = numbers[3];
+        request->target_id = numbers[3];
         request->n = call->argc - 3 - REPORT_WORDS;
         memcpy(request->archived, numbers + REPORT_WORDS, request->n * sizeof *numbers);
     }
