@@ -91,7 +91,7 @@ uint64_t shards_process_tag(const struct shards *shards) {
 
 static const char shard_prefix[] = "/shard-"; /* all files of a shard begin with this */
 
-/* Whether this is a hard link that machine_take_birth() did not get to remove. */
+/* Whether this is a hard link that machine_install_child() did not get to remove. */
 static bool is_split_leftover(const char *path) {
     const char *born = strstr(strrchr(path, '/'), ".db.born-");
     if (born == NULL) {
@@ -99,7 +99,7 @@ static bool is_split_leftover(const char *path) {
     }
     char *database = mem_strdup(path);
     database[born - path + 3] = '\0';
-    bool is_left = !machine_is_born(database);
+    bool is_left = !machine_has_pending_child(database);
     mem_free(database);
     return is_left;
 }

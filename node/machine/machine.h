@@ -17,7 +17,7 @@
  *   2  see the uses of MACHINE_LEVEL_2
  *   3  adds ATOMIC (node/machine/codec/command.h) and splits
  *   4  the database has a checksum (checksum.h), and keys expire before they are purged (expiry.c)
- *   5  see the uses of MACHINE_LEVEL_5; the storage format is that of level 4
+ *   5  see the uses of MACHINE_LEVEL_5; the files have the format of level 4
  *
  * Only one thread at a time may use a machine, unless a function states otherwise. Different
  * machines are independent. */
@@ -41,10 +41,11 @@ struct machine_options {
     uint64_t rows_bytes;   /* memory limit for rows, enforced between calls */
     uint64_t filter_bytes; /* memory limit for Bloom filters */
     unsigned level_max;    /* highest feature level that may be applied, 0: MACHINE_LEVEL_MAX */
-    bool defers_filters;   /* machine_tidy() loads the filters, so large shards open quickly */
+    bool defers_filters;   /* machine_maintain() loads the filters, so large shards open quickly */
     bool must_exist;       /* machine_open() reports a missing or empty database as corrupt */
     bool is_in_memory;     /* the machine has no files and never flushes */
-    /* Optional metadata of the parent's files, for `defers_filters`: see machine_open_spares(). */
+    /* Optional metadata of the parent's files, for `defers_filters`: see machine_copy_metadata().
+     */
     struct lsm_metadata *spares;
     /* Optional. Lets rows use the memory that other machines leave unused. */
     struct row_budget *rows_budget;
@@ -169,8 +170,8 @@ struct bundle_parts;
 struct machine_export;
 enum error_code machine_export_begin(struct machine *machine, struct machine_export **export,
                                      struct error *error);
-struct machine_snapshot machine_export_about(const struct machine_export *export);
-/* Writes the snapshot as one database file in the legacy format (old_form.c). */
+struct machine_snapshot machine_export_snapshot(const struct machine_export *export);
+/* Writes the snapshot as one database file in the legacy format (legacy_format.c). */
 enum error_code machine_export_write(struct machine_export *export, const char *path,
                                      struct error *error);
 /* Copies the metadata database and hard-links each file in its manifest, which needs almost no disk
@@ -190,7 +191,7 @@ enum error_code machine_close_to_file(struct machine *machine, struct error *err
 /* Opens a snapshot of either format read-only. Close it with machine_abandon(). */
 enum error_code machine_open_to_read(struct machine **machine,
                                      const struct machine_options *options, struct error *error);
-bool machine_is_old_form(const struct machine *machine);
+bool machine_is_legacy(const struct machine *machine);
 /* Runs machine_check() on a snapshot before it may replace a shard. Its identity is checked too,
  * unless options->cluster is NULL. The snapshot is not changed. */
 enum error_code machine_verify(const struct machine_options *options, struct machine_state *state,
@@ -215,24 +216,24 @@ enum error_code machine_read_slots(const struct machine_options *options, struct
 /* These detect a SPLIT batch and decode its list of splits, which ends with the new one. The caller
  * frees the list. */
 bool machine_entry_splits(struct slice payload);
-bool machine_read_split(struct slice payload, struct slot_map *told);
+bool machine_read_split(struct slice payload, struct slot_map *splits);
 /* Copies the metadata of the parent's SSTables for its child. Thread-safe; lsm_metadata_free(). */
-struct lsm_metadata *machine_open_spares(struct machine *parent);
+struct lsm_metadata *machine_copy_metadata(struct machine *parent);
 /* Creates the child shard's initial state next to `path`, its future database. The parent must have
  * flushed all earlier entries, and must not have applied the SPLIT entry yet. Unless the entry has
- * no effect, the state is then durable and machine_is_born() returns true. The cost does not depend
- * on the number of rows. An error leaves no files. */
+ * no effect, the state is then durable and machine_has_pending_child() returns true. The cost does
+ * not depend on the number of rows. An error leaves no files. */
 enum error_code machine_make_child(struct machine *parent, const char *path,
                                    const struct machine_entry *entry, struct error *error);
-bool machine_is_born(const char *path);
+bool machine_has_pending_child(const char *path);
 /* Returns the path of the child's initial state, which the caller frees with mem_free(). Opened as
  * a snapshot, it shows the parent's state before the split. */
-char *machine_birth_path(const char *path);
+char *machine_pending_child_path(const char *path);
 /* Replaces the closed, empty database with the child's initial state. After a crash or an error,
  * that state is either still pending or installed. */
-enum error_code machine_take_birth(const char *path, struct error *error);
+enum error_code machine_install_child(const char *path, struct error *error);
 /* Removes the child's initial state, even if it is incomplete. */
-enum error_code machine_forget_birth(const char *path, struct error *error);
+enum error_code machine_remove_pending_child(const char *path, struct error *error);
 
 /* Prepares the closed database at `options->path` to bootstrap a new cluster. It gets the cluster
  * name and shard number of `options`, and the Raft configuration `config`. On success the change is
@@ -247,22 +248,22 @@ enum error_code machine_rebase(struct machine *machine, uint64_t index, struct e
  * expiry times, scripts, quotas and tokens, but no open sessions. The machine must have applied no
  * entry and contain none of these projects. Flushes and empties the WAL. After an error the machine
  * is unusable. */
-enum error_code machine_take_projects(struct machine *machine, struct machine *from, unsigned shard,
+enum error_code machine_copy_projects(struct machine *machine, struct machine *from, unsigned shard,
                                       unsigned n_shards, struct error *error);
 /* Verifies everything that a read depends on: all files of the shard, then machine_recount(). */
 enum error_code machine_check(struct machine *machine, struct error *error);
 
 /* The shard's disk usage. */
-struct machine_room {
+struct machine_disk_usage {
     uint64_t file_bytes; /* total size of all files */
     uint64_t wal_bytes;  /* size of the metadata database's write-ahead log */
     uint64_t data_bytes; /* size of the keys and values */
     bool is_behind;      /* flushes should wait for compactions: see lsm_compaction_is_behind() */
 };
-struct machine_room machine_room(const struct machine *machine);
+struct machine_disk_usage machine_disk_usage(const struct machine *machine);
 /* Releases some memory that other machines need, or loads a deferred Bloom filter. Returns true
  * while work remains. */
-bool machine_tidy(struct machine *machine);
+bool machine_maintain(struct machine *machine);
 
 /* See top_step(). */
 void machine_top_step(const struct machine *machine, struct machine_top *top);

@@ -7,7 +7,7 @@
 enum error_code machine_read(struct machine *machine, const struct command *commands, unsigned n,
                              struct result *results, unsigned *n_done, struct error *error) {
     enum error_code code = executor_read(&machine->executor, commands, n, results, n_done, error);
-    machine_hold_to_limit(machine);
+    machine_enforce_memory_limit(machine);
     return code;
 }
 
@@ -45,7 +45,7 @@ void machine_allow_pauses(struct machine *machine, bool is_allowed) {
 enum error_code machine_plan_purge(struct machine *machine, uint64_t now_ms, bool restarts,
                                    struct buffer *batch, struct error *error) {
     enum error_code code = expiry_plan_purge(&machine->keyspace, now_ms, restarts, batch, error);
-    return code == ERROR_NONE ? executor_settle(&machine->executor, error) : code;
+    return code == ERROR_NONE ? executor_update_state(&machine->executor, error) : code;
 }
 
 bool machine_entry_purges(struct slice payload) {

@@ -106,7 +106,7 @@ static enum error_code make_child(struct replaying *all, struct replayed *parent
     if (code == ERROR_NONE) {
         code = machine_make_child(parent->machine, path, entry, error);
     }
-    if (code != ERROR_NONE || !machine_is_born(path)) {
+    if (code != ERROR_NONE || !machine_has_pending_child(path)) {
         return code;
     }
     manifest->n_shards = child < manifest->n_shards ? manifest->n_shards : child + 1;
@@ -118,7 +118,7 @@ static enum error_code make_child(struct replaying *all, struct replayed *parent
     }
     all->shards[child].is_unlisted = true;
     manifest->shards[child].lag_ms = parent->described->lag_ms;
-    code = machine_take_birth(path, error);
+    code = machine_install_child(path, error);
     return code == ERROR_NONE ? open_shard(all, child, error) : code;
 }
 

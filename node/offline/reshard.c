@@ -50,7 +50,7 @@ static enum error_code take_from(const struct resharding *all, unsigned source,
     const struct machine_options options = options_of(all, path, source);
     enum error_code code = machine_open_to_read(&from, &options, error);
     if (code == ERROR_NONE) {
-        code = machine_take_projects(machine, from, shard, all->n_shards, error);
+        code = machine_copy_projects(machine, from, shard, all->n_shards, error);
         machine_abandon(from);
     }
     return code;

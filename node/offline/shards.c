@@ -40,7 +40,7 @@ unsigned offline_count_shards(const char *dir, unsigned n_founded) {
     unsigned n = LIMIT_SHARDS;
     for (; n > n_founded; n--) {
         snprintf(path, sizeof path, "%s/shard-%u.db", dir, n - 1);
-        if (machine_exists(&options) || machine_is_born(path)) {
+        if (machine_exists(&options) || machine_has_pending_child(path)) {
             break;
         }
     }
@@ -99,7 +99,7 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
     }
     const struct machine_options *options = describe(&file, dir, identity, (unsigned)shard);
     file.options.must_exist = true;
-    if (machine_is_born(options->path)) {
+    if (machine_has_pending_child(options->path)) {
         return error_set(error, ERROR_MISSING,
                          "shard %u has an incomplete split: start the node, and stop it again",
                          options->shard);
@@ -143,7 +143,7 @@ static bool is_old(const struct machine_options *options) {
     struct machine *machine = NULL;
     bool is_old = !files_exists(options->path, ".received") &&
                   machine_open_to_read(&machine, options, NULL) == ERROR_NONE &&
-                  machine_is_old_form(machine);
+                  machine_is_legacy(machine);
     if (machine != NULL) {
         machine_abandon(machine);
     }

@@ -216,7 +216,7 @@ static bool can_be_made(const struct gathering *all, unsigned child) {
     return machine_state(all->machine).applied_index == 0 &&
            log_state(survivor->tool->log, child).last == 0 &&
            survivor->identity->floors[child].index == 0 &&
-           (all->found[child].split > 0 || machine_is_born(path));
+           (all->found[child].split > 0 || machine_has_pending_child(path));
 }
 
 static enum error_code look(struct gathering *all, unsigned shard, struct error *error) {
@@ -266,7 +266,7 @@ static enum error_code apply(void *data, const struct machine_entry *entry, stru
     char path[PATH_SIZE];
     path_of(all, child, path);
     enum error_code code = ERROR_NONE;
-    if (all->found[child].lacks_state && !machine_is_born(path)) {
+    if (all->found[child].lacks_state && !machine_has_pending_child(path)) {
         code = make_child(all, path, entry, error);
     } else if (machine_state(all->machine).has_many_rows) {
         code = machine_flush(all->machine, error);
@@ -288,7 +288,7 @@ static enum error_code make_children(struct gathering *all, unsigned parent, str
 static enum error_code take_birth(struct gathering *all, unsigned child, struct error *error) {
     char path[PATH_SIZE];
     path_of(all, child, path);
-    enum error_code code = machine_take_birth(path, error);
+    enum error_code code = machine_install_child(path, error);
     code = code == ERROR_NONE ? open_verified(all, child, error) : code;
     code = code == ERROR_NONE ? look_at_state(all, error) : code;
     close_shard(all);

@@ -162,10 +162,10 @@ static enum error_code check_database(const struct machine_options *options,
 static int verify_birth(const char *name, struct machine_options options) {
     struct error error = {0};
     struct machine_state state = {0};
-    if (!machine_is_born(options.path)) {
+    if (!machine_has_pending_child(options.path)) {
         return SOUND;
     }
-    char *path = machine_birth_path(options.path);
+    char *path = machine_pending_child_path(options.path);
     options.path = path;
     enum error_code code = machine_verify(&options, &state, &error);
     code = code == ERROR_NONE ? files_visit(path, "", check_on_disk, NULL, &error) : code;

@@ -146,9 +146,9 @@ struct shard {
     struct machine_state state;   /* as of the newest finished job */
     struct machine_state durable; /* as of the last flush */
     struct buffer durable_config;
-    struct machine_room room; /* as of the last flush or compaction */
-    uint64_t settled;         /* The results of entries up to this index have been handed out. */
-    struct buffer new_slots;  /* see shard_take_new_slots() */
+    struct machine_disk_usage room; /* as of the last flush or compaction */
+    uint64_t settled;        /* The results of entries up to this index have been handed out. */
+    struct buffer new_slots; /* see shard_take_new_slots() */
     struct shard_stats stats;
     bool stopped;      /* see shard_stop() */
     bool is_replacing; /* A snapshot, a split or a removal is replacing the state. */

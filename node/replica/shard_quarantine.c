@@ -124,7 +124,7 @@ static void on_discarded(struct job *job) {
                      job->error.message);
     }
     shard->options.port.discard(shard->options.port.data, job->path);
-    shard->room = (struct machine_room){0};
+    shard->room = (struct machine_disk_usage){0};
     shard->is_replacing = false;
     job_free(job);
 }

@@ -231,7 +231,7 @@ static void run_end_flush(struct job *job, struct machine *machine) {
 static void run_pin(struct job *job, struct machine *machine) {
     job->code = machine_export_begin(machine, &job->export, &job->error);
     if (job->code == ERROR_NONE) {
-        job->room = machine_room(machine);
+        job->room = machine_disk_usage(machine);
         job->flushed = machine_flushed(machine);
         buffer_append_slice(&job->config, machine_flushed_config(machine));
     }
@@ -337,7 +337,7 @@ static void run_open_child(struct job *job, struct machine **machine,
         machine_abandon(*machine);
         *machine = NULL;
     }
-    job->code = machine_take_birth(options->path, &job->error);
+    job->code = machine_install_child(options->path, &job->error);
     job->code =
         job->code == ERROR_NONE ? machine_open(machine, &child_options, &job->error) : job->code;
     if (job->code == ERROR_NONE) {
@@ -375,7 +375,7 @@ static void run_concurrent(struct job *job, struct machine *machine,
         job->code = machine_compact(machine, job->is_idle, &job->did, &job->error);
         break;
     case JOB_OPEN_SPARES:
-        job->spares = machine_open_spares(machine);
+        job->spares = machine_copy_metadata(machine);
         break;
     case JOB_SCRUB:
         job->code = machine_scrub(machine, job->scrub, job->export, &job->error);
@@ -431,7 +431,7 @@ static void run(struct job *job, struct machine **machine, const struct machine_
     case JOB_REBASE:
         job->code = job->recovery != NULL ? machine_recover(*machine, job->recovery, &job->error)
                                           : machine_rebase(*machine, job->base_index, &job->error);
-        job->room = machine_room(*machine);
+        job->room = machine_disk_usage(*machine);
         buffer_append_slice(&job->config, machine_config(*machine));
         break;
     case JOB_BIRTH:
@@ -461,7 +461,7 @@ void job_run(struct job *job, struct machine **machine, const struct machine_opt
         }
         if (job->kind == JOB_END_FLUSH || job->kind == JOB_SAVE_MANIFEST ||
             job->kind == JOB_INSTALL || job->kind == JOB_VACATE || job->kind == JOB_BIRTH) {
-            job->room = machine_room(*machine);
+            job->room = machine_disk_usage(*machine);
         }
     }
 }

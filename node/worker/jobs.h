@@ -182,7 +182,7 @@ struct job {
     bool has_halted;
     struct machine_state state; /* of the machine after the job; JOB_VERIFY: of the staged file */
     struct buffer splits;       /* machine_slots(), encoded, when the job has changed them */
-    struct machine_room room;   /* JOB_END_FLUSH, JOB_SAVE_MANIFEST, JOB_INSTALL, JOB_PIN */
+    struct machine_disk_usage room; /* JOB_END_FLUSH, JOB_SAVE_MANIFEST, JOB_INSTALL, JOB_PIN */
     /* The durable state after JOB_END_FLUSH, or the snapshot's state for JOB_PIN and JOB_EXPORT.
      * `config` is its Raft configuration, which JOB_BIRTH also returns. */
     struct machine_state flushed;

@@ -37,7 +37,7 @@ struct worker {
     struct shard_set queued;  /* under mutex: shards whose queue may be non-empty */
     unsigned n_queued;        /* under mutex: total jobs in all queues */
     unsigned next;            /* under mutex: next shard in round-robin order */
-    bool needs_maintenance;   /* under mutex: a machine needs machine_tidy() */
+    bool needs_maintenance;   /* under mutex: a machine needs machine_maintain() */
     bool stop;                /* under mutex */
 };
 
@@ -93,7 +93,7 @@ static void post_completion(struct workers *workers, struct job *job) {
     waker_wake(workers->waker);
 }
 
-/* Runs one step of machine_tidy() to release memory. Returns true if more work remains. */
+/* Runs one step of machine_maintain() to release memory. Returns true if more work remains. */
 static bool maintain_shard(const struct workers *workers, unsigned shard) {
     const struct shard_jobs *jobs = &workers->jobs[shard];
     struct machine *machine =
@@ -101,9 +101,9 @@ static bool maintain_shard(const struct workers *workers, unsigned shard) {
     if (machine == NULL) {
         return false;
     }
-    ownership_tidy(&workers->ownerships[shard]);
-    bool more = machine_tidy(machine);
-    ownership_end_tidying(&workers->ownerships[shard]);
+    ownership_begin_maintenance(&workers->ownerships[shard]);
+    bool more = machine_maintain(machine);
+    ownership_end_maintenance(&workers->ownerships[shard]);
     return more;
 }
 
@@ -511,9 +511,9 @@ const struct slot_map *workers_initial_slots(const struct workers *workers, unsi
     return machine != NULL ? machine_slots(machine) : NULL;
 }
 
-struct machine_room workers_initial_room(const struct workers *workers, unsigned shard) {
+struct machine_disk_usage workers_initial_room(const struct workers *workers, unsigned shard) {
     struct machine *machine = workers->machines[shard];
-    return machine != NULL ? machine_room(machine) : (struct machine_room){0};
+    return machine != NULL ? machine_disk_usage(machine) : (struct machine_disk_usage){0};
 }
 
 /* JOB_OPEN_SPARES is useful only before its split begins, so it must not wait for a compaction

@@ -32,7 +32,7 @@ struct machine_state workers_initial_state(const struct workers *workers, unsign
 struct slice workers_initial_config(const struct workers *workers, unsigned shard);
 const struct slot_map *workers_initial_slots(const struct workers *workers,
                                              unsigned shard); /* or NULL */
-struct machine_room workers_initial_room(const struct workers *workers, unsigned shard);
+struct machine_disk_usage workers_initial_room(const struct workers *workers, unsigned shard);
 
 /* Queues a job until the next workers_flush(). Concurrent jobs go to libuv's thread pool without
  * waiting for that call. */

@@ -69,7 +69,7 @@ static void try_events(struct slice events) {
     enum { LAST = 1000 };
     struct machine_event_cursor at = {0};
     struct machine_event event;
-    if (machine_events_are_sound(events, LAST)) {
+    if (machine_events_are_valid(events, LAST)) {
         while (machine_event_next(events, &at, &event)) {
             ASSERT(event.index <= LAST);
         }

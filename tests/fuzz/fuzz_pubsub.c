@@ -35,7 +35,7 @@ static void run_query(const struct channel_query *query, struct slice answer) {
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct reader reader = reader_make(slice_make(data, size));
     struct channel_query query;
-    if (machine_events_are_sound(reader.rest, UINT64_MAX)) {
+    if (machine_events_are_valid(reader.rest, UINT64_MAX)) {
         read_events(reader.rest);
     }
     if (channel_query_decode(reader_bytes(&reader), &query)) {

@@ -583,7 +583,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "birth-moves-rows": (
         "the rows of a child lose their old names before its database has its new one",
         "scenario/a_lone_node_loses_power", "node/machine/persist/child.c",
-        "lsm_share_files(born, path, error)", "lsm_move_files(born, path, error)"),
+        "lsm_share_files(pending, path, error)", "lsm_move_files(pending, path, error)"),
 }
 
 

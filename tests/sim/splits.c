@@ -239,6 +239,6 @@ void __wrap_job_run(struct job *job, struct machine **machine,
     if (is_checking && node != NULL && job->code == ERROR_NONE &&
         (is_whole || job->kind == JOB_APPLY) && (*machine)->catalog.slots.n_splits > 0) {
         check_list(&(*machine)->catalog.slots, node->id, false);
-        check_projects(*machine, projects_place_after(&(*machine)->catalog.projects, last_id));
+        check_projects(*machine, projects_index_after(&(*machine)->catalog.projects, last_id));
     }
 }

@@ -384,7 +384,7 @@ static bool receive_events(struct relay *relay, const struct peer_message *messa
     uint64_t split_index = reader_u64(reader);
     struct slice events;
     if (reader->failed || !forward_take_body(message, reader, &events) ||
-        !machine_events_are_sound(events, index)) {
+        !machine_events_are_valid(events, index)) {
         return false;
     }
     if (!state->is_following || asked->after > before ||

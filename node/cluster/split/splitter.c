@@ -238,7 +238,8 @@ char *splitter_child_path(const struct splitter *splitter, struct slice entry,
                          ? shard_recovery_needs_child(parent, child)
                          : names_this_node(splitter, config);
     slot_map_free(&learned);
-    if (is_opening || has_own_state(splitter, child) || machine_is_born(path) || !is_wanted) {
+    if (is_opening || has_own_state(splitter, child) || machine_has_pending_child(path) ||
+        !is_wanted) {
         mem_free(path);
         return NULL;
     }
@@ -275,15 +276,15 @@ static bool try_start_child(struct splitter *splitter, unsigned child, uint64_t 
     if (shard_is_quarantined(shard)) {
         return false; /* The rebuild starts its group. */
     }
-    if (!has_own_state(splitter, child) && machine_is_born(path)) {
+    if (!has_own_state(splitter, child) && machine_has_pending_child(path)) {
         return shard_open_child(shard, parent);
     }
     if (!has_own_state(splitter, child) && !group_is_started(shard->group) &&
         parent_will_create(splitter, child, now_ms)) {
         return false;
     }
-    if (machine_is_born(path)) {
-        (void)machine_forget_birth(path, NULL); /* on failure, the next start retries */
+    if (machine_has_pending_child(path)) {
+        (void)machine_remove_pending_child(path, NULL); /* on failure, the next start retries */
     }
     if (!group_is_started(shard->group)) {
         start_child(splitter, child, now_ms);

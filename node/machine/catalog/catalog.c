@@ -17,7 +17,7 @@ void catalog_set_level(struct catalog *catalog, unsigned level) {
 }
 
 struct project *catalog_add_project(struct catalog *catalog, struct slice name, uint64_t quota) {
-    if (!projects_have_room(&catalog->projects, name)) {
+    if (!projects_can_add(&catalog->projects, name)) {
         return NULL;
     }
     struct project *project = projects_add(&catalog->projects, name, catalog->projects.last_id + 1);

@@ -13,11 +13,11 @@ static void free_project(struct project *project) {
 }
 
 /* Frees the removed projects that are still on the dirty list. */
-static void free_gone(struct projects *projects) {
+static void free_removed(struct projects *projects) {
     struct project *project = projects->dirty;
     while (project != NULL) {
         struct project *next = project->next_dirty;
-        if (project->is_gone) {
+        if (project->is_removed) {
             free_project(project);
         }
         project = next;
@@ -25,7 +25,7 @@ static void free_gone(struct projects *projects) {
 }
 
 void projects_free(struct projects *projects) {
-    free_gone(projects);
+    free_removed(projects);
     for (size_t i = 0; i < projects->count; i++) {
         free_project(projects->by_id[i]);
     }
@@ -52,7 +52,7 @@ struct project *projects_find(const struct projects *projects, struct slice name
     return find(projects, digest_seed(name), name);
 }
 
-bool projects_have_twins(const struct projects *projects) {
+bool projects_have_duplicates(const struct projects *projects) {
     for (size_t i = 0; i < projects->count; i++) {
         const struct project *project = projects->by_id[i];
         if (find(projects, project->seed, project_name(project)) != project) {
@@ -63,18 +63,18 @@ bool projects_have_twins(const struct projects *projects) {
 }
 
 struct project *projects_by_id(const struct projects *projects, uint64_t id) {
-    size_t at = id > 0 ? projects_place_after(projects, id - 1) : projects->count;
+    size_t at = id > 0 ? projects_index_after(projects, id - 1) : projects->count;
     return at < projects->count && projects->by_id[at]->id == id ? projects->by_id[at] : NULL;
 }
 
-size_t projects_place_after(const struct projects *projects, uint64_t id) {
+size_t projects_index_after(const struct projects *projects, uint64_t id) {
     size_t low = 0;
     LOWER_BOUND(low, projects->count, i, projects->by_id[i]->id <= id);
     return low;
 }
 
 /* Hidden projects are counted separately, so that using scripts does not halve the limit. */
-bool projects_have_room(const struct projects *projects, struct slice name) {
+bool projects_can_add(const struct projects *projects, struct slice name) {
     return (project_is_hidden(name) ? projects->n_hidden : projects->count - projects->n_hidden) <
            LIMIT_PROJECTS;
 }
@@ -83,7 +83,7 @@ struct project *projects_add(struct projects *projects, struct slice name, uint6
     ASSERT(id > 0);
     ASSERT(projects->count == 0 || id > projects->by_id[projects->count - 1]->id);
     ASSERT(name.size <= PROJECT_NAME_MAX);
-    ASSERT(projects_have_room(projects, name));
+    ASSERT(projects_can_add(projects, name));
     ARRAY_GROW(projects->by_id, projects->count, projects->capacity, 16);
     struct project *project = mem_zalloc(1, sizeof(*project) + name.size);
     project->id = id;
@@ -112,7 +112,7 @@ struct project *projects_take_dirty(struct projects *projects) {
     struct project *project;
     while ((project = projects->dirty) != NULL) {
         projects->dirty = project->next_dirty;
-        if (!project->is_gone) {
+        if (!project->is_removed) {
             project->next_dirty = NULL;
             project->is_dirty = false;
             return project;
@@ -123,31 +123,31 @@ struct project *projects_take_dirty(struct projects *projects) {
 }
 
 /* The caller removes the project from by_id. */
-static void forget(struct projects *projects, struct project *project) {
+static void release(struct projects *projects, struct project *project) {
     ASSERT(project->n_tokens == 0);
     hash_table_remove(&projects->by_name, &project->node);
     projects->n_hidden -= project_is_hidden(project_name(project));
     if (project->is_dirty) {
-        project->is_gone = true;
+        project->is_removed = true;
     } else {
         free_project(project);
     }
 }
 
 void projects_remove(struct projects *projects, struct project *project) {
-    size_t at = projects_place_after(projects, project->id - 1);
+    size_t at = projects_index_after(projects, project->id - 1);
     ASSERT(projects->by_id[at] == project);
     projects->count--;
     memmove(&projects->by_id[at], &projects->by_id[at + 1],
             (projects->count - at) * sizeof projects->by_id[0]);
-    forget(projects, project);
+    release(projects, project);
 }
 
-void projects_remove_some(struct projects *projects, const bool *goes) {
+void projects_remove_some(struct projects *projects, const bool *is_dropped) {
     size_t kept = 0;
     for (size_t i = 0; i < projects->count; i++) {
-        if (goes[i]) {
-            forget(projects, projects->by_id[i]);
+        if (is_dropped[i]) {
+            release(projects, projects->by_id[i]);
         } else {
             projects->by_id[kept++] = projects->by_id[i];
         }

@@ -50,8 +50,8 @@ struct project {
     struct hash_node node;
     struct project *next_dirty;
     bool is_dirty;
-    bool is_gone; /* removed, while it was on the dirty list */
-    uint64_t id;  /* 1, 2, ... in order of creation, hence the same on every replica */
+    bool is_removed; /* removed, while it was on the dirty list */
+    uint64_t id;     /* 1, 2, ... in order of creation, hence the same on every replica */
     uint64_t epoch;
     uint64_t quota;
     uint64_t used_bytes;
@@ -86,22 +86,22 @@ void projects_free(struct projects *projects);
 struct project *projects_find(const struct projects *projects, struct slice name);
 /* Whether two projects share a name. For a bulk load, this is faster than checking each
  * addition. */
-bool projects_have_twins(const struct projects *projects);
+bool projects_have_duplicates(const struct projects *projects);
 struct project *projects_by_id(const struct projects *projects, uint64_t id);
 /* Returns the position in by_id of the first project with a greater ID, or `count`. */
-size_t projects_place_after(const struct projects *projects, uint64_t id);
+size_t projects_index_after(const struct projects *projects, uint64_t id);
 struct slice project_name(const struct project *project);
 
 /* Whether the project limit allows adding a project with this name. */
-bool projects_have_room(const struct projects *projects, struct slice name);
+bool projects_can_add(const struct projects *projects, struct slice name);
 /* Adds a project under an id greater than all there are, with everything but name and seed zero.
  * The name must not exist yet. */
 struct project *projects_add(struct projects *projects, struct slice name, uint64_t id);
 /* Removes and frees a project, which must have no tokens. Shifts the later entries of by_id, which
  * takes a few microseconds per ten thousand. */
 void projects_remove(struct projects *projects, struct project *project);
-/* Removes each project whose position in by_id is set in `goes`. */
-void projects_remove_some(struct projects *projects, const bool *goes);
+/* Removes each project whose position in by_id is set in `is_dropped`. */
+void projects_remove_some(struct projects *projects, const bool *is_dropped);
 
 void projects_mark_dirty(struct projects *projects, struct project *project);
 /* Next project to write back, taken from the list; NULL when there is none. */

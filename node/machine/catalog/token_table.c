@@ -51,7 +51,7 @@ uint64_t token_digest(uint64_t seed, const struct token *token) {
     return digest;
 }
 
-size_t token_place(const struct project *project, uint64_t id) {
+size_t token_index(const struct project *project, uint64_t id) {
     size_t low = 0;
     LOWER_BOUND(low, project->n_tokens, i, project->tokens[i].id < id);
     return low;
@@ -61,6 +61,6 @@ const struct token *token_find(const struct project *project, uint64_t id) {
     if (project == NULL) {
         return NULL;
     }
-    size_t at = token_place(project, id);
+    size_t at = token_index(project, id);
     return at < project->n_tokens && project->tokens[at].id == id ? &project->tokens[at] : NULL;
 }

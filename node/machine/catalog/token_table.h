@@ -59,6 +59,6 @@ bool token_access_is_valid(struct slice project, uint64_t access);
 uint64_t token_digest(uint64_t seed, const struct token *token);
 
 /* Returns the token's position in the project's array, or its insertion point. */
-size_t token_place(const struct project *project, uint64_t id);
+size_t token_index(const struct project *project, uint64_t id);
 /* NULL when the project is NULL or has no such token. Valid until a token is added or removed. */
 const struct token *token_find(const struct project *project, uint64_t id);

@@ -44,7 +44,7 @@ static void heap_pop(struct tokens *tokens) {
     }
 }
 
-static void note_expiry(struct catalog *catalog, const struct project *project,
+static void push_expiry(struct catalog *catalog, const struct project *project,
                         const struct token *token) {
     heap_push(&catalog->tokens,
               (struct token_expiry){token->expires_at_ms, project->id, token->id});
@@ -63,7 +63,7 @@ static void limit_heap(struct catalog *catalog) {
         const struct project *project = catalog->projects.by_id[i];
         for (unsigned j = 0; j < project->n_tokens; j++) {
             if (project->tokens[j].expires_at_ms != 0) {
-                note_expiry(catalog, project, &project->tokens[j]);
+                push_expiry(catalog, project, &project->tokens[j]);
             }
         }
     }
@@ -87,7 +87,7 @@ const struct token_expiry *tokens_first_expiring(struct catalog *catalog) {
 
 void token_load(struct catalog *catalog, struct project *project, const struct token *token) {
     ASSERT(project->n_tokens < LIMIT_PROJECT_TOKENS && token_find(project, token->id) == NULL);
-    size_t at = token_place(project, token->id);
+    size_t at = token_index(project, token->id);
     project->tokens =
         mem_realloc(project->tokens, (project->n_tokens + 1) * sizeof project->tokens[0]);
     memmove(&project->tokens[at + 1], &project->tokens[at],
@@ -100,7 +100,7 @@ void token_load(struct catalog *catalog, struct project *project, const struct t
     }
     if (token->expires_at_ms != 0) {
         catalog->tokens.n_expiring++;
-        note_expiry(catalog, project, token);
+        push_expiry(catalog, project, token);
     }
 }
 
@@ -108,7 +108,7 @@ void token_remove(struct catalog *catalog, struct project *project, uint64_t id)
     ASSERT(token_find(project, id) != NULL);
     STATEMENT_QUEUE(&catalog->statements, STATEMENT_TOKEN_REMOVE, SQL_NUMBER(project->id),
                     SQL_NUMBER(id));
-    size_t at = token_place(project, id);
+    size_t at = token_index(project, id);
     struct token *token = &project->tokens[at];
     uint64_t digest = token_digest(project->seed, token);
     catalog->tokens.digest -= digest;

@@ -27,7 +27,7 @@ struct machine_top {
     unsigned shard;      /* copied into the entries */
     unsigned most;       /* entries wanted, at most MACHINE_TOP_MAX */
     unsigned n;          /* number of entries, which are unsorted */
-    unsigned least;      /* index of the smallest entry */
+    unsigned smallest;   /* index of the smallest entry */
     uint64_t after;      /* id of the last project that was looked at */
     uint64_t projects;   /* number of projects scanned */
     uint64_t near_quota; /* scanned projects that use at least 90% of their quota */

@@ -21,9 +21,9 @@
       "CREATE TABLE IF NOT EXISTS purged (id INTEGER PRIMARY KEY, until INTEGER NOT NULL)")        \
     X(STATEMENT_PURGED_GET, "SELECT until FROM purged")                                            \
     X(STATEMENT_PURGED_PUT, "INSERT OR REPLACE INTO purged VALUES (1, ?1)")                        \
-    X(STATEMENT_BIRTH_GET, "SELECT log_index, term, entry FROM birth")                             \
-    X(STATEMENT_BIRTH_CLEAR, "DELETE FROM birth")                                                  \
-    X(STATEMENT_BIRTH_DROP, "DROP TABLE birth")                                                    \
+    X(STATEMENT_PENDING_SPLIT_GET, "SELECT log_index, term, entry FROM birth")                     \
+    X(STATEMENT_PENDING_SPLIT_CLEAR, "DELETE FROM birth")                                          \
+    X(STATEMENT_PENDING_SPLIT_DROP, "DROP TABLE birth")                                            \
     X(STATEMENT_PROJECT_ALL, "SELECT id, name, epoch, quota, used_bytes, keys, digest "            \
                              "FROM projects ORDER BY id")                                          \
     X(STATEMENT_PROJECT_PUT, "INSERT OR REPLACE INTO projects "                                    \

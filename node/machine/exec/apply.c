@@ -74,8 +74,8 @@ static enum error_code apply_batch(struct executor *executor, const struct machi
     context.default_quota = batch.default_quota;
     advance_clock(&context, batch.time_ms);
     while (batch.count > 0 && context.code == ERROR_NONE) {
-        struct ahead next;
-        context.code = ahead_next(executor->keyspace, &batch, true, &next, error);
+        struct prefetch next;
+        context.code = prefetch_next(executor->keyspace, &batch, true, &next, error);
         for (unsigned i = 0; i < next.n && context.code == ERROR_NONE; i++) {
             apply_next(&context, next.origins[i], &next.commands[i], options);
         }
@@ -110,9 +110,9 @@ static enum error_code apply_entry(struct executor *executor, const struct machi
     return ERROR_NONE;
 }
 
-enum error_code executor_settle(struct executor *executor, struct error *error) {
-    once_settle(executor);
-    return expiry_settle(executor->keyspace, once_next_expiry(&executor->once), error);
+enum error_code executor_update_state(struct executor *executor, struct error *error) {
+    once_update_digest(executor);
+    return expiry_update_next(executor->keyspace, once_next_expiry(&executor->once), error);
 }
 
 uint64_t executor_change_us(const struct executor *executor) {
@@ -130,7 +130,7 @@ enum error_code executor_apply(struct executor *executor, const struct machine_e
     for (unsigned i = 0; i < n && code == ERROR_NONE; i++) {
         code = apply_entry(executor, &entries[i], options, error);
     }
-    code = code == ERROR_NONE ? executor_settle(executor, error) : code;
+    code = code == ERROR_NONE ? executor_update_state(executor, error) : code;
     uint64_t after_us = executor_change_us(executor);
     uint64_t change_us = after_us > before_us ? after_us - before_us : 0;
     keyspace_count_work(executor->keyspace, n * REPLAY_ENTRY_US + change_us, 0);
@@ -196,8 +196,9 @@ enum error_code executor_read(struct executor *executor, const struct command *c
     context.catalog->overdue_ms = 0;
     while (i < n && context.code == ERROR_NONE && bytes < THRESHOLD(MACHINE_READ_BYTES) &&
            context.catalog->overdue_ms == 0) {
-        if (i % AHEAD_MAX == 0) {
-            ahead_fetch(keyspace, &commands[i], n - i < AHEAD_MAX ? n - i : AHEAD_MAX, true);
+        if (i % PREFETCH_COMMANDS == 0) {
+            prefetch_rows(keyspace, &commands[i],
+                          n - i < PREFETCH_COMMANDS ? n - i : PREFETCH_COMMANDS, true);
         }
         read_next(&context, &commands[i], &results[i]);
         bytes += results[i++].data.size;

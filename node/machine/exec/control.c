@@ -33,16 +33,16 @@ void apply_raise_level(struct operation *op) {
 void apply_purge(struct operation *op) {
     struct operation_context *context = op->context;
     while (op->project != NULL && op->args.rest.size > 0 && context->code == ERROR_NONE) {
-        struct row_place places[AHEAD_MAX];
-        uint64_t seeds[AHEAD_MAX];
+        struct row_place keys[PREFETCH_COMMANDS];
+        uint64_t seeds[PREFETCH_COMMANDS];
         unsigned n = 0;
-        for (; n < AHEAD_MAX && op->args.rest.size > 0; n++) {
-            places[n] = row_place_of(op->project, next_arg(op));
+        for (; n < PREFETCH_COMMANDS && op->args.rest.size > 0; n++) {
+            keys[n] = row_key_of(op->project, next_arg(op));
             seeds[n] = op->project->seed;
         }
-        lsm_prefetch(context->keyspace->lsm, places, seeds, n, true);
+        lsm_prefetch(context->keyspace->lsm, keys, seeds, n, true);
         for (unsigned i = 0; i < n && context->code == ERROR_NONE; i++) {
-            context->code = row_purge(context->keyspace, op->project, places[i].key,
+            context->code = row_purge(context->keyspace, op->project, keys[i].key,
                                       context->catalog->state.clock_ms, context->error);
         }
     }

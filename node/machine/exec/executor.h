@@ -34,6 +34,6 @@ bool executor_reads_memory_only(const struct executor *executor, const struct sl
 bool executor_changes_memory_only(const struct executor *executor, struct slice batch);
 
 /* Counts the sessions in the shard's digest, and updates state.next_expiry_ms. */
-enum error_code executor_settle(struct executor *executor, struct error *error);
+enum error_code executor_update_state(struct executor *executor, struct error *error);
 /* Returns the replay cost of changing all unflushed rows. */
 uint64_t executor_change_us(const struct executor *executor);

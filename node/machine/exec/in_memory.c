@@ -9,54 +9,54 @@ enum { READ_BYTES_MAX = 256 << 10, VALUE_BYTES_MAX = 64 << 10 };
 /* Whether the row and its value are available without blocking. A missing row has the size 0. */
 static inline bool is_cached(const struct executor *executor, const struct project *project,
                              struct slice key, uint64_t *size) {
-    struct kept_row *kept;
-    bool is_available = lsm_try_get(executor->keyspace->lsm, row_place_of(project, key), &kept);
-    *size = is_available && kept != NULL ? kept->row.size : 0;
+    struct kept_row *cached;
+    bool is_available = lsm_try_get(executor->keyspace->lsm, row_key_of(project, key), &cached);
+    *size = is_available && cached != NULL ? cached->row.size : 0;
     return is_available;
 }
 
 /* Subtracts the values' sizes from *room, and returns false if they exceed it. */
 static bool rows_are_in_memory(const struct executor *executor, const struct project *project,
-                               const struct command *command, uint64_t *room) {
+                               const struct command *command, uint64_t *budget) {
     struct reader args = reader_make(command->args);
     for (uint32_t i = 0; i < command->n_args; i++) {
         struct slice arg = command_next_arg(&args);
         uint64_t size = 0;
         if (command_arg_letter(&command_rules[command->kind], i) == 'k' &&
-            (!is_cached(executor, project, arg, &size) || size > *room)) {
+            (!is_cached(executor, project, arg, &size) || size > *budget)) {
             return false;
         }
-        *room -= size;
+        *budget -= size;
     }
     return true;
 }
 
 static bool command_reads_memory_only(const struct executor *executor,
-                                      const struct command *command, uint64_t *room) {
+                                      const struct command *command, uint64_t *budget) {
     const struct project *project = projects_find(&executor->catalog->projects, command->project);
     const struct command_rule *rule = &command_rules[command->kind];
     return command_has(command->kind, TRAIT_IN_MEMORY) && !rule->is_write &&
-           (project == NULL || rows_are_in_memory(executor, project, command, room));
+           (project == NULL || rows_are_in_memory(executor, project, command, budget));
 }
 
 bool executor_reads_memory_only(const struct executor *executor, const struct slice *commands,
                                 unsigned n) {
-    struct command next[AHEAD_MAX];
-    uint64_t room = THRESHOLD(READ_BYTES_MAX);
-    bool hold = true;
-    for (unsigned from = 0; from < n && hold; from += AHEAD_MAX) {
-        unsigned n_next = n - from < AHEAD_MAX ? n - from : AHEAD_MAX;
-        for (unsigned i = 0; i < n_next && hold; i++) {
-            hold = command_decode(commands[from + i], &next[i], NULL) == ERROR_NONE;
+    struct command next[PREFETCH_COMMANDS];
+    uint64_t budget = THRESHOLD(READ_BYTES_MAX);
+    bool in_memory = true;
+    for (unsigned from = 0; from < n && in_memory; from += PREFETCH_COMMANDS) {
+        unsigned n_next = n - from < PREFETCH_COMMANDS ? n - from : PREFETCH_COMMANDS;
+        for (unsigned i = 0; i < n_next && in_memory; i++) {
+            in_memory = command_decode(commands[from + i], &next[i], NULL) == ERROR_NONE;
         }
-        if (hold) {
-            ahead_fetch(executor->keyspace, next, n_next, false);
+        if (in_memory) {
+            prefetch_rows(executor->keyspace, next, n_next, false);
         }
-        for (unsigned i = 0; i < n_next && hold; i++) {
-            hold = command_reads_memory_only(executor, &next[i], &room);
+        for (unsigned i = 0; i < n_next && in_memory; i++) {
+            in_memory = command_reads_memory_only(executor, &next[i], &budget);
         }
     }
-    return hold;
+    return in_memory;
 }
 
 /* A write that exceeds the quota searches the files for expired keys. The margin is what the event
@@ -116,15 +116,15 @@ static bool command_changes_memory_only(const struct executor *executor,
         return script_changes_memory_only(executor, project, command);
     }
     const struct command_rule *rule = &command_rules[command->kind];
-    bool hold = command_has(command->kind, TRAIT_IN_MEMORY);
-    for (uint32_t i = 0; i < command->n_args && hold; i++) {
+    bool in_memory = command_has(command->kind, TRAIT_IN_MEMORY);
+    for (uint32_t i = 0; i < command->n_args && in_memory; i++) {
         struct slice arg = command_next_arg(&args);
         uint64_t size;
-        hold = command_arg_letter(rule, i) == 'k'
-                   ? is_cached(executor, project, arg, &size) && !reads_large_value(command, size)
-                   : arg.size <= THRESHOLD(VALUE_BYTES_MAX);
+        in_memory = command_arg_letter(rule, i) == 'k' ? is_cached(executor, project, arg, &size) &&
+                                                             !reads_large_value(command, size)
+                                                       : arg.size <= THRESHOLD(VALUE_BYTES_MAX);
     }
-    return hold;
+    return in_memory;
 }
 
 static bool once_changes_memory_only(const struct executor *executor,
@@ -134,8 +134,8 @@ static bool once_changes_memory_only(const struct executor *executor,
     uint64_t sequence = bytes_get_u64(command_next_arg(&args).data);
     uint64_t low = bytes_get_u64(command_next_arg(&args).data);
     const struct command nested = command_view(command_next_arg(&args));
-    const struct once_result *kept = session != NULL ? once_find_result(session, sequence) : NULL;
-    if (low > sequence || (kept != NULL && once_is_large(kept))) {
+    const struct once_result *cached = session != NULL ? once_find_result(session, sequence) : NULL;
+    if (low > sequence || (cached != NULL && once_is_large(cached))) {
         return false;
     }
     /* The stored result stays in memory unless it is a key's value. The row is prefetched before
@@ -150,8 +150,8 @@ bool executor_changes_memory_only(const struct executor *executor, struct slice 
         return false;
     }
     while (batch.count > 0) {
-        struct ahead next;
-        if (ahead_next(executor->keyspace, &batch, false, &next, NULL) != ERROR_NONE) {
+        struct prefetch next;
+        if (prefetch_next(executor->keyspace, &batch, false, &next, NULL) != ERROR_NONE) {
             return false;
         }
         for (unsigned i = 0; i < next.n; i++) {

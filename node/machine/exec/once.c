@@ -49,8 +49,8 @@ static bool may_have_session(const struct once *once, struct slice payer, uint64
 }
 
 /* Whether the payer's sessions may keep one more result; otherwise fills the result. */
-static bool may_keep(const struct once *once, struct slice payer, const struct once_use *own,
-                     struct result *result) {
+static bool may_store_result(const struct once *once, struct slice payer,
+                             const struct once_use *own, struct result *result) {
     uint64_t all = once->payers.use.memory;
     if (!fair_share_allows(LIMIT_ONCE_SHARD_BYTES, all, own->memory)) {
         result_set_error(result, ERROR_BUSY,
@@ -80,17 +80,18 @@ static bool has_share(struct once *once, struct once_session *session,
                       const struct command *command, struct result *result) {
     const struct once_payer *payer = session->payer;
     if (payer != NULL) {
-        return may_keep(once, slice_make(payer->name, payer->name_size), &payer->use, result);
+        return may_store_result(once, slice_make(payer->name, payer->name_size), &payer->use,
+                                result);
     }
     struct slice name = payer_of(command);
     struct once_use own = once_payers_use(&once->payers, name);
     if (!may_have_session(once, name, own.sessions, result) ||
-        !may_keep(once, name, &own, result)) {
+        !may_store_result(once, name, &own, result)) {
         return false;
     }
     once_charge(once, session, name);
     session->is_changed = true;
-    once_mark(once, session);
+    once_mark_dirty(once, session);
     return true;
 }
 
@@ -101,7 +102,7 @@ static uint64_t deadline_of(const struct operation_context *context, uint64_t tt
     return ttl_ms <= INT64_MAX - context->now_ms ? context->now_ms + ttl_ms : 0;
 }
 
-static void answer_id(struct result *result, struct slice id) {
+static void reply_id(struct result *result, struct slice id) {
     result->kind = RESULT_BULK;
     for (size_t i = 0; i < id.size; i++) {
         buffer_printf(&result->data, "%02x", id.data[i]);
@@ -130,7 +131,7 @@ static struct once_session *add_session(struct executor *executor, const struct 
     if (shares) {
         once_charge(once, session, payer);
     }
-    once_mark(once, session);
+    once_mark_dirty(once, session);
     return session;
 }
 
@@ -191,7 +192,7 @@ void apply_once_open(struct operation *op) {
         result_set_error(op->result, ERROR_INVALID, "a session with this ID already exists");
     } else if (add_session(op->context->executor, op->command, id, ttl_ms, expires_at_ms,
                            op->result) != NULL) {
-        answer_id(op->result, id);
+        reply_id(op->result, id);
     }
 }
 
@@ -202,7 +203,7 @@ void apply_once_close(struct operation *op) {
     result_free(&refusal);
     result_set_integer(op->result, session != NULL);
     if (session != NULL && stamp_in_force(op->context, id.data).until_ms != 0) {
-        once_forget(op->context->executor, session, INT64_MAX);
+        once_discard_below(op->context->executor, session, INT64_MAX);
     } else if (session != NULL) {
         once_remove(op->context->executor, session);
     }
@@ -217,12 +218,13 @@ static void renew(const struct operation_context *context, struct once_session *
     }
 }
 
-static enum error_code answer_again(const struct operation_context *context,
-                                    const struct once_session *session, uint64_t sequence,
-                                    const struct once_result *kept, struct result *result,
-                                    struct error *error) {
+static enum error_code replay_result(const struct operation_context *context,
+                                     const struct once_session *session, uint64_t sequence,
+                                     const struct once_result *stored, struct result *result,
+                                     struct error *error) {
     struct buffer encoded = {0};
-    enum error_code code = once_recall(context->executor, session, sequence, kept, &encoded, error);
+    enum error_code code =
+        once_load_result(context->executor, session, sequence, stored, &encoded, error);
     if (code == ERROR_NONE) {
         struct error reason;
         code = result_decode(buffer_slice(&encoded), result, &reason);
@@ -269,13 +271,13 @@ static bool may_run(struct executor *executor, struct once_session *session,
     return false;
 }
 
-static void run_and_keep(struct operation *op, struct once_session *session, uint64_t sequence) {
+static void run_and_store(struct operation *op, struct once_session *session, uint64_t sequence) {
     const struct command write = command_view(next_arg(op));
     operation_run(op->context, &write, op->result);
     if (op->context->code == ERROR_NONE) {
         struct buffer encoded = {0};
         result_encode(&encoded, op->result);
-        once_keep(op->context->executor, session, sequence, buffer_slice(&encoded));
+        once_store_result(op->context->executor, session, sequence, buffer_slice(&encoded));
         buffer_free(&encoded);
     }
 }
@@ -295,13 +297,13 @@ void apply_once(struct operation *op) {
     }
     renew(op->context, session);
     if (low > session->low) {
-        once_forget(op->context->executor, session, low);
+        once_discard_below(op->context->executor, session, low);
     }
-    const struct once_result *kept = once_find_result(session, sequence);
-    if (kept != NULL) {
+    const struct once_result *stored = once_find_result(session, sequence);
+    if (stored != NULL) {
         op->context->code =
-            answer_again(op->context, session, sequence, kept, op->result, op->context->error);
+            replay_result(op->context, session, sequence, stored, op->result, op->context->error);
     } else if (may_run(op->context->executor, session, op->command, sequence, op->result)) {
-        run_and_keep(op, session, sequence);
+        run_and_store(op, session, sequence);
     }
 }

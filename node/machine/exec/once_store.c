@@ -10,7 +10,7 @@ bool once_is_closed(const struct once_session *session) {
     return session->low == INT64_MAX && once_stamp_of(session->id).until_ms != 0;
 }
 
-void once_settle(struct executor *executor) {
+void once_update_digest(struct executor *executor) {
     struct once *once = &executor->once;
     executor->catalog->state.digest += once->digest - once->settled_digest;
     once->settled_digest = once->digest;
@@ -19,71 +19,72 @@ void once_settle(struct executor *executor) {
 /* --- results ---------------------------------------------------------------------------------- */
 
 /* Large results are stored in the LSM tree, as rows without a project. */
-static struct row_place place_of_large(const uint64_t *number, uint8_t key[sizeof(uint64_t)]) {
+static struct row_place large_result_key(const uint64_t *number, uint8_t key[sizeof(uint64_t)]) {
     bytes_put_u64(key, __builtin_bswap64(*number)); /* big-endian, to sort by number */
     return (struct row_place){.key = slice_make(key, sizeof *number)};
 }
 
-void once_keep(struct executor *executor, struct once_session *session, uint64_t sequence,
-               struct slice encoded) {
+void once_store_result(struct executor *executor, struct once_session *session, uint64_t sequence,
+                       struct slice encoded) {
     uint64_t large = 0;
     uint8_t key[sizeof large];
-    if (encoded.size > ONCE_APART_MAX) {
+    if (encoded.size > ONCE_SMALL_MAX) {
         large = ++executor->once.last_large;
-        lsm_put(executor->keyspace->lsm, place_of_large(&large, key), false, &(struct row){0},
+        lsm_put(executor->keyspace->lsm, large_result_key(&large, key), false, &(struct row){0},
                 encoded);
     }
     struct once_chunk *chunk = once_make_chunk(&executor->once, session, sequence / ONCE_CHUNK);
     once_put(&executor->once, session, chunk, (unsigned)(sequence % ONCE_CHUNK),
              once_hash(session, sequence, encoded), encoded, large);
     chunk->is_changed = true;
-    once_mark(&executor->once, session);
+    once_mark_dirty(&executor->once, session);
 }
 
 static enum error_code read_large(struct executor *executor, uint64_t large, struct buffer *encoded,
                                   struct error *error) {
     uint8_t key[sizeof large];
-    struct kept_row *kept;
+    struct kept_row *stored;
     enum error_code code =
-        lsm_get(executor->keyspace->lsm, place_of_large(&large, key), false, &kept, error);
-    return code == ERROR_NONE && kept != NULL
-               ? lsm_get_value(executor->keyspace->lsm, &kept, encoded, error)
+        lsm_get(executor->keyspace->lsm, large_result_key(&large, key), false, &stored, error);
+    return code == ERROR_NONE && stored != NULL
+               ? lsm_get_value(executor->keyspace->lsm, &stored, encoded, error)
                : code;
 }
 
-enum error_code once_recall(struct executor *executor, const struct once_session *session,
-                            uint64_t sequence, const struct once_result *kept,
-                            struct buffer *encoded, struct error *error) {
+enum error_code once_load_result(struct executor *executor, const struct once_session *session,
+                                 uint64_t sequence, const struct once_result *stored,
+                                 struct buffer *encoded, struct error *error) {
     ASSERT(encoded->size == 0);
-    if (!once_is_large(kept)) {
-        buffer_append_slice(encoded, once_bytes(kept));
+    if (!once_is_large(stored)) {
+        buffer_append_slice(encoded, once_bytes(stored));
         return ERROR_NONE;
     }
-    enum error_code code = read_large(executor, kept->at.large, encoded, error);
-    if (code == ERROR_NONE && (encoded->size != kept->size ||
-                               once_hash(session, sequence, buffer_slice(encoded)) != kept->hash)) {
+    enum error_code code = read_large(executor, stored->at.large, encoded, error);
+    if (code == ERROR_NONE &&
+        (encoded->size != stored->size ||
+         once_hash(session, sequence, buffer_slice(encoded)) != stored->hash)) {
         code = corruption_error(executor->keyspace->path,
                                 "a stored ONCE result does not match its checksum", error);
     }
     return code;
 }
 
-static void forget_result(struct executor *executor, struct once_session *session,
-                          struct once_chunk *chunk, unsigned place) {
-    const struct once_result *result = &chunk->results[place];
+static void discard_result(struct executor *executor, struct once_session *session,
+                           struct once_chunk *chunk, unsigned slot) {
+    const struct once_result *result = &chunk->results[slot];
     uint8_t key[sizeof(uint64_t)];
     if (once_is_large(result)) {
-        lsm_delete(executor->keyspace->lsm, place_of_large(&result->at.large, key), true);
+        lsm_delete(executor->keyspace->lsm, large_result_key(&result->at.large, key), true);
     }
-    once_clear(&executor->once, session, chunk, place);
+    once_clear(&executor->once, session, chunk, slot);
 }
 
 /* Forgets the results of a chunk below the sequence, and the chunk when none is left. */
-static void forget_in_chunk(struct executor *executor, struct once_session *session,
-                            struct once_chunk *chunk, uint64_t low) {
+static void discard_in_chunk(struct executor *executor, struct once_session *session,
+                             struct once_chunk *chunk, uint64_t low) {
     for (unsigned i = 0; i < ONCE_CHUNK; i++) {
         if (chunk->results[i].size > 0 && chunk->number * ONCE_CHUNK + i < low) {
-            forget_result(executor, session, chunk, i);
+            discard_result(executor, session, chunk, i);
         }
     }
     if (chunk->count > 0) {
@@ -96,13 +97,13 @@ static void forget_in_chunk(struct executor *executor, struct once_session *sess
     once_drop_chunk(&executor->once, session, chunk);
 }
 
-void once_forget(struct executor *executor, struct once_session *session, uint64_t low) {
+void once_discard_below(struct executor *executor, struct once_session *session, uint64_t low) {
     ASSERT(low > session->low);
     once_set(&executor->once, session, session->expires_at_ms, low);
     while (session->n_chunks > 0 && session->chunks[0]->number * ONCE_CHUNK < low) {
         struct once_chunk *first = session->chunks[0];
         bool ends_above = first->number * ONCE_CHUNK + ONCE_CHUNK > low;
-        forget_in_chunk(executor, session, first, low);
+        discard_in_chunk(executor, session, first, low);
         if (ends_above) {
             break;
         }
@@ -111,7 +112,7 @@ void once_forget(struct executor *executor, struct once_session *session, uint64
 
 void once_remove(struct executor *executor, struct once_session *session) {
     while (session->n_chunks > 0) {
-        forget_in_chunk(executor, session, session->chunks[session->n_chunks - 1], UINT64_MAX);
+        discard_in_chunk(executor, session, session->chunks[session->n_chunks - 1], UINT64_MAX);
     }
     if (session->row != 0) {
         STATEMENT_QUEUE(&executor->catalog->statements, STATEMENT_SESSION_REMOVE,
@@ -128,7 +129,7 @@ void once_adopt_large(struct executor *executor) {
                 &session->chunks[i / ONCE_CHUNK]->results[i % ONCE_CHUNK];
             uint8_t key[sizeof(uint64_t)];
             if (once_is_large(result)) {
-                lsm_adopt_value(executor->keyspace->lsm, place_of_large(&result->at.large, key),
+                lsm_adopt_value(executor->keyspace->lsm, large_result_key(&result->at.large, key),
                                 result->at.large, result->size);
             }
         }
@@ -167,22 +168,23 @@ void once_close_sessions(struct executor *executor) {
         if (!needs_tombstone(executor, sessions[i])) {
             once_remove(executor, sessions[i]);
         } else if (!once_is_closed(sessions[i])) {
-            once_forget(executor, sessions[i], INT64_MAX);
+            once_discard_below(executor, sessions[i], INT64_MAX);
         }
     }
     mem_free(sessions);
-    once_settle(executor);
+    once_update_digest(executor);
 }
 
 /* The tombstones have no payer, so they take nothing from the shares of new sessions. */
-void once_take_tombstones(struct executor *executor, const struct executor *from) {
+void once_copy_tombstones(struct executor *executor, const struct executor *from) {
     struct once *once = &executor->once;
     for (size_t i = 0; i < from->once.count && once->count < LIMIT_ONCE_SESSIONS_LEVEL_1; i++) {
         const struct once_session *session = from->once.heap[i];
         struct slice id = slice_make(session->id, sizeof session->id);
         if (needs_tombstone(from, session) && once_find(once, id) == NULL) {
-            once_mark(once, once_add(once, id, session->ttl_ms, session->expires_at_ms, INT64_MAX));
+            once_mark_dirty(once,
+                            once_add(once, id, session->ttl_ms, session->expires_at_ms, INT64_MAX));
         }
     }
-    once_settle(executor);
+    once_update_digest(executor);
 }

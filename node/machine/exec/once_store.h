@@ -11,19 +11,19 @@ uint64_t once_purge(struct executor *executor, uint64_t now_ms);
 /* Ends every session. */
 void once_close_sessions(struct executor *executor);
 /* Adds, as closed, those sessions of `from` that the machine could otherwise adopt later. */
-void once_take_tombstones(struct executor *executor, const struct executor *from);
+void once_copy_tombstones(struct executor *executor, const struct executor *from);
 
 /* Counts the sessions in the shard's digest, after entries were applied. */
-void once_settle(struct executor *executor);
+void once_update_digest(struct executor *executor);
 /* Stores an encoded result for a sequence number that has none yet. */
-void once_keep(struct executor *executor, struct once_session *session, uint64_t sequence,
-               struct slice encoded);
+void once_store_result(struct executor *executor, struct once_session *session, uint64_t sequence,
+                       struct slice encoded);
 /* Appends the encoded result to the empty buffer, checked against its hash. */
-enum error_code once_recall(struct executor *executor, const struct once_session *session,
-                            uint64_t sequence, const struct once_result *kept,
-                            struct buffer *encoded, struct error *error);
+enum error_code once_load_result(struct executor *executor, const struct once_session *session,
+                                 uint64_t sequence, const struct once_result *stored,
+                                 struct buffer *encoded, struct error *error);
 /* Raises session->low and removes the results below it. */
-void once_forget(struct executor *executor, struct once_session *session, uint64_t low);
+void once_discard_below(struct executor *executor, struct once_session *session, uint64_t low);
 /* Removes the session and its results. */
 void once_remove(struct executor *executor, struct once_session *session);
 /* Converts the large results of a legacy database to rows. */

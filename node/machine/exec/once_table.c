@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "node/lsm/row/digest.h"
 
-static_assert(sizeof(struct once_result) == 32, "most results fit into their place");
+static_assert(sizeof(struct once_result) == 32, "most results fit into their slot");
 static_assert(sizeof(struct once_chunk) <= ONCE_CHUNK_BYTES + 64, "a chunk counts for its memory");
 /* A session must be able to continue with a full window of unacknowledged results. */
 static_assert((LIMIT_ONCE_WINDOW / ONCE_CHUNK + 1) * ONCE_CHUNK_BYTES < LIMIT_ONCE_SESSION_BYTES,
@@ -23,8 +23,8 @@ void once_init(struct once *once) {
 static void free_chunk(struct once_chunk *chunk) {
     for (unsigned i = 0; i < ONCE_CHUNK; i++) {
         struct once_result *result = &chunk->results[i];
-        if (result->size > ONCE_HERE_MAX && !once_is_large(result)) {
-            mem_free(result->at.apart);
+        if (result->size > ONCE_INLINE_MAX && !once_is_large(result)) {
+            mem_free(result->at.heap_bytes);
         }
     }
     mem_free(chunk);
@@ -55,16 +55,16 @@ static bool expires_before(const struct once_session *a, const struct once_sessi
                                                 : memcmp(a->id, b->id, COMMAND_SESSION_SIZE) < 0;
 }
 
-static void heap_place(struct once *once, size_t at, struct once_session *session) {
+static void heap_set(struct once *once, size_t at, struct once_session *session) {
     once->heap[at - 1] = session;
     session->heap_at = at;
 }
 
 /* Restores the heap order after the session's expiry time has changed. */
-static void heap_settle(struct once *once, struct once_session *session) {
+static void heap_fix(struct once *once, struct once_session *session) {
     size_t at = session->heap_at;
     while (at > 1 && expires_before(session, once->heap[at / 2 - 1])) {
-        heap_place(once, at, once->heap[at / 2 - 1]);
+        heap_set(once, at, once->heap[at / 2 - 1]);
         at /= 2;
     }
     while (2 * at <= once->count) {
@@ -75,23 +75,23 @@ static void heap_settle(struct once *once, struct once_session *session) {
         if (!expires_before(once->heap[child - 1], session)) {
             break;
         }
-        heap_place(once, at, once->heap[child - 1]);
+        heap_set(once, at, once->heap[child - 1]);
         at = child;
     }
-    heap_place(once, at, session);
+    heap_set(once, at, session);
 }
 
 static void heap_append(struct once *once, struct once_session *session) {
     ARRAY_GROW(once->heap, once->count, once->heap_capacity, 16);
-    heap_place(once, ++once->count, session);
-    heap_settle(once, session);
+    heap_set(once, ++once->count, session);
+    heap_fix(once, session);
 }
 
 static void heap_remove(struct once *once, struct once_session *session) {
     struct once_session *last = once->heap[--once->count];
     if (last != session) {
-        heap_place(once, session->heap_at, last);
-        heap_settle(once, last);
+        heap_set(once, session->heap_at, last);
+        heap_fix(once, last);
     }
 }
 
@@ -164,7 +164,7 @@ void once_drop(struct once *once, struct once_session *session) {
     free_session(session);
 }
 
-void once_mark(struct once *once, struct once_session *session) {
+void once_mark_dirty(struct once *once, struct once_session *session) {
     if (list_empty(&session->changed_link)) {
         list_push(&once->changed, &session->changed_link);
     }
@@ -176,9 +176,9 @@ void once_set(struct once *once, struct once_session *session, uint64_t expires_
     session->expires_at_ms = expires_at_ms;
     session->low = low;
     once->digest += header_hash(session);
-    heap_settle(once, session);
+    heap_fix(once, session);
     session->is_changed = true;
-    once_mark(once, session);
+    once_mark_dirty(once, session);
 }
 
 /* --- chunks ---------------------------------------------------------------------------------- */
@@ -197,7 +197,7 @@ static void count_bytes(struct once *once, struct once_session *session, int64_t
 
 /* Returns the index of the first chunk at or above `number`. Searches backward, because most
  * lookups are for the newest chunk. */
-static unsigned find_place(const struct once_session *session, uint64_t number) {
+static unsigned find_position(const struct once_session *session, uint64_t number) {
     unsigned at = session->n_chunks;
     while (at > 0 && session->chunks[at - 1]->number >= number) {
         at--;
@@ -206,14 +206,14 @@ static unsigned find_place(const struct once_session *session, uint64_t number) 
 }
 
 struct once_chunk *once_find_chunk(const struct once_session *session, uint64_t number) {
-    unsigned at = find_place(session, number);
+    unsigned at = find_position(session, number);
     return at < session->n_chunks && session->chunks[at]->number == number ? session->chunks[at]
                                                                            : NULL;
 }
 
 struct once_chunk *once_make_chunk(struct once *once, struct once_session *session,
                                    uint64_t number) {
-    unsigned at = find_place(session, number);
+    unsigned at = find_position(session, number);
     if (at < session->n_chunks && session->chunks[at]->number == number) {
         return session->chunks[at];
     }
@@ -230,7 +230,7 @@ struct once_chunk *once_make_chunk(struct once *once, struct once_session *sessi
 
 void once_drop_chunk(struct once *once, struct once_session *session, struct once_chunk *chunk) {
     ASSERT(chunk->count == 0);
-    unsigned at = find_place(session, chunk->number);
+    unsigned at = find_position(session, chunk->number);
     ASSERT(session->chunks[at] == chunk);
     session->n_chunks--;
     memmove(session->chunks + at, session->chunks + at + 1,
@@ -253,27 +253,28 @@ uint64_t once_hash(const struct once_session *session, uint64_t sequence, struct
 }
 
 bool once_is_large(const struct once_result *result) {
-    return result->size > ONCE_APART_MAX;
+    return result->size > ONCE_SMALL_MAX;
 }
 
 struct slice once_bytes(const struct once_result *result) {
     ASSERT(!once_is_large(result));
-    return slice_make(result->size > ONCE_HERE_MAX ? result->at.apart : result->at.here,
+    return slice_make(result->size > ONCE_INLINE_MAX ? result->at.heap_bytes
+                                                     : result->at.inline_bytes,
                       result->size);
 }
 
 /* Accounts for a result's bytes outside its slot. `sign` is 1 to add it and -1 to remove it. */
 static void count_result(struct once *once, struct once_session *session,
                          const struct once_result *result, int sign) {
-    int64_t size = result->size > ONCE_HERE_MAX ? sign * (int64_t)result->size : 0;
+    int64_t size = result->size > ONCE_INLINE_MAX ? sign * (int64_t)result->size : 0;
     bool large = once_is_large(result);
     count_bytes(once, session, large ? 0 : size, large ? size : 0);
 }
 
 void once_put(struct once *once, struct once_session *session, struct once_chunk *chunk,
-              unsigned place, uint64_t hash, struct slice encoded, uint64_t large) {
-    struct once_result *result = &chunk->results[place];
-    ASSERT(place < ONCE_CHUNK && result->size == 0);
+              unsigned slot, uint64_t hash, struct slice encoded, uint64_t large) {
+    struct once_result *result = &chunk->results[slot];
+    ASSERT(slot < ONCE_CHUNK && result->size == 0);
     ASSERT(encoded.size > 0 && encoded.size <= UINT32_MAX);
     result->hash = hash;
     result->size = (uint32_t)encoded.size;
@@ -281,10 +282,10 @@ void once_put(struct once *once, struct once_session *session, struct once_chunk
         ASSERT(large != 0);
         result->at.large = large;
         session->n_large++;
-    } else if (encoded.size > ONCE_HERE_MAX) {
-        result->at.apart = mem_dup(encoded.data, encoded.size);
+    } else if (encoded.size > ONCE_INLINE_MAX) {
+        result->at.heap_bytes = mem_dup(encoded.data, encoded.size);
     } else {
-        memcpy(result->at.here, encoded.data, encoded.size);
+        memcpy(result->at.inline_bytes, encoded.data, encoded.size);
     }
     chunk->count++;
     count_result(once, session, result, 1);
@@ -292,15 +293,15 @@ void once_put(struct once *once, struct once_session *session, struct once_chunk
 }
 
 void once_clear(struct once *once, struct once_session *session, struct once_chunk *chunk,
-                unsigned place) {
-    struct once_result *result = &chunk->results[place];
-    ASSERT(place < ONCE_CHUNK && result->size > 0 && chunk->count > 0);
+                unsigned slot) {
+    struct once_result *result = &chunk->results[slot];
+    ASSERT(slot < ONCE_CHUNK && result->size > 0 && chunk->count > 0);
     once->digest -= result->hash;
     count_result(once, session, result, -1);
     if (once_is_large(result)) {
         session->n_large--;
-    } else if (result->size > ONCE_HERE_MAX) {
-        mem_free(result->at.apart);
+    } else if (result->size > ONCE_INLINE_MAX) {
+        mem_free(result->at.heap_bytes);
     }
     *result = (struct once_result){0};
     chunk->count--;

@@ -2,7 +2,7 @@
  *
  * All sessions are in memory. A session stores its results by sequence number, in chunks of
  * ONCE_CHUNK. A chunk is one database row and is written once per transaction, however many of its
- * results are new. Results above ONCE_APART_MAX bytes are stored separately, and the chunk holds
+ * results are new. Results above ONCE_SMALL_MAX bytes are stored separately, and the chunk holds
  * only a reference.
  *
  * once_table.c manages the memory, the totals and the digest. once_store.c and
@@ -58,8 +58,8 @@ void once_payers_count(struct once_payers *payers, struct once_payer *payer, int
 
 enum {
     ONCE_CHUNK = 128,        /* sequence numbers per chunk */
-    ONCE_HERE_MAX = 16,      /* the largest result that is stored inline, as most are */
-    ONCE_APART_MAX = 256,    /* the largest result that is stored in the chunk's row */
+    ONCE_INLINE_MAX = 16,    /* the largest result that is stored inline, as most are */
+    ONCE_SMALL_MAX = 256,    /* the largest result that is stored in the chunk's row */
     ONCE_CHUNK_BYTES = 4096, /* the size at which a chunk counts toward the limits */
     /* Sessions from before feature level 2 have no payer, and have a separate allowance. */
     ONCE_SESSIONS_MAX = LIMIT_ONCE_SESSIONS + LIMIT_ONCE_SESSIONS_LEVEL_1
@@ -69,9 +69,9 @@ struct once_result {
     uint64_t hash; /* what it adds to the digest */
     uint32_t size; /* of the encoded result; 0: none */
     union {
-        uint8_t here[ONCE_HERE_MAX]; /* up to ONCE_HERE_MAX bytes */
-        uint8_t *apart;              /* up to ONCE_APART_MAX; owned */
-        uint64_t large;              /* larger results: the number of their row */
+        uint8_t inline_bytes[ONCE_INLINE_MAX]; /* up to ONCE_INLINE_MAX bytes */
+        uint8_t *heap_bytes;                   /* up to ONCE_SMALL_MAX; owned */
+        uint64_t large;                        /* larger results: the number of their row */
     } at;
 };
 
@@ -138,7 +138,7 @@ struct once_session *once_first(const struct once *once);
 /* Returns the earliest expiry time of any session, or 0 if there is none. */
 uint64_t once_next_expiry(const struct once *once);
 /* Puts the session on the list of those to write back. */
-void once_mark(struct once *once, struct once_session *session);
+void once_mark_dirty(struct once *once, struct once_session *session);
 
 /* NULL when there is none. */
 struct once_chunk *once_find_chunk(const struct once_session *session, uint64_t number);
@@ -151,13 +151,13 @@ void once_drop_chunk(struct once *once, struct once_session *session, struct onc
 /* NULL when nothing is kept under that sequence. */
 const struct once_result *once_find_result(const struct once_session *session, uint64_t sequence);
 uint64_t once_hash(const struct once_session *session, uint64_t sequence, struct slice encoded);
-/* Stores a result in an empty slot. For a result above ONCE_APART_MAX, `large` is its row and
+/* Stores a result in an empty slot. For a result above ONCE_SMALL_MAX, `large` is its row and
  * `encoded.data` may be NULL. */
 void once_put(struct once *once, struct once_session *session, struct once_chunk *chunk,
-              unsigned place, uint64_t hash, struct slice encoded, uint64_t large);
-/* Removes the result in slot `place`. */
+              unsigned slot, uint64_t hash, struct slice encoded, uint64_t large);
+/* Removes the result in slot `slot`. */
 void once_clear(struct once *once, struct once_session *session, struct once_chunk *chunk,
-                unsigned place);
+                unsigned slot);
 bool once_is_large(const struct once_result *result);
 /* The bytes of a result that is not large. */
 struct slice once_bytes(const struct once_result *result);

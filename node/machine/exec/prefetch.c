@@ -25,34 +25,34 @@ static bool first_key(const struct command *command, struct slice *key) {
     return true;
 }
 
-void ahead_fetch(const struct keyspace *keyspace, const struct command *commands, unsigned n,
-                 bool may_wait) {
-    struct row_place places[AHEAD_MAX];
-    uint64_t seeds[AHEAD_MAX];
+void prefetch_rows(const struct keyspace *keyspace, const struct command *commands, unsigned n,
+                   bool may_wait) {
+    struct row_place keys[PREFETCH_COMMANDS];
+    uint64_t seeds[PREFETCH_COMMANDS];
     const struct project *project = NULL;
-    unsigned n_places = 0;
+    unsigned n_keys = 0;
     for (unsigned i = 0; i < n; i++) {
         struct slice key;
         project = project_of(keyspace, commands, i, project);
         if (project != NULL && first_key(&commands[i], &key)) {
-            seeds[n_places] = project->seed;
-            places[n_places++] = row_place_of(project, key);
+            seeds[n_keys] = project->seed;
+            keys[n_keys++] = row_key_of(project, key);
         }
     }
-    lsm_prefetch(keyspace->lsm, places, seeds, n_places, may_wait);
+    lsm_prefetch(keyspace->lsm, keys, seeds, n_keys, may_wait);
 }
 
-enum error_code ahead_next(const struct keyspace *keyspace, struct command_batch *batch,
-                           bool may_wait, struct ahead *ahead, struct error *error) {
+enum error_code prefetch_next(const struct keyspace *keyspace, struct command_batch *batch,
+                              bool may_wait, struct prefetch *prefetch, struct error *error) {
     enum error_code code = ERROR_NONE;
-    ahead->n = 0;
-    while (ahead->n < AHEAD_MAX && batch->count > 0 && code == ERROR_NONE) {
-        unsigned i = ahead->n++;
-        code = command_batch_next(batch, &ahead->origins[i], &ahead->commands[i], error);
+    prefetch->n = 0;
+    while (prefetch->n < PREFETCH_COMMANDS && batch->count > 0 && code == ERROR_NONE) {
+        unsigned i = prefetch->n++;
+        code = command_batch_next(batch, &prefetch->origins[i], &prefetch->commands[i], error);
         batch->count--;
     }
     if (code == ERROR_NONE) {
-        ahead_fetch(keyspace, ahead->commands, ahead->n, may_wait);
+        prefetch_rows(keyspace, prefetch->commands, prefetch->n, may_wait);
     }
     return code;
 }

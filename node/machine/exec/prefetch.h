@@ -5,16 +5,17 @@
 
 #include "node/machine/keyspace/rows.h"
 
-enum { AHEAD_MAX = 32 };
-struct ahead {
+enum { PREFETCH_COMMANDS = 32 };
+struct prefetch {
     unsigned n;
-    struct command_origin origins[AHEAD_MAX];
-    struct command commands[AHEAD_MAX];
+    struct command_origin origins[PREFETCH_COMMANDS];
+    struct command commands[PREFETCH_COMMANDS];
 };
 
 /* Decodes the next commands of the batch and subtracts them from its count. */
-enum error_code ahead_next(const struct keyspace *keyspace, struct command_batch *batch,
-                           bool may_wait, struct ahead *ahead, struct error *error);
-/* Prefetches the rows of up to AHEAD_MAX commands. `may_wait` allows blocking disk reads. */
-void ahead_fetch(const struct keyspace *keyspace, const struct command *commands, unsigned n,
-                 bool may_wait);
+enum error_code prefetch_next(const struct keyspace *keyspace, struct command_batch *batch,
+                              bool may_wait, struct prefetch *prefetch, struct error *error);
+/* Prefetches the rows of up to PREFETCH_COMMANDS commands. `may_wait` allows blocking disk reads.
+ */
+void prefetch_rows(const struct keyspace *keyspace, const struct command *commands, unsigned n,
+                   bool may_wait);

@@ -8,12 +8,12 @@
 /* Lists projects by ID. IDs never change, so paging misses no project that exists throughout. */
 void read_project_list(struct operation *op) {
     uint64_t after = next_number(op);
-    uint64_t most = next_number(op);
+    uint64_t limit = next_number(op);
     const struct projects *projects = &op->context->catalog->projects;
-    size_t from = projects_place_after(projects, after);
+    size_t from = projects_index_after(projects, after);
     size_t left = projects->count - from;
-    most = most < LIMIT_PROJECTS_LISTED ? most : LIMIT_PROJECTS_LISTED;
-    uint32_t count = (uint32_t)(left < most ? left : most);
+    limit = limit < LIMIT_PROJECTS_LISTED ? limit : LIMIT_PROJECTS_LISTED;
+    uint32_t count = (uint32_t)(left < limit ? left : limit);
     uint32_t shown = 0;
     for (uint32_t i = 0; i < count; i++) {
         shown += !project_is_hidden(project_name(projects->by_id[from + i]));

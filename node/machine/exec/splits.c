@@ -50,8 +50,8 @@ void apply_plan_split(struct operation *op) {
     }
 }
 
-static bool read_list(struct operation *op, struct slot_map *told) {
-    if (!slot_map_decode(next_arg(op), told)) {
+static bool read_list(struct operation *op, struct slot_map *splits) {
+    if (!slot_map_decode(next_arg(op), splits)) {
         op->context->code =
             error_set(op->context->error, ERROR_CORRUPT, "the list of splits is invalid");
     }
@@ -62,24 +62,24 @@ static bool read_list(struct operation *op, struct slot_map *told) {
  * that the parent knows. */
 void apply_note_split(struct operation *op) {
     struct slot_map *slots = &op->context->catalog->slots;
-    struct slot_map told;
-    if (!read_list(op, &told)) {
+    struct slot_map splits;
+    if (!read_list(op, &splits)) {
         return;
     }
-    slots->n_founded = slots->n_splits == 0 ? told.n_founded : slots->n_founded;
-    if (slot_map_join(slots, &told)) {
+    slots->n_founded = slots->n_splits == 0 ? splits.n_founded : slots->n_founded;
+    if (slot_map_join(slots, &splits)) {
         save(op->context->catalog);
     }
-    slot_map_free(&told);
+    slot_map_free(&splits);
 }
 
 /* ---- parent and child ---- */
 
-bool splits_is_due(const struct catalog *catalog, const struct slot_map *told) {
-    const struct split *planned = slot_map_open_split(told);
+bool splits_is_due(const struct catalog *catalog, const struct slot_map *splits) {
+    const struct split *planned = slot_map_open_split(splits);
     return planned != NULL && planned->index == 0 &&
-           slot_map_steps(&catalog->slots) <= slot_map_steps(told) &&
-           (planned->parent == catalog->shard || slot_map_newest(told) == catalog->shard);
+           slot_map_steps(&catalog->slots) <= slot_map_steps(splits) &&
+           (planned->parent == catalog->shard || slot_map_newest(splits) == catalog->shard);
 }
 
 /* The dropped projects continue to exist in the other shard, so no change events are emitted. */
@@ -87,30 +87,30 @@ static void drop_others(struct keyspace *keyspace) {
     struct catalog *catalog = keyspace->catalog;
     struct projects *projects = &catalog->projects;
     struct machine_events *events = keyspace->events;
-    bool *goes = mem_zalloc(projects->count, sizeof *goes);
+    bool *is_dropped = mem_zalloc(projects->count, sizeof *is_dropped);
     keyspace->events = NULL;
     slot_map_index(&catalog->slots);
     for (size_t i = 0; i < projects->count; i++) {
-        goes[i] = !catalog_owns(catalog, project_name(projects->by_id[i]));
-        if (goes[i]) {
+        is_dropped[i] = !catalog_owns(catalog, project_name(projects->by_id[i]));
+        if (is_dropped[i]) {
             keyspace_retire_project(keyspace, projects->by_id[i]);
         }
     }
-    projects_remove_some(projects, goes);
+    projects_remove_some(projects, is_dropped);
     keyspace->events = events;
-    mem_free(goes);
+    mem_free(is_dropped);
 }
 
 /* A duplicate entry for the same split, proposed by another leader, has no effect. */
 void apply_split(struct operation *op) {
-    struct slot_map told;
-    if (!read_list(op, &told) || !splits_is_due(op->context->catalog, &told)) {
-        slot_map_free(&told);
+    struct slot_map splits;
+    if (!read_list(op, &splits) || !splits_is_due(op->context->catalog, &splits)) {
+        slot_map_free(&splits);
         return;
     }
-    told.splits[told.n_splits - 1].index = op->context->index;
+    splits.splits[splits.n_splits - 1].index = op->context->index;
     slot_map_free(&op->context->catalog->slots);
-    op->context->catalog->slots = told;
+    op->context->catalog->slots = splits;
     save(op->context->catalog);
     drop_others(op->context->keyspace);
 }

@@ -35,7 +35,7 @@ static void put_muted(struct buffer *bytes, uint16_t muted) {
 static void put_index(struct machine_events *events) {
     buffer_put_u8(&events->bytes, RECORD_INDEX);
     buffer_put_u64(&events->bytes, events->index);
-    events->told_index = events->index;
+    events->last_index = events->index;
 }
 
 void machine_event_put_project(struct buffer *bytes, struct slice name) {
@@ -51,13 +51,13 @@ static void put_project(struct machine_events *events, struct slice name) {
 }
 
 /* Whether this is the last recorded project. Compares names, because an ID could be reused. */
-static bool is_told_project(const struct machine_events *events, struct slice name) {
+static bool is_last_project(const struct machine_events *events, struct slice name) {
     return events->bytes.size > 0 &&
            slice_equal(name,
                        slice_make(events->bytes.data + events->project_at, events->project_size));
 }
 
-static void lose(struct machine_events *events) {
+static void discard_all(struct machine_events *events) {
     buffer_free(&events->bytes);
     events->lost = true;
 }
@@ -84,19 +84,19 @@ static bool has_share(const struct machine_events *events, struct project *proje
 }
 
 /* Whether the last record is already a MACHINE_EVENT_UNKNOWN for this entry and project. */
-static bool is_told_unknown(const struct machine_events *events, struct slice name) {
-    return events->bytes.size > 0 && events->told_index == events->index &&
+static bool ends_with_gap(const struct machine_events *events, struct slice name) {
+    return events->bytes.size > 0 && events->last_index == events->index &&
            events->bytes.data[events->last_at] == MACHINE_EVENT_UNKNOWN &&
-           is_told_project(events, name);
+           is_last_project(events, name);
 }
 
 static void put(struct machine_events *events, struct project *project,
                 enum machine_event_kind kind, struct slice key) {
     struct slice name = project_name(project);
     size_t before = events->bytes.size;
-    bool same_project = is_told_project(events, name);
+    bool same_project = is_last_project(events, name);
     buffer_reserve(&events->bytes, size_of(project, key) + (before == 0 ? FIRST_CAPACITY : 0));
-    if (before == 0 || events->told_index != events->index) {
+    if (before == 0 || events->last_index != events->index) {
         put_index(events);
     }
     if (!same_project) {
@@ -118,12 +118,12 @@ void machine_event_record(struct machine_events *events, struct project *project
     }
     if (has_share(events, project, size_of(project, key))) {
         put(events, project, kind, key);
-    } else if (is_told_unknown(events, project_name(project))) {
+    } else if (ends_with_gap(events, project_name(project))) {
         return;
     } else if (fits(events, size_of(project, (struct slice){0}))) {
         put(events, project, MACHINE_EVENT_UNKNOWN, (struct slice){0});
     } else {
-        lose(events);
+        discard_all(events);
     }
 }
 
@@ -193,7 +193,7 @@ static bool is_valid_event(uint8_t kind, struct slice key) {
     }
 }
 
-bool machine_events_are_sound(struct slice bytes, uint64_t last) {
+bool machine_events_are_valid(struct slice bytes, uint64_t last) {
     struct reader reader = reader_make(bytes);
     uint64_t index = 0;
     bool has_project = false;

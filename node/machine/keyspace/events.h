@@ -1,7 +1,6 @@
-/* What applied entries did to keys, in log order: the machine records it on the way, the job hands
- * it over, the change feed (node/feed/feed.h) passes it on to subscribers. Every replica records
- * the same events for the same entry in the same order. Recorded where rows change, so that
- * whatever a command was, what happened is what is told: a rename is a set and a delete.
+/* The changes that applied entries made to keys, in log order. The change feed (node/feed/feed.h)
+ * delivers them to subscribers. Every replica records the same events in the same order. Events
+ * describe effects rather than commands: a rename is a set and a delete.
  *
  * The bytes are a sequence of records:
  *
@@ -10,8 +9,8 @@
  *     u8   0x82, u16 flags        `muted` of the next event, from feature level 5 on
  *     u8   kind, u32+ key         an event
  *
- * They begin with an index and a project; an index begins when its first event does. So whole
- * sequences can be put behind one another. They go to nodes without a replica, and to no disk. */
+ * A sequence begins with an index and a project, so sequences can be concatenated. They are sent to
+ * nodes without a replica, and are never stored. */
 #pragma once
 
 #include <stdbool.h>
@@ -34,7 +33,7 @@ struct machine_events {
     /* The remaining fields are private to the machine. */
     uint64_t index;      /* of the entry being applied */
     uint64_t from;       /* the first index in `bytes` */
-    uint64_t told_index; /* the last index in `bytes` */
+    uint64_t last_index; /* the last index in `bytes` */
     size_t project_at;   /* the last project's name in the bytes */
     size_t project_size;
     size_t last_at; /* the last event in the bytes */
@@ -82,4 +81,4 @@ void machine_event_copy(struct buffer *bytes, const struct machine_event *event,
 /* Appends the project record for the following events. */
 void machine_event_put_project(struct buffer *bytes, struct slice name);
 /* Checks that bytes from another node are a valid sequence with no event after the entry `last`. */
-bool machine_events_are_sound(struct slice bytes, uint64_t last);
+bool machine_events_are_valid(struct slice bytes, uint64_t last);

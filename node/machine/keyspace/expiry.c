@@ -83,7 +83,8 @@ enum error_code expiry_advance(struct keyspace *keyspace, uint64_t now_ms, uint6
     return ERROR_NONE;
 }
 
-enum error_code expiry_settle(struct keyspace *keyspace, uint64_t session_ms, struct error *error) {
+enum error_code expiry_update_next(struct keyspace *keyspace, uint64_t session_ms,
+                                   struct error *error) {
     struct expiry *expiry = &keyspace->expiry;
     uint64_t row_ms = 0;
     enum error_code code = lsm_next_expiry(keyspace->lsm, expiry->purged_ms, &row_ms, error);

@@ -6,9 +6,9 @@
 enum { PIPELINE_STEP_WORK = 8192, SEEK_WORK = 128, PAGE_TOMBSTONES = 65536 };
 
 static struct row_place end_of(const struct project *project, struct slice end) {
-    struct row_place place = row_place_of(project, end);
-    place.epoch += end.size == 0;
-    return place;
+    struct row_place row_key = row_key_of(project, end);
+    row_key.epoch += end.size == 0;
+    return row_key;
 }
 
 void key_prefix_end(struct slice prefix, struct buffer *end) {
@@ -60,24 +60,24 @@ struct key_walk key_walk_begin(struct operation *op, struct slice from, struct s
     keyspace->walks.work += SEEK_WORK;
     return (struct key_walk){.op = op,
                              .iterator =
-                                 lsm_iterator_range(keyspace->lsm, row_place_of(op->project, from),
+                                 lsm_iterator_range(keyspace->lsm, row_key_of(op->project, from),
                                                     end_of(op->project, end))};
 }
 
 bool key_walk_next(struct key_walk *walk) {
     struct operation_context *context = walk->op->context;
     struct keyspace *keyspace = context->keyspace;
-    struct row_place place;
+    struct row_place row_key;
     struct row row;
     bool found = false;
-    keyspace_count_work(keyspace, REPLAY_LOOK_US, 0);
+    keyspace_count_work(keyspace, REPLAY_LOOKUP_US, 0);
     uint64_t skipped = lsm_tombstones_skipped(keyspace->lsm);
     if (key_walk_admit(walk->op, 1)) {
-        context->code = lsm_iterator_next(walk->iterator, &found, &place, &row, context->error);
+        context->code = lsm_iterator_next(walk->iterator, &found, &row_key, &row, context->error);
     }
     keyspace->walks.work += lsm_tombstones_skipped(keyspace->lsm) - skipped;
     if (found) {
-        walk->key = place.key;
+        walk->key = row_key.key;
         walk->expires_at_ms = row.expires_at_ms;
     }
     return found && context->code == ERROR_NONE;
@@ -97,15 +97,15 @@ void key_walk_end(struct key_walk *walk) {
 uint64_t key_walk_last(struct operation *op, struct slice from, struct slice end,
                        struct buffer *out) {
     struct operation_context *context = op->context;
-    struct row_place place;
+    struct row_place row_key;
     struct row row;
     bool found = false;
     struct lsm_iterator *iterator = lsm_iterator_range(
-        context->keyspace->lsm, end_of(op->project, end), row_place_of(op->project, from));
+        context->keyspace->lsm, end_of(op->project, end), row_key_of(op->project, from));
     if (key_walk_admit(op, SEEK_WORK)) {
-        context->code = lsm_iterator_previous(iterator, &found, &place, &row, context->error);
+        context->code = lsm_iterator_previous(iterator, &found, &row_key, &row, context->error);
     }
-    buffer_assign(out, found ? place.key : (struct slice){0});
+    buffer_assign(out, found ? row_key.key : (struct slice){0});
     lsm_iterator_end(iterator);
     return found ? row.expires_at_ms : 0;
 }

@@ -3,7 +3,7 @@
 #include <stddef.h>
 
 /* Splits can create more machines than the allowances were sized for. */
-static uint64_t own_part(const struct row_share *share) {
+static uint64_t allowance(const struct row_share *share) {
     unsigned n = atomic_load(&share->budget->n_machines);
     uint64_t even = n > 0 ? atomic_load(&share->budget->total_bytes) / n : UINT64_MAX;
     return share->own_bytes < even ? share->own_bytes : even;
@@ -11,11 +11,11 @@ static uint64_t own_part(const struct row_share *share) {
 
 /* A machine needs more memory once it has used seven eighths of its allowance. */
 static bool wants_more(const struct row_share *share) {
-    uint64_t own = own_part(share);
+    uint64_t own = allowance(share);
     return share->taken_bytes >= own - own / 8;
 }
 
-void row_share_note(struct row_share *share, uint64_t bytes) {
+void row_share_update(struct row_share *share, uint64_t bytes) {
     struct row_budget *budget = share->budget;
     if (budget == NULL || bytes == share->taken_bytes) {
         return;
@@ -38,7 +38,7 @@ uint64_t row_share_limit(const struct row_share *share) {
     unsigned n_others = atomic_load(&budget->n_wanting) - (share->is_wanting ? 1 : 0);
     uint64_t fair = budget->total_bytes / (n_others + 1);
     uint64_t limit = left < fair ? left : fair;
-    return limit > own_part(share) ? limit : own_part(share);
+    return limit > allowance(share) ? limit : allowance(share);
 }
 
 bool row_budget_is_contested(const struct row_budget *budget) {

@@ -21,12 +21,12 @@ struct row_budget {
 struct row_share {
     struct row_budget *budget; /* NULL limits the machine to `own_bytes` */
     uint64_t own_bytes;
-    uint64_t taken_bytes; /* as of the last row_share_note() */
+    uint64_t taken_bytes; /* as of the last row_share_update() */
     bool is_wanting;      /* it counts in n_wanting */
 };
 
 /* Records the machine's current usage. */
-void row_share_note(struct row_share *share, uint64_t bytes);
+void row_share_update(struct row_share *share, uint64_t bytes);
 /* Returns how many bytes the machine may use. */
 uint64_t row_share_limit(const struct row_share *share);
 /* Whether some machines hold memory that others need. Even idle machines should then check their

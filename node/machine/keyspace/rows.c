@@ -5,7 +5,7 @@
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
 
-static enum error_code damaged_value(const struct project *project, struct slice key,
+static enum error_code corrupt_value(const struct project *project, struct slice key,
                                      struct error *error) {
     int shown = key.size < 64 ? (int)key.size : 64;
     return error_set(error, ERROR_CORRUPT,
@@ -14,27 +14,27 @@ static enum error_code damaged_value(const struct project *project, struct slice
                      project_label(project_name(project)).text, shown, (const char *)key.data);
 }
 
-static bool is_sound(const struct project *project, struct slice key, const struct row *row,
-                     struct slice value) {
+static bool hash_matches(const struct project *project, struct slice key, const struct row *row,
+                         struct slice value) {
     return digest_row(project->seed, key, value, row->expires_at_ms) == row->hash;
 }
 
 /* A miss is not cached while entries are applied, because the key is usually written next. */
 static inline enum error_code find_stored(struct keyspace *keyspace, const struct project *project,
-                                          struct slice key, struct kept_row **kept,
+                                          struct slice key, struct kept_row **cached,
                                           struct error *error) {
-    *kept = NULL;
-    keyspace_count_work(keyspace, REPLAY_LOOK_US, 0);
+    *cached = NULL;
+    keyspace_count_work(keyspace, REPLAY_LOOKUP_US, 0);
     enum error_code code =
-        lsm_get(keyspace->lsm, row_place_of(project, key), !keyspace->is_applying, kept, error);
-    if (*kept == NULL || !(*kept)->is_unchecked) {
+        lsm_get(keyspace->lsm, row_key_of(project, key), !keyspace->is_applying, cached, error);
+    if (*cached == NULL || !(*cached)->is_unchecked) {
         return code;
     }
-    if (!is_sound(project, key, &(*kept)->row, kept_row_value(*kept))) {
-        lsm_evict(keyspace->lsm, *kept);
-        return damaged_value(project, key, error);
+    if (!hash_matches(project, key, &(*cached)->row, kept_row_value(*cached))) {
+        lsm_evict(keyspace->lsm, *cached);
+        return corrupt_value(project, key, error);
     }
-    (*kept)->is_unchecked = false;
+    (*cached)->is_unchecked = false;
     return code;
 }
 
@@ -47,17 +47,17 @@ static inline void describe(struct key *key, const struct row *row) {
 }
 
 static enum error_code read_value(struct keyspace *keyspace, const struct project *project,
-                                  struct slice name, struct kept_row *kept, struct buffer *value,
+                                  struct slice name, struct kept_row *cached, struct buffer *value,
                                   struct error *error) {
-    keyspace_count_work(keyspace, 0, kept->row.size);
-    if (kept->has_value) {
-        buffer_append_slice(value, kept_row_value(kept));
+    keyspace_count_work(keyspace, 0, cached->row.size);
+    if (cached->has_value) {
+        buffer_append_slice(value, kept_row_value(cached));
         return ERROR_NONE;
     }
-    const struct row row = kept->row;
-    enum error_code code = lsm_get_value(keyspace->lsm, &kept, value, error);
-    if (code == ERROR_NONE && !is_sound(project, name, &row, buffer_slice(value))) {
-        code = damaged_value(project, name, error);
+    const struct row row = cached->row;
+    enum error_code code = lsm_get_value(keyspace->lsm, &cached, value, error);
+    if (code == ERROR_NONE && !hash_matches(project, name, &row, buffer_slice(value))) {
+        code = corrupt_value(project, name, error);
     }
     value->size = code == ERROR_NONE ? value->size : 0;
     return code;
@@ -65,18 +65,18 @@ static enum error_code read_value(struct keyspace *keyspace, const struct projec
 
 enum error_code row_find(struct keyspace *keyspace, struct project *project, struct key *key,
                          struct buffer *value, struct error *error) {
-    struct kept_row *kept;
-    enum error_code code = find_stored(keyspace, project, key->name, &kept, error);
-    if (code != ERROR_NONE || kept == NULL) {
+    struct kept_row *cached;
+    enum error_code code = find_stored(keyspace, project, key->name, &cached, error);
+    if (code != ERROR_NONE || cached == NULL) {
         return code;
     }
-    if (expiry_has_passed(keyspace->catalog, kept->row.expires_at_ms)) {
+    if (expiry_has_passed(keyspace->catalog, cached->row.expires_at_ms)) {
         return keyspace->is_applying ? row_purge(keyspace, project, key->name,
                                                  keyspace->catalog->state.clock_ms, error)
                                      : ERROR_NONE;
     }
-    describe(key, &kept->row);
-    return value != NULL ? read_value(keyspace, project, key->name, kept, value, error)
+    describe(key, &cached->row);
+    return value != NULL ? read_value(keyspace, project, key->name, cached, value, error)
                          : ERROR_NONE;
 }
 
@@ -116,23 +116,23 @@ void row_put(struct keyspace *keyspace, struct project *project, const struct ke
         .version = version,
     };
     keyspace_count_work(keyspace, 0, value.size);
-    lsm_put(keyspace->lsm, row_place_of(project, old->name), old->exists, &row, value);
+    lsm_put(keyspace->lsm, row_key_of(project, old->name), old->exists, &row, value);
     record_change(keyspace, project, old, &row, event);
 }
 
 enum error_code row_touch(struct keyspace *keyspace, struct project *project, const struct key *old,
                           uint64_t expires_at_ms, uint64_t version, struct error *error) {
-    struct kept_row *kept;
-    enum error_code code = find_stored(keyspace, project, old->name, &kept, error);
+    struct kept_row *cached;
+    enum error_code code = find_stored(keyspace, project, old->name, &cached, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    ASSERT(old->exists && kept != NULL);
-    struct row row = kept->row;
+    ASSERT(old->exists && cached != NULL);
+    struct row row = cached->row;
     row.expires_at_ms = expires_at_ms;
     row.version = version;
     row.hash = digest_row_moved(old->hash, old->expires_at_ms, expires_at_ms);
-    lsm_touch(keyspace->lsm, kept, &row);
+    lsm_touch(keyspace->lsm, cached, &row);
     record_change(keyspace, project, old, &row,
                   expires_at_ms != 0 ? MACHINE_EVENT_EXPIRE : MACHINE_EVENT_PERSIST);
     return ERROR_NONE;
@@ -141,17 +141,18 @@ enum error_code row_touch(struct keyspace *keyspace, struct project *project, co
 void row_remove(struct keyspace *keyspace, struct project *project, const struct key *old,
                 enum machine_event_kind event) {
     ASSERT(old->exists && project->keys > 0);
-    lsm_delete(keyspace->lsm, row_place_of(project, old->name), true);
+    lsm_delete(keyspace->lsm, row_key_of(project, old->name), true);
     record_change(keyspace, project, old, &(struct row){0}, event);
 }
 
 enum error_code row_purge(struct keyspace *keyspace, struct project *project, struct slice name,
                           uint64_t until_ms, struct error *error) {
-    struct kept_row *kept;
-    enum error_code code = find_stored(keyspace, project, name, &kept, error);
-    if (code == ERROR_NONE && kept != NULL && expiry_is_due(kept->row.expires_at_ms, until_ms)) {
+    struct kept_row *cached;
+    enum error_code code = find_stored(keyspace, project, name, &cached, error);
+    if (code == ERROR_NONE && cached != NULL &&
+        expiry_is_due(cached->row.expires_at_ms, until_ms)) {
         struct key old = {.name = name};
-        describe(&old, &kept->row);
+        describe(&old, &cached->row);
         row_remove(keyspace, project, &old, MACHINE_EVENT_EXPIRED);
     }
     return code;

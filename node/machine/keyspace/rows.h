@@ -51,7 +51,7 @@ struct keyspace {
  * to a stored or a new row since the last flush. */
 enum {
     REPLAY_ENTRY_US = 2,
-    REPLAY_LOOK_US = 1,
+    REPLAY_LOOKUP_US = 1,
     REPLAY_BYTES_PER_US = 256,
     REPLAY_STORED_US = 1,
     REPLAY_NEW_US = 2
@@ -70,7 +70,7 @@ static inline void keyspace_count_work(struct keyspace *keyspace, uint64_t us, u
     }
 }
 
-static inline struct row_place row_place_of(const struct project *project, struct slice key) {
+static inline struct row_place row_key_of(const struct project *project, struct slice key) {
     return (struct row_place){.project = project->id, .epoch = project->epoch, .key = key};
 }
 

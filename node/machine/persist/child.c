@@ -20,14 +20,14 @@
 #include "os/files.h"
 
 static const char unfinished_suffix[] = ".incoming-split";
-static const char born_suffix[] = ".born";
+static const char pending_suffix[] = ".born";
 
 bool machine_entry_splits(struct slice payload) {
     const size_t at = COMMAND_BATCH_HEADER_SIZE + COMMAND_FRAME_SIZE;
     return payload.size > at && payload.data[at] == COMMAND_SPLIT;
 }
 
-bool machine_read_split(struct slice payload, struct slot_map *told) {
+bool machine_read_split(struct slice payload, struct slot_map *splits) {
     struct command_batch batch;
     struct command_origin origin;
     struct command command;
@@ -37,12 +37,12 @@ bool machine_read_split(struct slice payload, struct slot_map *told) {
         return false;
     }
     struct reader args = reader_make(command.args);
-    return slot_map_decode(command_next_arg(&args), told);
+    return slot_map_decode(command_next_arg(&args), splits);
 }
 
 /* ---- creating the child's state ---- */
 
-struct lsm_metadata *machine_open_spares(struct machine *parent) {
+struct lsm_metadata *machine_copy_metadata(struct machine *parent) {
     return lsm_copy_metadata(parent->keyspace.lsm);
 }
 
@@ -61,8 +61,8 @@ static enum error_code put_entry(const struct database *database, const struct m
 }
 
 /* Stores the child's shard number and the SPLIT entry in the copy. */
-static enum error_code mark(const struct machine_options *child, const struct machine_entry *entry,
-                            struct error *error) {
+static enum error_code record_split(const struct machine_options *child,
+                                    const struct machine_entry *entry, struct error *error) {
     struct database database = {.path = mem_strdup(child->path)};
     struct checksum_transaction transaction = {0};
     char sql[256];
@@ -98,73 +98,73 @@ static enum error_code copy(struct machine *parent, const char *path, struct err
 }
 
 static enum error_code make(struct machine *parent, const struct machine_options *child,
-                            const struct machine_entry *entry, const char *born,
+                            const struct machine_entry *entry, const char *pending,
                             struct error *error) {
     enum error_code code = files_remove_all(child->path, "", error);
-    code = code == ERROR_NONE ? files_remove_all(born, "-", error) : code;
+    code = code == ERROR_NONE ? files_remove_all(pending, "-", error) : code;
     code = code == ERROR_NONE ? copy(parent, child->path, error) : code;
-    code = code == ERROR_NONE ? mark(child, entry, error) : code;
+    code = code == ERROR_NONE ? record_split(child, entry, error) : code;
     code = code == ERROR_NONE ? files_sync(child->path, error) : code;
-    code = code == ERROR_NONE ? lsm_move_files(child->path, born, error) : code;
-    code = code == ERROR_NONE ? files_rename(child->path, born, error) : code;
+    code = code == ERROR_NONE ? lsm_move_files(child->path, pending, error) : code;
+    code = code == ERROR_NONE ? files_rename(child->path, pending, error) : code;
     if (code != ERROR_NONE) {
         (void)files_remove_all(child->path, "", NULL);
         return code;
     }
-    return files_sync_directory_of(born, error);
+    return files_sync_directory_of(pending, error);
 }
 
 enum error_code machine_make_child(struct machine *parent, const char *path,
                                    const struct machine_entry *entry, struct error *error) {
-    struct slot_map told;
+    struct slot_map splits;
     ASSERT(!parent->is_flushing && parent->flushed.applied_index + 1 == entry->index);
-    if (!machine_read_split(entry->payload, &told)) {
+    if (!machine_read_split(entry->payload, &splits)) {
         return error_set(error, ERROR_CORRUPT,
                          "cannot create the new shard: log entry %llu is not a split command",
                          (unsigned long long)entry->index);
     }
     char *unfinished = files_join(path, unfinished_suffix);
-    char *born = files_join(path, born_suffix);
-    const struct machine_options child = {.path = unfinished, .shard = slot_map_newest(&told)};
-    enum error_code code = splits_is_due(&parent->catalog, &told)
-                               ? make(parent, &child, entry, born, error)
+    char *pending = files_join(path, pending_suffix);
+    const struct machine_options child = {.path = unfinished, .shard = slot_map_newest(&splits)};
+    enum error_code code = splits_is_due(&parent->catalog, &splits)
+                               ? make(parent, &child, entry, pending, error)
                                : ERROR_NONE;
-    mem_free(born);
+    mem_free(pending);
     mem_free(unfinished);
-    slot_map_free(&told);
+    slot_map_free(&splits);
     return code;
 }
 
 /* ---- installing the child's state ---- */
 
-bool machine_is_born(const char *path) {
-    return files_exists(path, born_suffix);
+bool machine_has_pending_child(const char *path) {
+    return files_exists(path, pending_suffix);
 }
 
-char *machine_birth_path(const char *path) {
-    return files_join(path, born_suffix);
+char *machine_pending_child_path(const char *path) {
+    return files_join(path, pending_suffix);
 }
 
-enum error_code machine_forget_birth(const char *path, struct error *error) {
-    char *born = files_join(path, born_suffix);
+enum error_code machine_remove_pending_child(const char *path, struct error *error) {
+    char *pending = files_join(path, pending_suffix);
     enum error_code code = ERROR_NONE;
-    if (files_exists(born, "")) {
-        code = files_remove(born, "", error);
-        code = code == ERROR_NONE ? files_sync_directory_of(born, error) : code;
+    if (files_exists(pending, "")) {
+        code = files_remove(pending, "", error);
+        code = code == ERROR_NONE ? files_sync_directory_of(pending, error) : code;
     }
-    code = code == ERROR_NONE ? files_remove_all(born, "-", error) : code;
-    mem_free(born);
+    code = code == ERROR_NONE ? files_remove_all(pending, "-", error) : code;
+    mem_free(pending);
     return code;
 }
 
-enum error_code machine_take_birth(const char *path, struct error *error) {
-    char *born = files_join(path, born_suffix);
+enum error_code machine_install_child(const char *path, struct error *error) {
+    char *pending = files_join(path, pending_suffix);
     enum error_code code = files_remove(path, "", error);
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
     code = code == ERROR_NONE ? files_remove_all(path, "-", error) : code;
-    code = code == ERROR_NONE ? lsm_share_files(born, path, error) : code;
-    code = code == ERROR_NONE ? files_rename(born, path, error) : code;
+    code = code == ERROR_NONE ? lsm_share_files(pending, path, error) : code;
+    code = code == ERROR_NONE ? files_rename(pending, path, error) : code;
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
-    mem_free(born);
-    return code == ERROR_NONE ? machine_forget_birth(path, error) : code;
+    mem_free(pending);
+    return code == ERROR_NONE ? machine_remove_pending_child(path, error) : code;
 }

@@ -70,16 +70,16 @@ enum error_code machine_write_flush(struct machine *machine, struct error *error
  * disk; see ownership.h. */
 static enum error_code save_manifest(struct machine *machine, struct error *error) {
     machine->is_busy = true;
-    ownership_part(machine->ownership);
+    ownership_begin_io(machine->ownership);
     enum error_code code = tables_write(&machine->tables, error);
     code = code == ERROR_NONE ? lsm_manifest_write(machine->keyspace.lsm, error) : code;
     code = code == ERROR_NONE ? tables_end_transaction(&machine->tables, error) : code;
-    ownership_join(machine->ownership);
+    ownership_end_io(machine->ownership);
     machine->is_busy = false;
     lsm_manifest_end(machine->keyspace.lsm, code == ERROR_NONE);
     machine_share_filters(machine);
     if (code != ERROR_NONE) {
-        tables_take_back(&machine->tables, &machine->catalog.statements);
+        tables_roll_back(&machine->tables, &machine->catalog.statements);
     }
     return code;
 }
@@ -89,7 +89,7 @@ enum error_code machine_end_flush(struct machine *machine, bool is_written, stru
     machine->is_flushing = false;
     if (!is_written) {
         lsm_manifest_end(machine->keyspace.lsm, false);
-        tables_take_back(&machine->tables, &machine->catalog.statements);
+        tables_roll_back(&machine->tables, &machine->catalog.statements);
         return ERROR_NONE;
     }
     enum error_code code = save_manifest(machine, error);
@@ -100,8 +100,8 @@ enum error_code machine_end_flush(struct machine *machine, bool is_written, stru
         machine->flush_config = before;
         machine->keyspace.replay_us -= machine->flush.replay_us;
         machine->unflushed_bytes -= machine->flush.bytes;
-        code =
-            executor_settle(&machine->executor, error); /* the new SSTables have new expiry lists */
+        code = executor_update_state(&machine->executor,
+                                     error); /* the new SSTables have new expiry lists */
     }
     return code;
 }
@@ -116,10 +116,10 @@ enum error_code machine_save_manifest(struct machine *machine, struct error *err
         return ERROR_NONE;
     }
     enum error_code code = save_manifest(machine, error);
-    return code == ERROR_NONE ? executor_settle(&machine->executor, error) : code;
+    return code == ERROR_NONE ? executor_update_state(&machine->executor, error) : code;
 }
 
-enum error_code machine_flush_at_once(struct machine *machine, struct error *error) {
+enum error_code machine_flush_now(struct machine *machine, struct error *error) {
     machine_begin_flush(machine);
     enum error_code code = machine_write_flush(machine, error);
     enum error_code ended = machine_end_flush(machine, code == ERROR_NONE, error);
@@ -135,7 +135,7 @@ enum error_code machine_flush_all(struct machine *machine, struct error *error) 
         machine->flushed.applied_index == machine->catalog.state.applied_index) {
         return code;
     }
-    return machine_flush_at_once(machine, error);
+    return machine_flush_now(machine, error);
 }
 
 /* A caller that flushes synchronously has no compaction thread. */
@@ -151,8 +151,8 @@ static enum error_code compact_while_behind(struct machine *machine, struct erro
     return code;
 }
 
-enum error_code machine_flush_anyway(struct machine *machine, struct error *error) {
-    enum error_code code = machine_flush_at_once(machine, error);
+enum error_code machine_force_flush(struct machine *machine, struct error *error) {
+    enum error_code code = machine_flush_now(machine, error);
     return code == ERROR_NONE ? compact_while_behind(machine, error) : code;
 }
 
@@ -162,7 +162,7 @@ static enum error_code flush_in_memory(struct machine *machine, struct error *er
     enum error_code code = tables_write(&machine->tables, error);
     code = code == ERROR_NONE ? tables_end_transaction(&machine->tables, error) : code;
     if (code != ERROR_NONE) {
-        tables_take_back(&machine->tables, &machine->catalog.statements);
+        tables_roll_back(&machine->tables, &machine->catalog.statements);
     }
     return code;
 }

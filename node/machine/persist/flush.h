@@ -4,8 +4,8 @@
 #include "node/machine/persist/instance.h"
 
 /* Flushes without compacting. No other flush may be running. */
-enum error_code machine_flush_at_once(struct machine *machine, struct error *error);
+enum error_code machine_flush_now(struct machine *machine, struct error *error);
 /* Flushes and saves the results of compactions, unless everything is flushed. */
 enum error_code machine_flush_all(struct machine *machine, struct error *error);
 /* Like machine_flush(), for changes that were not made by a log entry. */
-enum error_code machine_flush_anyway(struct machine *machine, struct error *error);
+enum error_code machine_force_flush(struct machine *machine, struct error *error);

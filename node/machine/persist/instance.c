@@ -60,8 +60,8 @@ void machine_free(struct machine *machine) {
         lsm_snapshot_release(machine->pinned);
     }
     tables_close(&machine->tables);
-    row_share_note(&machine->share, 0);
-    row_share_note(&machine->filters, 0);
+    row_share_update(&machine->share, 0);
+    row_share_update(&machine->filters, 0);
     catalog_free(&machine->catalog);
     once_free(&machine->executor.once);
     scan_cursors_free(&machine->scans.cursors);
@@ -115,7 +115,7 @@ enum error_code machine_apply(struct machine *machine, const struct machine_entr
     for (unsigned i = 0; i < n; i++) {
         machine->unflushed_bytes += entries[i].payload.size;
     }
-    machine_hold_to_limit(machine);
+    machine_enforce_memory_limit(machine);
     return ERROR_NONE;
 }
 
@@ -125,7 +125,7 @@ enum error_code machine_apply(struct machine *machine, const struct machine_entr
  * would stall the shard. */
 static void follow_share(struct machine *machine, uint64_t bytes) {
     enum { FALL_BYTES = 64 * KIB };
-    row_share_note(&machine->share, bytes);
+    row_share_update(&machine->share, bytes);
     uint64_t limit = row_share_limit(&machine->share);
     uint64_t held = bytes < machine->rows_limit ? bytes : machine->rows_limit;
     uint64_t lowest = held > FALL_BYTES ? held - FALL_BYTES : 0;
@@ -134,7 +134,7 @@ static void follow_share(struct machine *machine, uint64_t bytes) {
 
 /* Nothing is evicted while the worker writes the tables, because the event loop relies on the rows
  * of its next commands staying in memory. */
-void machine_hold_to_limit(struct machine *machine) {
+void machine_enforce_memory_limit(struct machine *machine) {
     if (!machine->is_busy) {
         (void)lsm_settle(machine->keyspace.lsm);
         follow_share(machine, lsm_memory(machine->keyspace.lsm).bytes);
@@ -143,28 +143,28 @@ void machine_hold_to_limit(struct machine *machine) {
 }
 
 void machine_share_filters(struct machine *machine) {
-    struct lsm_stats figures;
-    lsm_stats(machine->keyspace.lsm, &figures);
-    row_share_note(&machine->filters, figures.filter_bytes);
+    struct lsm_stats stats;
+    lsm_stats(machine->keyspace.lsm, &stats);
+    row_share_update(&machine->filters, stats.filter_bytes);
     lsm_allow_filters(machine->keyspace.lsm, row_share_limit(&machine->filters));
 }
 
-bool machine_tidy(struct machine *machine) {
+bool machine_maintain(struct machine *machine) {
     if (lsm_load_filter(machine->keyspace.lsm)) {
         machine_share_filters(machine);
         return true;
     }
     uint64_t before = lsm_memory(machine->keyspace.lsm).bytes;
     bool settles = lsm_settle(machine->keyspace.lsm);
-    machine_hold_to_limit(machine);
+    machine_enforce_memory_limit(machine);
     return settles || lsm_memory(machine->keyspace.lsm).bytes < before;
 }
 
-struct machine_room machine_room(const struct machine *machine) {
-    struct lsm_stats figures;
-    lsm_stats(machine->keyspace.lsm, &figures);
-    return (struct machine_room){
-        .file_bytes = figures.file_bytes + database_file_bytes(&machine->tables.database),
+struct machine_disk_usage machine_disk_usage(const struct machine *machine) {
+    struct lsm_stats stats;
+    lsm_stats(machine->keyspace.lsm, &stats);
+    return (struct machine_disk_usage){
+        .file_bytes = stats.file_bytes + database_file_bytes(&machine->tables.database),
         .wal_bytes = machine->is_in_memory ? 0 : tables_wal_bytes(&machine->tables),
         .data_bytes = machine->catalog.state.used_bytes,
         .is_behind = !machine->is_in_memory && lsm_compaction_is_behind(machine->keyspace.lsm)};

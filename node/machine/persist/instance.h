@@ -22,7 +22,7 @@ struct machine {
     struct tables tables;
     struct ownership *ownership;
     struct row_share share; /* memory that rows may use between calls */
-    uint64_t rows_limit;    /* the enforced limit: see machine_hold_to_limit() */
+    uint64_t rows_limit;    /* the enforced limit: see machine_enforce_memory_limit() */
     struct row_share filters;
     bool only_reads; /* nothing on disk changes */
     bool is_in_memory;
@@ -37,7 +37,7 @@ struct machine {
     struct file_cache *files;      /* see machine_options */
     struct lsm_snapshot *pinned;   /* keeps the files of machine_export_open() from being deleted */
     struct recount *scrub_recount; /* used only by machine_scrub() */
-    struct recount *legacy_recount; /* used only by old_form_verify_step() */
+    struct recount *legacy_recount; /* used only by legacy_format_verify_step() */
 };
 
 /* Allocates a machine. The caller opens its files. */
@@ -50,6 +50,6 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
                                                                    bool *, struct error *),
                                   struct error *error);
 /* Evicts cached rows while the rows exceed their memory limit. */
-void machine_hold_to_limit(struct machine *machine);
+void machine_enforce_memory_limit(struct machine *machine);
 /* Updates the Bloom filters' memory usage and limit after the set of files has changed. */
 void machine_share_filters(struct machine *machine);

@@ -22,8 +22,8 @@ static enum error_code begin_recount(struct machine *machine, enum file_kind kin
     return code == ERROR_NONE ? recount_begin(&machine->legacy_recount, legacy, error) : code;
 }
 
-enum error_code old_form_verify_step(void *data, struct legacy_step step, bool *is_done,
-                                     struct error *error) {
+enum error_code legacy_format_verify_step(void *data, struct legacy_step step, bool *is_done,
+                                          struct error *error) {
     struct machine *machine = data;
     if (step.restarts) {
         recount_cancel(&machine->legacy_recount);
@@ -59,12 +59,13 @@ static enum error_code fill(struct machine *machine, const struct machine_option
                                           .level_max = machine->executor.level_max};
     enum error_code code = tables_open(&machine->tables, &tables, error);
     code = code == ERROR_NONE ? copy(machine, old, error) : code;
-    code = code == ERROR_NONE ? machine_open_rows(machine, options, old_form_verify_step, error)
-                              : code;
+    code = code == ERROR_NONE
+               ? machine_open_rows(machine, options, legacy_format_verify_step, error)
+               : code;
     code = code == ERROR_NONE ? lsm_adopt(machine->keyspace.lsm, options->path, error) : code;
     code = code == ERROR_NONE ? machine_save_manifest(machine, error) : code;
     code = code == ERROR_NONE ? machine_load_legacy(machine, old, error) : code;
-    code = code == ERROR_NONE ? machine_flush_at_once(machine, error) : code;
+    code = code == ERROR_NONE ? machine_flush_now(machine, error) : code;
     return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
 }
 
@@ -95,7 +96,7 @@ static enum error_code remove_wal(const char *path, struct error *error) {
     return code;
 }
 
-enum error_code old_form_convert(const struct machine_options *options, struct error *error) {
+enum error_code legacy_format_convert(const struct machine_options *options, struct error *error) {
     char *unfinished = files_join(options->path, ".converted");
     enum error_code code = remove_wal(options->path, error);
     if (code == ERROR_NONE) {

@@ -8,7 +8,7 @@
 /* Converts the closed legacy database at options->path to the current format. Its rows stay in
  * place until compactions replace them. A crash leaves either the complete old database or the
  * complete new one. */
-enum error_code old_form_convert(const struct machine_options *options, struct error *error);
+enum error_code legacy_format_convert(const struct machine_options *options, struct error *error);
 /* Implements lsm_options.verify_legacy for the machine `data`. */
-enum error_code old_form_verify_step(void *data, struct legacy_step step, bool *is_done,
-                                     struct error *error);
+enum error_code legacy_format_verify_step(void *data, struct legacy_step step, bool *is_done,
+                                          struct error *error);

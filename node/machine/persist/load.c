@@ -97,7 +97,7 @@ static const char *load_project(void *data) {
     struct slice name = tables_bytes(tables, all, PROJECT_NAME);
     uint64_t id = tables_u64(tables, all, PROJECT_ID);
     /* Projects are read in order of their IDs, which are unique and positive as signed numbers. */
-    if (id == 0 || id > INT64_MAX || !projects_have_room(&machine->catalog.projects, name) ||
+    if (id == 0 || id > INT64_MAX || !projects_can_add(&machine->catalog.projects, name) ||
         name.size > PROJECT_NAME_MAX) {
         return invalid_projects;
     }
@@ -114,7 +114,7 @@ static const char *load_project(void *data) {
 static enum error_code load_projects(struct machine *machine, struct error *error) {
     enum error_code code =
         tables_each(&machine->tables, STATEMENT_PROJECT_ALL, load_project, machine, error);
-    return code == ERROR_NONE && projects_have_twins(&machine->catalog.projects)
+    return code == ERROR_NONE && projects_have_duplicates(&machine->catalog.projects)
                ? corruption_error(machine->tables.database.path, invalid_projects, error)
                : code;
 }
@@ -231,7 +231,7 @@ static enum error_code load_watermark(struct machine *machine, struct error *err
         tables_reset(tables, STATEMENT_PURGED_GET);
     }
     expiry->purged_ms = expiry_is_exact(state) ? expiry->saved_ms : state->clock_ms;
-    return code == ERROR_NONE ? executor_settle(&machine->executor, error) : code;
+    return code == ERROR_NONE ? executor_update_state(&machine->executor, error) : code;
 }
 
 /* The totals in the meta row are redundant, so they reveal a file that mixes two states. */
@@ -325,7 +325,7 @@ static enum error_code load_to_read(struct machine *machine, const struct machin
     if (code != ERROR_NONE) {
         return code;
     }
-    if (!machine->tables.is_old_form) {
+    if (!machine->tables.is_legacy) {
         return machine_load_to_read(machine, options, error);
     }
     code = lsm_open_legacy(&machine->keyspace.lsm, options->path, error);
@@ -358,6 +358,6 @@ enum error_code machine_read_slots(const struct machine_options *options, struct
     return code;
 }
 
-bool machine_is_old_form(const struct machine *machine) {
-    return machine->tables.is_old_form;
+bool machine_is_legacy(const struct machine *machine) {
+    return machine->tables.is_legacy;
 }

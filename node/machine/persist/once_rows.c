@@ -6,7 +6,7 @@
  *     u8   slot in the chunk
  *     u64  hash, see once_hash()
  *     u32  size of the encoded result
- *     ...  up to ONCE_APART_MAX: the encoded result; else u64, the number of its row
+ *     ...  up to ONCE_SMALL_MAX: the encoded result; else u64, the number of its row
  *
  * Results below the session's `low` are ignored, but stay in their row until it is rewritten for
  * another reason. Otherwise a client that sends DONE with every write would cause two row writes
@@ -68,22 +68,22 @@ static struct once_session *find_by_row(const struct loading *loading, uint64_t 
 /* Loads one result into its slot. Returns false if it is corrupt. */
 static bool load_result(struct once *once, struct once_session *session, struct once_chunk *chunk,
                         struct reader *reader) {
-    unsigned place = reader_u8(reader);
+    unsigned slot = reader_u8(reader);
     uint64_t hash = reader_u64(reader);
     uint32_t size = reader_u32(reader);
     struct slice encoded = {.size = size};
     uint64_t large = 0;
-    if (size > ONCE_APART_MAX) {
+    if (size > ONCE_SMALL_MAX) {
         large = reader_u64(reader);
     } else {
         encoded = reader_take(reader, size);
     }
-    if (reader->failed || place >= ONCE_CHUNK || size == 0 || chunk->results[place].size > 0) {
+    if (reader->failed || slot >= ONCE_CHUNK || size == 0 || chunk->results[slot].size > 0) {
         return false;
     }
-    uint64_t sequence = chunk->number * ONCE_CHUNK + place;
+    uint64_t sequence = chunk->number * ONCE_CHUNK + slot;
     bool is_whole =
-        size > ONCE_APART_MAX ? large != 0 : once_hash(session, sequence, encoded) == hash;
+        size > ONCE_SMALL_MAX ? large != 0 : once_hash(session, sequence, encoded) == hash;
     if (!is_whole || (sequence >= session->low && sequence - session->low >= LIMIT_ONCE_WINDOW)) {
         return false;
     }
@@ -91,7 +91,7 @@ static bool load_result(struct once *once, struct once_session *session, struct 
         return true;
     }
     once->last_large = large > once->last_large ? large : once->last_large;
-    once_put(once, session, chunk, place, hash, encoded, large);
+    once_put(once, session, chunk, slot, hash, encoded, large);
     return true;
 }
 
@@ -216,9 +216,9 @@ static enum error_code check_large(struct machine *machine, const struct once_se
         const struct once_result *result = &chunk->results[i % ONCE_CHUNK];
         if (once_is_large(result)) {
             encoded.size = 0;
-            code =
-                once_recall(&machine->executor, session,
-                            chunk->number * ONCE_CHUNK + i % ONCE_CHUNK, result, &encoded, error);
+            code = once_load_result(&machine->executor, session,
+                                    chunk->number * ONCE_CHUNK + i % ONCE_CHUNK, result, &encoded,
+                                    error);
         }
     }
     buffer_free(&encoded);
@@ -227,15 +227,15 @@ static enum error_code check_large(struct machine *machine, const struct once_se
 
 static enum error_code compare(struct machine *machine, const struct once *counted,
                                struct error *error) {
-    const struct once *kept = &machine->executor.once;
-    if (counted->count != kept->count || counted->bytes != kept->bytes ||
-        counted->digest != kept->digest || kept->digest != kept->settled_digest) {
+    const struct once *stored = &machine->executor.once;
+    if (counted->count != stored->count || counted->bytes != stored->bytes ||
+        counted->digest != stored->digest || stored->digest != stored->settled_digest) {
         return error_set(error, ERROR_CORRUPT,
                          "%s is corrupt: found %zu sessions with %" PRIu64
                          " bytes and digest %" PRIx64 ", expected %zu with %" PRIu64 " and %" PRIx64
                          "; see docs/corruption.md",
                          machine->tables.database.path, counted->count, counted->bytes,
-                         counted->digest, kept->count, kept->bytes, kept->digest);
+                         counted->digest, stored->count, stored->bytes, stored->digest);
     }
     return ERROR_NONE;
 }

@@ -21,38 +21,38 @@ static enum error_code open_tables(struct machine *machine, const struct machine
     if (code == ERROR_NONE) {
         code = machine_check_identity(machine, options, error);
     }
-    if (code == ERROR_NONE && machine->tables.is_old_form) {
+    if (code == ERROR_NONE && machine->tables.is_legacy) {
         code = tables_empty_wal(&machine->tables, error);
         tables_close(&machine->tables);
-        code = code == ERROR_NONE ? old_form_convert(options, error) : code;
+        code = code == ERROR_NONE ? legacy_format_convert(options, error) : code;
         code = code == ERROR_NONE ? tables_open(&machine->tables, &tables, error) : code;
     }
     return code;
 }
 
 /* A child shard that has never flushed applies its SPLIT entry: see child.c. */
-static enum error_code child_apply_birth(struct machine *machine, struct error *error) {
+static enum error_code apply_pending_split(struct machine *machine, struct error *error) {
     struct tables *tables = &machine->tables;
     bool found = false;
     enum error_code code = database_has_table(&tables->database, "birth", &found, error);
     if (code != ERROR_NONE || !found) {
         return code;
     }
-    code = tables_step(tables, STATEMENT_BIRTH_GET, &found, error);
+    code = tables_step(tables, STATEMENT_PENDING_SPLIT_GET, &found, error);
     if (code != ERROR_NONE) {
         return code;
     }
     struct buffer payload = {0};
     struct machine_entry entry = {.kind = MACHINE_COMMANDS};
     if (found) {
-        buffer_append_slice(&payload, tables_bytes(tables, STATEMENT_BIRTH_GET, 2));
-        entry.index = tables_u64(tables, STATEMENT_BIRTH_GET, 0);
-        entry.term = tables_u64(tables, STATEMENT_BIRTH_GET, 1);
+        buffer_append_slice(&payload, tables_bytes(tables, STATEMENT_PENDING_SPLIT_GET, 2));
+        entry.index = tables_u64(tables, STATEMENT_PENDING_SPLIT_GET, 0);
+        entry.term = tables_u64(tables, STATEMENT_PENDING_SPLIT_GET, 1);
         entry.payload = buffer_slice(&payload);
-        tables_reset(tables, STATEMENT_BIRTH_GET);
+        tables_reset(tables, STATEMENT_PENDING_SPLIT_GET);
     }
-    statement_queue(&machine->catalog.statements, STATEMENT_BIRTH_CLEAR, NULL, 0);
-    statement_queue(&machine->catalog.statements, STATEMENT_BIRTH_DROP, NULL, 0);
+    statement_queue(&machine->catalog.statements, STATEMENT_PENDING_SPLIT_CLEAR, NULL, 0);
+    statement_queue(&machine->catalog.statements, STATEMENT_PENDING_SPLIT_DROP, NULL, 0);
     code = entry.index == machine->catalog.state.applied_index + 1 &&
                    machine_entry_splits(entry.payload)
                ? machine_apply(machine, &entry, 1, NULL, NULL, error)
@@ -70,12 +70,12 @@ static enum error_code open_files(struct machine *machine, const struct machine_
     if (code != ERROR_NONE) {
         return code;
     }
-    code = machine_open_rows(machine, options, old_form_verify_step, error);
+    code = machine_open_rows(machine, options, legacy_format_verify_step, error);
     if (code == ERROR_NONE) {
         code = machine_load(machine, error);
     }
     if (code == ERROR_NONE) {
-        code = child_apply_birth(machine, error);
+        code = apply_pending_split(machine, error);
     }
     /* A new file's directory entry must be durable before the file is used. */
     if (code == ERROR_NONE && !options->is_in_memory && machine->catalog.state.applied_index == 0) {
@@ -140,7 +140,8 @@ static enum error_code remove_journals(const char *path, struct error *error) {
 /* While the old database exists, all data files belong to it. After that they belong to the
  * snapshot. The WAL is removed after the old database, which may be corrupt without it, and before
  * the new one arrives, into which SQLite would replay it. */
-static enum error_code put_in_place(const char *received, const char *path, struct error *error) {
+static enum error_code install_received(const char *received, const char *path,
+                                        struct error *error) {
     enum error_code code = ERROR_NONE;
     if (files_exists(path, "")) {
         code = lsm_remove_files(path, error);
@@ -161,7 +162,7 @@ enum error_code machine_replace(const struct machine_options *options, const cha
         code = rename_durably(staged, received, error);
     }
     if (code == ERROR_NONE) {
-        code = put_in_place(received, options->path, error);
+        code = install_received(received, options->path, error);
     }
     mem_free(received);
     return code;
@@ -191,7 +192,7 @@ static enum error_code is_ahead(const struct machine_options *options, const cha
     return *ahead ? ERROR_NONE : code;
 }
 
-/* Removes the files of an export or a conversion (old_form.c) that a crash interrupted. */
+/* Removes the files of an export or a conversion (legacy_format.c) that a crash interrupted. */
 static enum error_code remove_unfinished(const char *path, struct error *error) {
     static const char *const suffixes[] = {".written", ".converted", ".converted-wal",
                                            ".converted-shm", ".converted-journal"};
@@ -216,7 +217,7 @@ static enum error_code finish_replacement(const struct machine_options *options,
         code = is_ahead(options, received, &ahead, error);
         if (code == ERROR_NONE) {
             code = ahead ? remove_durably(received, "", error)
-                         : put_in_place(received, options->path, error);
+                         : install_received(received, options->path, error);
         }
     }
     code = code == ERROR_NONE ? lsm_remove_files(received, error) : code;

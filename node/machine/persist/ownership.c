@@ -2,8 +2,8 @@
 
 #include <stddef.h>
 
-void ownership_init(struct ownership *ownership, void (*on_part)(void *data), void *data) {
-    *ownership = (struct ownership){.on_part = on_part, .data = data};
+void ownership_init(struct ownership *ownership, void (*on_io)(void *data), void *data) {
+    *ownership = (struct ownership){.on_io = on_io, .data = data};
     pthread_mutex_init(&ownership->mutex, NULL);
     pthread_cond_init(&ownership->returned, NULL);
 }
@@ -20,32 +20,32 @@ static void wait_for_return(struct ownership *ownership) {
     }
 }
 
-void ownership_tidy(struct ownership *ownership) {
+void ownership_begin_maintenance(struct ownership *ownership) {
     pthread_mutex_lock(&ownership->mutex);
-    ownership->is_tidying = true;
+    ownership->is_maintaining = true;
     wait_for_return(ownership);
     pthread_mutex_unlock(&ownership->mutex);
 }
 
-void ownership_end_tidying(struct ownership *ownership) {
+void ownership_end_maintenance(struct ownership *ownership) {
     pthread_mutex_lock(&ownership->mutex);
-    ownership->is_tidying = false;
+    ownership->is_maintaining = false;
     pthread_mutex_unlock(&ownership->mutex);
 }
 
-void ownership_part(struct ownership *ownership) {
+void ownership_begin_io(struct ownership *ownership) {
     if (ownership != NULL) {
         pthread_mutex_lock(&ownership->mutex);
-        ownership->is_apart = true;
+        ownership->is_in_io = true;
         pthread_mutex_unlock(&ownership->mutex);
-        ownership->on_part(ownership->data);
+        ownership->on_io(ownership->data);
     }
 }
 
-void ownership_join(struct ownership *ownership) {
+void ownership_end_io(struct ownership *ownership) {
     if (ownership != NULL) {
         pthread_mutex_lock(&ownership->mutex);
-        ownership->is_apart = false;
+        ownership->is_in_io = false;
         wait_for_return(ownership);
         pthread_mutex_unlock(&ownership->mutex);
     }
@@ -53,9 +53,9 @@ void ownership_join(struct ownership *ownership) {
 
 bool ownership_borrow(struct ownership *ownership, bool has_job) {
     pthread_mutex_lock(&ownership->mutex);
-    /* A job that is waiting for the worker to finish tidying has priority. */
-    ownership->is_lent = has_job ? ownership->is_apart && !ownership->is_tidying
-                                 : ownership->is_apart || !ownership->is_tidying;
+    /* A job that is waiting for the worker to finish maintenance has priority. */
+    ownership->is_lent = has_job ? ownership->is_in_io && !ownership->is_maintaining
+                                 : ownership->is_in_io || !ownership->is_maintaining;
     bool is_lent = ownership->is_lent;
     pthread_mutex_unlock(&ownership->mutex);
     return is_lent;

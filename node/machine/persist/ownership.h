@@ -10,27 +10,27 @@
 struct ownership {
     pthread_mutex_t mutex;
     pthread_cond_t returned;
-    void (*on_part)(void *data); /* wakes the loop, which may have no other event to wait for */
+    void (*on_io)(void *data); /* wakes the loop, which may have no other event to wait for */
     void *data;
     /* Under the mutex: */
-    bool is_tidying; /* the worker is using the machine outside a job */
-    bool is_apart;   /* the worker is using only the database */
+    bool is_maintaining; /* the worker is using the machine outside a job */
+    bool is_in_io;       /* the worker is using only the database */
     bool is_lent;
 };
 
-void ownership_init(struct ownership *ownership, void (*on_part)(void *data), void *data);
+void ownership_init(struct ownership *ownership, void (*on_io)(void *data), void *data);
 void ownership_destroy(struct ownership *ownership);
 
-/* The worker calls the next four functions. ownership_part() and ownership_join() accept NULL for a
- * machine that is never borrowed. */
+/* The worker calls the next four functions. ownership_begin_io() and ownership_end_io() accept NULL
+ * for a machine that is never borrowed. */
 
 /* These calls enclose any use of the machine outside a job. */
-void ownership_tidy(struct ownership *ownership);
-void ownership_end_tidying(struct ownership *ownership);
+void ownership_begin_maintenance(struct ownership *ownership);
+void ownership_end_maintenance(struct ownership *ownership);
 /* Declares that the worker now uses only the database. */
-void ownership_part(struct ownership *ownership);
+void ownership_begin_io(struct ownership *ownership);
 /* Reclaims the whole machine. May wait briefly for the event loop to return it. */
-void ownership_join(struct ownership *ownership);
+void ownership_end_io(struct ownership *ownership);
 
 /* Called by the event loop. `has_job` says whether the worker has a job for the machine. Returns
  * false if the machine is unavailable. */

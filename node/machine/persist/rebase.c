@@ -18,6 +18,6 @@ enum error_code machine_rebase(struct machine *machine, uint64_t index, struct e
     once_close_sessions(&machine->executor);
     state->applied_index = index;
     state->config_index = index;
-    enum error_code code = executor_settle(&machine->executor, error);
-    return code == ERROR_NONE ? machine_flush_at_once(machine, error) : code;
+    enum error_code code = executor_update_state(&machine->executor, error);
+    return code == ERROR_NONE ? machine_flush_now(machine, error) : code;
 }

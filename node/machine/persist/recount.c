@@ -44,59 +44,59 @@ static enum error_code count_expiry(struct recount *recount, const struct row *r
 }
 
 /* Checks that the cached copy of the row, if any, matches the stored one. */
-static enum error_code compare_kept(const struct recount *recount, struct row_place place,
-                                    const struct row *row, struct error *error) {
-    const struct kept_row *kept = lsm_get_cached(recount->machine->keyspace.lsm, place);
+static enum error_code compare_cached(const struct recount *recount, struct row_place row_key,
+                                      const struct row *row, struct error *error) {
+    const struct kept_row *kept = lsm_get_cached(recount->machine->keyspace.lsm, row_key);
     return kept == NULL || (kept->row.exists && kept->row.hash == row->hash)
                ? ERROR_NONE
                : differs(recount, error, "checksum of a key on disk compared with its cached copy",
                          row->hash, kept->row.hash);
 }
 
-static enum error_code count_row(struct recount *recount, struct row_place place,
+static enum error_code count_row(struct recount *recount, struct row_place row_key,
                                  const struct row *row, struct slice value, struct error *error) {
     const struct projects *projects = &recount->machine->catalog.projects;
-    const struct project *project = projects_by_id(projects, place.project);
-    if (place.project == 0) {
+    const struct project *project = projects_by_id(projects, row_key.project);
+    if (row_key.project == 0) {
         recount->large_results++;
         return ERROR_NONE;
     }
-    if (project == NULL || project->epoch != place.epoch) {
+    if (project == NULL || project->epoch != row_key.epoch) {
         return differs(recount, error, "keys that belong to a deleted or cleared project", 1, 0);
     }
-    uint64_t hash = digest_row(project->seed, place.key, value, row->expires_at_ms);
+    uint64_t hash = digest_row(project->seed, row_key.key, value, row->expires_at_ms);
     if (hash != row->hash) {
         return differs(recount, error, "checksum of a value", hash, row->hash);
     }
     if (value.size != row->size) {
         return differs(recount, error, "size of a value", value.size, row->size);
     }
-    struct sums *sums = &recount->projects[projects_place_after(projects, project->id - 1)];
+    struct sums *sums = &recount->projects[projects_index_after(projects, project->id - 1)];
     sums->keys++;
-    sums->used_bytes += place.key.size + value.size;
+    sums->used_bytes += row_key.key.size + value.size;
     sums->digest += hash;
-    enum error_code code = compare_kept(recount, place, row, error);
+    enum error_code code = compare_cached(recount, row_key, row, error);
     return code == ERROR_NONE ? count_expiry(recount, row, error) : code;
 }
 
 static enum error_code count_rows(struct recount *recount, uint64_t *bytes, bool *has_more,
                                   struct error *error) {
     enum { ROW_OVERHEAD_BYTES = 24 };
-    const uint64_t most_bytes = *bytes;
+    const uint64_t max_bytes = *bytes;
     struct buffer value = {0};
-    struct row_place place;
+    struct row_place row_key;
     struct row row;
     enum error_code code = ERROR_NONE;
-    for (*bytes = 0; code == ERROR_NONE && *bytes < most_bytes;) {
-        code = lsm_iterator_next(recount->rows, has_more, &place, &row, error);
+    for (*bytes = 0; code == ERROR_NONE && *bytes < max_bytes;) {
+        code = lsm_iterator_next(recount->rows, has_more, &row_key, &row, error);
         if (!*has_more) {
             break;
         }
         value.size = 0;
         code = lsm_iterator_value(recount->rows, &value, error);
-        code = code == ERROR_NONE ? count_row(recount, place, &row, buffer_slice(&value), error)
+        code = code == ERROR_NONE ? count_row(recount, row_key, &row, buffer_slice(&value), error)
                                   : code;
-        *bytes += ROW_OVERHEAD_BYTES + place.key.size + value.size;
+        *bytes += ROW_OVERHEAD_BYTES + row_key.key.size + value.size;
     }
     buffer_free(&value);
     return code;
@@ -143,7 +143,7 @@ static enum error_code compare_expiry(const struct recount *recount, struct erro
     uint64_t next_ms =
         expiry_earlier(recount->next_expiry_ms, once_next_expiry(&machine->executor.once));
     lsm_rewind_sweep(machine->keyspace.lsm);
-    enum error_code code = executor_settle(&machine->executor, error);
+    enum error_code code = executor_update_state(&machine->executor, error);
     return code != ERROR_NONE || next_ms == 0 ||
                    expiry_is_due(machine->catalog.state.next_expiry_ms, next_ms)
                ? code
@@ -230,7 +230,7 @@ enum error_code machine_recount(struct machine *machine, struct error *error) {
 
 enum error_code machine_check(struct machine *machine, struct error *error) {
     enum error_code code = database_check_pages(&machine->tables.database, error);
-    if (code == ERROR_NONE && !machine->tables.is_old_form) {
+    if (code == ERROR_NONE && !machine->tables.is_legacy) {
         struct lsm_snapshot *rows = lsm_snapshot_take(machine->keyspace.lsm);
         code = lsm_snapshot_verify(rows, error);
         lsm_snapshot_release(rows);

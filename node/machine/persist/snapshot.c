@@ -14,7 +14,7 @@
 /* ---- writing ---- */
 
 struct machine_export {
-    struct machine_snapshot about;
+    struct machine_snapshot snapshot;
     struct machine_state state;
     struct database tables; /* reads the metadata as of the snapshot */
     struct lsm_snapshot *rows;
@@ -28,9 +28,9 @@ enum error_code machine_export_begin(struct machine *machine, struct machine_exp
     struct database *tables = &export->tables;
     int64_t n = 0;
     ASSERT(!machine->is_in_memory);
-    export->about = (struct machine_snapshot){.index = flushed->applied_index,
-                                              .term = flushed->applied_term,
-                                              .config_index = flushed->config_index};
+    export->snapshot = (struct machine_snapshot){.index = flushed->applied_index,
+                                                 .term = flushed->applied_term,
+                                                 .config_index = flushed->config_index};
     export->state = *flushed;
     export->options = (struct machine_options){.shard = machine->catalog.shard,
                                                .level_max = machine->executor.level_max,
@@ -57,8 +57,8 @@ enum error_code machine_export_begin(struct machine *machine, struct machine_exp
     return code;
 }
 
-struct machine_snapshot machine_export_about(const struct machine_export *export) {
-    return export->about;
+struct machine_snapshot machine_export_snapshot(const struct machine_export *export) {
+    return export->snapshot;
 }
 
 static enum error_code fill(struct machine_export *export, const struct database *to,

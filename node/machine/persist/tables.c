@@ -114,7 +114,7 @@ static enum error_code check_format(struct tables *tables, unsigned level_max,
     if (code == ERROR_NONE && (level < 1 || level > level_max || !is_known_format)) {
         return refuse_version(tables, format, level, level_max, error);
     }
-    tables->is_old_form = has_rows != 0;
+    tables->is_legacy = has_rows != 0;
     tables->level = (unsigned)level;
     return code;
 }
@@ -136,8 +136,7 @@ enum error_code tables_verify(struct tables *tables, unsigned level_max, struct 
     }
     /* The checksum covers what a scan returns. Updates also rely on interior pages and the free
      * list, but a legacy file is never updated. */
-    return code == ERROR_NONE && !tables->is_old_form ? database_check_pages(database, error)
-                                                      : code;
+    return code == ERROR_NONE && !tables->is_legacy ? database_check_pages(database, error) : code;
 }
 
 static enum error_code open_handle(struct tables *tables, const struct tables_options *options,
@@ -223,13 +222,13 @@ void tables_close(struct tables *tables) {
 
 /* Copies a table whose columns are the same on both sides. */
 static enum error_code copy_table(const struct database *from, const struct database *to,
-                                  const char *name, const char *marks, struct error *error) {
+                                  const char *name, const char *placeholders, struct error *error) {
     sqlite3_stmt *get = NULL;
     sqlite3_stmt *put = NULL;
     char sql[96];
     snprintf(sql, sizeof sql, "SELECT * FROM %s", name);
     int rc = sqlite3_prepare_v2(from->handle, sql, -1, &get, NULL);
-    snprintf(sql, sizeof sql, "INSERT INTO %s VALUES (%s)", name, marks);
+    snprintf(sql, sizeof sql, "INSERT INTO %s VALUES (%s)", name, placeholders);
     rc = rc == SQLITE_OK ? sqlite3_prepare_v2(to->handle, sql, -1, &put, NULL) : rc;
     int got = SQLITE_DONE;
     while (rc == SQLITE_OK && (got = sqlite3_step(get)) == SQLITE_ROW) {
@@ -261,7 +260,7 @@ enum error_code tables_copy(const struct database *from, const struct database *
                             struct error *error) {
     static const struct {
         const char *name;
-        const char *marks;
+        const char *placeholders;
     } tables[] = {{"meta", "?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13"},
                   {"projects", "?1, ?2, ?3, ?4, ?5, ?6, ?7"},
                   {"tokens", "?1, ?2, ?3, ?4, ?5, ?6, ?7"},
@@ -269,7 +268,7 @@ enum error_code tables_copy(const struct database *from, const struct database *
                   {"once_results", "?1, ?2, ?3, ?4"}};
     enum error_code code = database_execute(to, "DELETE FROM meta", error);
     for (size_t i = 0; i < sizeof tables / sizeof tables[0] && code == ERROR_NONE; i++) {
-        code = copy_table(from, to, tables[i].name, tables[i].marks, error);
+        code = copy_table(from, to, tables[i].name, tables[i].placeholders, error);
     }
     return code == ERROR_NONE ? copy_splits(from, to, error) : code;
 }
@@ -307,38 +306,38 @@ void tables_freeze(struct tables *tables, struct buffer *queue) {
 
 static enum error_code prepared(struct tables *tables, enum statement statement,
                                 sqlite3_stmt **found, struct error *error) {
-    sqlite3_stmt **place = &tables->statements[statement];
-    int rc = *place != NULL ? SQLITE_OK
-                            : sqlite3_prepare_v3(tables->database.handle, statement_sql[statement],
-                                                 -1, SQLITE_PREPARE_PERSISTENT, place, NULL);
-    *found = *place;
+    sqlite3_stmt **slot = &tables->statements[statement];
+    int rc = *slot != NULL ? SQLITE_OK
+                           : sqlite3_prepare_v3(tables->database.handle, statement_sql[statement],
+                                                -1, SQLITE_PREPARE_PERSISTENT, slot, NULL);
+    *found = *slot;
     return rc == SQLITE_OK ? ERROR_NONE : database_error(&tables->database, rc, error);
 }
 
 /* Binding fails only for a wrong parameter number, a statement in use or a value beyond SQLite's
  * size limit, none of which depends on input. */
-static void bind_next(sqlite3_stmt *statement, int at, struct reader *noted) {
+static void bind_next(sqlite3_stmt *statement, int at, struct reader *queued) {
     int rc;
-    if (reader_u8(noted) != 0) {
-        struct slice bytes = reader_bytes(noted);
+    if (reader_u8(queued) != 0) {
+        struct slice bytes = reader_bytes(queued);
         /* A NULL pointer would bind NULL instead of an empty blob. */
         rc = sqlite3_bind_blob64(statement, at, bytes.size > 0 ? (const void *)bytes.data : "",
                                  bytes.size, SQLITE_STATIC);
     } else {
-        rc = sqlite3_bind_int64(statement, at, (int64_t)reader_u64(noted));
+        rc = sqlite3_bind_int64(statement, at, (int64_t)reader_u64(queued));
     }
     ASSERT(rc == SQLITE_OK);
 }
 
 enum error_code tables_write(struct tables *tables, struct error *error) {
-    struct reader noted = reader_make(buffer_slice(&tables->frozen));
+    struct reader queued = reader_make(buffer_slice(&tables->frozen));
     enum error_code code = checksum_begin(&tables->database, &tables->transaction, error);
-    while (code == ERROR_NONE && noted.rest.size > 0) {
+    while (code == ERROR_NONE && queued.rest.size > 0) {
         sqlite3_stmt *statement;
-        code = prepared(tables, reader_u8(&noted), &statement, error);
-        int n_values = reader_u8(&noted);
+        code = prepared(tables, reader_u8(&queued), &statement, error);
+        int n_values = reader_u8(&queued);
         for (int i = 1; i <= n_values && code == ERROR_NONE; i++) {
-            bind_next(statement, i, &noted);
+            bind_next(statement, i, &queued);
         }
         int rc = code == ERROR_NONE ? sqlite3_step(statement) : SQLITE_DONE;
         code = rc == SQLITE_DONE ? code : database_error(&tables->database, rc, error);
@@ -372,7 +371,7 @@ enum error_code tables_end_transaction(struct tables *tables, struct error *erro
     return code;
 }
 
-void tables_take_back(struct tables *tables, struct buffer *queue) {
+void tables_roll_back(struct tables *tables, struct buffer *queue) {
     checksum_roll_back(&tables->database);
     buffer_append_slice(&tables->frozen, buffer_slice(queue));
     buffer_free(queue);

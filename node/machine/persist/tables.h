@@ -6,7 +6,7 @@
  * retried by the next flush.
  *
  * Databases of earlier releases and exports have the same tables, plus a table `kv` with the rows:
- * see old_form.c. */
+ * see legacy_format.c. */
 #pragma once
 
 #include "node/lsm/file/database.h"
@@ -17,7 +17,7 @@ struct tables {
     struct database database;
     sqlite3_stmt *statements[STATEMENT_COUNT];
     struct checksum_transaction transaction;
-    bool is_old_form;
+    bool is_legacy;
     unsigned level;       /* feature level when opened */
     struct buffer frozen; /* statements of the running flush */
 };
@@ -47,11 +47,11 @@ void tables_close(struct tables *tables);
 enum error_code tables_verify(struct tables *tables, unsigned level_max, struct error *error);
 
 /* A flush executes the statements queued before tables_freeze(). Other modules may add to its
- * transaction until tables_end_transaction(). Call tables_take_back() after an error. */
+ * transaction until tables_end_transaction(). Call tables_roll_back() after an error. */
 void tables_freeze(struct tables *tables, struct buffer *queue);
 enum error_code tables_write(struct tables *tables, struct error *error);
 enum error_code tables_end_transaction(struct tables *tables, struct error *error);
-void tables_take_back(struct tables *tables, struct buffer *queue);
+void tables_roll_back(struct tables *tables, struct buffer *queue);
 
 /* Fetches the next row of a query. *has_row is false at the end. The statement is reset at the end
  * and on error. */

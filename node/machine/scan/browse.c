@@ -21,10 +21,10 @@ struct browsing {
     struct buffer end;      /* the lower of `to` and the end of the prefix */
     bool is_reverse;
     bool has_values;
-    uint64_t most; /* limit on entries */
+    uint64_t limit; /* limit on entries */
     /* The next key is the first at or after this position or, in reverse, the last before it. In
      * reverse, an empty position is the end of all keys. */
-    struct buffer place;
+    struct buffer position;
     struct buffer found; /* for each entry: u8 1 for a folder, u32+ bytes */
     uint64_t n_found;
     uint64_t steps;
@@ -47,13 +47,13 @@ static bool find_folder(const struct browsing *browsing, struct slice key, struc
     return at != NULL;
 }
 
-static void set_place(struct browsing *browsing, struct slice place) {
-    buffer_assign(&browsing->place, place);
+static void set_position(struct browsing *browsing, struct slice position) {
+    buffer_assign(&browsing->position, position);
 }
 
 static void pass_folder(struct browsing *browsing, struct slice folder) {
-    key_prefix_end(folder, &browsing->place);
-    browsing->is_done = browsing->place.size == 0;
+    key_prefix_end(folder, &browsing->position);
+    browsing->is_done = browsing->position.size == 0;
 }
 
 static void add(struct browsing *browsing, struct slice name, bool is_folder) {
@@ -62,23 +62,23 @@ static void add(struct browsing *browsing, struct slice name, bool is_folder) {
     browsing->n_found++;
 }
 
-static bool has_room(const struct browsing *browsing) {
-    return browsing->n_found < browsing->most && browsing->steps < LIMIT_SCAN_KEYS &&
+static bool page_has_space(const struct browsing *browsing) {
+    return browsing->n_found < browsing->limit && browsing->steps < LIMIT_SCAN_KEYS &&
            browsing->bytes < LIMIT_SCAN_BYTES && browsing->match_steps < READ_MATCH_STEPS &&
            (browsing->steps == 0 || !key_walk_should_stop(browsing->op));
 }
 
 /* Collects keys until the next folder, the end of the page or the end of the prefix. */
 static void walk(struct browsing *browsing) {
-    struct buffer from = browsing->place; /* must not change during the walk */
+    struct buffer from = browsing->position; /* must not change during the walk */
     struct slice folder;
-    browsing->place = (struct buffer){0};
+    browsing->position = (struct buffer){0};
     struct key_walk walk =
         key_walk_begin(browsing->op, buffer_slice(&from), buffer_slice(&browsing->end));
     while (!(browsing->is_done = !key_walk_next(&walk))) {
         struct slice key = walk.key;
-        if (!has_room(browsing)) {
-            set_place(browsing, key);
+        if (!page_has_space(browsing)) {
+            set_position(browsing, key);
             break;
         }
         browsing->bytes += key.size;
@@ -104,10 +104,10 @@ static void walk_back(struct browsing *browsing) {
     struct slice folder;
     for (;;) {
         uint64_t expires_at_ms =
-            key_walk_last(browsing->op, browsing->from, buffer_slice(&browsing->place), &last);
+            key_walk_last(browsing->op, browsing->from, buffer_slice(&browsing->position), &last);
         struct slice key = buffer_slice(&last);
         browsing->is_done = key.size == 0;
-        if (browsing->is_done || !has_room(browsing)) {
+        if (browsing->is_done || !page_has_space(browsing)) {
             break;
         }
         browsing->steps += FOLDER_STEPS;
@@ -119,7 +119,7 @@ static void walk_back(struct browsing *browsing) {
         } else if (is_live && glob_match_counted(browsing->pattern, key, &browsing->match_steps)) {
             add(browsing, key, false);
         }
-        set_place(browsing, key);
+        set_position(browsing, key);
     }
     buffer_free(&last);
 }
@@ -159,7 +159,7 @@ static void fill(struct browsing *browsing, struct result *page) {
         bool is_folder = reader_u8(&found) != 0;
         struct slice name = reader_bytes(&found);
         if (!describe(browsing, is_folder, name, page)) {
-            set_place(browsing, browsing->is_reverse ? last : name);
+            set_position(browsing, browsing->is_reverse ? last : name);
             browsing->is_done = false;
             browsing->n_found = i;
         }
@@ -167,14 +167,14 @@ static void fill(struct browsing *browsing, struct result *page) {
     }
 }
 
-static void answer(struct browsing *browsing, struct result *result) {
+static void reply_page(struct browsing *browsing, struct result *result) {
     struct result page = {0};
     fill(browsing, &page);
     result_begin_array(result, 2);
     if (browsing->is_done) {
         result_add_nil(result);
     } else {
-        result_add_bulk(result, buffer_slice(&browsing->place));
+        result_add_bulk(result, buffer_slice(&browsing->position));
     }
     result_add_array(result, (uint32_t)browsing->n_found);
     buffer_append_slice(&result->data, buffer_slice(&page.data));
@@ -193,7 +193,7 @@ static struct browsing begin(struct operation *op) {
         browsing.has_values = has_flag(op, COMMAND_FLAG_VALUES);
     }
     uint64_t count = next_number(op);
-    browsing.most = count < 1 ? 1 : count < ENTRIES_MAX ? count : ENTRIES_MAX;
+    browsing.limit = count < 1 ? 1 : count < ENTRIES_MAX ? count : ENTRIES_MAX;
     browsing.is_done = op->project == NULL;
     if (slice_compare(browsing.from, browsing.prefix) < 0) {
         browsing.from = browsing.prefix;
@@ -201,27 +201,27 @@ static struct browsing begin(struct operation *op) {
     return browsing;
 }
 
-static void set_first_place(struct browsing *browsing) {
+static void set_first_position(struct browsing *browsing) {
     struct buffer *end = &browsing->end;
     key_prefix_end(browsing->prefix, end);
     if (browsing->to.size > 0 &&
         (end->size == 0 || slice_compare(browsing->to, buffer_slice(end)) < 0)) {
         buffer_assign(end, browsing->to);
     }
-    set_place(browsing, browsing->is_reverse ? buffer_slice(end) : browsing->from);
+    set_position(browsing, browsing->is_reverse ? buffer_slice(end) : browsing->from);
 }
 
 void read_browse(struct operation *op) {
     struct browsing browsing = begin(op);
-    set_first_place(&browsing);
+    set_first_position(&browsing);
     if (browsing.is_reverse && !browsing.is_done) {
         walk_back(&browsing);
     }
-    while (!browsing.is_reverse && !browsing.is_done && has_room(&browsing)) {
+    while (!browsing.is_reverse && !browsing.is_done && page_has_space(&browsing)) {
         walk(&browsing);
     }
-    answer(&browsing, op->result);
-    buffer_free(&browsing.place);
+    reply_page(&browsing, op->result);
+    buffer_free(&browsing.position);
     buffer_free(&browsing.end);
     buffer_free(&browsing.found);
 }

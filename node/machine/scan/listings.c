@@ -215,14 +215,14 @@ static bool matching_exceeds(const struct listing *listing, uint64_t factor) {
 static bool refuse_project(const struct project *project, struct slice pattern,
                            struct result *result) {
     bool takes_all = slice_equal(pattern, slice_of("*"));
-    uint64_t most = takes_all ? LIMIT_KEYS_ANSWERED : LIMIT_KEYS_EXAMINED;
-    if (literal_prefix(pattern).size > 0 || pattern.size == 0 || project->keys <= most) {
+    uint64_t limit = takes_all ? LIMIT_KEYS_ANSWERED : LIMIT_KEYS_EXAMINED;
+    if (literal_prefix(pattern).size > 0 || pattern.size == 0 || project->keys <= limit) {
         return false;
     }
     result_set_error(result, ERROR_TOOBIG,
                      "KEYS %s at most %" PRIu64 " keys, but this project has %" PRIu64
                      "; use SCAN, or a pattern with a literal prefix",
-                     takes_all ? "returns" : "examines", most, project->keys);
+                     takes_all ? "returns" : "examines", limit, project->keys);
     return true;
 }
 
@@ -286,7 +286,7 @@ static bool is_full(const struct listings *listings) {
 }
 
 /* Reserved listings stay, because requests could otherwise evict each other forever. */
-static bool make_room(struct listings *listings) {
+static bool evict_unreserved(struct listings *listings) {
     for (unsigned i = listings->n; i > 0 && is_full(listings); i--) {
         if (listings->step > listings->items[i - 1]->reserved_step) {
             listing_free(take_at(listings, i - 1));
@@ -413,7 +413,7 @@ void read_keys(struct operation *op) {
     }
     struct listing *saved = keyspace->walks.may_pause ? take(listings, project, pattern) : NULL;
     struct listing *listing = saved != NULL ? saved : listing_new(project, pattern);
-    bool may_save = keyspace->walks.may_pause && make_room(listings);
+    bool may_save = keyspace->walks.may_pause && evict_unreserved(listings);
     /* If the table is full, a scan that needs more than one step keeps starting again until there
      * is room. A transaction that already has a listing must not wait, because that can deadlock.
      */

@@ -32,7 +32,7 @@ static struct scan_owner owner_of(const struct project *project) {
 }
 
 struct page {
-    struct buffer place;    /* the scan resumes at or after this position */
+    struct buffer position; /* the scan resumes at or after this position */
     uint64_t cursor;        /* for the next call; 0 at the end */
     struct result elements; /* array of the keys that match */
     uint32_t count;
@@ -41,20 +41,20 @@ struct page {
 /* Searches from the page's position for the cursor's key, and moves the position after it, or to
  * the start if there is no such key. After LIMIT_SEARCH_KEYS keys, the next call must continue. */
 static void search_cursor(struct operation *op, uint64_t cursor, struct page *page) {
-    struct buffer from = page->place;
-    page->place = (struct buffer){0};
+    struct buffer from = page->position;
+    page->position = (struct buffer){0};
     struct key_walk walk = key_walk_begin(op, buffer_slice(&from), (struct slice){0});
     uint64_t keys = 0;
     uint64_t bytes = 0;
     while (key_walk_next(&walk)) {
         struct slice key = walk.key;
-        bool is_it = cursor_of(op->project, key) == cursor;
+        bool is_match = cursor_of(op->project, key) == cursor;
         bytes += key.size;
-        if (is_it || ++keys == LIMIT_SEARCH_KEYS || bytes >= LIMIT_SEARCH_BYTES ||
+        if (is_match || ++keys == LIMIT_SEARCH_KEYS || bytes >= LIMIT_SEARCH_BYTES ||
             key_walk_should_stop(op)) {
-            buffer_append_slice(&page->place, key);
-            buffer_put_u8(&page->place, 0); /* no key lies between the two */
-            page->cursor = is_it ? 0 : cursor;
+            buffer_append_slice(&page->position, key);
+            buffer_put_u8(&page->position, 0); /* no key lies between the two */
+            page->cursor = is_match ? 0 : cursor;
             break;
         }
     }
@@ -63,17 +63,17 @@ static void search_cursor(struct operation *op, uint64_t cursor, struct page *pa
 }
 
 /* Finds the position at which the scan resumes. Sets page->cursor if the search is unfinished. */
-static void find_place(struct operation *op, uint64_t cursor, struct page *page) {
+static void find_position(struct operation *op, uint64_t cursor, struct page *page) {
     bool is_found = false;
     if (cursor == 0 || (scan_cursors_find(&op->context->scans->cursors, owner_of(op->project),
-                                          cursor, &page->place, &is_found) &&
+                                          cursor, &page->position, &is_found) &&
                         is_found)) {
         return;
     }
     search_cursor(op, cursor, page);
     if (page->cursor != 0) {
         scan_cursors_put(&op->context->scans->cursors, owner_of(op->project), cursor,
-                         buffer_slice(&page->place), false);
+                         buffer_slice(&page->position), false);
     }
 }
 
@@ -81,22 +81,22 @@ static void find_place(struct operation *op, uint64_t cursor, struct page *page)
 static void end_page(struct operation *op, struct slice last, struct slice next,
                      struct page *page) {
     page->cursor = cursor_of(op->project, last);
-    struct slice place = slice_make(next.data, key_common(last, next) + 1);
-    scan_cursors_put(&op->context->scans->cursors, owner_of(op->project), page->cursor, place,
+    struct slice position = slice_make(next.data, key_common(last, next) + 1);
+    scan_cursors_put(&op->context->scans->cursors, owner_of(op->project), page->cursor, position,
                      true);
 }
 
-static void fill_page(struct operation *op, uint64_t most_keys, struct slice pattern,
+static void fill_page(struct operation *op, uint64_t max_keys, struct slice pattern,
                       struct page *page) {
     struct buffer last = {0};
-    struct key_walk walk = key_walk_begin(op, buffer_slice(&page->place), (struct slice){0});
+    struct key_walk walk = key_walk_begin(op, buffer_slice(&page->position), (struct slice){0});
     uint64_t examined = 0;
     uint64_t live = 0;
     uint64_t match_steps = 0;
     uint64_t bytes = 0;
     while (key_walk_next(&walk)) {
         struct slice key = walk.key;
-        if (live == most_keys || examined == LIMIT_SCAN_KEYS || bytes >= LIMIT_SCAN_BYTES ||
+        if (live == max_keys || examined == LIMIT_SCAN_KEYS || bytes >= LIMIT_SCAN_BYTES ||
             match_steps >= READ_MATCH_STEPS || (examined > 0 && key_walk_should_stop(op))) {
             end_page(op, buffer_slice(&last), key, page);
             break;
@@ -115,7 +115,7 @@ static void fill_page(struct operation *op, uint64_t most_keys, struct slice pat
     buffer_free(&last);
 }
 
-static void answer_page(const struct page *page, struct result *result) {
+static void reply_page(const struct page *page, struct result *result) {
     char text[24];
     snprintf(text, sizeof text, "%" PRIu64, page->cursor);
     result_begin_array(result, 2);
@@ -128,16 +128,16 @@ void read_scan(struct operation *op) {
     uint64_t cursor = next_number(op);
     uint64_t count = next_number(op);
     struct slice pattern = next_arg(op);
-    uint64_t most = count < 1 ? 1 : count < LIMIT_SCAN_KEYS ? count : LIMIT_SCAN_KEYS;
+    uint64_t limit = count < 1 ? 1 : count < LIMIT_SCAN_KEYS ? count : LIMIT_SCAN_KEYS;
     struct page page = {0};
     if (op->project != NULL) {
-        find_place(op, cursor, &page);
+        find_position(op, cursor, &page);
     }
     if (op->project != NULL && page.cursor == 0 && operation_may_continue(op)) {
-        fill_page(op, most, pattern, &page);
+        fill_page(op, limit, pattern, &page);
     }
-    answer_page(&page, op->result);
-    buffer_free(&page.place);
+    reply_page(&page, op->result);
+    buffer_free(&page.position);
     result_free(&page.elements);
 }
 
@@ -182,7 +182,7 @@ static bool choose_branch(struct buffer *first, struct slice last, struct prng *
 }
 
 /* Answers with the first key from `from` on that has not expired, unless that is too far away. */
-static void answer_live_key(struct operation *op, struct slice from) {
+static void reply_live_key(struct operation *op, struct slice from) {
     struct key_walk walk = key_walk_begin(op, from, (struct slice){0});
     for (unsigned i = 0; i < LIMIT_SCAN_KEYS && key_walk_next(&walk); i++) {
         if (!expiry_has_passed(op->context->catalog, walk.expires_at_ms)) {
@@ -217,9 +217,9 @@ void read_random_key(struct operation *op) {
         fetch_first(op, buffer_slice(&prefix), &key);
         buffer_free(&prefix);
     }
-    answer_live_key(op, buffer_slice(&key));
+    reply_live_key(op, buffer_slice(&key));
     if (op->result->kind == RESULT_NIL) {
-        answer_live_key(op, (struct slice){0});
+        reply_live_key(op, (struct slice){0});
     }
     buffer_free(&key);
     buffer_free(&last);

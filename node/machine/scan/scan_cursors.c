@@ -6,10 +6,10 @@
 #include "base/mem.h"
 #include "node/lsm/row/key_prefix.h"
 
-enum { STEM_MIN = 256 }; /* shorter prefixes are not worth sharing */
+enum { PREFIX_MIN = 256 }; /* shorter prefixes are not worth sharing */
 
 /* A prefix that one or more positions share. */
-struct stem {
+struct prefix {
     struct list_node link;
     unsigned uses;
     size_t size;
@@ -22,10 +22,10 @@ struct entry {
     struct scan_share *share;
     uint64_t epoch;
     bool is_found;
-    unsigned scans;    /* scans that received this cursor and have not used it yet */
-    struct stem *stem; /* NULL: none */
-    size_t stem_size;  /* bytes of the stem that the position uses */
-    size_t size;       /* bytes of the position after the stem */
+    unsigned scans;        /* scans that received this cursor and have not used it yet */
+    struct prefix *prefix; /* NULL: none */
+    size_t prefix_size;    /* bytes of the prefix that the position uses */
+    size_t size;           /* bytes of the position after the prefix */
     uint8_t data[];
 };
 
@@ -36,7 +36,7 @@ struct scan_share {
     struct scan_table *table;
     struct list_node fresh; /* cursors that scans still need, oldest first */
     struct list_node used;  /* all other cursors, oldest first */
-    struct list_node stems;
+    struct list_node prefixes;
     uint64_t bytes;
 };
 
@@ -75,18 +75,18 @@ static struct scan_share *share_new(struct scan_table *table, uint64_t project) 
     hash_table_insert(&table->projects, &share->node, project);
     list_init(&share->fresh);
     list_init(&share->used);
-    list_init(&share->stems);
+    list_init(&share->prefixes);
     count(share, sizeof *share);
     return share;
 }
 
 static void entry_free(struct entry *entry) {
     struct scan_share *share = entry->share;
-    struct stem *stem = entry->stem;
-    if (stem != NULL && --stem->uses == 0) {
-        discount(share, sizeof *stem + stem->size);
-        list_remove(&stem->link);
-        mem_free(stem);
+    struct prefix *prefix = entry->prefix;
+    if (prefix != NULL && --prefix->uses == 0) {
+        discount(share, sizeof *prefix + prefix->size);
+        list_remove(&prefix->link);
+        mem_free(prefix);
     }
     discount(share, sizeof *entry + entry->size);
     list_remove(&entry->link);
@@ -143,53 +143,55 @@ static struct entry *find(const struct scan_share *share, uint64_t epoch, uint64
     return NULL;
 }
 
-/* Finds or creates a stem that covers all but the last STEM_MIN bytes of the position. Returns NULL
- * for a short position. */
-static struct stem *stem_for(struct scan_share *share, struct slice place) {
-    if (place.size <= 2 * STEM_MIN) {
+/* Finds or creates a prefix that covers all but the last PREFIX_MIN bytes of the position. Returns
+ * NULL for a short position. */
+static struct prefix *prefix_for(struct scan_share *share, struct slice position) {
+    if (position.size <= 2 * PREFIX_MIN) {
         return NULL;
     }
-    size_t wanted = place.size - STEM_MIN;
-    LIST_EACH(struct stem, stem, &share->stems, link) {
-        if (stem->size >= wanted && memcmp(stem->data, place.data, wanted) == 0) {
-            return stem;
+    size_t wanted = position.size - PREFIX_MIN;
+    LIST_EACH(struct prefix, prefix, &share->prefixes, link) {
+        if (prefix->size >= wanted && memcmp(prefix->data, position.data, wanted) == 0) {
+            return prefix;
         }
     }
-    struct stem *stem = mem_alloc(sizeof *stem + place.size);
-    *stem = (struct stem){.size = place.size};
-    memcpy(stem->data, place.data, place.size);
-    list_push(&share->stems, &stem->link);
-    count(share, sizeof *stem + stem->size);
-    return stem;
+    struct prefix *prefix = mem_alloc(sizeof *prefix + position.size);
+    *prefix = (struct prefix){.size = position.size};
+    memcpy(prefix->data, position.data, position.size);
+    list_push(&share->prefixes, &prefix->link);
+    count(share, sizeof *prefix + prefix->size);
+    return prefix;
 }
 
-static struct entry *entry_new(struct scan_share *share, struct slice place) {
-    struct stem *stem = stem_for(share, place);
-    size_t stem_size = stem != NULL ? key_common(slice_make(stem->data, stem->size), place) : 0;
-    size_t size = place.size - stem_size;
+static struct entry *entry_new(struct scan_share *share, struct slice position) {
+    struct prefix *prefix = prefix_for(share, position);
+    size_t prefix_size =
+        prefix != NULL ? key_common(slice_make(prefix->data, prefix->size), position) : 0;
+    size_t size = position.size - prefix_size;
     struct entry *entry = mem_alloc(sizeof *entry + size);
-    *entry = (struct entry){.share = share, .stem = stem, .stem_size = stem_size, .size = size};
+    *entry =
+        (struct entry){.share = share, .prefix = prefix, .prefix_size = prefix_size, .size = size};
     if (size > 0) {
-        memcpy(entry->data, place.data + stem_size, size);
+        memcpy(entry->data, position.data + prefix_size, size);
     }
-    if (stem != NULL) {
-        stem->uses++;
+    if (prefix != NULL) {
+        prefix->uses++;
     }
     count(share, sizeof *entry + size);
     return entry;
 }
 
-static void append_place(const struct entry *entry, struct buffer *place) {
-    if (entry->stem != NULL) {
-        buffer_append(place, entry->stem->data, entry->stem_size);
+static void append_position(const struct entry *entry, struct buffer *position) {
+    if (entry->prefix != NULL) {
+        buffer_append(position, entry->prefix->data, entry->prefix_size);
     }
-    buffer_append(place, entry->data, entry->size);
+    buffer_append(position, entry->data, entry->size);
 }
 
-static bool is_before(const struct entry *entry, struct slice place) {
+static bool is_before(const struct entry *entry, struct slice position) {
     struct buffer known = {0};
-    append_place(entry, &known);
-    bool before = slice_compare(buffer_slice(&known), place) < 0;
+    append_position(entry, &known);
+    bool before = slice_compare(buffer_slice(&known), position) < 0;
     buffer_free(&known);
     return before;
 }
@@ -206,7 +208,7 @@ static struct scan_share *share_for(struct scan_cursors *cursors, uint64_t proje
     return share;
 }
 
-static void keep_within_bounds(struct scan_share *share, const struct entry *newest) {
+static void enforce_limits(struct scan_share *share, const struct entry *newest) {
     struct scan_table *table = share->table;
     while (share->bytes > SCAN_SHARE_BYTES && oldest(share) != newest) {
         share_shrink(share);
@@ -217,11 +219,11 @@ static void keep_within_bounds(struct scan_share *share, const struct entry *new
 }
 
 void scan_cursors_put(struct scan_cursors *cursors, struct scan_owner owner, uint64_t cursor,
-                      struct slice place, bool is_found) {
+                      struct slice position, bool is_found) {
     struct scan_share *share = share_for(cursors, owner.project);
     struct entry *known = find(share, owner.epoch, cursor);
     unsigned scans = known != NULL ? known->scans : 0;
-    if (known != NULL && known->is_found && is_before(known, place)) {
+    if (known != NULL && known->is_found && is_before(known, position)) {
         known->scans++;
         list_remove(&known->link);
         list_push(&share->fresh, &known->link);
@@ -230,17 +232,17 @@ void scan_cursors_put(struct scan_cursors *cursors, struct scan_owner owner, uin
     if (known != NULL) {
         entry_free(known);
     }
-    struct entry *entry = entry_new(share, place);
+    struct entry *entry = entry_new(share, position);
     entry->epoch = owner.epoch;
     entry->is_found = is_found;
     entry->scans = scans + 1;
     hash_table_insert(&share->table->cursors, &entry->node, cursor);
     list_push(&share->fresh, &entry->link);
-    keep_within_bounds(share, entry);
+    enforce_limits(share, entry);
 }
 
 bool scan_cursors_find(struct scan_cursors *cursors, struct scan_owner owner, uint64_t cursor,
-                       struct buffer *place, bool *is_found) {
+                       struct buffer *position, bool *is_found) {
     struct scan_share *share =
         cursors->table != NULL ? share_find(cursors->table, owner.project) : NULL;
     struct entry *entry = share != NULL ? find(share, owner.epoch, cursor) : NULL;
@@ -250,7 +252,7 @@ bool scan_cursors_find(struct scan_cursors *cursors, struct scan_owner owner, ui
     entry->scans -= entry->scans > 0 ? 1 : 0;
     list_remove(&entry->link);
     list_push(entry->scans > 0 ? &share->fresh : &share->used, &entry->link);
-    append_place(entry, place);
+    append_position(entry, position);
     *is_found = entry->is_found;
     return true;
 }

@@ -1,7 +1,7 @@
 /* Maps SCAN cursors to positions among a project's keys. This cache is not replicated: the position
  * of an unknown cursor is recovered from its hash (docs/commands.md, "SCAN").
  *
- * A position (`place`) is a string, and the scan resumes at the first key that is not less than it.
+ * A position is a string, and the scan resumes at the first key that is not less than it.
  * A project's positions share their common parts, so long keys need little memory. A project that
  * exceeds SCAN_SHARE_BYTES loses its oldest cursors, starting with used ones, whose scans have
  * moved on. A full table evicts the cursors of the project that scanned least recently. */
@@ -30,10 +30,10 @@ struct scan_owner {
 void scan_cursors_free(struct scan_cursors *cursors);
 
 /* Stores the position of a cursor. If `is_found` is false, the search for the cursor is unfinished
- * and no key before `place` has its hash. If two positions are found for one cursor, the smaller is
- * kept: resuming there may repeat keys, but misses none. */
+ * and no key before `position` has its hash. If two positions are found for one cursor, the smaller
+ * is kept: resuming there may repeat keys, but misses none. */
 void scan_cursors_put(struct scan_cursors *cursors, struct scan_owner owner, uint64_t cursor,
-                      struct slice place, bool is_found);
+                      struct slice position, bool is_found);
 /* Copies the position into the empty buffer. Returns false if the cursor is unknown. */
 bool scan_cursors_find(struct scan_cursors *cursors, struct scan_owner owner, uint64_t cursor,
-                       struct buffer *place, bool *is_found);
+                       struct buffer *position, bool *is_found);

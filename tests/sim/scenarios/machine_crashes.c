@@ -587,8 +587,8 @@ static void read_old_files(void *data) {
         apply_up_to(last);
         flush_and_compact_all();
     }
-    EXPECT(machine_export_about(export).index == 300);
-    EXPECT(machine_export_about(export).term == term_of(300));
+    EXPECT(machine_export_snapshot(export).index == 300);
+    EXPECT(machine_export_snapshot(export).term == term_of(300));
     must_work(machine_export_write(export, "/exported", &f.error));
     machine_export_end(export);
     check_file("/exported", 300);

@@ -505,7 +505,7 @@ SCENARIO(garbage_is_collected_once_its_copy_fits) {
     found_cluster(
         (struct cluster_options){.snapshot_log_bytes = 16 * MIB, .shard_cache = 32 * MIB});
     const struct node *node = leader_of(0);
-    const struct machine_room *room = &shards_get(node->server->shards, 0)->room;
+    const struct machine_disk_usage *room = &shards_get(node->server->shards, 0)->room;
     struct disk *disk = node->host->disk;
     struct talk *talk = talk_to(node->id);
     for (unsigned i = 0; i < 20; i++) {

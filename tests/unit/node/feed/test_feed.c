@@ -205,7 +205,7 @@ TEST_WITH(at_the_end, setup, teardown) {
 static void carry_over(uint64_t after) {
     struct buffer events = {0};
     uint64_t since = feed_export(t.feed, 0, after, &events);
-    assert_true(machine_events_are_sound(buffer_slice(&events), t.index));
+    assert_true(machine_events_are_valid(buffer_slice(&events), t.index));
     feed_import(t.feed, 1, since, buffer_slice(&events), t.index, t.now_ms);
     buffer_free(&events);
 }

@@ -109,8 +109,8 @@ EXPIRY_TEST(resharding_does_not_revive_an_expired_key) {
     raise_level(&earlier);
     load("p", 2, 1000, 5000);
     tick(2000, 2000, 2);
-    assert_int_equal(machine_take_projects(merged.machine, f.machine, 0, 1, NULL), ERROR_NONE);
-    assert_int_equal(machine_take_projects(merged.machine, earlier.machine, 0, 1, NULL),
+    assert_int_equal(machine_copy_projects(merged.machine, f.machine, 0, 1, NULL), ERROR_NONE);
+    assert_int_equal(machine_copy_projects(merged.machine, earlier.machine, 0, 1, NULL),
                      ERROR_NONE);
     fixture_expect(&merged, "p", "key-000000", NULL);
     fixture_expect(&merged, "p", "key-000001", "v");

@@ -243,7 +243,7 @@ TEST_WITH(threads_share_a_machine, setup, teardown) {
             set_keys(round * 104723 + i, CHANGES);
             fixture_apply_only(&f);
             fixture_expect(&f, "p", "key-00000", "vvvvvvvvvv");
-            (void)machine_tidy(f.machine);
+            (void)machine_maintain(f.machine);
         }
         assert_int_equal(pthread_join(writer, NULL), 0);
         end_part(round % 8 != 7);

@@ -151,7 +151,7 @@ TEST_WITH(values_that_stand_apart_are_kept, setup, teardown) {
     assert_true(read_once(kept));
     assert_false(read_once(too_large));
     assert_false(read_once(too_large));
-    uint64_t before = machine_room(f.machine).file_bytes;
+    uint64_t before = machine_disk_usage(f.machine).file_bytes;
     begin();
     batch_add(&f.batch,
               &(struct command){.kind = COMMAND_EXPIRE,
@@ -161,7 +161,7 @@ TEST_WITH(values_that_stand_apart_are_kept, setup, teardown) {
               &too_large, 1);
     (void)apply_next();
     assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
-    assert_in_range(machine_room(f.machine).file_bytes - before, 1, ROW_KEPT_MAX / 2);
+    assert_in_range(machine_disk_usage(f.machine).file_bytes - before, 1, ROW_KEPT_MAX / 2);
     assert_false(read_once(too_large));
     fixture_recount(&f);
 }

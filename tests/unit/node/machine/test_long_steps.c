@@ -36,7 +36,7 @@ static void load_project(const char *project, unsigned n, uint64_t expires_at_ms
 
 static void load(unsigned n, uint64_t expires_at_ms) {
     load_project("p", n, expires_at_ms);
-    assert_int_equal(machine_flush_at_once(f.machine, NULL), ERROR_NONE);
+    assert_int_equal(machine_flush_now(f.machine, NULL), ERROR_NONE);
 }
 
 static struct command command_of(enum command_kind kind) {
@@ -194,7 +194,7 @@ STEP_TEST(more_scans_than_listings_take_turns) {
         command.kind = COMMAND_READ_TRANSACTION;
         pairs[p] = builder_encode(&builder, &command);
     }
-    assert_int_equal(machine_flush_at_once(f.machine, NULL), ERROR_NONE);
+    assert_int_equal(machine_flush_now(f.machine, NULL), ERROR_NONE);
     run_together(singles, PROJECTS, 3 * STEP_ROWS_MAX);
     /* Transactions that need two listings each must not deadlock. */
     run_together(pairs, PROJECTS, PROJECTS * KEYS / 2);

@@ -12,15 +12,15 @@
 TEST_WITH(commands_of_a_batch_see_what_those_before_them_did, setup, teardown) {
     struct slice key = slice_of("k");
     at(1);
-    for (unsigned i = 0; i < 3 * AHEAD_MAX; i++) {
+    for (unsigned i = 0; i < 3 * PREFETCH_COMMANDS; i++) {
         set("p", "k", i % 2 == 0 ? "even" : "odd");
         batch_delete(&f.batch, "p", &key, 1);
         batch_plain(&f.batch, COMMAND_PROJECT_DELETE, "p");
     }
     set("p", "k", "last");
     fixture_apply(&f);
-    assert_int_equal(f.n_results, 9 * AHEAD_MAX + 1);
-    for (unsigned i = 0; i < 9 * AHEAD_MAX; i++) {
+    assert_int_equal(f.n_results, 9 * PREFETCH_COMMANDS + 1);
+    for (unsigned i = 0; i < 9 * PREFETCH_COMMANDS; i++) {
         assert_int_equal(f.results[i].kind, i % 3 == 0 ? RESULT_OK : RESULT_INTEGER);
         assert_int_equal(f.results[i].integer, i % 3 != 0);
     }
@@ -151,9 +151,9 @@ TEST_WITH(clearing_many_keys_is_quick, setup, teardown) {
     double took_ms = fixture_cpu_ms() - start_ms;
     print_message("cleared %u keys in %.2f ms\n", keys, took_ms);
     assert_true(took_ms < 100);
-    uint64_t before = machine_room(f.machine).file_bytes;
+    uint64_t before = machine_disk_usage(f.machine).file_bytes;
     fixture_merge_all(&f);
-    assert_in_range(machine_room(f.machine).file_bytes, 1, before / 10);
+    assert_in_range(machine_disk_usage(f.machine).file_bytes, 1, before / 10);
     fixture_recount(&f);
 }
 

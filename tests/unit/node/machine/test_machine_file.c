@@ -287,7 +287,7 @@ TEST_WITH(a_snapshot_is_the_flush_that_it_was_begun_after, setup, teardown) {
     apply_config(6, "six");
     assert_true(machine_state(f.machine).applied_term > expected.applied_term);
     assert_int_equal(machine_export_begin(f.machine, &export, &f.error), ERROR_NONE);
-    struct machine_snapshot snapshot = machine_export_about(export);
+    struct machine_snapshot snapshot = machine_export_snapshot(export);
     assert_int_equal(snapshot.index, 4);
     assert_int_equal(snapshot.term, expected.applied_term);
     assert_int_equal(snapshot.config_index, 4);
@@ -320,7 +320,7 @@ TEST_WITH(a_snapshot_keeps_its_files_and_no_longer, setup, teardown) {
     uint8_t value[1000] = {1};
     fill("p", 3000, slice_make(value, sizeof value), 1, 0);
     fixture_merge_all(&f);
-    uint64_t full = machine_room(f.machine).file_bytes;
+    uint64_t full = machine_disk_usage(f.machine).file_bytes;
     assert_int_equal(machine_export_begin(f.machine, &export, &f.error), ERROR_NONE);
     at(3);
     batch_plain(&f.batch, COMMAND_CLEAR, "p");
@@ -330,7 +330,7 @@ TEST_WITH(a_snapshot_keeps_its_files_and_no_longer, setup, teardown) {
     machine_export_end(export);
     fixture_merge_all(&f);
     assert_int_equal(run_sql_on_files(&f, "shard-rows-", ""), 0);
-    assert_in_range(machine_room(f.machine).file_bytes, 1, full / 10);
+    assert_in_range(machine_disk_usage(f.machine).file_bytes, 1, full / 10);
 }
 
 /* ---- others ---- */
@@ -345,7 +345,7 @@ TEST_WITH(the_wal_stays_small, setup, teardown) {
         set(name, "k", "v");
         fixture_apply(&f);
     }
-    assert_in_range(machine_room(f.machine).wal_bytes, 1, 6 * MIB);
+    assert_in_range(machine_disk_usage(f.machine).wal_bytes, 1, 6 * MIB);
 }
 
 /* An operator looks with plain SQLite while the shard goes on: what he sees is of one flush. */

@@ -318,7 +318,7 @@ static bool is_whole_file(void) {
     if (machine_open_to_read(&machine, &f.options, &f.error) != ERROR_NONE) {
         return false;
     }
-    bool is_old_form = machine_is_old_form(machine);
+    bool is_old_form = machine_is_legacy(machine);
     machine_abandon(machine);
     return is_old_form && machine_verify(&f.options, &state, &f.error) == ERROR_NONE &&
            state.applied_index == OLD;

@@ -190,11 +190,11 @@ TEST_WITH(rows_take_memory_that_others_leave, setup, teardown) {
     while (lsm_settle(f.machine->keyspace.lsm)) {
     }
     assert_in_range(lsm_memory(f.machine->keyspace.lsm).bytes, 2 * OWN + OWN / 4, 4 * OWN);
-    row_share_note(&other, OWN);
+    row_share_update(&other, OWN);
     uint64_t before = lsm_memory(f.machine->keyspace.lsm).bytes;
     bool more = true;
     for (unsigned steps = 0; more; steps++) {
-        more = machine_tidy(f.machine);
+        more = machine_maintain(f.machine);
         assert_true(lsm_memory(f.machine->keyspace.lsm).bytes + OWN / 2 >= before);
         before = lsm_memory(f.machine->keyspace.lsm).bytes;
     }
@@ -236,7 +236,7 @@ TEST_WITH(changed_rows_ask_for_a_flush, setup, teardown) {
     assert_int_equal(machine_write_flush(f.machine, &f.error), ERROR_NONE);
     assert_int_equal(machine_end_flush(f.machine, true, &f.error), ERROR_NONE);
     assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
-    while (machine_tidy(f.machine)) {
+    while (machine_maintain(f.machine)) {
     }
     assert_in_range(lsm_memory(f.machine->keyspace.lsm).bytes, LIMIT / 2, LIMIT);
     assert_int_equal(machine_state(f.machine).keys, n);
@@ -337,7 +337,7 @@ TEST_WITH(tombstones_that_cannot_be_cached_end_a_page_early, setup, teardown) {
         } while (++i % 1000 != 0);
         apply_only();
         if (i % KEYS == 0) {
-            assert_int_equal(machine_flush_at_once(f.machine, NULL), ERROR_NONE);
+            assert_int_equal(machine_flush_now(f.machine, NULL), ERROR_NONE);
         }
     }
     uint8_t cursor[8] = {0};

@@ -84,9 +84,9 @@ static void make_child(void) {
 }
 
 static void open_child(void) {
-    assert_true(machine_is_born(child.path));
-    assert_int_equal(machine_take_birth(child.path, &f.error), ERROR_NONE);
-    assert_false(machine_is_born(child.path));
+    assert_true(machine_has_pending_child(child.path));
+    assert_int_equal(machine_install_child(child.path, &f.error), ERROR_NONE);
+    assert_false(machine_has_pending_child(child.path));
     fixture_open(&child);
 }
 
@@ -177,13 +177,13 @@ TEST_WITH(the_child_opens_no_files_whose_metadata_was_copied, setup_parent, tear
     memset(apart, 'a', sizeof apart - 1);
     set(&f, goes, "apart", apart);
     make_child();
-    assert_int_equal(open_child_with(machine_open_spares(f.machine)), 0);
+    assert_int_equal(open_child_with(machine_copy_metadata(f.machine)), 0);
     fixture_expect(&child, goes, "apart", apart);
 }
 
 TEST_WITH(the_child_reads_files_that_were_replaced_by_copies, setup_parent, teardown_both) {
     assert_int_equal(machine_flush_all(f.machine, &f.error), ERROR_NONE);
-    struct lsm_metadata *spares = machine_open_spares(f.machine);
+    struct lsm_metadata *spares = machine_copy_metadata(f.machine);
     assert_int_equal(files_visit(f.path, "-rows-", make_a_copy, NULL, NULL), ERROR_NONE);
     fixture_crash(&f);
     make_child();
@@ -193,8 +193,8 @@ TEST_WITH(the_child_reads_files_that_were_replaced_by_copies, setup_parent, tear
 TEST_WITH(after_a_crash_the_child_is_made_again, setup_parent, teardown_both) {
     make_child();
     fixture_crash(&f);
-    assert_int_equal(machine_forget_birth(child.path, &f.error), ERROR_NONE);
-    assert_false(machine_is_born(child.path));
+    assert_int_equal(machine_remove_pending_child(child.path, &f.error), ERROR_NONE);
+    assert_false(machine_has_pending_child(child.path));
     split();
     fixture_recount(&child);
     assert_int_equal(machine_state(child.machine).keys, KEYS);
@@ -219,7 +219,7 @@ TEST_WITH(a_second_entry_for_the_same_split_does_nothing, setup_parent, teardown
     split();
     uint64_t index = machine_state(f.machine).applied_index;
     make_child();
-    assert_false(machine_is_born(child.path));
+    assert_false(machine_has_pending_child(child.path));
     fixture_apply(&f);
     fixture_reopen(&f);
     assert_int_equal(slot_map_split(machine_slots(f.machine), CHILD)->index, index);

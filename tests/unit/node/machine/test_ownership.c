@@ -93,19 +93,19 @@ TEST(ownership_is_for_one_at_a_time) {
     assert_true(ownership_borrow(&shared, false));
     ownership_return(&shared);
     assert_false(ownership_borrow(&shared, true));
-    ownership_part(&shared);
+    ownership_begin_io(&shared);
     assert_true(ownership_borrow(&shared, true));
     ownership_return(&shared);
-    ownership_join(&shared);
+    ownership_end_io(&shared);
     assert_false(ownership_borrow(&shared, true));
-    ownership_tidy(&shared);
+    ownership_begin_maintenance(&shared);
     assert_false(ownership_borrow(&shared, false));
-    ownership_part(&shared);
+    ownership_begin_io(&shared);
     assert_true(ownership_borrow(&shared, false));
     ownership_return(&shared);
     assert_false(ownership_borrow(&shared, true)); /* its job has not begun yet */
-    ownership_join(&shared);
-    ownership_end_tidying(&shared);
+    ownership_end_io(&shared);
+    ownership_end_maintenance(&shared);
     assert_true(ownership_borrow(&shared, false));
     ownership_return(&shared);
     ownership_destroy(&shared);

@@ -286,9 +286,9 @@ TEST_WITH(deleting_many_keys_is_quick, setup, teardown) {
     double took_ms = fixture_cpu_ms() - start_ms;
     print_message("deleted a project of %d keys in %.2f ms\n", KEYS, took_ms);
     assert_true(took_ms < 100);
-    uint64_t before = machine_room(f.machine).file_bytes;
+    uint64_t before = machine_disk_usage(f.machine).file_bytes;
     fixture_merge_all(&f);
-    assert_in_range(machine_room(f.machine).file_bytes, 1, before / 10);
+    assert_in_range(machine_disk_usage(f.machine).file_bytes, 1, before / 10);
     fixture_recount(&f);
 }
 
@@ -614,7 +614,7 @@ static void add_projects(struct projects *projects, char first, unsigned n) {
     for (unsigned i = 0; i < n; i++) {
         char name[16];
         int size = snprintf(name, sizeof name, "%c%u", first, i);
-        assert_true(projects_have_room(projects, slice_make(name, (size_t)size)));
+        assert_true(projects_can_add(projects, slice_make(name, (size_t)size)));
         (void)projects_add(projects, slice_make(name, (size_t)size), projects->last_id + 1);
     }
 }
@@ -622,12 +622,12 @@ static void add_projects(struct projects *projects, char first, unsigned n) {
 TEST(scripts_take_no_place_of_a_project) {
     struct projects projects = {0};
     add_projects(&projects, PROJECT_OF_SCRIPTS, LIMIT_PROJECTS);
-    assert_false(projects_have_room(&projects, slice_of("\x01p")));
+    assert_false(projects_can_add(&projects, slice_of("\x01p")));
     add_projects(&projects, 'p', LIMIT_PROJECTS);
-    assert_false(projects_have_room(&projects, slice_of("p")));
+    assert_false(projects_can_add(&projects, slice_of("p")));
     projects_remove(&projects, projects_find(&projects, slice_of("\x01"
                                                                  "1")));
-    assert_true(projects_have_room(&projects, slice_of("\x01p")));
-    assert_false(projects_have_room(&projects, slice_of("p")));
+    assert_true(projects_can_add(&projects, slice_of("\x01p")));
+    assert_false(projects_can_add(&projects, slice_of("p")));
     projects_free(&projects);
 }

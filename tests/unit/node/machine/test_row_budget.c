@@ -19,7 +19,7 @@ static void begin(struct shared *shared) {
 /* Machine i grows, or shrinks, to its limit. */
 static uint64_t fill(struct shared *shared, unsigned i) {
     uint64_t limit = row_share_limit(&shared->shares[i]);
-    row_share_note(&shared->shares[i], limit);
+    row_share_update(&shared->shares[i], limit);
     return limit;
 }
 
@@ -27,11 +27,11 @@ TEST(a_machine_alone_takes_what_others_leave) {
     struct shared shared;
     (void)state;
     begin(&shared);
-    row_share_note(&shared.shares[1], OWN / 2);
+    row_share_update(&shared.shares[1], OWN / 2);
     assert_int_equal(fill(&shared, 0), OWN * MACHINES - OWN / 2);
     assert_false(row_budget_is_contested(&shared.budget));
     struct row_share alone = {.own_bytes = OWN};
-    row_share_note(&alone, OWN);
+    row_share_update(&alone, OWN);
     assert_int_equal(row_share_limit(&alone), OWN);
 }
 
@@ -63,9 +63,9 @@ TEST(what_a_machine_gives_back_others_may_take) {
     begin(&shared);
     (void)fill(&shared, 0);
     (void)fill(&shared, 1);
-    row_share_note(&shared.shares[0], 0);
+    row_share_update(&shared.shares[0], 0);
     assert_int_equal(fill(&shared, 1), OWN * MACHINES);
-    row_share_note(&shared.shares[1], 0);
+    row_share_update(&shared.shares[1], 0);
     assert_int_equal(atomic_load(&shared.budget.taken_bytes), 0);
     assert_int_equal(atomic_load(&shared.budget.n_wanting), 0);
 }

@@ -49,7 +49,7 @@ static void expect_every_check_to_fail(void) {
     struct bundle_parts parts = {0};
     bool is_linked;
     char *path = files_join(f.path, ".snapshot");
-    assert_int_equal(machine_flush_anyway(f.machine, NULL), ERROR_NONE);
+    assert_int_equal(machine_force_flush(f.machine, NULL), ERROR_NONE);
     fixture_reopen(&f);
     assert_int_equal(machine_check(f.machine, NULL), ERROR_CORRUPT);
     assert_int_equal(scrub_until(&cursor, SCRUB_PIN), ERROR_NONE);

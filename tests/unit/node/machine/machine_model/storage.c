@@ -207,7 +207,7 @@ void storage_step(struct storage *storage) {
     } else if (pick < 200) {
         continue_flush(storage);
     } else if (pick < 220) {
-        (void)machine_tidy(storage->fixture->machine);
+        (void)machine_maintain(storage->fixture->machine);
     }
 }
 

@@ -8,7 +8,7 @@
 /* Takes the highest applied index, because versions are log indexes and must not be reused. Takes
  * the earliest clock, so that no key expires early. That could revive expired keys and tokens that
  * are not purged yet, so those are not copied. */
-static void take_state(struct machine *machine, const struct machine_state *other) {
+static void merge_state(struct machine *machine, const struct machine_state *other) {
     struct machine_state *state = &machine->catalog.state;
     if (state->applied_index == 0 || other->clock_ms < state->clock_ms) {
         state->clock_ms = other->clock_ms;
@@ -25,19 +25,19 @@ static void take_state(struct machine *machine, const struct machine_state *othe
     }
 }
 
-static enum error_code take_row(struct machine *machine, struct project *project, struct slice key,
+static enum error_code copy_row(struct machine *machine, struct project *project, struct slice key,
                                 const struct row *row, struct slice value, struct error *error) {
     enum error_code code = ERROR_NONE;
     row_put(&machine->keyspace, project, &(struct key){.name = key}, value, row->expires_at_ms,
             row->version, MACHINE_EVENT_SET);
     if (machine_state(machine).has_many_rows) {
-        code = machine_flush_anyway(machine, error);
-        machine_hold_to_limit(machine);
+        code = machine_force_flush(machine, error);
+        machine_enforce_memory_limit(machine);
     }
     return code;
 }
 
-static enum error_code take_rows(struct machine *machine, struct project *project,
+static enum error_code copy_rows(struct machine *machine, struct project *project,
                                  struct machine *from, const struct project *original,
                                  uint64_t *expired_digest, struct error *error) {
     struct lsm_iterator *walk = lsm_iterator_begin(
@@ -45,11 +45,11 @@ static enum error_code take_rows(struct machine *machine, struct project *projec
     struct buffer value = {0};
     enum error_code code = ERROR_NONE;
     while (code == ERROR_NONE) {
-        struct row_place place;
+        struct row_place row_key;
         struct row row;
         bool found;
-        code = lsm_iterator_next(walk, &found, &place, &row, error);
-        if (code != ERROR_NONE || !found || place.project != original->id) {
+        code = lsm_iterator_next(walk, &found, &row_key, &row, error);
+        if (code != ERROR_NONE || !found || row_key.project != original->id) {
             break;
         }
         if (expiry_has_passed(&from->catalog, row.expires_at_ms)) {
@@ -59,7 +59,7 @@ static enum error_code take_rows(struct machine *machine, struct project *projec
         value.size = 0;
         code = lsm_iterator_value(walk, &value, error);
         code = code == ERROR_NONE
-                   ? take_row(machine, project, place.key, &row, buffer_slice(&value), error)
+                   ? copy_row(machine, project, row_key.key, &row, buffer_slice(&value), error)
                    : code;
     }
     buffer_free(&value);
@@ -67,7 +67,7 @@ static enum error_code take_rows(struct machine *machine, struct project *projec
     return code;
 }
 
-static enum error_code take_project(struct machine *machine, struct machine *from,
+static enum error_code copy_project(struct machine *machine, struct machine *from,
                                     const struct project *original, struct error *error) {
     struct slice name = project_name(original);
     struct project *project = catalog_add_project(&machine->catalog, name, original->quota);
@@ -81,7 +81,7 @@ static enum error_code take_project(struct machine *machine, struct machine *fro
         }
     }
     uint64_t expired_digest = 0;
-    enum error_code code = take_rows(machine, project, from, original, &expired_digest, error);
+    enum error_code code = copy_rows(machine, project, from, original, &expired_digest, error);
     if (code == ERROR_NONE && project->digest + expired_digest != original->digest) {
         return error_set(error, ERROR_CORRUPT,
                          "%s is corrupt: the rows of project %s do not match its totals",
@@ -90,21 +90,21 @@ static enum error_code take_project(struct machine *machine, struct machine *fro
     return code;
 }
 
-enum error_code machine_take_projects(struct machine *machine, struct machine *from, unsigned shard,
+enum error_code machine_copy_projects(struct machine *machine, struct machine *from, unsigned shard,
                                       unsigned n_shards, struct error *error) {
     enum error_code code = ERROR_NONE;
-    take_state(machine, &from->catalog.state);
-    once_take_tombstones(&machine->executor, &from->executor);
+    merge_state(machine, &from->catalog.state);
+    once_copy_tombstones(&machine->executor, &from->executor);
     for (size_t i = 0; i < from->catalog.projects.count && code == ERROR_NONE; i++) {
         const struct project *project = from->catalog.projects.by_id[i];
         struct slice name = project_name(project);
         unsigned owner =
             project_is_of_credentials(name) ? 0 : slot_shard(project_slot(name), n_shards);
         if (owner == shard) {
-            code = take_project(machine, from, project, error);
+            code = copy_project(machine, from, project, error);
         }
     }
-    code = code == ERROR_NONE ? machine_flush_anyway(machine, error) : code;
+    code = code == ERROR_NONE ? machine_force_flush(machine, error) : code;
     /* Closing would also checkpoint, but would not report a full disk. */
     return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
 }
