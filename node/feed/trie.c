@@ -6,8 +6,10 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/feed/name_filter.h"
 
 enum { LABEL_MAX = 5, PREFETCHED_EDGES = 16 };
+enum { FILTER_CELLS_PER_NAME = 8, FILTER_CELLS_MIN = 256, FILTER_CELLS_MAX = 512 * 1024 };
 
 /* Every write searches a tree whose nodes are scattered over the heap, so cache misses dominate the
  * cost. An edge therefore repeats what a search needs from its child. Edges are sorted by label. */
@@ -154,6 +156,29 @@ static struct trie_node *add_node(struct trie *trie, struct trie_node *parent, s
     return node;
 }
 
+/* The filter doubles when it is full and halves when it is a quarter full, so rebuilds are rare.
+ * Its maximum size bounds the duration of a rebuild. */
+static void resize_filter(struct trie *trie) {
+    size_t wanted = trie->n_names * FILTER_CELLS_PER_NAME;
+    uint32_t cells = trie->filter != NULL ? name_filter_cells(trie->filter) : FILTER_CELLS_MIN / 2;
+    if (wanted > cells && cells < FILTER_CELLS_MAX) {
+        cells *= 2;
+    } else if (wanted < cells / 4 && trie->filter != NULL) {
+        cells /= 2;
+    } else {
+        return;
+    }
+    mem_free(trie->filter);
+    trie->filter = NULL;
+    if (cells >= FILTER_CELLS_MIN) {
+        trie->filter = name_filter_new(cells);
+        for (const struct trie_node *node = trie_first(trie); node != NULL;
+             node = trie_next(node)) {
+            name_filter_add(trie->filter, node->name);
+        }
+    }
+}
+
 void trie_add(struct trie *trie, struct slice name, struct trie_member *member) {
     struct trie_node *node = descend(trie, name);
     struct trie_node *sibling = child_toward(trie, node, name);
@@ -165,8 +190,14 @@ void trie_add(struct trie *trie, struct slice name, struct trie_member *member) 
         node = add_node(trie, node, name);
     }
     list_push(&node->members, &member->link);
-    node->n_members++;
     member->node = node;
+    if (node->n_members++ == 0) {
+        trie->n_names++;
+        if (trie->filter != NULL) {
+            name_filter_add(trie->filter, name);
+        }
+        resize_filter(trie);
+    }
 }
 
 static void remove_edge(struct trie_node *node, unsigned at) {
@@ -181,7 +212,13 @@ void trie_remove(struct trie *trie, struct trie_member *member) {
     ASSERT(node->n_members > 0);
     list_remove(&member->link);
     member->node = NULL;
-    node->n_members--;
+    if (--node->n_members > 0) {
+        return;
+    }
+    trie->n_names--;
+    if (trie->filter != NULL) {
+        name_filter_remove(trie->filter, node->name);
+    }
     while (node != NULL && node->n_members == 0 && node->n_edges < 2) {
         struct trie_node *parent = node->parent;
         if (node->n_edges == 1) {
@@ -195,9 +232,14 @@ void trie_remove(struct trie *trie, struct trie_member *member) {
         mem_free(node);
         node = parent;
     }
+    resize_filter(trie);
 }
 
 struct trie_node *trie_find(const struct trie *trie, struct slice name) {
+    if (trie->root == NULL ||
+        (trie->filter != NULL && !name_filter_may_contain(trie->filter, name))) {
+        return NULL;
+    }
     struct trie_node *node = descend(trie, name);
     return node != NULL && node->name.size == name.size && node->n_members > 0 ? node : NULL;
 }
@@ -210,6 +252,10 @@ static struct trie_node *nearest_above(struct trie_node *node) {
 }
 
 struct trie_node *trie_longest_prefix(const struct trie *trie, struct slice text) {
+    if (trie->root == NULL ||
+        (trie->filter != NULL && !name_filter_may_contain_prefix(trie->filter, text))) {
+        return NULL;
+    }
     return nearest_above(descend(trie, text));
 }
 

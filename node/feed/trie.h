@@ -9,6 +9,8 @@
 /* A zero-initialized trie is empty, and an empty trie holds no memory. */
 struct trie {
     struct trie_node *root;
+    struct name_filter *filter; /* spares most unsuccessful searches; NULL in a small trie */
+    size_t n_names;
 };
 
 /* The functions return only nodes that have members. Such a node does not move in memory. */

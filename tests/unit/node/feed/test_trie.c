@@ -1,5 +1,8 @@
 /* The radix tree, compared with a linear search. */
+#include <stdio.h>
+
 #include "base/prng.h"
+#include "node/feed/name_filter.h"
 #include "node/feed/trie.h"
 #include "tests/unit/test.h"
 
@@ -45,6 +48,36 @@ static unsigned count_in_order(const struct trie *trie) {
         count += node->n_members;
     }
     return count;
+}
+
+/* The long names share the bytes that the filter hashes, so they saturate one of its counters. */
+static struct slice numbered_name(unsigned number, const char *suffix) {
+    static char text[128];
+    snprintf(text, sizeof text, "user:%0*u:%s", number % 5 == 0 ? 80 : 12, number, suffix);
+    return slice_of(text);
+}
+
+TEST(the_filter_rejects_most_absent_names_and_no_present_one) {
+    enum { NAMES = 5000 };
+    static struct trie_member members[NAMES];
+    struct trie trie = {0};
+    unsigned false_positives = 0;
+    for (unsigned i = 0; i < NAMES; i++) {
+        trie_add(&trie, numbered_name(i, "b"), &members[i]);
+    }
+    for (unsigned i = 0; i < NAMES; i++) {
+        false_positives +=
+            i % 5 != 0 && name_filter_may_contain_prefix(trie.filter, numbered_name(i, "a"));
+    }
+    assert_in_range(false_positives, 0, NAMES / 10);
+    for (unsigned i = 0; i < NAMES; i++) {
+        assert_ptr_equal(trie_find(&trie, numbered_name(i, "b")), members[i].node);
+        assert_ptr_equal(trie_longest_prefix(&trie, numbered_name(i, "b")), members[i].node);
+        assert_ptr_equal(trie_longest_prefix(&trie, numbered_name(i, "bc")), members[i].node);
+        trie_remove(&trie, &members[i]);
+        assert_null(trie_find(&trie, numbered_name(i, "b")));
+    }
+    assert_null(trie.filter);
 }
 
 TEST(random_changes) {
