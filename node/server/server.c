@@ -62,13 +62,16 @@ static void make_router(struct server *server) {
     for (unsigned i = 0; i < config->shards; i++) {
         feed_restart(server->feed, i, shards_get(server->shards, i)->state.applied_index);
     }
+    /* One operation may run outside max_memory_inflight; see project_limits.c. */
+    uint64_t max_operation_bytes = config->max_value + 2 * (uint64_t)SESSION_REQUEST_SLACK;
     struct router_options options = {.self = config->node_id,
                                      .boot = shards_process_tag(server->shards),
                                      .n_shards = config->shards,
                                      .shards = shards_get(server->shards, 0),
                                      .slots = shards_slots(server->shards),
                                      .request_timeout_ms = (unsigned)config->request_timeout_ms,
-                                     .inflight_bytes_max = config->max_memory_inflight,
+                                     .inflight_bytes_max =
+                                         config->max_memory_inflight + max_operation_bytes,
                                      .window_bytes = config->shard_window,
                                      .default_quota = config->default_quota,
                                      .port = server_router_port(server)};

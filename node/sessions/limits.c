@@ -24,46 +24,89 @@ static uint64_t now_us(const struct session *session) {
     return session->running ? session->run_us : 1000 * port->now_ms(port->data);
 }
 
+/* A session joins its project only with its first complete command, which for an HTTP request is
+ * the very command that is being received. */
 static uint64_t input_key(const struct session *session) {
-    return session->project_key != 0 ? session->project_key : PROJECT_LIMITS_NOBODY;
-}
-
-static void hold_input(struct session *session, int64_t bytes) {
-    struct project_limits *projects = session->host->projects;
-    if (projects != NULL) {
-        project_limits_hold(projects, input_key(session), bytes, now_us(session));
+    if (session->project_key != 0) {
+        return session->project_key;
     }
+    if (session->access.role == ROLE_NONE) {
+        return PROJECT_LIMITS_NOBODY;
+    }
+    return session->access.role == ROLE_ADMIN
+               ? PROJECT_LIMITS_ADMINS
+               : project_limits_key(session->host->projects, session_project(session));
 }
 
 void session_limits_count_input(struct session *session, size_t memory) {
-    hold_input(session, (int64_t)memory - (int64_t)session->input_memory);
-    session->host->input_bytes += memory - session->input_memory;
+    struct session_host *host = session->host;
+    if (session->input_key != 0) {
+        project_limits_hold(host->projects, session->input_key, -(int64_t)session->input_memory,
+                            now_us(session));
+        session->input_key = 0;
+    }
+    if (memory > SESSION_INPUT_SLACK && host->projects != NULL) {
+        session->input_key = input_key(session);
+        project_limits_hold(host->projects, session->input_key, (int64_t)memory, now_us(session));
+    }
+    host->input_bytes += memory - session->input_memory;
     session->input_memory = memory;
+}
+
+/* Returns the input of the session that closing it would reclaim. Small buffers are never
+ * reclaimed, so counting them would let one project's connections displace another's commands. */
+static uint64_t reclaimable_input(const struct session *session, const struct session *growing,
+                                  uint64_t growth) {
+    uint64_t memory = session->input_memory + (session == growing ? growth : 0);
+    return session->closing || memory <= SESSION_INPUT_SLACK ? 0 : memory;
+}
+
+static uint64_t project_input(const struct session *session, const struct session *exempt) {
+    if (session->host->projects == NULL) {
+        return 0;
+    }
+    uint64_t key = input_key(session);
+    uint64_t held = project_limits_held(session->host->projects, key);
+    return exempt != NULL && exempt->input_key == key ? held - exempt->input_memory : held;
 }
 
 struct session *session_limits_heaviest(struct session *session, uint64_t held) {
     struct session_host *host = session->host;
-    struct session *heaviest = session;
-    uint64_t leaving = 0;
-    bool is_alone = true;
-    LIST_EACH(struct session, other, &host->sessions, link) {
-        bool is_large = !other->closing && other->input_memory > SESSION_INPUT_SLACK;
-        leaving += other->closing ? other->input_memory : 0;
-        is_alone = is_alone && (other == session || !is_large);
-        if (is_large && host->projects != NULL &&
-            project_limits_held(host->projects, input_key(other)) >
-                project_limits_held(host->projects, input_key(heaviest))) {
-            heaviest = other;
+    uint64_t growth = held > host->input_bytes ? held - host->input_bytes : 0;
+    const struct session *exempt = NULL;
+    uint64_t total = 0, exempt_memory = 0;
+    LIST_EACH(const struct session, other, &host->sessions, link) {
+        uint64_t memory = reclaimable_input(other, session, growth);
+        total += memory;
+        if (memory > host->limits.max_input / 2 && memory > exempt_memory) {
+            exempt = other;
+            exempt_memory = memory;
         }
     }
-    return !is_alone && held > host->limits.max_input + leaving ? heaviest : NULL;
+    if (total - exempt_memory <= host->limits.max_input) {
+        return NULL;
+    }
+    struct session *heaviest = NULL;
+    uint64_t max_of_project = 0, max_memory = 0;
+    LIST_EACH(struct session, other, &host->sessions, link) {
+        uint64_t memory = reclaimable_input(other, session, growth);
+        if (memory == 0 || other == exempt) {
+            continue;
+        }
+        uint64_t of_project = project_input(other, exempt);
+        if (of_project > max_of_project || (of_project == max_of_project && memory >= max_memory)) {
+            heaviest = other;
+            max_of_project = of_project;
+            max_memory = memory;
+        }
+    }
+    return heaviest;
 }
 
 /* Also transfers the charge for the session's input to the new project. */
 static void set_project(struct session *session, uint64_t key) {
-    hold_input(session, -(int64_t)session->input_memory);
     session->project_key = key;
-    hold_input(session, (int64_t)session->input_memory);
+    session_limits_count_input(session, session->input_memory);
 }
 
 void session_limits_leave(struct session *session) {

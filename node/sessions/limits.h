@@ -40,7 +40,8 @@ void session_limits_subscribe(struct session *session, uint64_t key, int64_t byt
 
 /* Records how much memory the session's incomplete commands use now. */
 void session_limits_count_input(struct session *session, size_t memory);
-/* Chooses the session to close when all incomplete commands would use `held` bytes. It belongs to
- * the project that holds the most, and may be `session` itself. Returns NULL if enough memory is
- * free or about to be freed, or if this is the only large command, which a retry would not help. */
+/* Chooses the session to close if `session` grows until all input uses `held` bytes: the largest
+ * one of the project that holds the most, which may be `session` itself. Returns NULL if the limit
+ * is not exceeded. Buffers up to SESSION_INPUT_SLACK do not count, nor does one command larger than
+ * half of the limit, which could otherwise succeed only at the expense of all other commands. */
 struct session *session_limits_heaviest(struct session *session, uint64_t held);

@@ -32,6 +32,9 @@ struct project_limits {
     uint64_t seed;
     struct project_shares all;   /* the node's limits; 0 means unlimited */
     struct project_shares taken; /* the usage of all projects together */
+    /* The one operation in flight that is exempt from all.op_bytes; see is_oversized(). */
+    uint64_t exempt_key; /* 0 if there is none */
+    size_t exempt_bytes;
     struct entry *entries;
     size_t capacity; /* a power of two */
     size_t used;
@@ -81,7 +84,8 @@ static bool is_idle(const struct entry *entry, uint64_t now_ns) {
 }
 
 /* Drops the idle entries, and resizes the table so that it is at most half full. */
-static void rebuild_table(struct project_limits *limits, uint64_t now_ns) {
+__attribute__((cold, noinline)) static void rebuild_table(struct project_limits *limits,
+                                                          uint64_t now_ns) {
     struct entry *old = limits->entries;
     size_t old_capacity = limits->capacity;
     size_t kept = 0;
@@ -182,18 +186,44 @@ static bool has_room(const struct project_limits *limits, const struct entry *en
     return limits->taken.op_bytes + bytes + for_others <= limits->all.op_bytes;
 }
 
-bool project_limits_may_begin(const struct project_limits *limits, uint64_t key, uint64_t bytes) {
+/* Such an operation would fit only on a nearly idle node, and would then block other projects. One
+ * at a time therefore runs outside the limit. */
+static bool is_oversized(const struct project_limits *limits, uint64_t bytes) {
+    return bytes > limits->all.op_bytes / 2;
+}
+
+/* The fast path: no rule about bytes applies while at most half of them are in use. */
+static bool has_ample_room(const struct project_limits *limits, uint64_t bytes) {
+    return limits->taken.op_bytes + bytes <= limits->all.op_bytes / 2 || limits->all.op_bytes == 0;
+}
+
+__attribute__((noinline)) static bool may_begin_under_load(const struct project_limits *limits,
+                                                           uint64_t key, uint64_t bytes) {
     const struct entry *entry = find(limits, key);
     bool fits =
-        limits->all.op_bytes == 0 || limits->taken.ops == 0 || has_room(limits, entry, bytes);
+        has_ample_room(limits, bytes) ||
+        (is_oversized(limits, bytes) ? limits->exempt_key == 0 : has_room(limits, entry, bytes));
     return fits && has_share(limits->all.ops, limits->taken.ops, entry->ops) &&
            has_share(limits->all.op_bytes, limits->taken.op_bytes, entry->op_bytes);
+}
+
+bool project_limits_may_begin(const struct project_limits *limits, uint64_t key, uint64_t bytes) {
+    return (has_ample_room(limits, bytes) && limits->taken.ops <= limits->all.ops / 2) ||
+           may_begin_under_load(limits, key, bytes);
 }
 
 void project_limits_begin(struct project_limits *limits, uint64_t key, size_t bytes,
                           uint64_t now_us) {
     ASSERT(key != 0);
     struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);
+    /* Admission uses an upper bound, so an operation that was admitted as oversized may turn out
+     * smaller and still not fit. */
+    if (!has_ample_room(limits, bytes) && limits->exempt_key == 0 &&
+        (is_oversized(limits, bytes) || !has_room(limits, entry, bytes))) {
+        limits->exempt_key = key;
+        limits->exempt_bytes = bytes;
+        bytes = 0;
+    }
     entry->ops++;
     entry->op_bytes += bytes;
     limits->taken.ops++;
@@ -202,6 +232,10 @@ void project_limits_begin(struct project_limits *limits, uint64_t key, size_t by
 
 void project_limits_end(struct project_limits *limits, uint64_t key, size_t bytes) {
     struct entry *entry = find(limits, key);
+    if (key == limits->exempt_key && bytes == limits->exempt_bytes) {
+        limits->exempt_key = 0;
+        bytes = 0;
+    }
     ASSERT(entry->key == key && entry->ops > 0 && entry->op_bytes >= bytes);
     entry->ops--;
     entry->op_bytes -= bytes;

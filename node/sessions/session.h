@@ -75,6 +75,7 @@ struct session {
     bool input_ended;
     bool running;        /* session_resume() is running */
     uint64_t run_us;     /* when its latest call began */
+    uint64_t input_key;  /* the project that is charged for input_memory, or 0 */
     size_t input_memory; /* counted in host->input_bytes */
 
     /* Operations in flight. */

@@ -143,6 +143,21 @@ TEST(large_operations_leave_room) {
     project_limits_free(limits);
 }
 
+TEST(an_oversized_operation_neither_blocks_others_nor_starves) {
+    struct project_limits *limits = project_limits_new(0, 0, 7);
+    uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
+    project_limits_share(limits, &(struct project_shares){.ops = 100, .op_bytes = MIB});
+    project_limits_begin(limits, other, 100, 0);
+    for (size_t size = MIB - 200; size < 16 * MIB; size *= 2) {
+        assert_true(project_limits_may_begin(limits, greedy, size));
+        project_limits_begin(limits, greedy, size, 0);
+        assert_false(project_limits_may_begin(limits, greedy, size));
+        assert_true(project_limits_may_begin(limits, other, MIB / 2));
+        project_limits_end(limits, greedy, size);
+    }
+    project_limits_free(limits);
+}
+
 /* 100,000 projects at once take little, and what is over is forgotten. */
 TEST(memory_of_many_projects) {
     enum { PROJECTS = 100000 };
@@ -539,6 +554,43 @@ TEST(half_received_commands_make_room) {
     session_free(other);
     mem_free(part);
     end();
+}
+
+/* Like the session of an HTTP request, this one has a project before it has run any command. */
+static struct session *begin_upload(const char *project, unsigned size) {
+    char text[64];
+    struct session *session = dial();
+    session_access_set_project(&session->access, slice_of(project));
+    snprintf(text, sizeof text, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%u\r\nx", size);
+    (void)ask(session, text);
+    return session;
+}
+
+static void free_sessions(void) {
+    LIST_EACH_SAFE(struct session, session, &t.host.sessions, link) {
+        session_free(session);
+    }
+}
+
+TEST(uploads_of_any_size_leave_room_for_other_projects) {
+    const unsigned sizes[] = {15000, 70000, 200000, 450000, 1000000};
+    for (unsigned i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
+        begin(false, 0, 0);
+        t.host.limits.max_input = 700 * KIB;
+        const struct session *oldest = begin_upload("loud", sizes[i]);
+        for (unsigned n = 0; n < 100; n++) {
+            struct session *loud = begin_upload("loud", sizes[i]);
+            if (loud->closing) {
+                session_free(loud);
+            }
+        }
+        assert_int_equal(t.host.bounds.reached[BOUND_INPUT] > 0, sizes[i] > SESSION_INPUT_SLACK);
+        const struct session *first = begin_upload("quiet", 100000);
+        const struct session *second = begin_upload("quiet", 100000);
+        assert_false(first->closing || second->closing || oldest->closing);
+        free_sessions();
+        end();
+    }
 }
 
 TEST(administrators_are_not_counted) {
