@@ -17,6 +17,7 @@ void session_host_init(struct session_host *host, const struct session_limits *l
     list_init(&host->sessions);
     list_init(&host->backlogged);
     list_init(&host->reply_waiters);
+    list_init(&host->idle_write_windows);
     list_init(&host->watches);
 }
 

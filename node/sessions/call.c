@@ -14,6 +14,7 @@
 #include "node/sessions/auth/redaction.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/reply_memory.h"
+#include "node/sessions/write_window.h"
 #include "protocol/resp.h"
 
 /* A slot in a session's reply queue. It holds the reply of one operation, or the local replies that
@@ -28,8 +29,9 @@ struct reply_slot {
     int version;
     size_t deferred_size; /* of its discarded result */
     size_t op_bytes;
-    uint64_t project_key; /* the project charged in host->projects, or 0 */
-    size_t counted;       /* this slot's part of session->queued */
+    struct write_window *window; /* set for a write that returns values */
+    uint64_t project_key;        /* the project charged in host->projects, or 0 */
+    size_t counted;              /* this slot's part of session->queued */
     struct buffer local;
     struct result result;
     struct call_step *step;     /* processes the result; may be NULL */
@@ -441,6 +443,9 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
     struct session *session = slot->session;
     ASSERT(slot->is_op && !slot->done);
     slot->host->n_operations--;
+    if (slot->window != NULL) {
+        write_window_leave(slot->host, slot->window, result->data.size);
+    }
     if (slot->project_key != 0) {
         project_limits_end(slot->host->projects, slot->project_key, slot->op_bytes);
     }
@@ -514,7 +519,7 @@ static void slot_defer(struct reply_slot *slot, size_t size) {
     session_notify(session);
 }
 
-static void slot_refuse_deferred(struct reply_slot *slot) {
+static void slot_refuse_busy(struct reply_slot *slot) {
     struct result result = {0};
     result_set_error(&result, ERROR_BUSY,
                      "this project's unsent replies use its fair share of this node's memory "
@@ -541,7 +546,7 @@ static void session_op_done(struct op *op, struct result *result) {
     } else if (op->command.size > 0) {
         slot_defer(slot, result->data.size);
     } else {
-        slot_refuse_deferred(slot); /* The state machine has kept the command of a late read. */
+        slot_refuse_busy(slot); /* The state machine has kept the command of a late read. */
     }
 }
 
@@ -566,7 +571,7 @@ static void session_rerun(struct session *session) {
     ASSERT(slot->is_deferred);
     enum reservation reservation = reply_memory_reserve(session, slot->deferred_size);
     if (reservation == RESERVATION_EXPIRED) {
-        slot_refuse_deferred(slot);
+        slot_refuse_busy(slot);
     } else if (reservation == RESERVATION_GRANTED) {
         const struct op before = slot->op;
         slot->op = (struct op){.command = before.command,
@@ -583,6 +588,42 @@ static void session_rerun(struct session *session) {
     }
 }
 
+/* ---- writes that return values ---- */
+
+static bool returns_values(const struct submission *submission) {
+    if (!submission->is_exec && submission->command->kind != COMMAND_ATOMIC) {
+        return command_answers_value(submission->command);
+    }
+    /* The arguments that do not decode are watched keys and their versions. */
+    for (unsigned i = 0; i < submission->n_args; i++) {
+        struct command nested;
+        if (command_decode(submission->args[i], &nested, NULL) == ERROR_NONE &&
+            (!command_is_write(nested.kind) || command_answers_value(&nested))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool session_may_resume_write(const struct session *session) {
+    return session->waiting_write != NULL && list_empty(&session->reply_memory.waiting);
+}
+
+static void session_resume_write(struct session *session) {
+    struct reply_slot *slot = session->waiting_write;
+    enum reservation reservation = reply_memory_admit_write(session, &slot->window);
+    if (reservation == RESERVATION_WAITING) {
+        return;
+    }
+    session->waiting_write = NULL;
+    session->blocked = false;
+    if (reservation == RESERVATION_GRANTED) {
+        slot_route(slot);
+    } else {
+        slot_refuse_busy(slot);
+    }
+}
+
 /* ---- submitting ---- */
 
 /* Handlers leave the project and token empty. */
@@ -593,8 +634,8 @@ struct command call_complete(const struct session *session, const struct command
     return complete;
 }
 
-/* Charges the slot's operation to its session and project, and submits it. */
-static void slot_submit(struct reply_slot *slot) {
+/* Charges the slot's operation to its session and project. */
+static void slot_charge(struct reply_slot *slot) {
     struct session *session = slot->session;
     struct session_host *host = session->host;
     slot->op_bytes = slot->op.command.size;
@@ -606,7 +647,6 @@ static void slot_submit(struct reply_slot *slot) {
     session->scripts += is_script(&slot->op);
     session->op_bytes += slot->op_bytes;
     host->n_operations++;
-    slot_route(slot);
 }
 
 void call_submit_as(struct call *call, struct submission *submission) {
@@ -636,7 +676,14 @@ void call_submit_as(struct call *call, struct submission *submission) {
     slot->op.data = slot;
     ASSERT(!slot->op.is_write || session->reads == 0);
 
-    slot_submit(slot);
+    slot_charge(slot);
+    if (slot->op.is_write && session->host->limits.max_replies > 0 && returns_values(submission) &&
+        reply_memory_admit_write(session, &slot->window) != RESERVATION_GRANTED) {
+        session->waiting_write = slot;
+        session->blocked = true; /* later commands must not overtake it */
+        return;
+    }
+    slot_route(slot);
 }
 
 void call_step_prepare(struct call_step *step, const struct session *session,
@@ -666,7 +713,8 @@ static void slot_send_step(struct reply_slot *slot) {
                            .data = slot};
     step->command = (struct buffer){0};
     session->blocked = session->blocked || step->blocks;
-    slot_submit(slot);
+    slot_charge(slot);
+    slot_route(slot);
 }
 
 void call_submit_step(struct call *call, struct call_step *step) {
@@ -802,7 +850,8 @@ void call_end(struct session *session) {
 }
 
 bool session_has_to_send_again(const struct session *session) {
-    return session->again != NULL || session_may_rerun(session);
+    return session->again != NULL || session_may_rerun(session) ||
+           session_may_resume_write(session);
 }
 
 void session_send_again(struct session *session) {
@@ -812,6 +861,8 @@ void session_send_again(struct session *session) {
         slot_send_step(slot);
     } else if (session_may_rerun(session)) {
         session_rerun(session);
+    } else if (session_may_resume_write(session)) {
+        session_resume_write(session);
     }
 }
 
@@ -822,8 +873,8 @@ void session_abandon_operations(struct session *session) {
             slot_free(slot);
         } else {
             slot->session = NULL;
-            if (slot->is_deferred && slot != session->rerun) {
-                slot_refuse_deferred(slot);
+            if (slot == session->waiting_write || (slot->is_deferred && slot != session->rerun)) {
+                slot_refuse_busy(slot);
             }
         }
     }

@@ -114,7 +114,8 @@ void session_end_push(struct session *session);
 void call_end(struct session *session);
 /* Accounts for the size of a reply without counting a request in the metrics. */
 void session_count_reply(struct session *session);
-/* Submits the next operation of a step (see call_step.again), or the next deferred read. */
+/* Submits the next operation of a step (see call_step.again), a deferred read or a waiting write.
+ */
 void session_send_again(struct session *session);
 /* Returns whether session_send_again() has work. */
 bool session_has_to_send_again(const struct session *session);

@@ -7,6 +7,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/hash_table.h"
 #include "base/limits.h"
 #include "base/list.h"
 #include "node/feed/channel_index.h"
@@ -266,6 +267,8 @@ struct session_host {
     struct list_node backlogged;
     struct list_node reply_waiters;
     uint64_t grant_at_ms;
+    struct hash_table write_windows; /* see write_window.h */
+    struct list_node idle_write_windows;
     struct bounds bounds;
     struct project_limits *projects; /* NULL if projects have no limits */
     struct session_stats stats;

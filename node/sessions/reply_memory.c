@@ -2,8 +2,13 @@
 
 #include "base/fair_share.h"
 #include "node/sessions/project_limits.h"
+#include "node/sessions/write_window.h"
 
-enum { CHECK_DEADLINES_MS = 100 };
+enum {
+    CHECK_DEADLINES_MS = 100,
+    /* For this long after a timeout, the rest of the pipeline fails without waiting again. */
+    FAIL_FAST_MS = 1000
+};
 
 static uint64_t key_of(const struct session *session) {
     if (session->project_key != 0) {
@@ -65,7 +70,8 @@ static void update_charge(struct session *session) {
 
 static void evict_excess(struct session_host *host, uint64_t key) {
     static const char reason[] = "closed: its project has too many unsent replies";
-    uint64_t limit = host->limits.max_replies + LIMIT_ANSWER_SIZE;
+    uint64_t limit = host->limits.max_replies / 2 + LIMIT_ANSWER_SIZE;
+    limit = limit > host->limits.max_replies ? limit : host->limits.max_replies;
     struct list_node *at = host->backlogged.next;
     while (project_limits_replies(host->projects, key) > limit) {
         ASSERT(at != &host->backlogged);
@@ -81,16 +87,21 @@ static void evict_excess(struct session_host *host, uint64_t key) {
     }
 }
 
+/* Not inlined, so that the common case of small replies needs no stack frame. */
+__attribute__((noinline)) static void count_backlog(struct session *session, bool has_grown) {
+    update_charge(session);
+    if (has_grown && session->reply_memory.charged > 0) {
+        evict_excess(session->host, session->reply_memory.key);
+    }
+}
+
 void session_count_replies(struct session *session) {
     size_t before = session->reply_bytes;
     size_t bytes = session->unsent + session->queued;
     session->host->reply_bytes += bytes - before;
     session->reply_bytes = bytes;
     if (bytes > REPLY_SLACK || session->reply_memory.charged > 0) {
-        update_charge(session);
-        if (bytes > before && session->reply_memory.charged > 0) {
-            evict_excess(session->host, session->reply_memory.key);
-        }
+        count_backlog(session, bytes > before);
     }
 }
 
@@ -126,6 +137,92 @@ size_t reply_memory_release(struct session *session) {
     return size;
 }
 
+static bool has_room_for_write(const struct session *session) {
+    const struct session_host *host = session->host;
+    return project_limits_replies(host->projects, key_of(session)) <= host->limits.max_replies / 2;
+}
+
+static bool try_enter_window(struct session *session, struct write_window *window,
+                             uint64_t now_ms) {
+    bool may_enter = window->n_in_flight == 0
+                         ? has_room_for_write(session)
+                         : window->n_in_flight < window->size && is_within_share(session);
+    if (may_enter) {
+        write_window_enter(window, now_ms);
+        session->reply_memory.until_ms = 0;
+    }
+    return may_enter;
+}
+
+enum reservation reply_memory_admit_write(struct session *session, struct write_window **window) {
+    struct session_host *host = session->host;
+    struct reply_memory *memory = &session->reply_memory;
+    uint64_t now_ms = session->run_us / 1000;
+    ASSERT(list_empty(&memory->waiting));
+    if (memory->window != NULL) {
+        *window = memory->window;
+        memory->window = NULL;
+        return RESERVATION_GRANTED;
+    }
+    uint64_t key = session->project_key != 0
+                       ? session->project_key
+                       : project_limits_key(host->projects, session_project(session));
+    struct write_window *found = write_window_get(host, key, now_ms);
+    if (found->n_waiting == 0 && try_enter_window(session, found, now_ms)) {
+        *window = found;
+        return RESERVATION_GRANTED;
+    }
+    if (memory->until_ms != 0 && now_ms < memory->until_ms + FAIL_FAST_MS) {
+        write_window_release(host, found);
+        return RESERVATION_EXPIRED;
+    }
+    found->n_waiting++;
+    memory->window = found;
+    memory->is_wait_reported = false;
+    memory->until_ms = now_ms + REPLY_WAIT_MS;
+    list_push(&host->reply_waiters, &memory->waiting);
+    return RESERVATION_WAITING;
+}
+
+static void cancel_write_wait(struct session *session) {
+    struct reply_memory *memory = &session->reply_memory;
+    memory->window->n_waiting--;
+    write_window_release(session->host, memory->window);
+    memory->window = NULL;
+}
+
+/* These two return true if the wait is over, with a grant or a timeout. */
+static bool poll_write(struct session *session, uint64_t now_ms) {
+    struct reply_memory *memory = &session->reply_memory;
+    if (try_enter_window(session, memory->window, now_ms)) {
+        memory->window->n_waiting--;
+        return true;
+    }
+    /* Waiting for the window to grow is routine, so only a lack of memory is reported. */
+    if (!memory->is_wait_reported && !has_room_for_write(session)) {
+        memory->is_wait_reported = true;
+        session_limits_reached(session->host, BOUND_OUTPUT, session->peer, session_project(session),
+                               NULL);
+    }
+    if (now_ms < memory->until_ms) {
+        return false;
+    }
+    memory->until_ms = now_ms;
+    cancel_write_wait(session);
+    return true;
+}
+
+static bool poll_read(struct session *session, uint64_t now_ms) {
+    struct reply_memory *memory = &session->reply_memory;
+    if (!is_within_share(session)) {
+        return now_ms >= memory->until_ms;
+    }
+    memory->reserved = memory->wanted;
+    memory->until_ms = 0;
+    update_charge(session);
+    return true;
+}
+
 void reply_memory_grant(struct session_host *host) {
     if (list_empty(&host->reply_waiters)) {
         return;
@@ -137,15 +234,10 @@ void reply_memory_grant(struct session_host *host) {
     host->grant_at_ms = now_ms + CHECK_DEADLINES_MS;
     LIST_EACH_SAFE(struct session, session, &host->reply_waiters, reply_memory.waiting) {
         struct reply_memory *memory = &session->reply_memory;
-        if (is_within_share(session)) {
-            memory->reserved = memory->wanted;
-            memory->until_ms = 0;
-            update_charge(session);
-        } else if (now_ms < memory->until_ms) {
-            continue;
+        if (memory->window != NULL ? poll_write(session, now_ms) : poll_read(session, now_ms)) {
+            list_remove(&memory->waiting);
+            session_notify(session);
         }
-        list_remove(&memory->waiting);
-        session_notify(session);
     }
 }
 
@@ -157,6 +249,13 @@ void reply_memory_init(struct session *session) {
 void reply_memory_free(struct session *session) {
     ASSERT(session->host->reply_bytes >= session->reply_bytes);
     session->host->reply_bytes -= session->reply_bytes;
-    list_remove(&session->reply_memory.waiting);
+    struct reply_memory *memory = &session->reply_memory;
+    if (memory->window != NULL && list_empty(&memory->waiting)) {
+        write_window_leave(session->host, memory->window, 0);
+    } else if (memory->window != NULL) {
+        cancel_write_wait(session);
+    }
+    write_windows_trim(session->host);
+    list_remove(&memory->waiting);
     set_charge(session, 0);
 }

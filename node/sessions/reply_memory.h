@@ -7,8 +7,10 @@
  * - Its backlogged sessions start no commands.
  * - The large result of a read is discarded, because its size was not known in advance. The read
  *   runs again once memory has been reserved for it (see call.c).
- * - The result of a write has to be kept. If such replies exceed anything that reads can cause, the
- *   project's connections are closed, starting with the one that has been backlogged longest.
+ * - Writes that return values run one at a time (see write_window.h). They wait once the project
+ *   holds half of max_replies, which stalled reads alone do not normally reach.
+ * - Pushes and the results of writes have to be kept. If they exceed anything that reads can cause,
+ *   the project's connections are closed, starting with the one that has been backlogged longest.
  *
  * Threads: the loop thread. */
 #pragma once
@@ -27,6 +29,9 @@ enum reservation { RESERVATION_GRANTED, RESERVATION_WAITING, RESERVATION_EXPIRED
 
 /* After RESERVATION_WAITING, the session is woken when it should call this again. */
 enum reservation reply_memory_reserve(struct session *session, size_t size);
+/* The same for a write that returns values. RESERVATION_GRANTED sets *window, which the caller
+ * passes to write_window_leave() when the write has ended. */
+enum reservation reply_memory_admit_write(struct session *session, struct write_window **window);
 /* Ends the reservation, if there is one, and returns its size. */
 size_t reply_memory_release(struct session *session);
 /* Serves the waiting sessions in their order of arrival. Call it once per loop iteration. */

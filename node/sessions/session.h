@@ -19,7 +19,9 @@ struct reply_memory {
     size_t converted; /* what the HTTP thread holds for a client that is not reading */
     bool is_evicted;
 
-    struct list_node waiting; /* in host->reply_waiters, or unlinked */
+    struct list_node waiting;    /* in host->reply_waiters, or unlinked */
+    struct write_window *window; /* that the session waits for, or has just been admitted to */
+    bool is_wait_reported;
     size_t wanted;
     size_t reserved;
     uint64_t until_ms; /* when the wait fails; 0 before it begins */
@@ -101,6 +103,7 @@ struct session {
     struct buffer *push; /* where a push is being written, else NULL */
     size_t push_start;
     struct reply_memory reply_memory;
+    struct reply_slot *waiting_write; /* see reply_memory_admit_write() */
 };
 
 /* Resets everything that a client can change, except its subscriptions. */

@@ -109,11 +109,11 @@ class Tenants(ClusterTest):
             "the limit on replies",
         )
 
-    def stall_writes(self, protocol, closed):
+    def stall_scripts(self, protocol, closed):
         before = self.figure("limit_reached_output")
         while self.figure("limit_reached_output") < before + closed:
             self.assertLess(len(self.sockets), 40)
-            self.send(protocol, "GETEX", "large", b"PERSIST")
+            self.send(protocol, "EVAL", "return(redis.call('get','large'))", b"0")
             self.await_reply()
 
     def await_reply(self):
@@ -155,11 +155,20 @@ class ReplyMemoryTest(Tenants):
                 self.assertEqual(client.pipeline([("SET", "k", 1), ("GET", "k")]), ["OK", b"1"])
         self.await_release()
 
+    def test_a_burst_of_writes_with_large_results(self):
+        self.start()
+        self.store_large()
+        for protocol in ("rest", "resp"):
+            self.stall(protocol, "GETEX", 43, value=b"PERSIST")
+            self.check_quiet()
+            self.assertLess(self.figure("reply_bytes"), 49 * MIB)
+            self.await_release()
+
     @sanitizer
-    def test_unread_results_of_writes_close_connections(self):
+    def test_unread_results_of_scripts_close_connections(self):
         self.start(max_memory=0, max_memory_inflight="1MiB")
         self.store_large()
-        self.stall_writes("rest", closed=2)
+        self.stall_scripts("rest", closed=2)
         self.check_quiet()
         wait_for(lambda: self.figure("reply_bytes") <= 65 * MIB, "the connections to be closed")
         self.await_release()
@@ -190,6 +199,21 @@ class ReplyMemoryTest(Tenants):
 
 
 class BurstTest(Tenants):
+    def test_an_oversized_request_leaves_room(self):
+        self.start(2, max_memory_inflight="1MiB", request_timeout_ms="60s")
+        loud = self.enterContext(self.node.client(credentials=self.loud))
+        quiet = self.enterContext(self.node.client(credentials=self.quiet))
+        follower = self.cluster.others(self.node)[0]
+        follower.pause()  # Writes stay in flight without a quorum.
+        try:
+            loud.send("SET", "k", LARGE[: 2 * MIB])
+            wait_for(lambda: self.figure("inflight_bytes") > MIB, "the large write to start")
+            quiet.send("SET", "k", "v")
+            wait_for(lambda: self.figure("operations_under_way") == 2, "the small write to start")
+        finally:
+            follower.resume()
+        self.assertEqual((loud.read(), quiet.read()), ("OK", "OK"))
+
     @asan
     def test_watches_that_start_together_leave_room(self):
         self.start(2, max_memory_inflight="1MiB")
@@ -307,9 +331,18 @@ class EachLimitTest(Tenants):
 
     @big
     def test_replies_of_writes(self):
+        self.start(3)
+        self.store_large()
+        self.exhaust(
+            lambda protocol: self.stall(protocol, "GETEX", 43, value=b"PERSIST", times=4),
+            ["resp", "rest"],
+        )
+
+    @big
+    def test_replies_of_scripts(self):
         self.start(3, max_memory="512MiB")
         self.store_large()
-        self.exhaust(lambda protocol: self.stall_writes(protocol, closed=8), ["resp", "rest"])
+        self.exhaust(lambda protocol: self.stall_scripts(protocol, closed=8), ["resp", "rest"])
 
     @big
     def test_incomplete_requests(self):

@@ -381,6 +381,8 @@ enum tunnel_state tunnel_receive(struct tunnel *tunnel, struct buffer *replies) 
     output_append(&output, &tunnel->replies);
     enum tunnel_state state = tunnel->shared_state;
     pthread_mutex_unlock(&tunnel->bridge->mutex);
+    /* Otherwise the CR LF after a large value would double the buffer. */
+    buffer_reserve(replies, output_size(&output));
     while (output_peek(&output, &next, 1) == 1) {
         buffer_append_slice(replies, next);
         tunnel->received += next.size;

@@ -732,6 +732,69 @@ TEST(large_reads_wait_for_their_projects_share) {
     end();
 }
 
+TEST(writes_that_return_values_wait_for_memory) {
+    const char *const writes[] = {"GETDEL k\r\n", "SET k v GET\r\n",
+                                  "MULTI\r\nDEL a\r\nGET k\r\nEXEC\r\n",
+                                  "ONCE 0123456789abcdef0123456789abcdef 1 GETEX k PERSIST\r\n"};
+    for (unsigned i = 0; i < sizeof writes / sizeof writes[0]; i++) {
+        begin(false, 0, 0);
+        t.host.limits.max_replies = REPLY_SLACK;
+        struct session *stalled = dial(), *first = dial(), *second = dial();
+        (void)ask(stalled, "GETDEL k\r\n");
+        (void)ask(first, writes[i]);
+        (void)ask(first, "DEL later\r\n");
+        complete_large(0);
+        run_turns(first);
+        assert_int_equal(t.n_ops, 1);
+        (void)ask(dial(), "MULTI\r\nSET k v\r\nEXEC\r\nAUTH other x\r\n");
+        (void)ask(dial(), "AUTH other x\r\nGETDEL k\r\n");
+        assert_int_equal(t.n_ops, 3);
+        t.now_ms += REPLY_WAIT_MS;
+        run_turns(first);
+        assert_non_null(strstr(ask(first, ""), "-BUSY this project's unsent replies"));
+        assert_int_equal(t.n_ops, 4);
+        complete_all();
+
+        /* The first one passes its turn on by disconnecting, and the last one is still waiting. */
+        t.now_ms += REPLY_WAIT_MS;
+        (void)ask(first, writes[i]);
+        (void)ask(second, writes[i]);
+        session_free(stalled);
+        run_turns(second);
+        assert_int_equal(t.n_ops, 0);
+        session_free(first);
+        run_turns(second);
+        assert_int_equal(t.n_ops, 1);
+        (void)ask(dial(), writes[i]);
+        free_sessions();
+        end();
+        assert_int_equal(t.host.write_windows.count, 0);
+    }
+}
+
+TEST(small_results_widen_the_write_window_for_a_while) {
+    begin(false, 0, 0);
+    t.host.limits.max_replies = 4 * MIB;
+    struct session *session = dial();
+    struct buffer pipeline = {0};
+    for (unsigned i = 0; i < 1 + 4 + 16; i++) {
+        buffer_put_text(&pipeline, "GETDEL k\r\n");
+    }
+    buffer_put_u8(&pipeline, 0);
+    for (unsigned burst = 0; burst < 2; burst++) {
+        (void)ask(session, (const char *)pipeline.data);
+        for (unsigned size = 1; size <= 16; size *= 4) {
+            assert_int_equal(t.n_ops, size);
+            complete_all();
+            run_turns(session);
+        }
+        t.now_ms += 60000;
+    }
+    buffer_free(&pipeline);
+    session_free(session);
+    end();
+}
+
 #define PRESSED                                                                                    \
     "-BUSY this node uses 900 MiB of memory, close to its limit of 1024 MiB (max_memory); try "    \
     "again later\r\n"
