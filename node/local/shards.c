@@ -260,6 +260,9 @@ static void open_shard(struct shards *shards, unsigned i) {
                                   .catch_up_log = config->catch_up_log,
                                   .quarantine_size = config->quarantine_size,
                                   .tick_ms = (unsigned)config->heartbeat_ms};
+    shard.max_result_bytes = config->max_memory_inflight > LIMIT_ANSWER_SIZE
+                                 ? config->max_memory_inflight
+                                 : LIMIT_ANSWER_SIZE;
     shard.feed_bytes = (size_t)config->feed_history;
     struct machine_state state = workers_initial_state(shards->workers, i);
     shard_init(&shards->replicas[i], &shard, state);

@@ -139,6 +139,7 @@ static struct job *new_apply(struct shard *shard, unsigned capacity) {
     job->entries = mem_alloc(capacity * sizeof *job->entries);
     job->self = (uint32_t)shard->options.self;
     job->boot = shard->options.boot;
+    job->max_result_bytes = shard->options.max_result_bytes;
     job->events.limit_bytes = shard->options.feed_bytes;
     job->events.after = shard->settled;
     job->settled = shard->settled;

@@ -118,6 +118,8 @@ void memory_monitor_update(struct memory_monitor *monitor, uint64_t now_ms) {
     measure(monitor);
     if (monitor->ceiling.level != MEMORY_ENOUGH) {
         trim(monitor, now_ms);
+    } else if (monitor->ceiling.max > 0 && monitor->ceiling.resident > monitor->ceiling.max / 2) {
+        mem_trim(true); /* cached free blocks must not be the cause of a refusal */
     }
     if (before != MEMORY_ENOUGH && monitor->ceiling.level == MEMORY_ENOUGH) {
         say_info("memory pressure ended", "resident_bytes=%" PRIu64 " max_memory=%" PRIu64,

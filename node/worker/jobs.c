@@ -66,6 +66,31 @@ static uint64_t term_of(const struct job *job, uint64_t index) {
     return job->entries[index - job->entries[0].index].term;
 }
 
+/* A few kilobytes of GETEX can return gigabytes before the event loop sees the first result. The
+ * gateway's write window prevents that, unless the results suddenly become much larger. The excess
+ * is then discarded, which does not affect the replicated state. */
+static void limit_result(const struct job *job, struct job_result *last) {
+    enum { SMALL_RESULT_BYTES = 4096 };
+    last->running_bytes = 0;
+    if (last->result.data.size <= SMALL_RESULT_BYTES || job->max_result_bytes == 0) {
+        return;
+    }
+    uint64_t before = 0;
+    for (unsigned i = job->n_results - 1; i > 0 && before == 0; i--) {
+        const struct job_result *other = &job->results[i - 1];
+        if (other->running_bytes > 0 && other->origin.node == last->origin.node &&
+            slice_equal(other->project, last->project)) {
+            before = other->running_bytes;
+        }
+    }
+    last->running_bytes = before + last->result.data.size;
+    if (before > job->max_result_bytes) {
+        result_set_error(&last->result, ERROR_UNCERTAIN,
+                         "the command ran, but its result was discarded because this project's "
+                         "concurrent writes returned too much data (max_memory_inflight)");
+    }
+}
+
 static void keep_result(void *data, uint64_t index, struct command_origin origin,
                         struct result *result) {
     struct job *job = data;
@@ -90,6 +115,7 @@ static void keep_result(void *data, uint64_t index, struct command_origin origin
     kept->is_kept = is_kept;
     kept->result = *result;
     memset(&result->data, 0, sizeof result->data);
+    limit_result(job, kept);
 }
 
 static void note_projects(struct job *job, struct command_batch *batch) {

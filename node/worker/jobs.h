@@ -48,11 +48,12 @@ struct job_result {
     uint64_t term;
     struct command_origin origin;
     struct result result;
-    struct slice project; /* in the payload of the entry */
-    uint64_t work_us;     /* see struct work_meter */
-    bool copies;          /* see TRAIT_COPIES */
-    bool is_awaited;      /* this node replies, as the gateway or as the leader */
-    bool is_kept;         /* see job.voters */
+    struct slice project;   /* in the payload of the entry */
+    uint64_t work_us;       /* see struct work_meter */
+    uint64_t running_bytes; /* see limit_result(); 0 for a small result */
+    bool copies;            /* see TRAIT_COPIES */
+    bool is_awaited;        /* this node replies, as the gateway or as the leader */
+    bool is_kept;           /* see job.voters */
 };
 
 /* The node IDs of a shard's voters, up to LIMIT_VOTERS. */
@@ -99,10 +100,11 @@ struct job {
     /* JOB_APPLY in; JOB_MAKE_CHILD has one entry: */
     struct job_entry *entries;
     unsigned n_entries;
-    uint32_t self;        /* this node's ID; results of its own commands are returned */
-    uint64_t boot;        /* restricts those results to the current boot */
-    uint64_t answer_term; /* also return other nodes' results from this term, unless 0 */
-    uint64_t settled;     /* entries up to this index are replays and return no results */
+    uint32_t self;             /* this node's ID; results of its own commands are returned */
+    uint64_t boot;             /* restricts those results to the current boot */
+    uint64_t answer_term;      /* also return other nodes' results from this term, unless 0 */
+    uint64_t settled;          /* entries up to this index are replays and return no results */
+    uint64_t max_result_bytes; /* per project and gateway; 0 means unlimited */
     /* Results are retained for gateways not in this set; see outcomes.h. */
     struct job_voters voters;
     bool is_unplaced;     /* every node has a replica, so few outcomes are needed */

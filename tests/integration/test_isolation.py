@@ -339,6 +339,19 @@ class EachLimitTest(Tenants):
         )
 
     @big
+    def test_replies_of_writes_that_suddenly_grow(self):
+        """This checks only memory: the shard still has to apply the whole burst."""
+        self.start(3, max_memory="1GiB", max_memory_inflight="64MiB", request_timeout_ms="60s")
+        self.store_large()
+
+        def action(protocol):
+            with self.node.client(credentials=self.loud) as client:
+                client.pipeline([("GETDEL", "missing")] * 1000)  # This widens the write window.
+            self.stall(protocol, "GETEX", 2, value=b"PERSIST", times=60)
+
+        self.exhaust(action, ["resp"])
+
+    @big
     def test_replies_of_scripts(self):
         self.start(3, max_memory="512MiB")
         self.store_large()
