@@ -546,6 +546,24 @@ static void read_again(struct route *route, struct op *op) {
     }
 }
 
+/* Moves a project's confirmed reads after those of other projects, so that a queue of large reads
+ * does not make everyone else's time out. The order within each project stays the same. */
+static void yield_to_other_projects(struct route *route, struct slice project) {
+    uint64_t confirmed = group_reads_confirmed(route->shard->group);
+    struct list_node others;
+    list_init(&others);
+    LIST_EACH_SAFE(struct op, op, &route->reading, link) {
+        if (op->round > confirmed) {
+            break;
+        }
+        if (!slice_equal(command_project(buffer_slice(&op->command)), project)) {
+            list_move(&others, &op->link);
+        }
+    }
+    list_take(&others, &route->reading);
+    list_take(&route->reading, &others);
+}
+
 static void reads_done(struct job *job) {
     struct route *route = job->data;
     struct router *router = route->router;
@@ -556,6 +574,10 @@ static void reads_done(struct job *job) {
         if (job->reads[i].data != NULL) {
             read_again(route, job->reads[i].data);
         }
+    }
+    if (job->n_done > 0 && job->n_done < job->n_reads && !job->behind) {
+        /* The last result exhausted the job's budget. */
+        yield_to_other_projects(route, command_project(job->reads[job->n_done - 1].command));
     }
     for (unsigned i = 0; i < job->n_done; i++) {
         struct op *op = job->reads[i].data;

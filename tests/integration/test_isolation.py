@@ -199,6 +199,26 @@ class ReplyMemoryTest(Tenants):
 
 
 class BurstTest(Tenants):
+    def test_a_small_read_overtakes_large_ones(self):
+        self.start(2, request_timeout_ms="60s", election_ms=4000)
+        self.store_large()
+        loud = [self.enterContext(self.node.client(credentials=self.loud)) for _ in range(40)]
+        quiet = self.enterContext(self.node.client())
+        quiet.call("PROJECT", "USE", "quiet")
+        follower = self.cluster.others(self.node)[0]
+        follower.pause()  # Reads queue up without a quorum.
+        try:
+            for client in loud:
+                client.send("GET", "large")
+            wait_for(lambda: self.figure("operations_under_way") == 40, "the large reads")
+            # DEL waits for GET, so INFO shows how many large results preceded that read.
+            quiet.send_raw(b"GET k\r\nDEL k\r\nINFO\r\n")
+            wait_for(lambda: self.figure("operations_under_way") == 41, "the small read")
+        finally:
+            follower.resume()
+        self.assertEqual((quiet.read(), quiet.read()), (None, 0))
+        self.assertLess(int(re.search(rb"limit_reached_output:(\d+)", quiet.read())[1]), 30)
+
     def test_an_oversized_request_leaves_room(self):
         self.start(2, max_memory_inflight="1MiB", request_timeout_ms="60s")
         loud = self.enterContext(self.node.client(credentials=self.loud))
