@@ -1,4 +1,4 @@
-# One node for an application's own Compose file: copy the service and the volume. See docs/containers.md.
+# One node for an application's own Compose file: copy the service and the volumes. See docs/containers.md.
 # Other services connect to kv:7101 or http://kv:7301.
 services:
   kv:
@@ -21,8 +21,9 @@ services:
       INVOKE_KV_USER: admin
       INVOKE_KV_SECRET_FILE: /etc/invoke-kv/secrets/admin
     ports: ["127.0.0.1:7101:7101", "127.0.0.1:7301:7301"]
-    volumes: ["kv:/var/lib/invoke-kv"]
+    # Backups and restores use /var/tmp as working space.
+    volumes: ["kv:/var/lib/invoke-kv", "kv-backups:/var/backups/invoke-kv", /var/tmp]
     tmpfs: [/etc/invoke-kv/secrets]
     healthcheck: {test: [CMD, invoke-kv-ready], interval: 5s, timeout: 5s, start_period: 15m}
 
-volumes: {kv: {}}
+volumes: {kv: {}, kv-backups: {}}

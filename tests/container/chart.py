@@ -5,7 +5,7 @@ import shutil
 import subprocess
 from unittest import SkipTest
 
-from runtime import HOST, ROOT, attempt, run
+from runtime import HOST, ROOT, attempt, released_file, run
 
 CHART = ROOT / "packaging/helm/invoke-kv"
 MANIFEST = ROOT / "packaging/container/kubernetes.yaml"
@@ -97,6 +97,8 @@ def admission(engine):
     run(*kubectl, "create", "namespace", "kv")
     run(*kubectl, "label", "namespace", "kv", "pod-security.kubernetes.io/enforce=restricted")
     run(*kubectl, "create", "serviceaccount", "default")
+    # Most fields of a StatefulSet are immutable, so the file must also apply over its predecessor.
+    run(*kubectl, "apply", "--filename=-", input=released_file("kubernetes.yaml"))
     run(*kubectl, "apply", "--validate=strict", "--filename", MANIFEST)
     features = "tls.secretName=tls,backup.claimName=backups,zones.fromPodLabel=true"
     run(*helm, "--set", features + ",storage.className=fast,image.pullSecrets[0].name=registry")
@@ -129,3 +131,5 @@ def admission(engine):
     ):
         run(*helm, "--set", value)
         assert run(*kubectl, "get", "sts/store", "--output=jsonpath={.spec.replicas}") == replicas
+    assert "one node at a time" in attempt(*helm, "--set=nodes=3,pods=3").stderr
+    run(*helm, "--set=nodes=4,pods=4")

@@ -8,9 +8,10 @@ import textwrap
 from unittest import SkipTest
 
 from checks import ADMIN, check_http, create_project, read, start_staggered, wait_healthy, write
-from runtime import ROOT, Container, Spec, attempt, output_of, say
+from runtime import ROOT, Container, Spec, attempt, output_of, released_file, released_server, run, say
 
 FILES = ROOT / "packaging/container"
+DATA, BACKUPS = "/var/lib/invoke-kv", "/var/backups/invoke-kv"
 
 
 def resolve(file, **variables):
@@ -24,14 +25,18 @@ def resolve(file, **variables):
 class Project:
     def __init__(self, engine, file, **variables):
         self.engine = engine
-        self.model = json.loads(output_of(resolve(file, **variables)))
-        self.services = self.model["services"]
+        self.volumes = {}  # name -> directory
+        self.load(file, **variables)
         self.containers = [engine.create(name, name) for name in self.services]
         for container in self.containers:
             self.recreate(container)
             for port in self.services[container.name]["ports"]:
                 target = port["target"]
                 engine.publish(self.published(container, target), (container.address, target))
+
+    def load(self, file, **variables):
+        self.model = json.loads(output_of(resolve(file, **variables)))
+        self.services = self.model["services"]
 
     def published(self, container, target):
         (port,) = (p for p in self.services[container.name]["ports"] if p["target"] == target)
@@ -42,17 +47,23 @@ class Project:
         status = os.stat(f"{self.engine.image.root}{target}")
         return self.engine.new_directory(status.st_uid, status.st_gid, status.st_mode)
 
-    def recreate(self, container):
-        """Stops the container, and gives it new volumes."""
+    def recreate(self, container, lose_data=False):
+        """Stops the container, and configures it from the loaded file."""
         service = self.services[container.name]
-        mounts = [(self.new_volume(v["target"]), v["target"], False) for v in service["volumes"]]
+        mounts = []
+        for volume in service["volumes"]:
+            target = volume["target"]
+            name = volume.get("source", container.name + target)
+            if name not in self.volumes or (lose_data and target == DATA):
+                self.volumes[name] = self.new_volume(target)
+            mounts.append((self.volumes[name], target, False))
         for secret in service.get("secrets", []):
             name = secret["source"]
             mounts.append((self.model["secrets"][name]["file"], f"/run/secrets/{name}", True))
         container.stop()
         container.spec = Spec(
             dict(service["environment"]), service.get("user", ""), service.get("entrypoint"),
-            mounts, service["tmpfs"], service["read_only"],
+            mounts, service.get("tmpfs", []), service["read_only"],
         )  # fmt: skip
 
     def is_healthy(self, container):
@@ -60,9 +71,28 @@ class Project:
         assert kind == "CMD"
         return container.execute(*command).returncode == 0
 
+    def up(self, file, **variables):
+        self.load(file, **variables)
+        for container in self.containers:
+            self.recreate(container)
+            container.start()
+        self.wait()
+
     def wait(self):
         self.engine.wait_for(lambda: all(map(self.is_healthy, self.containers)), "health checks")
         wait_healthy(self.containers[0])
+
+
+def check_nodejs(project, token):
+    """The package works over HTTP, its only transport on macOS and Windows."""
+    program = """
+        const [library, nodes, secret] = process.argv.slice(1);
+        require(library).connect({ nodes, user: 'shop', secret }).then(async (store) => {
+          console.log(await store.project('shop').has('greeting'));
+          await store.close();
+        });"""
+    urls = ",".join("http://%s:%d" % project.published(each, 7301) for each in project.containers)
+    assert run("node", "--eval", program, ROOT / "client/nodejs", urls, token) == "true"
 
 
 def check_bootstrap(project):
@@ -72,28 +102,30 @@ def check_bootstrap(project):
         for host in ("127.0.0.1", "localhost"):
             check_http(project.published(container, 7301), host, token)
         check_http((container.address, 7301), container.name, token)
+    check_nodejs(project, token)
     say("    the nodes start, and serve HTTP to the host and to other services")
 
 
 def check_backup_and_restore(project):
-    target = "/var/backups/invoke-kv"
-    mount = (project.new_volume(target), target, False)
+    first = project.containers[0]
+    mount = (project.volumes["kv-backups"], BACKUPS, False)
     (mount[0] / "secret").write_text(ADMIN)
     servers = ",".join("%s:%d" % project.published(each, 7101) for each in project.containers)
     outside = Container(project.engine, "host", None)
     outside.spec = Spec(mounts=[mount])
-    login = ("--server", servers, "--user", "admin", "--secret-file", f"{target}/secret")
-    output_of(outside.run("invoke-kv", *login, "backup", f"{target}/first"))
-    write(project.containers[0], "overwritten")
+    login = ("--server", servers, "--user", "admin", "--secret-file", f"{BACKUPS}/secret")
+    output_of(outside.run("invoke-kv", *login, "backup", f"{BACKUPS}/first"))
+    write(first, "overwritten")
+    first.cli("backup", f"{BACKUPS}/second")
+    first.cli("project", "restore", f"{BACKUPS}/second", "shop", "copy")
+    assert first.cli("--project", "copy", "get", "greeting") == "overwritten"
 
     for container in project.containers:
-        project.recreate(container)
-        container.spec.mounts.append(mount)
-    first = project.containers[0]
-    first.spec.environment["KV_RESTORE_FROM"] = f"{target}/missing"
+        project.recreate(container, lose_data=True)
+    first.spec.environment["KV_RESTORE_FROM"] = f"{BACKUPS}/missing"
     assert first.run().returncode != 0
     for container in project.containers:
-        container.spec.environment["KV_RESTORE_FROM"] = f"{target}/first"
+        container.spec.environment["KV_RESTORE_FROM"] = f"{BACKUPS}/first"
         container.start()
     project.wait()
     assert read(first) == "hello"
@@ -139,8 +171,41 @@ def cluster(engine):
     check_bootstrap(project)
     for container in project.containers:
         container.stop()
-    project.recreate(project.containers[0])
+    project.recreate(project.containers[0], lose_data=True)
     start_staggered(project.containers, project.is_healthy)
     assert read(project.containers[0]) == "hello"
     say("    a node that lost its volume replaces itself even if it starts first")
     check_backup_and_restore(project)
+
+
+def released(engine):
+    """compose.yaml: the previous release's volumes, first without a secret and then with one"""
+    previous = engine.directory / "compose.yaml"
+    previous.write_text(released_file("compose.yaml"))
+    project = Project(engine, previous)
+    first = project.containers[0]
+    for container in project.containers:
+        container.spec.mounts.append(released_server())
+        container.start()
+    wait_healthy(first)
+
+    def anonymous(*command):
+        host, port = project.published(first, 7101)
+        return attempt("redis-cli", "-h", host, "-p", port, *command).stdout.strip()
+
+    assert anonymous("SET", "greeting", "hello") == "OK"
+    project.up(FILES / "compose.yaml")
+    assert anonymous("GET", "greeting") == first.cli("get", "greeting") == "hello"
+    say("    without a secret, clients still need no password")
+
+    project.up(FILES / "compose.yaml", KV_ADMIN_SECRET=ADMIN)
+    assert anonymous("GET", "greeting").startswith("NOAUTH")
+    assert first.cli("get", "greeting") == "hello"
+    project.load(FILES / "compose.yaml")
+    project.recreate(first)
+    refused = first.run()
+    assert refused.returncode == 78 and "last used with a secret" in refused.stderr, refused
+    first.spec.environment["INVOKE_KVD_AUTH"] = "off"
+    first.start()
+    engine.wait_for(lambda: anonymous("GET", "greeting") == "hello", "access without a password")
+    say("    a secret enables authentication, and only an explicit setting disables it")

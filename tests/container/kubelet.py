@@ -100,7 +100,7 @@ class Release:
         get = self.node[probe]["httpGet"]
         (port,) = (p["containerPort"] for p in self.node["ports"] if p["name"] == get["port"])
         # The kubelet does not verify certificates.
-        tls = ssl._create_unverified_context() if get["scheme"] == "HTTPS" else None
+        tls = ssl._create_unverified_context() if get.get("scheme") == "HTTPS" else None
         try:
             return request((pod.address, port), pod.address, get["path"], tls=tls)[0] == 200
         except OSError:

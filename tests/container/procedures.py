@@ -7,14 +7,12 @@ import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from unittest import SkipTest
 
 from chart import MANIFEST, find, parse, render
 from checks import ADMIN, basic, check_http, create_project, read, request, start_staggered, write
 from kubelet import Release
-from runtime import HOST, ROOT, attempt, output_of, run, say
+from runtime import HOST, ROOT, output_of, released_file, released_server, run, say
 
-PREVIOUS_RELEASE = "74194130"
 SETTINGS = "/etc/invoke-kv/backup/backup.conf"
 FEATURES = (
     "tls.secretName=kv-tls",
@@ -123,13 +121,11 @@ def check_rolling_update(release, objects):
 
 
 def upgrade(engine):
-    """kubernetes.yaml: a rolling upgrade from the server of the previous release"""
-    if attempt("git", "-C", ROOT, "cat-file", "-e", PREVIOUS_RELEASE).returncode != 0:
-        raise SkipTest("the previous release is not in the git history")
-    server = run(ROOT / "scripts/lib/build-release", PREVIOUS_RELEASE)
-    release = Release(engine, parse(MANIFEST.read_text()), {"kv-secrets": {"admin": ADMIN}})
+    """kubernetes.yaml: a rolling upgrade from the file and the server of the previous release"""
+    objects = parse(released_file("kubernetes.yaml"))
+    release = Release(engine, objects, {"kv-secrets": {"admin": ADMIN}})
     for pod in release.create_missing_pods():
-        pod.spec.mounts.append((server, "/usr/bin/invoke-kvd", True))
+        pod.spec.mounts.append(released_server())
         pod.start()
     release.wait()
     first = release.pods[0]
@@ -140,10 +136,12 @@ def upgrade(engine):
 
     current = first.cli("--version").split()[1]
     assert current not in versions()
-    create_project(first)
-    check_rolling_update(release, release.objects)
+    token = create_project(first)
+    check_rolling_update(release, parse(MANIFEST.read_text()))
     release.wait()
     assert versions() == {current} and read(first) == "hello"
+    host, port = release.service_port("http")
+    check_http((first.address, port), host, token)
 
 
 def check_scaling(release):

@@ -17,8 +17,10 @@ import threading
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
+from unittest import SkipTest
 
 ROOT = Path(__file__).resolve().parents[2]
+PREVIOUS_RELEASE = "74194130"
 NETWORK = "10.94.7"
 HOST = f"{NETWORK}.254"
 CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
@@ -41,6 +43,18 @@ def output_of(done):
 
 def run(*command, **options):
     return output_of(attempt(*command, **options))
+
+
+def released_file(name):
+    """Returns the text that a file of packaging/container had in the previous release."""
+    if attempt("git", "-C", ROOT, "cat-file", "-e", PREVIOUS_RELEASE).returncode != 0:
+        raise SkipTest("the previous release is not in the git history")
+    return run("git", "-C", ROOT, "show", f"{PREVIOUS_RELEASE}:packaging/container/{name}")
+
+
+def released_server():
+    """Returns a mount that replaces the image's server with that of the previous release."""
+    return run(ROOT / "scripts/lib/build-release", PREVIOUS_RELEASE), "/usr/bin/invoke-kvd", True
 
 
 def unshare(flag):

@@ -32,4 +32,8 @@
 {{- if and .spec.replicas (gt (include "invoke-kv.pods" $ | int) $known) }}
 {{- fail (printf "the running pods know only %d nodes: first upgrade with --set pods=%d, and wait for the rollout" $known $known) }}
 {{- end }}
+{{- /* An upgrade that omits the earlier values would otherwise stop several voters at once. */}}
+{{- if lt (add1 $.Values.nodes) (int .spec.replicas) }}
+{{- fail (printf "%d pods are running, but nodes is %d: remove one node at a time, after `invoke-kv cluster remove`" (int .spec.replicas) (int $.Values.nodes)) }}
+{{- end }}
 {{- end }}
