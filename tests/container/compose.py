@@ -8,7 +8,9 @@ import textwrap
 from unittest import SkipTest
 
 from checks import ADMIN, check_http, create_project, read, start_staggered, wait_healthy, write
-from runtime import ROOT, Container, Spec, attempt, output_of, released_file, released_server, run, say
+from runtime import (
+    ROOT, Container, Spec, attempt, output_of, released_file, released_server, run, say,
+)  # fmt: skip
 
 FILES = ROOT / "packaging/container"
 DATA, BACKUPS = "/var/lib/invoke-kv", "/var/backups/invoke-kv"
