@@ -33,12 +33,6 @@ static bool is_shortage(int error) {
     return error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM;
 }
 
-static void hand_over(struct acceptor *acceptor, int socket) {
-    acceptor->accepted = socket;
-    acceptor->callbacks.on_connection(acceptor->callbacks.data);
-    ASSERT(acceptor->accepted < 0);
-}
-
 static void on_readable(uv_poll_t *poll, int status, int events) {
     struct acceptor *acceptor = poll->data;
     (void)status;
@@ -46,7 +40,9 @@ static void on_readable(uv_poll_t *poll, int status, int events) {
     for (unsigned i = 0; i < ACCEPTOR_PER_ITERATION && !acceptor->is_closing; i++) {
         int socket = accept4(acceptor->socket, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (socket >= 0) {
-            hand_over(acceptor, socket);
+            acceptor->accepted = socket;
+            acceptor->callbacks.on_connection(acceptor->callbacks.data);
+            ASSERT(acceptor->accepted < 0);
         } else if (errno == EAGAIN || errno == EWOULDBLOCK) {
             return;
         } else if (is_shortage(errno)) {

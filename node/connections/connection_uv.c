@@ -43,9 +43,7 @@ static void connection_on_closed(uv_handle_t *handle) {
     tls_stream_free(connection->tls);
     buffer_free(&connection->ciphertext);
     mem_free(connection);
-    ASSERT(listener->n_connections > 0);
-    listener->n_connections--;
-    listener_maybe_closed(listener);
+    listener_release(listener);
 }
 
 void connection_set_handshaking(struct connection *connection, bool is_handshaking) {
@@ -345,6 +343,17 @@ static void connection_on_written(uv_write_t *request, int status) {
     connection_mark(connection);
 }
 
+static bool connection_start_write(struct connection *connection, const uv_buf_t *bufs,
+                                   unsigned n) {
+    uv_stream_t *stream = (uv_stream_t *)&connection->tcp;
+    connection->write.data = connection;
+    connection->sent_ms = uv_now(connection->listener->loop);
+    connection->is_writing =
+        uv_write(&connection->write, stream, bufs, n, connection_on_written) == 0;
+    connection->write_queue_size = uv_stream_get_write_queue_size(stream);
+    return connection->is_writing;
+}
+
 /* Collects the chunks of `sending` for the next write. */
 static unsigned connection_gather(const struct connection *connection, uv_buf_t *bufs,
                                   size_t *size) {
@@ -406,15 +415,7 @@ static bool connection_send_encrypted(struct connection *connection) {
         }
         buf.base += gone;
         buf.len -= gone;
-        connection->write.data = connection;
-        connection->is_writing = true;
-        connection->sent_ms = uv_now(connection->listener->loop);
-        if (uv_write(&connection->write, stream, &buf, 1, connection_on_written) != 0) {
-            connection->is_writing = false;
-            return false;
-        }
-        connection->write_queue_size = uv_stream_get_write_queue_size(stream);
-        return true;
+        return connection_start_write(connection, &buf, 1);
     }
 }
 
@@ -447,15 +448,7 @@ bool connection_send(struct connection *connection) {
     }
     n = connection_gather(connection, bufs, &size);
     connection->sending_size = size;
-    connection->write.data = connection;
-    connection->is_writing = true;
-    connection->sent_ms = uv_now(connection->listener->loop);
-    if (uv_write(&connection->write, stream, bufs, n, connection_on_written) != 0) {
-        connection->is_writing = false;
-        return false;
-    }
-    connection->write_queue_size = uv_stream_get_write_queue_size(stream);
-    return true;
+    return connection_start_write(connection, bufs, n);
 }
 
 static bool has_elapsed(uint64_t now_ms, uint64_t since_ms, uint64_t limit_ms) {

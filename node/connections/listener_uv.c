@@ -81,9 +81,8 @@ static void listener_on_prepare(uv_prepare_t *handle) {
 }
 
 static void listener_close_all(struct listener *listener) {
-    struct list_node *node;
-    while ((node = list_first(&listener->connections)) != NULL) {
-        connection_close(LIST_ENTRY(node, struct connection, link));
+    LIST_DRAIN(struct connection, connection, &listener->connections, link) {
+        connection_close(connection);
     }
 }
 
@@ -147,8 +146,7 @@ static void refusal_on_closed(uv_handle_t *handle) {
     struct connection *connection = handle->data;
     struct listener *listener = connection->listener;
     mem_free(connection);
-    listener->n_connections--;
-    listener_maybe_closed(listener);
+    listener_release(listener);
 }
 
 static void count_refusal(struct listener *listener, const char *peer) {

@@ -71,16 +71,10 @@ void shard_stop(struct shard *shard) {
     shard->stopped = true;
 }
 
-static void free_jobs(struct list_node *jobs) {
-    while (!list_empty(jobs)) {
-        struct list_node *node = list_first(jobs);
-        list_remove(node);
-        job_free(LIST_ENTRY(node, struct job, link));
-    }
-}
-
 void shard_free(struct shard *shard) {
-    free_jobs(&shard->events->applied);
+    LIST_EACH_SAFE(struct job, job, &shard->events->applied, link) {
+        job_free(job);
+    }
     buffer_free(&shard->new_slots);
     buffer_free(&shard->durable_config);
     shard_sender_free(shard);

@@ -21,6 +21,14 @@ static void send_reply(struct route *route, uint64_t node, const struct forward_
     payload_unref(attachment);
 }
 
+static struct forward_reply reply_to(const struct forward *forward, enum forward_reply_kind kind) {
+    return (struct forward_reply){.term = forward->term,
+                                  .stream = forward->stream,
+                                  .boot = forward->boot,
+                                  .sequence = forward->sequence,
+                                  .kind = kind};
+}
+
 void lead_reply(struct route *route, const struct job_result *result) {
     struct forward_reply reply = {.boot = result->origin.boot,
                                   .sequence = result->origin.sequence,
@@ -61,11 +69,7 @@ static void refuse(struct route *route, uint64_t node, const struct forward *for
         route->refused[i].boot = forward->boot;
         route->refused[i].stream = forward->stream;
     }
-    struct forward_reply reply = {.term = forward->term,
-                                  .stream = forward->stream,
-                                  .boot = forward->boot,
-                                  .sequence = forward->sequence,
-                                  .kind = FORWARD_REPLY_REFUSED};
+    struct forward_reply reply = reply_to(forward, FORWARD_REPLY_REFUSED);
     send_reply(route, node, &reply);
 }
 
@@ -332,7 +336,6 @@ struct forwarded_read {
 
 static void forwarded_read_done(struct op *op, struct result *result) {
     struct forwarded_read *read = op->data;
-    read->reply.kind = FORWARD_REPLY_RESULT;
     read->reply.index = op->seen_index;
     read->reply.age_ms = op->age_ms;
     read->reply.result = *result;
@@ -361,10 +364,7 @@ static struct op *new_forwarded_read(struct route *route, uint64_t from,
     struct router *router = route->router;
     read->route = route;
     read->node = from;
-    read->reply = (struct forward_reply){.term = forward->term,
-                                         .stream = forward->stream,
-                                         .boot = forward->boot,
-                                         .sequence = forward->sequence};
+    read->reply = reply_to(forward, FORWARD_REPLY_RESULT);
     struct op *op = &read->op;
     list_init(&op->link);
     op->is_forwarded = true;
@@ -391,13 +391,8 @@ static void begin_forwarded_read(struct route *route, uint64_t from,
 static void note_remote(struct route *route, uint64_t from, const struct forward *forward) {
     struct route_batches *gathered = &route->gathered;
     ARRAY_GROW(gathered->remotes, gathered->n_remotes, gathered->remotes_capacity, 64);
-    struct route_remote *remote = &gathered->remotes[gathered->n_remotes++];
-    memset(remote, 0, sizeof *remote);
-    remote->node = from;
-    remote->reply.term = forward->term;
-    remote->reply.stream = forward->stream;
-    remote->reply.boot = forward->boot;
-    remote->reply.sequence = forward->sequence;
+    gathered->remotes[gathered->n_remotes++] =
+        (struct route_remote){from, reply_to(forward, FORWARD_REPLY_REFUSED)};
 }
 
 /* Under memory pressure, a forwarded operation fails immediately, as a local one does. Fences are
@@ -413,12 +408,8 @@ static bool lacks_memory(const struct route *route, const struct forward *forwar
 
 void lead_reply_without_effect(struct route *route, uint64_t node, const struct forward *forward,
                                const struct result *result) {
-    struct forward_reply reply = {.term = forward->term,
-                                  .stream = forward->stream,
-                                  .boot = forward->boot,
-                                  .sequence = forward->sequence,
-                                  .kind = FORWARD_REPLY_FAILED,
-                                  .result = *result};
+    struct forward_reply reply = reply_to(forward, FORWARD_REPLY_FAILED);
+    reply.result = *result;
     send_reply(route, node, &reply);
 }
 
@@ -602,16 +593,11 @@ static void reads_done(struct job *job) {
 }
 
 void lead_expire_executing(struct route *route, uint64_t now_ms) {
-    struct list_node late;
-    list_init(&late);
     LIST_EACH_SAFE(struct op, op, &route->executing, link) {
         if (op->deadline_ms <= now_ms) {
-            list_move(&late, &op->link);
+            router_fail(route->router, op, ERROR_BUSY,
+                        "this shard's state machine did not answer in time; try again");
         }
-    }
-    LIST_DRAIN(struct op, op, &late, link) {
-        router_fail(route->router, op, ERROR_BUSY,
-                    "this shard's state machine did not answer in time; try again");
     }
 }
 

@@ -310,23 +310,15 @@ static void refuse_late(struct route *route, struct op *op) {
     fail_stale(route, op, text);
 }
 
-static void take_late(struct list_node *reads, uint64_t now_ms, struct list_node *late) {
-    LIST_EACH_SAFE(struct op, op, reads, link) {
-        if (op->deadline_ms <= now_ms) {
-            list_move(late, &op->link);
-        }
-    }
-}
-
 void local_expire(struct route *route, uint64_t now_ms) {
     const struct list_node *sent = list_first(&route->remote_reads.sent);
-    struct list_node late;
-    list_init(&late);
     if (sent != NULL && LIST_ENTRY(sent, const struct op, link)->deadline_ms <= now_ms) {
         remote_requeue_reads(route);
     }
-    take_late(&route->local, now_ms, &late);
-    LIST_DRAIN(struct op, op, &late, link) {
+    LIST_EACH_SAFE(struct op, op, &route->local, link) {
+        if (op->deadline_ms > now_ms) {
+            continue;
+        }
         if (!route->location.is_remote && is_runnable(route, op)) {
             router_fail(route->router, op, ERROR_BUSY,
                         "this shard's state machine did not answer in time; try again");

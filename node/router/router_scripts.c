@@ -102,27 +102,15 @@ bool router_is_quiet(const struct router *router, unsigned shard) {
 void lead_note_lost(struct route *route, struct command_origin origin) {
     struct buffer *lost = &router_route(route->router, route->number, true)->lost;
     shard_set_add(&route->router->with_lost, route->number);
-    buffer_put_u32(lost, origin.node);
-    buffer_put_u64(lost, origin.boot);
-    buffer_put_u64(lost, origin.sequence);
-}
-
-static bool take_lost(struct buffer *lost, struct command_origin *origin) {
-    enum { SIZE = 4 + 8 + 8 };
-    if (lost->size == 0) {
-        return false;
-    }
-    struct reader reader = reader_make(slice_make(lost->data + lost->size - SIZE, (size_t)SIZE));
-    origin->node = reader_u32(&reader);
-    origin->boot = reader_u64(&reader);
-    origin->sequence = reader_u64(&reader);
-    lost->size -= SIZE;
-    return true;
+    buffer_append(lost, &origin, sizeof origin);
 }
 
 bool router_take_lost(struct router *router, struct command_origin *origin) {
     SHARD_SET_EACH (i, &router->with_lost) {
-        if (take_lost(&router_route(router, i, true)->lost, origin)) {
+        struct buffer *lost = &router_route(router, i, true)->lost;
+        if (lost->size > 0) {
+            lost->size -= sizeof *origin;
+            memcpy(origin, lost->data + lost->size, sizeof *origin);
             return true;
         }
         shard_set_remove(&router->with_lost, i);

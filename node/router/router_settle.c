@@ -4,17 +4,6 @@
 
 /* --- outcomes --------------------------------------------------------------------------------- */
 
-/* Moves the matching operations in flight to `taken`. */
-static void take_inflight(struct route *route, struct list_node *taken,
-                          bool (*matches)(const struct op *op, uint64_t a), uint64_t a) {
-    list_init(taken);
-    LIST_EACH_SAFE(struct op, op, &route->inflight, link) {
-        if (matches(op, a)) {
-            list_move(taken, &op->link);
-        }
-    }
-}
-
 /* A result in the current stream shows that the leader has received all earlier operations, and has
  * proposed the writes that it accepted. A read without `after_writes` does not show this, because
  * those writes may still be waiting in a batch. */
@@ -47,20 +36,19 @@ static void fail_lost(struct route *route, struct op *op) {
 /* Resends writes that can no longer be applied, and reads, which are safe to repeat. A new stream
  * distinguishes their replies from late replies to the old attempt. A write whose entry a snapshot
  * may have hidden fails instead. */
-static void send_again(struct route *route, struct list_node *ops) {
-    struct list_node lost;
-    list_init(&lost);
-    LIST_DRAIN(struct op, op, ops, link) {
-        if ((op->outcome_lost && op->is_write) || had_failed(route, op)) {
-            list_move(&lost, &op->link);
+static void send_again(struct route *route, bool (*matches)(const struct op *op, uint64_t argument),
+                       uint64_t argument) {
+    LIST_EACH_SAFE(struct op, op, &route->inflight, link) {
+        if (!matches(op, argument)) {
             continue;
         }
-        route->router->stats.resent++;
-        router_park(route, op);
-    }
-    route->stream_broken = true;
-    while (!list_empty(&lost)) {
-        fail_lost(route, LIST_ENTRY(list_first(&lost), struct op, link));
+        route->stream_broken = true;
+        if ((op->outcome_lost && op->is_write) || had_failed(route, op)) {
+            fail_lost(route, op);
+        } else {
+            route->router->stats.resent++;
+            router_park(route, op);
+        }
     }
 }
 
@@ -84,21 +72,15 @@ static bool is_forwarded_read(const struct op *op, uint64_t unused) {
 /* Writes of earlier terms that have not been applied by now never will be. */
 void router_settle_terms(struct route *route, uint64_t term) {
     struct list_node *first = list_first(&route->inflight);
-    struct list_node taken;
     if (first == NULL || !is_of_earlier_term(LIST_ENTRY(first, struct op, link), term)) {
         return; /* All operations in flight have the same term. */
     }
-    take_inflight(route, &taken, is_of_earlier_term, term);
-    send_again(route, &taken);
+    send_again(route, is_of_earlier_term, term);
 }
 
 /* Every operation that was sent before the fence has been applied, refused or lost. */
 void router_settle_fence(struct route *route, uint64_t fence) {
-    struct list_node taken;
-    take_inflight(route, &taken, is_before_fence, fence);
-    if (!list_empty(&taken)) {
-        send_again(route, &taken);
-    }
+    send_again(route, is_before_fence, fence);
 }
 
 /* Applied entries reveal which projects are active on other gateways. */
@@ -194,15 +176,11 @@ static void on_scripts_applied(struct route *route, const struct shard_event *ev
 }
 
 static void on_role(struct route *route, bool lead_was_lost) {
-    struct list_node taken;
     if (lead_was_lost || !shard_is_ready(route->shard)) {
         lead_abandon(route);
         lead_drop_scripts(route);
     }
-    take_inflight(route, &taken, is_stale_read, route_term(route));
-    if (!list_empty(&taken)) {
-        send_again(route, &taken);
-    }
+    send_again(route, is_stale_read, route_term(route));
     router_drain(route);
 }
 
@@ -307,7 +285,6 @@ void router_on_link(struct router *router, uint64_t node, bool up) {
     uint64_t now_ms = router_now(router);
     for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
         struct route *route = router_route(router, i / 2, i % 2 != 0);
-        struct list_node taken;
         if (route->remote_reads.source == node && !up) {
             remote_requeue_reads(route);
             local_run(route);
@@ -320,10 +297,7 @@ void router_on_link(struct router *router, uint64_t node, bool up) {
             route->recall_after_ms = 0;
             fence_if_needed(route, now_ms);
         } else {
-            take_inflight(route, &taken, is_forwarded_read, 0);
-            if (!list_empty(&taken)) {
-                send_again(route, &taken);
-            }
+            send_again(route, is_forwarded_read, 0);
         }
         router_drain(route);
     }

@@ -282,11 +282,9 @@ bool cluster_has_unseen_leader(const struct cluster_info *cluster, unsigned shar
         uint64_t leader = cluster->nodes[i].is_up
                               ? witnessed_leader(node_info_shard(&cluster->nodes[i], shard))
                               : 0;
-        for (unsigned k = 0; k < cluster->n_nodes; k++) {
-            const struct node_info *node = &cluster->nodes[k];
-            if (node->id == leader && !node->is_up && cluster_reaches(cluster, leader)) {
-                return true;
-            }
+        const struct node_info *node = cluster_find_node(cluster, leader);
+        if (node != NULL && !node->is_up && cluster_reaches(cluster, leader)) {
+            return true;
         }
     }
     return false;
