@@ -72,9 +72,10 @@ bool key_walk_next(struct key_walk *walk) {
     bool found = false;
     keyspace_count_work(keyspace, REPLAY_LOOKUP_US, 0);
     uint64_t skipped = lsm_tombstones_skipped(keyspace->lsm);
-    if (key_walk_admit(walk->op, 1)) {
-        context->code = lsm_iterator_next(walk->iterator, &found, &row_key, &row, context->error);
+    if (!key_walk_admit(walk->op, 1)) {
+        return false;
     }
+    context->code = lsm_iterator_next(walk->iterator, &found, &row_key, &row, context->error);
     keyspace->walks.work += lsm_tombstones_skipped(keyspace->lsm) - skipped;
     if (found) {
         walk->key = row_key.key;

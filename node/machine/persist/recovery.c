@@ -110,11 +110,13 @@ enum error_code machine_build_recovered(const struct machine_options *options, b
                                ? files_remove_all(options->path, "", error)
                                : machine_copy_staged(options, point->data_dir, &state, NULL, error);
     code = code == ERROR_NONE ? machine_open(&machine, options, error) : code;
-    code = code == ERROR_NONE ? machine_recover(machine, point, error) : code;
     if (code == ERROR_NONE) {
-        code = machine_close_to_file(machine, error);
-    } else if (machine != NULL) {
-        machine_abandon(machine);
+        code = machine_recover(machine, point, error);
+        if (code == ERROR_NONE) {
+            code = machine_close_to_file(machine, error);
+        } else {
+            machine_abandon(machine);
+        }
     }
     if (code != ERROR_NONE) {
         (void)files_remove_all(options->path, "", NULL);
