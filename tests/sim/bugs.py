@@ -237,7 +237,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "index-of-later-rows": (
         "a flush has the applied index of a later state than its rows",
         "scenario/a_machine_keeps", "node/machine/persist/flush.c",
-        "    code = code == ERROR_NONE ? lsm_manifest_write(machine->keyspace.lsm, error) : code;\n",
+        "    code = code == ERROR_NONE ?"
+        " lsm_manifest_write(machine->keyspace.lsm, error) : code;\n",
         "    char later[64];\n"
         "    (void)sqlite3_snprintf(sizeof later, later, \"UPDATE meta SET"
         " applied_index = %lld\",\n"
@@ -245,7 +246,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    code = code == ERROR_NONE ?"
         " database_execute(&machine->tables.database, later, error)\n"
         "                              : code;\n"
-        "    code = code == ERROR_NONE ? lsm_manifest_write(machine->keyspace.lsm, error) : code;\n"),
+        "    code = code == ERROR_NONE ?"
+        " lsm_manifest_write(machine->keyspace.lsm, error) : code;\n"),
     "merged-file-goes": (
         "a file that was merged goes although a snapshot reads it",
         "scenario/a_snapshot_stays", "node/lsm/flush/flush.c",
@@ -334,7 +336,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    return op->state == OP_FORWARDED && op->fence < fence;\n",
         "    (void)fence;\n    return op->state == OP_FORWARDED;\n"),
     "revoked-token-reads": (
-        "whether a token is still valid is looked at for writes only", "node/machine/catalog/access.c",
+        "whether a token is still valid is looked at for writes only",
+        "node/machine/catalog/access.c",
         "    if (token == NULL || expiry",
         "    if (token == NULL ? command_is_write(command->kind) : expiry"),
     "reader-writes": (
@@ -513,7 +516,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "far-events-twice": (
         "a node that gets a shard tells events again that it had from another one",
         "unit/feed", "node/feed/feed.c",
-        "        if (event.index <= already_applied) {\n", "        if (event.index <= already_applied * 0) {\n"),
+        "        if (event.index <= already_applied) {\n",
+        "        if (event.index <= already_applied * 0) {\n"),
     "messages-replayed": (
         "a new subscription on a lagging replica receives messages that were published before it",
         "scenario/pubsub_a_lagging", "node/sessions/pubsub/subscriptions.c",
