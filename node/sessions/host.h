@@ -251,7 +251,9 @@ struct session_host {
     struct list_node sessions; /* of struct session */
     struct list_node watches;  /* for node/sessions/pubsub/subscriptions.c */
     struct channel_index channels;
-    bool subscribers_need_tick; /* see subscriptions_tick() */
+    bool subscribers_need_tick;     /* see subscriptions_tick() */
+    uint64_t subscriptions_tick_ms; /* the time of that function's last call */
+    uint64_t stale_grace_until_ms;  /* a stale feed disconnects nobody before this time */
     unsigned n_sessions;
     unsigned n_operations;          /* in flight, including those of closed sessions */
     struct reply_slot *spare_slots; /* see call.c */

@@ -390,6 +390,26 @@ class FeedTest(ClusterTest):
             self.assertEqual(raised.exception.code, "GONE")
             self.assertEqual(loud.call("WATCHKEYS", "")[0], b"watchkeys")
 
+    def test_a_paused_node_keeps_its_subscribers(self):
+        """The feed is stale after the pause, but recovers before anyone is disconnected."""
+        cluster, leader, (one, two) = self._start()
+        with one.client(timeout_s=30) as watcher, one.client(timeout_s=30) as subscriber:
+            watcher.call("WATCHKEYS", "")
+            subscriber.call("SUBSCRIBE", CHANNEL + b"after")
+            leader.pause()
+            two.pause()
+            time.sleep(0.2)  # The follower reads the leader's last messages.
+            one.pause()
+            time.sleep(5.5)  # A feed is stale after 5 s.
+            one.resume()
+            time.sleep(0.3)  # The follower checks its feed before it hears from a leader.
+            leader.resume()
+            two.resume()
+            cluster.wait_ready()
+            cluster.leader_of().call("SET", "after", "v")
+            self.assertEqual(subscriber.read(), [b"message", CHANNEL + b"after", b"set"])
+            self.assertEqual(read_until(watcher, lambda push: push[3] == b"after")[-1][2], b"set")
+
     @long
     @sanitizer
     def test_a_snapshot_is_a_gap(self):

@@ -643,7 +643,8 @@ static void tick_subscribers(struct session *session, uint64_t now_ms) {
     LIST_EACH(struct subscriber, subscriber, &session->subscriptions->subscribers, link) {
         /* The grace period slows down a client that keeps reconnecting to the same node. */
         if (feed_is_stale(subscriber->reader.feed, subscriber->reader.shard) &&
-            now_ms >= subscriber->created_ms + SUBSCRIPTIONS_GRACE_MS) {
+            now_ms >= subscriber->created_ms + SUBSCRIPTIONS_GRACE_MS &&
+            now_ms >= session->host->stale_grace_until_ms) {
             subscriptions_drop_stale(session);
             return;
         }
@@ -661,6 +662,12 @@ static void tick_subscribers(struct session *session, uint64_t now_ms) {
 }
 
 void subscriptions_tick(struct session_host *host, uint64_t now_ms) {
+    /* After a pause, the feed is stale only because the node has not yet read the leader's
+     * messages. Disconnecting the subscribers now would lose events that are about to arrive. */
+    if (now_ms > host->subscriptions_tick_ms + SUBSCRIPTIONS_PAUSE_MS) {
+        host->stale_grace_until_ms = now_ms + SUBSCRIPTIONS_GRACE_MS;
+    }
+    host->subscriptions_tick_ms = now_ms;
     watches_tick(host, now_ms);
     if (!host->subscribers_need_tick && !feed_has_stale_readers(host->port.feed)) {
         return;

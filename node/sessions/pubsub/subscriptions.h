@@ -21,6 +21,7 @@ enum {
     SUBSCRIPTIONS_BYTES = 32 << 20,    /* the total size of their names */
     SUBSCRIPTIONS_OUTPUT = 128 * 1024, /* pushes wait once this much output is unsent */
     SUBSCRIPTIONS_GRACE_MS = 4000,     /* a new subscriber outlasts a stale feed for this long */
+    SUBSCRIPTIONS_PAUSE_MS = 2000,     /* a longer gap between ticks is a pause of the node */
     SUBSCRIPTIONS_PROGRESS_MS = 4000   /* an idle watch reports its progress this often */
 };
 

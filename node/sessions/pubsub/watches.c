@@ -183,7 +183,9 @@ void watches_tick(struct session_host *host, uint64_t now_ms) {
     LIST_EACH(struct watch, watch, &host->watches, link) {
         const struct feed_reader *reader = &watch->reader;
         if (feed_is_stale(reader->feed, reader->shard)) {
-            subscriptions_drop_stale(watch->session);
+            if (now_ms >= host->stale_grace_until_ms) {
+                subscriptions_drop_stale(watch->session);
+            }
         } else if (now_ms >= watch->last_push_ms + SUBSCRIPTIONS_PROGRESS_MS &&
                    subscriptions_have_room(watch->session) && !watch->session->closing &&
                    !feed_reader_is_behind(reader)) {
