@@ -2,6 +2,7 @@
 
 import itertools
 import random
+import re
 import tempfile
 import threading
 import time
@@ -414,8 +415,9 @@ class FeedTest(ClusterTest):
     @sanitizer
     def test_a_snapshot_is_a_gap(self):
         """A node that got a snapshot: its watch ends in words, its subscribers go on."""
-        cluster, _, (one, _) = self._start(
-            segment_size="1MiB", snapshot_log_bytes="256KiB", trailing_entries=16
+        # This holds only if the snapshot arrives before the feed is stale, here after 15 s.
+        cluster, leader, (one, _) = self._start(
+            segment_size="1MiB", snapshot_log_bytes="256KiB", trailing_entries=16, election_ms=3000
         )
         patient = {"timeout_s": 60}
         with (
@@ -428,7 +430,7 @@ class FeedTest(ClusterTest):
             plain.call("SUBSCRIBE", "__keyspace@0__:after")
             one.pause()
             # More than what is on the way to it, so that the log behind that is cut.
-            fill(cluster.leader_of(), "default", 24 / 1024)
+            fill(leader, "default", 24 / 1024)
             one.resume()
             one.wait_for_log("snapshot installed", 60 * Options.slowdown())
             with self.assertRaises(ReplyError) as raised:
@@ -440,6 +442,12 @@ class FeedTest(ClusterTest):
             pushes = read_until(watcher3, lambda push: push[2] == b"gone")
             self.assertEqual(pushes[-1][1], oldest)
             cluster.wait_ready()
+            cluster.wait_caught_up()
+            # A snapshot that the leader took during the writes is followed by a second one.
+            installed = re.findall(r'"snapshot installed" shard=0 number=(\d+)', one.log())
+            self.report(f"snapshots at {', '.join(installed)}")
+            self.assertEqual(oldest, int(installed[0]))
+            oldest = int(installed[-1])
             cluster.leader_of().call("SET", "after", "v")
             self.assertEqual(plain.read(), [b"message", CHANNEL + b"after", b"set"])
             self.assertEqual(watcher.call("WATCHKEYS", "", "FROM", oldest)[2], oldest)
