@@ -235,26 +235,46 @@ EXPIRY_TEST(a_write_far_above_the_quota_does_not_purge_the_whole_backlog) {
     fixture_recount(&f);
 }
 
-/* The expiry time passes between the script's run on the leader and its entry. */
-EXPIRY_TEST(a_script_that_sets_an_expired_value_deletes_the_key_durably) {
+/* Overwrites a key at time 100, through a script whose SET has these options. */
+static void overwrite_by_script(uint8_t flags, enum command_expiry mode, uint64_t expiry_ms) {
     uint8_t n_watched[8];
     struct buffer write = {0};
     at(10);
     set("p", "key", "old");
     fixture_apply(&f);
-    const struct command late = {.kind = COMMAND_SET,
-                                 .project = slice_of("p"),
-                                 .expiry_mode = COMMAND_EXPIRY_AT,
-                                 .expiry_ms = 50};
-    command_encode(&write, &late, (struct slice[]){slice_of("key"), slice_of("new")}, 2);
+    const struct command effect = {.kind = COMMAND_SET,
+                                   .flags = flags,
+                                   .project = slice_of("p"),
+                                   .expiry_mode = mode,
+                                   .expiry_ms = expiry_ms};
+    command_encode(&write, &effect, (struct slice[]){slice_of("key"), slice_of("new")}, 2);
     at(100);
     add(&f.batch, COMMAND_SCRIPT, "p",
         (struct slice[]){slice_of("+OK\r\n"), number(n_watched, 0), buffer_slice(&write)}, 3);
     fixture_apply(&f);
     buffer_free(&write);
+}
+
+/* The expiry time passes between the script's run on the leader and its entry. */
+EXPIRY_TEST(a_script_that_sets_an_expired_value_deletes_the_key_durably) {
+    overwrite_by_script(0, COMMAND_EXPIRY_AT, 50);
     fixture_crash(&f);
     assert_int_equal(keys(), 0);
     fixture_recount(&f);
+}
+
+EXPIRY_TEST(a_script_effect_with_an_expiry_out_of_range_deletes_the_key) {
+    overwrite_by_script(0, COMMAND_EXPIRY_AT, UINT64_MAX);
+    assert_int_equal(keys(), 0);
+    overwrite_by_script(0, COMMAND_EXPIRY_AFTER, INT64_MAX);
+    assert_int_equal(keys(), 0);
+    overwrite_by_script(0, COMMAND_EXPIRY_AT, INT64_MAX);
+    fixture_expect(&f, "p", "key", "new");
+}
+
+EXPIRY_TEST(the_conditions_of_a_script_effect_are_ignored) {
+    overwrite_by_script(COMMAND_FLAG_NX, COMMAND_EXPIRY_NONE, 0);
+    fixture_expect(&f, "p", "key", "new");
 }
 
 EXPIRY_TEST(a_purge_at_the_quota_is_replayed_identically_after_a_crash) {
