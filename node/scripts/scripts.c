@@ -15,16 +15,14 @@ static uint64_t now(const struct scripts *scripts) {
 
 /* ---- lanes ---- */
 
-static struct list_node *lane_bucket(struct scripts *scripts, struct slice project,
-                                     bool is_read_only) {
-    uint32_t hash = crc32c(is_read_only, project.data, project.size);
-    return &scripts->lanes[hash % SCRIPTS_LANE_BUCKETS];
+static uint32_t lane_hash(struct slice project, bool is_read_only) {
+    return crc32c(is_read_only, project.data, project.size);
 }
 
 static struct lane *find_lane(struct scripts *scripts, unsigned shard, struct slice project,
                               bool is_read_only) {
-    struct list_node *list = lane_bucket(scripts, project, is_read_only);
-    LIST_EACH(struct lane, lane, list, link) {
+    uint32_t hash = lane_hash(project, is_read_only);
+    HASH_EACH_MATCH(struct lane, lane, &scripts->lanes, link, hash) {
         if (lane->is_read_only == is_read_only && lane->shard == shard &&
             slice_equal(lane_project(lane), project)) {
             return lane;
@@ -49,7 +47,7 @@ static struct lane *get_lane(struct scripts *scripts, unsigned shard, struct sli
     list_init(&lane->waiting);
     list_init(&lane->batch);
     list_init(&lane->finished);
-    list_push(lane_bucket(scripts, project, is_read_only), &lane->link);
+    hash_table_insert(&scripts->lanes, &lane->link, lane_hash(project, is_read_only));
     list_push(&scripts->queue, &lane->queued);
     return lane;
 }
@@ -70,7 +68,7 @@ static void release_finished(struct lane *lane) {
 static void free_lane(struct lane *lane) {
     ASSERT(list_empty(&lane->waiting) && list_empty(&lane->batch) && lane->n_reads == 0);
     release_finished(lane);
-    list_remove(&lane->link);
+    hash_table_remove(&lane->scripts->lanes, &lane->link);
     list_remove(&lane->queued);
     result_free(&lane->rows_read);
     result_free(&lane->texts_read);
@@ -622,9 +620,6 @@ struct scripts *scripts_new(const struct scripts_options *options) {
     list_init(&scripts->queue);
     list_init(&scripts->busy);
     list_init(&scripts->submitted);
-    for (unsigned i = 0; i < SCRIPTS_LANE_BUCKETS; i++) {
-        list_init(&scripts->lanes[i]);
-    }
     return scripts;
 }
 
@@ -656,11 +651,10 @@ void scripts_free(struct scripts *scripts) {
     while (!list_empty(&scripts->submitted)) {
         close_submitted(LIST_ENTRY(scripts->submitted.next, struct run, link));
     }
-    for (unsigned i = 0; i < SCRIPTS_LANE_BUCKETS; i++) {
-        while (!list_empty(&scripts->lanes[i])) {
-            close_lane(LIST_ENTRY(scripts->lanes[i].next, struct lane, link));
-        }
+    HASH_EACH(struct lane, lane, &scripts->lanes, link) {
+        close_lane(lane);
     }
+    hash_table_free(&scripts->lanes);
     recent_texts_free(scripts->recent);
     mem_free(scripts);
 }

@@ -1,6 +1,7 @@
 /* Declarations shared by scripts.c (scheduling) and batch.c (a batch's input and results). */
 #pragma once
 
+#include "base/hash_table.h"
 #include "node/scripts/messages.h"
 #include "node/scripts/recent_texts.h"
 #include "node/scripts/scripts.h"
@@ -13,8 +14,7 @@ enum {
     SCRIPTS_CONFLICTS_BEFORE_HOLD = 2, /* conflicts after which a script blocks other writes */
     SCRIPTS_HOLD_MS = 20,              /* blocking time, which grows by this much per retry */
     SCRIPTS_HOLD_MAX_MS = 100,
-    SCRIPTS_READ_TRIES = 8,     /* attempts to discover all keys of a read-only script */
-    SCRIPTS_LANE_BUCKETS = 1024 /* buckets in the hash table of lanes */
+    SCRIPTS_READ_TRIES = 8 /* attempts to discover all keys of a read-only script */
 };
 /* The memory limit for queued calls. Each project gets a fair share. */
 #define SCRIPTS_WAITING_BYTES ((uint64_t)64 << 20)
@@ -66,7 +66,7 @@ enum lane_state {
 /* A lane is the ordered queue of one project's scripts, together with its current batch. Read-only
  * scripts have a separate lane and are not batched. */
 struct lane {
-    struct list_node link;   /* in its hash bucket */
+    struct hash_node link;   /* in scripts->lanes */
     struct list_node queued; /* in scripts.queue or scripts.busy */
     struct scripts *scripts;
     unsigned shard;
@@ -108,7 +108,7 @@ struct lane {
 
 struct scripts {
     struct scripts_options options;
-    struct list_node lanes[SCRIPTS_LANE_BUCKETS];
+    struct hash_table lanes;
     struct list_node queue;     /* lanes in LANE_WAITING */
     struct list_node busy;      /* lanes with a batch in progress */
     struct list_node submitted; /* runs from scripts_submit() that have no lane yet */
