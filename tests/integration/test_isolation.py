@@ -360,8 +360,7 @@ class EachLimitTest(Tenants):
 
     @big
     def test_replies_of_writes_that_suddenly_grow(self):
-        """This checks only memory: the shard still has to apply the whole burst."""
-        self.start(3, max_memory="1GiB", max_memory_inflight="64MiB", request_timeout_ms="60s")
+        self.start(3, max_memory="1GiB", max_memory_inflight="64MiB")
         self.store_large()
 
         def action(protocol):
