@@ -46,7 +46,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct error error;
     if (rest_decode(path, query, body, &commands, &error) == ERROR_NONE) {
         struct slice rest = buffer_slice(&commands.resp);
-        expect(check_replies(&rest) == commands.count + 2 * (commands.kind == REST_TRANSACTION));
+        expect(check_replies(&rest) ==
+               commands.count + (commands.kind == REST_TRANSACTION ? 2U : 0U));
         expect(commands.count > 0 && rest.size == 0);
         for (struct reader at = reader_make(buffer_slice(&commands.rejected)); !reader_done(&at);) {
             expect(commands.kind == REST_PIPELINE && reader_u32(&at) < commands.count);
