@@ -26,11 +26,8 @@ static bool store_value(struct call *call, const struct arg_option *option, stru
         *option->text = value;
         return true;
     }
-    if (option->too_small == NULL) {
-        return args_integer(call, value, option->min, option->integer);
-    }
-    return args_integer(call, value, INT64_MIN, option->integer) &&
-           (*option->integer >= option->min || REJECT(call, "%s", option->too_small));
+    return option->parse != NULL ? option->parse(call, value, option->integer)
+                                 : args_integer(call, value, 0, option->integer);
 }
 
 bool args_take_options(struct call *call, unsigned *at, unsigned *flags,
@@ -58,6 +55,10 @@ bool args_options(struct call *call, unsigned first, unsigned *flags,
     unsigned ignored = 0;
     return args_take_options(call, &first, flags != NULL ? flags : &ignored, options) &&
            args_require(call, first >= call->argc);
+}
+
+bool args_single_option(struct call *call, unsigned at, const char *name, struct slice *value) {
+    return args_options(call, at, NULL, OPTIONS({name, .flag = 1, .excludes = 1, .text = value}));
 }
 
 bool args_expiry(struct call *call, unsigned flags, struct slice time, int64_t min,

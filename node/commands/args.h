@@ -35,8 +35,8 @@ struct arg_option {
     unsigned excludes; /* the flags of options that must not precede this one */
     struct slice *text;
     int64_t *integer;
-    int64_t min;
-    const char *too_small; /* replaces the usual error for an integer below `min` */
+    /* Parses each occurrence of `integer`. By default, any non-negative integer is accepted. */
+    bool (*parse)(struct call *call, struct slice text, int64_t *integer);
 };
 
 #define OPTIONS(...) ((const struct arg_option[]){__VA_ARGS__, {.name = NULL}})
@@ -48,6 +48,9 @@ bool args_take_options(struct call *call, unsigned *at, unsigned *flags,
 /* Parses all arguments from argv[first] on as options. `flags` may be NULL. */
 bool args_options(struct call *call, unsigned first, unsigned *flags,
                   const struct arg_option *options);
+/* Parses "[name value]" from argv[at] on, for a command with one option that must not repeat.
+ * Leaves *value unchanged if the option is absent. */
+bool args_single_option(struct call *call, unsigned at, const char *name, struct slice *value);
 
 /* The flags of the expiry options, which lie above enum command_flags. */
 enum {

@@ -90,7 +90,7 @@ bool call_parse_token_expiry(struct call *call, unsigned at, struct command *com
         return true;
     }
     command->expiry_mode = COMMAND_EXPIRY_AFTER;
-    return args_options(call, at, NULL, OPTIONS({"EXPIRES", .text = &text})) &&
+    return args_single_option(call, at, "EXPIRES", &text) &&
            (number_parse_range(text, 1, INT64_MAX, &command->expiry_ms) ||
             REJECT(call, "EXPIRES must be a positive number of milliseconds"));
 }

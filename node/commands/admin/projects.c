@@ -378,17 +378,16 @@ static bool check_list_shard(struct call *call, const struct list_options *optio
 
 static bool parse_list(struct call *call, struct list_options *options) {
     *options = (struct list_options){.count = LIST_COUNT_DEFAULT, .shard = -1};
-    unsigned partial = 0;
     const struct arg_option *syntax =
         OPTIONS({"CURSOR", .integer = &options->cursor}, {"COUNT", .integer = &options->count},
-                {"SHARD", .integer = &options->shard}, {"PARTIAL", .flag = 1});
-    /* PARTIAL makes the count odd, so this detects an option that would take it as its value. */
-    if (!args_require(call, call->argc % 2 == 1 ||
-                                !slice_equal_nocase(call->argv[call->argc - 1], "PARTIAL")) ||
-        !args_options(call, 2, &partial, syntax)) {
+                {"SHARD", .integer = &options->shard});
+    /* PARTIAL is valid only as the last argument. */
+    options->is_partial = slice_equal_nocase(call->argv[call->argc - 1], "PARTIAL");
+    struct call without_partial = *call;
+    without_partial.argc -= options->is_partial;
+    if (!args_options(&without_partial, 2, NULL, syntax)) {
         return false;
     }
-    options->is_partial = partial != 0;
     uint64_t tag = (uint64_t)options->cursor >> CURSOR_TAG_SHIFT & CURSOR_TAG_MAX;
     if (options->cursor != 0 && tag != cursor_tag(call->session)) {
         return REJECT(call, "invalid cursor");

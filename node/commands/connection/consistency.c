@@ -54,7 +54,7 @@ static void set_session(struct call *call) {
 static void set_eventual(struct call *call) {
     struct slice text = {0};
     uint64_t max_stale_ms = 0;
-    if (!args_options(call, 2, NULL, OPTIONS({"MAXSTALE", .text = &text}))) {
+    if (!args_single_option(call, 2, "MAXSTALE", &text)) {
         return;
     }
     /* The limit prevents an overflow when the value is added to a time. */

@@ -19,7 +19,7 @@ static bool parse_number(struct call *call, struct slice text, uint64_t max, uin
 static bool parse_ttl(struct call *call, uint64_t *ttl_ms) {
     *ttl_ms = LIMIT_ONCE_TTL_DEFAULT_MS;
     struct slice text = {0};
-    if (!args_options(call, 2, NULL, OPTIONS({"TTL", .text = &text}))) {
+    if (!args_single_option(call, 2, "TTL", &text)) {
         return false;
     }
     if (call->argc > 2 &&

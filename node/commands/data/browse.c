@@ -9,22 +9,24 @@ struct browse_options {
     struct slice pattern;
     struct slice from;
     struct slice to;
-    uint64_t count;
+    int64_t count;
     unsigned flags; /* of BROWSE_RANGE */
 };
 
+static bool parse_count(struct call *call, struct slice text, int64_t *count) {
+    return (number_parse_integer(text, count) && *count >= 1) ||
+           REJECT(call, "COUNT must be a positive integer");
+}
+
 static bool parse_options(struct call *call, struct browse_options *options) {
-    *options = (struct browse_options){.pattern = slice_of("*")};
-    struct slice count = slice_of("100");
-    const struct arg_option *syntax = OPTIONS(
-        {"DELIMITER", .text = &options->delimiter}, {"MATCH", .text = &options->pattern},
-        {"FROM", .text = &options->from}, {"TO", .text = &options->to}, {"COUNT", .text = &count},
-        {"REVERSE", .flag = COMMAND_FLAG_REVERSE}, {"VALUES", .flag = COMMAND_FLAG_VALUES});
+    *options = (struct browse_options){.pattern = slice_of("*"), .count = 100};
+    const struct arg_option *syntax =
+        OPTIONS({"DELIMITER", .text = &options->delimiter}, {"MATCH", .text = &options->pattern},
+                {"FROM", .text = &options->from}, {"TO", .text = &options->to},
+                {"COUNT", .integer = &options->count, .parse = parse_count},
+                {"REVERSE", .flag = COMMAND_FLAG_REVERSE}, {"VALUES", .flag = COMMAND_FLAG_VALUES});
     if (!args_options(call, 2, &options->flags, syntax) || !args_pattern(call, options->pattern)) {
         return false;
-    }
-    if (!number_parse_range(count, 1, INT64_MAX, &options->count)) {
-        return REJECT(call, "COUNT must be a positive integer");
     }
     if (call->argv[1].size > LIMIT_KEY_SIZE || options->delimiter.size > LIMIT_KEY_SIZE ||
         options->from.size > LIMIT_KEY_SIZE || options->to.size > LIMIT_KEY_SIZE) {
@@ -86,7 +88,7 @@ void verb_browse(struct call *call) {
     if (!parse_options(call, &options)) {
         return;
     }
-    struct slice count = SLICE_U64(options.count);
+    struct slice count = SLICE_U64((uint64_t)options.count);
     if (options.to.size > 0 || options.flags != 0) {
         const struct slice args[] = {call->argv[1], options.delimiter, options.pattern,
                                      options.from,  options.to,        count};

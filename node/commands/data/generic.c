@@ -11,17 +11,21 @@ void verb_flushdb(struct call *call) {
     }
 }
 
+static bool parse_database(struct call *call, struct slice text, int64_t *database) {
+    return args_integer(call, text, INT64_MIN, database) &&
+           (*database == 0 || REJECT(call, "DB index is out of range"));
+}
+
 void verb_copy(struct call *call) {
     unsigned flags = 0;
     int64_t database = 0;
-    const struct arg_option *options = OPTIONS({"REPLACE", .flag = COMMAND_FLAG_REPLACE},
-                                               {"DB", .integer = &database, .min = INT64_MIN});
+    const struct arg_option *options =
+        OPTIONS({"REPLACE", .flag = COMMAND_FLAG_REPLACE},
+                {"DB", .integer = &database, .parse = parse_database});
     if (!args_options(call, 3, &flags, options) || !args_keys(call, 1, 3)) {
         return;
     }
-    if (database != 0) {
-        call_error(call, "ERR", "DB index is out of range");
-    } else if (slice_equal(call->argv[1], call->argv[2])) {
+    if (slice_equal(call->argv[1], call->argv[2])) {
         call_error(call, "ERR", "source and destination objects are the same");
     } else {
         const struct command command = {.kind = COMMAND_COPY, .flags = (uint8_t)flags};
@@ -76,6 +80,10 @@ void verb_randomkey(struct call *call) {
     call_submit(call, &command, &arg, 1);
 }
 
+static bool parse_scan_count(struct call *call, struct slice text, int64_t *count) {
+    return args_integer(call, text, INT64_MIN, count) && args_require(call, *count >= 1);
+}
+
 void verb_scan(struct call *call) {
     int64_t cursor;
     int64_t count = 10;
@@ -83,7 +91,7 @@ void verb_scan(struct call *call) {
     struct slice type = slice_of("string");
     const struct arg_option *options =
         OPTIONS({"MATCH", .text = &pattern}, {"TYPE", .text = &type},
-                {"COUNT", .integer = &count, .min = 1, .too_small = "syntax error"});
+                {"COUNT", .integer = &count, .parse = parse_scan_count});
     if (!number_parse_integer(call->argv[1], &cursor) || cursor < 0) {
         call_error(call, "ERR", "invalid cursor");
         return;
@@ -131,8 +139,9 @@ void verb_object_refcount(struct call *call) {
 
 void verb_memory_usage(struct call *call) {
     int64_t samples;
-    if (args_options(call, 3, NULL,
-                     OPTIONS({"SAMPLES", .integer = &samples, .too_small = "syntax error"}))) {
+    struct slice text = slice_of("0");
+    if (args_single_option(call, 3, "SAMPLES", &text) &&
+        args_integer(call, text, INT64_MIN, &samples) && args_require(call, samples >= 0)) {
         submit_inspect(call, COMMAND_ASPECT_MEMORY);
     }
 }

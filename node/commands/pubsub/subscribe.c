@@ -237,7 +237,7 @@ void verb_ssubscribe(struct call *call) {
 static bool parse_watch(struct call *call, bool *from_now, uint64_t *index) {
     struct slice text = slice_of("0");
     *from_now = call->argc == 2;
-    return args_options(call, 2, NULL, OPTIONS({"FROM", .text = &text})) &&
+    return args_single_option(call, 2, "FROM", &text) &&
            (number_parse_range(text, 0, INT64_MAX, index) ||
             REJECT(call, "FROM must be a non-negative log index"));
 }
