@@ -122,6 +122,15 @@ class MovingInTest(CliTest):
         self.assertIn("REDISCLI_AUTH", err)
         self.assertNotIn("wrong", err)
 
+    def test_batches_fit_a_small_max_value(self):
+        self.cluster = self.start_cluster(1, shards=1, max_value="4KiB")
+        self.use(self.cluster)
+        redis = Redis(self)
+        names = [f"key {i}" for i in range(1000)]
+        redis.client().pipeline([("SET", name, bytes(1000), "EX", 9000) for name in names])
+        self.run_import(redis.url, "-p", "p" * 128, "--until-caught-up")
+        self.assert_same(redis, "p" * 128, names[::50])
+
     def test_a_source_that_tells_no_changes_is_copied_once(self):
         redis = Redis(self, "--rename-command", "CLIENT", "")
         redis.client().call("MSET", "a", 1, "b", 2)

@@ -10,7 +10,7 @@
 #include "client/cli/transfer/import_file.h"
 
 enum {
-    GROUP_BYTES = 1024 * 1024,
+    COMMAND_BYTES = 96, /* per key in a transaction, not counting the project's name */
     LISTEN_MS = 200,
     PING_EVERY = 50 /* idle waits */
 };
@@ -128,12 +128,14 @@ static int write_group(struct migration *migration, struct redis_item *items, si
 
 /* Returns how many items to copy in one batch. A large value is copied alone, because with others
  * it could exceed the size limit of a transaction. */
-static size_t group_size(const struct redis_item *items, size_t count) {
+static size_t group_size(const struct cli *cli, const struct redis_item *items, size_t count) {
+    size_t overhead = COMMAND_BYTES + strlen(ikv_project_name(cli->project));
     size_t bytes = 0;
     size_t n = 0;
     while (n < count) {
-        bytes += items[n].entry.key.size + (items[n].kind == REDIS_STRING ? items[n].size : 0);
-        if (n > 0 && bytes > GROUP_BYTES) {
+        bytes += overhead + items[n].entry.key.size +
+                 (items[n].kind == REDIS_STRING ? items[n].size : 0);
+        if (n > 0 && bytes > IMPORT_TRANSACTION_BYTES) {
             break;
         }
         n++;
@@ -209,7 +211,7 @@ static int copy_items(struct migration *migration, struct redis_item *items, siz
         return EXIT_OK;
     }
     for (size_t i = 0; i < count && code == EXIT_OK;) {
-        size_t n = group_size(items + i, count - i);
+        size_t n = group_size(migration->cli, items + i, count - i);
         code = copy_group(migration, items + i, n);
         i += n;
     }
