@@ -96,10 +96,13 @@ TEST_WITH(results, setup, session_fixture_end) {
 TEST_WITH(stored_errors_are_reworded_in_the_reply, setup, session_fixture_end) {
     feed("GET a\r\n");
     struct result error = {0};
-    result_set_error(&error, ERROR_TOOBIG, "9 bytes together; this command was not carried out");
+    result_set_error(&error, ERROR_TOOBIG,
+                     "the answers of this transaction have more than 9 bytes together; this "
+                     "command was not carried out");
     complete(0, error);
     assert_string_equal(sent_by(t.session),
-                        "-TOOBIG 9 bytes in total; this command was not executed\r\n");
+                        "-TOOBIG the answers of this transaction have more than 9 bytes in total; "
+                        "this command was not executed\r\n");
 }
 
 static struct result example_array(void) {
