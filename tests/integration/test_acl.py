@@ -18,7 +18,7 @@ WORDS = {
     "sha1": "e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "seconds": "100", "milliseconds": "100000",
     "unix-seconds": "9999999999", "unix-milliseconds": "9999999999999", "increment": "2", "decrement": "2",
     "offset": "1", "start": "0", "end": "1", "index": "0", "cursor": "0", "version": "1", "name": "spare",
-    "bytes": "1000", "shard": "63", "node-id": "99",
+    "bytes": "1000", "shard": "63", "node-id": "99", "bit": "1",
 }  # fmt: skip
 
 # The commands that take more than their syntax shows, or whose first choice has consequences.
@@ -27,6 +27,8 @@ EXAMPLES = {
     "cluster backup": ("STATE", "1"), "cluster archive": ("READ", "64", "1"), "config set": ("save", ""),
     "getex": ("s", "PERSIST"), "project create": ("@new",), "project token": ("LIST", "spare"),
     "project use": (PROJECT,), "atomic": ("SUM", "s", "1"), "cluster isolate": ("",),
+    "bitfield": ("s", "SET", "u8", "0", "1"), "bitop": ("NOT", "t", "s"),
+    "command getkeys": ("GET", "s"),
 }  # fmt: skip
 
 
