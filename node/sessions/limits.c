@@ -94,6 +94,8 @@ struct session *session_limits_heaviest(struct session *session, uint64_t held) 
             continue;
         }
         uint64_t of_project = project_input(other, exempt);
+        /* Within a project, refusing the new command loses less than aborting one in progress. */
+        memory = other == session ? UINT64_MAX : memory;
         if (of_project > max_of_project || (of_project == max_of_project && memory >= max_memory)) {
             heaviest = other;
             max_of_project = of_project;

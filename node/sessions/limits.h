@@ -40,8 +40,9 @@ void session_limits_subscribe(struct session *session, uint64_t key, int64_t byt
 
 /* Records how much memory the session's incomplete commands use now. */
 void session_limits_count_input(struct session *session, size_t memory);
-/* Chooses the session to close if `session` grows until all input uses `held` bytes: the largest
- * one of the project that holds the most, which may be `session` itself. Returns NULL if the limit
- * is not exceeded. Buffers up to SESSION_INPUT_SLACK do not count, nor does one command larger than
- * half of the limit, which could otherwise succeed only at the expense of all other commands. */
+/* Chooses the session to close if `session` grows until all input uses `held` bytes: `session`
+ * itself if its project holds the most, or else the largest of the project that does. Returns NULL
+ * if the limit is not exceeded. Buffers up to SESSION_INPUT_SLACK do not count, nor does one
+ * command larger than half of the limit, which could otherwise succeed only at the expense of all
+ * other commands. */
 struct session *session_limits_heaviest(struct session *session, uint64_t held);
