@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 bool number_parse_integer(struct slice text, int64_t *number) {
@@ -56,7 +57,8 @@ bool number_take_digits(struct slice *text, uint64_t *number) {
     return i > 0;
 }
 
-bool number_parse_float(struct slice text, long double *number) {
+/* Converting the result of strtold() to a double would round twice. */
+static bool parse_real(struct slice text, bool is_double, long double *number) {
     enum { BUFFER_SIZE = 5 * 1024 }; /* the largest long double has 4933 digits */
     char digits[BUFFER_SIZE];
     if (text.size == 0 || text.size >= BUFFER_SIZE || isspace(text.data[0])) {
@@ -65,7 +67,7 @@ bool number_parse_float(struct slice text, long double *number) {
     slice_to_text(text, digits, sizeof digits);
     char *end;
     errno = 0;
-    long double parsed = strtold(digits, &end);
+    long double parsed = is_double ? strtod(digits, &end) : strtold(digits, &end);
     /* The check of `end` also rejects an embedded NUL, at which strtold() stops early. */
     bool out_of_range = errno == ERANGE && (isinf(parsed) || parsed == 0);
     if (end != digits + text.size || out_of_range || isnan(parsed)) {
@@ -73,6 +75,31 @@ bool number_parse_float(struct slice text, long double *number) {
     }
     *number = parsed;
     return true;
+}
+
+bool number_parse_float(struct slice text, long double *number) {
+    return parse_real(text, false, number);
+}
+
+bool number_parse_double(struct slice text, double *number) {
+    long double parsed = 0;
+    bool is_valid = parse_real(text, true, &parsed);
+    *number = (double)parsed;
+    return is_valid;
+}
+
+struct slice number_format_double(double number, char text[NUMBER_TEXT_SIZE]) {
+    if (signbit(number) || !(number < 1e17) || number != (double)(uint64_t)number) {
+        return slice_make(text, (size_t)snprintf(text, NUMBER_TEXT_SIZE, "%.17g", number));
+    }
+    /* Most scores are counters or timestamps, for which snprintf() is needlessly slow. */
+    size_t at = NUMBER_TEXT_SIZE;
+    uint64_t rest = (uint64_t)number;
+    do {
+        text[--at] = (char)('0' + rest % 10);
+        rest /= 10;
+    } while (rest > 0);
+    return slice_make(text + at, NUMBER_TEXT_SIZE - at);
 }
 
 int number_hex_digit(uint8_t c) {

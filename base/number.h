@@ -23,6 +23,24 @@ bool number_parse_next(struct slice *list, uint64_t *number);
 /* Parses a floating-point number with strtold(). Rejects leading whitespace, text of 5 KiB or more,
  * overflow, underflow and NaN, but accepts infinities. */
 bool number_parse_float(struct slice text, long double *number);
+/* Like number_parse_float(), with the precision and range of a double. */
+bool number_parse_double(struct slice text, double *number);
+
+enum { NUMBER_TEXT_SIZE = 32 };
+/* Formats a number as "%.17g" does, and returns the part of `text` that holds it. */
+struct slice number_format_double(double number, char text[NUMBER_TEXT_SIZE]);
+
+/* These convert between a double and its IEEE 754 representation. */
+union double_bits {
+    double number;
+    uint64_t bits;
+};
+static inline uint64_t double_to_bits(double number) {
+    return (union double_bits){.number = number}.bits;
+}
+static inline double double_from_bits(uint64_t bits) {
+    return (union double_bits){.bits = bits}.number;
+}
 
 /* Returns the value of a hexadecimal digit in either case, or -1 for any other byte. */
 int number_hex_digit(uint8_t c);

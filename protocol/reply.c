@@ -4,15 +4,11 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/number.h"
 #include "protocol/resp.h"
 
 /* Bytes of an encoded result besides its data. */
 enum { RESULT_HEADER_SIZE = 1 + 1 + 8 + 4 };
-
-union double_bits {
-    double number;
-    uint64_t bits;
-};
 
 static bool result_is_valid(const struct result_view *view);
 
@@ -42,6 +38,12 @@ void result_set_refusal(struct result *result, const struct refusal *refusal, bo
     result->integer = refusal_encode(&result->data, refusal, is_legacy);
 }
 
+void result_set_bulk(struct result *result, struct slice bytes) {
+    result_free(result);
+    result->kind = RESULT_BULK;
+    buffer_append_slice(&result->data, bytes);
+}
+
 void result_set_elsewhere(struct result *result, unsigned child, uint64_t index) {
     result_free(result);
     *result = (struct result){.kind = RESULT_ERROR, .code = ERROR_ELSEWHERE};
@@ -63,6 +65,32 @@ void result_begin_array(struct result *result, uint32_t count) {
     result_free(result);
     result->kind = RESULT_ARRAY;
     buffer_put_u32(&result->data, count);
+}
+
+void result_begin_element(struct result *result) {
+    result_free(result);
+    result->kind = RESULT_ELEMENT;
+}
+
+size_t result_open(struct result *result, enum result_tag tag) {
+    buffer_put_u8(&result->data, (uint8_t)tag);
+    buffer_put_u32(&result->data, 0);
+    return result->data.size - sizeof(uint32_t);
+}
+
+void result_close(struct result *result, size_t position, uint64_t count) {
+    if (result->kind != RESULT_ERROR) { /* An error has replaced the elements. */
+        ASSERT(count <= UINT32_MAX && position + sizeof(uint32_t) <= result->data.size);
+        bytes_put_u32(result->data.data + position, (uint32_t)count);
+    }
+}
+
+void result_add_pair(struct result *result) {
+    buffer_put_u8(&result->data, RESULT_TAG_PAIR);
+}
+
+void result_add_entry(struct result *result) {
+    buffer_put_u8(&result->data, RESULT_TAG_ENTRY);
 }
 
 void result_add_nil(struct result *result) {
@@ -96,7 +124,7 @@ void result_add_set(struct result *result, uint32_t count) {
 
 void result_add_double(struct result *result, double number) {
     buffer_put_u8(&result->data, RESULT_TAG_DOUBLE);
-    buffer_put_u64(&result->data, (union double_bits){.number = number}.bits);
+    buffer_put_u64(&result->data, double_to_bits(number));
 }
 
 void result_add_null_array(struct result *result) {
@@ -154,6 +182,12 @@ static bool elements_are_valid(const struct result_view *view) {
         case RESULT_TAG_MAP:
             left += 2 * (uint64_t)reader_u32(&reader);
             break;
+        case RESULT_TAG_PAIR:
+        case RESULT_TAG_ENTRY:
+            left += 2;
+            break;
+        case RESULT_TAG_PAIRS:
+        case RESULT_TAG_ENTRIES:
         case RESULT_TAG_SET:
         case RESULT_TAG_ARRAY:
             left += reader_u32(&reader);
@@ -264,6 +298,21 @@ static void write_integers(struct buffer *out, struct slice numbers) {
     }
 }
 
+/* Writes the header of an element that is an array in at least one version of RESP. */
+static void write_array_header(struct buffer *out, unsigned tag, struct reader *reader,
+                               int version) {
+    bool is_resp3 = version >= 3;
+    if (tag == RESULT_TAG_PAIR || tag == RESULT_TAG_ENTRY) {
+        if (is_resp3 == (tag == RESULT_TAG_PAIR)) {
+            resp_write_array(out, 2);
+        }
+    } else if (tag == (is_resp3 ? RESULT_TAG_ENTRIES : RESULT_TAG_PAIRS)) {
+        resp_write_map(out, reader_u32(reader), version);
+    } else {
+        resp_write_array(out, reader_u32(reader));
+    }
+}
+
 /* The elements are already in the order of RESP. */
 static void write_elements(struct buffer *out, const struct result_view *result, int version) {
     struct reader reader = reader_make(result->data);
@@ -272,7 +321,8 @@ static void write_elements(struct buffer *out, const struct result_view *result,
         resp_write_array(out, reader_u32(&reader));
     }
     while (reader.rest.size > 0) {
-        switch (reader_u8(&reader)) {
+        unsigned tag = reader_u8(&reader);
+        switch (tag) {
         case RESULT_TAG_NIL:
             resp_write_null(out, version);
             break;
@@ -289,14 +339,13 @@ static void write_elements(struct buffer *out, const struct result_view *result,
             resp_write_set(out, reader_u32(&reader), version);
             break;
         case RESULT_TAG_DOUBLE:
-            resp_write_double(out, (union double_bits){.bits = reader_u64(&reader)}.number,
-                              version);
+            resp_write_double(out, double_from_bits(reader_u64(&reader)), version);
             break;
         case RESULT_TAG_NULL_ARRAY:
             resp_write_null_array(out, version);
             break;
         default:
-            resp_write_array(out, reader_u32(&reader));
+            write_array_header(out, tag, &reader, version);
             break;
         }
     }

@@ -30,7 +30,13 @@ enum result_tag {
     RESULT_TAG_MAP = 4,     /* u32 count, then that many pairs of elements */
     RESULT_TAG_SET = 5,     /* like ARRAY */
     RESULT_TAG_DOUBLE = 6,  /* the u64 bits of an IEEE 754 number */
-    RESULT_TAG_NULL_ARRAY = 7
+    RESULT_TAG_NULL_ARRAY = 7,
+    /* u32 count, then that many PAIRs. RESP2 has a flat array, and RESP3 an array of arrays. */
+    RESULT_TAG_PAIRS = 8,
+    RESULT_TAG_PAIR = 9, /* two elements */
+    /* u32 count, then that many ENTRYs. RESP2 has an array of arrays, and RESP3 a map. */
+    RESULT_TAG_ENTRIES = 10,
+    RESULT_TAG_ENTRY = 11 /* two elements */
 };
 
 struct result {
@@ -58,12 +64,22 @@ static inline void result_set_integer(struct result *result, int64_t integer) {
     result->kind = RESULT_INTEGER;
     result->integer = integer;
 }
+/* Copies the bytes. */
+void result_set_bulk(struct result *result, struct slice bytes);
 /* Sets ERROR_ELSEWHERE with the shard's latest completed split. Clients never see this error. */
 void result_set_elsewhere(struct result *result, unsigned child, uint64_t index);
 /* Returns false for any other result. */
 bool result_is_elsewhere(const struct result *result, unsigned *child, uint64_t *index);
 /* Makes `result` an array, to be followed by `count` elements. */
 void result_begin_array(struct result *result, uint32_t count);
+/* Makes `result` a RESULT_ELEMENT, to be followed by that element. */
+void result_begin_element(struct result *result);
+/* Adds an ARRAY, MAP, SET, PAIRS or ENTRIES with a count of 0. Returns its position, with which
+ * result_close() sets the actual count. */
+size_t result_open(struct result *result, enum result_tag tag);
+void result_close(struct result *result, size_t position, uint64_t count);
+void result_add_pair(struct result *result);
+void result_add_entry(struct result *result);
 void result_add_nil(struct result *result);
 void result_add_bulk(struct result *result, struct slice bytes);
 void result_add_integer(struct result *result, int64_t integer);

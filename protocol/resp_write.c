@@ -1,6 +1,5 @@
-#include <stdio.h>
-
 #include "base/assert.h"
+#include "base/number.h"
 #include "protocol/resp.h"
 
 enum {
@@ -106,12 +105,14 @@ void resp_write_set(struct buffer *out, size_t count, int version) {
 }
 
 void resp_write_double(struct buffer *out, double value, int version) {
-    char text[NUMBER_LINE_SIZE];
-    snprintf(text, sizeof text, "%.17g", value);
+    char digits[NUMBER_TEXT_SIZE];
+    struct slice text = number_format_double(value, digits);
     if (version >= 3) {
-        buffer_printf(out, ",%s\r\n", text);
+        buffer_put_u8(out, ',');
+        buffer_append_slice(out, text);
+        write_end_of_line(out);
     } else {
-        resp_write_bulk(out, slice_of(text));
+        resp_write_bulk(out, text);
     }
 }
 

@@ -123,9 +123,19 @@ bool args_integer(struct call *call, struct slice text, int64_t min, int64_t *nu
            REJECT(call, "value is not an integer or out of range");
 }
 
+bool args_at_least(struct call *call, struct slice text, int64_t min, int64_t *number,
+                   const char *message) {
+    return (number_parse_integer(text, number) && *number >= min) || REJECT(call, "%s", message);
+}
+
+bool args_scan_count(struct call *call, struct slice text, int64_t *count) {
+    return args_integer(call, text, INT64_MIN, count) && args_require(call, *count >= 1);
+}
+
 /* Checks a word against its type letter, and replaces an integer with its encoding. */
 static bool convert(struct call *call, char letter, struct slice *arg, uint8_t *encoded) {
     long double real;
+    double score;
     int64_t integer;
     switch (letter) {
     case 'k':
@@ -136,6 +146,12 @@ static bool convert(struct call *call, char letter, struct slice *arg, uint8_t *
         return args_pattern(call, *arg);
     case 'f':
         return number_parse_float(*arg, &real) || REJECT(call, "value is not a valid float");
+    case 'd':
+        if (!number_parse_double(*arg, &score)) {
+            return REJECT(call, "value is not a valid float");
+        }
+        *arg = slice_encode_u64(encoded, double_to_bits(score));
+        return true;
     default:
         ASSERT(letter == 'i' || letter == 'o' || letter == 'n');
         if (!args_integer(call, *arg, letter == 'n' ? 0 : INT64_MIN, &integer)) {
@@ -152,8 +168,9 @@ bool args_convert(struct call *call, const struct command *command, const struct
     unsigned n = 0;
     for (unsigned word = 0; word < n_words || n < rule->n_letters; n++) {
         char letter = command_arg_letter(rule, n);
-        if (letter == 'l') {
-            args[n] = slice_encode_u64((uint8_t *)&numbers[n], call_max_value(call));
+        if (letter == 'l' || letter == 'r') {
+            uint64_t added = letter == 'l' ? call_max_value(call) : call_seed(call);
+            args[n] = slice_encode_u64((uint8_t *)&numbers[n], added);
             continue;
         }
         if (letter == '\0') {

@@ -78,6 +78,16 @@ bool args_key(struct call *call, struct slice key);
 bool args_keys(struct call *call, unsigned first, unsigned end);
 bool args_pattern(struct call *call, struct slice pattern);
 bool args_integer(struct call *call, struct slice text, int64_t min, int64_t *number);
+/* Like args_integer(), with a different error message. */
+bool args_at_least(struct call *call, struct slice text, int64_t min, int64_t *number,
+                   const char *message);
+/* Parses the COUNT of SCAN and its relatives. */
+bool args_scan_count(struct call *call, struct slice text, int64_t *count);
+
+/* Returns a seed for a random choice. It only has to differ between calls. */
+static inline uint64_t call_seed(const struct call *call) {
+    return (call->session->active_ms << 32) ^ call->session->host->stats.commands;
+}
 
 static inline uint64_t call_max_value(const struct call *call) {
     return call->session->host->limits.max_value;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "protocol/commands/bits.h"
+#include "protocol/commands/collections.h"
 
 enum command_kind {
 #define WRITE(name, number, ...) COMMAND_##name = (number),

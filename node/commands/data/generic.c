@@ -73,15 +73,9 @@ void verb_pexpireat(struct call *call) {
 /* ---- listing keys ---- */
 
 void verb_randomkey(struct call *call) {
-    const struct session *session = call->session;
-    /* The seed only has to differ between calls. */
-    struct slice arg = SLICE_U64((session->active_ms << 32) ^ session->host->stats.commands);
+    struct slice arg = SLICE_U64(call_seed(call));
     struct command command = {.kind = COMMAND_RANDOM_KEY};
     call_submit(call, &command, &arg, 1);
-}
-
-static bool parse_scan_count(struct call *call, struct slice text, int64_t *count) {
-    return args_integer(call, text, INT64_MIN, count) && args_require(call, *count >= 1);
 }
 
 void verb_scan(struct call *call) {
@@ -91,7 +85,7 @@ void verb_scan(struct call *call) {
     struct slice type = slice_of("string");
     const struct arg_option *options =
         OPTIONS({"MATCH", .text = &pattern}, {"TYPE", .text = &type},
-                {"COUNT", .integer = &count, .parse = parse_scan_count});
+                {"COUNT", .integer = &count, .parse = args_scan_count});
     if (!number_parse_integer(call->argv[1], &cursor) || cursor < 0) {
         call_error(call, "ERR", "invalid cursor");
         return;

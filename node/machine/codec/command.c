@@ -278,6 +278,8 @@ static enum error_code check_arg(char letter, struct slice arg, struct error *er
     case 'i':
     case 'o':
     case 'l':
+    case 'd':
+    case 'r':
         return check_size(arg, sizeof(uint64_t), "number", error);
     case 't':
         return check_size(arg, COMMAND_SALT_SIZE, "salt", error);

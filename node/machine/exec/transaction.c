@@ -23,6 +23,9 @@ static uint64_t reply_size(const struct operation *op, const struct command *wri
     if (!command_answers_value(write)) {
         return command_has(write->kind, TRAIT_RETURNS_FLOAT) ? FLOAT_REPLY_MAX : 0;
     }
+    if (write->kind != COMMAND_SET && command_rules[write->kind].type != KEY_STRING) {
+        return 0; /* The handler checks keyspace_reply_room(). */
+    }
     struct operation lookup = operation_make(op->context, write, NULL);
     return keyspace_find(&lookup, next_arg(&lookup)).size;
 }
@@ -60,9 +63,11 @@ void apply_transaction(struct operation *op) {
     }
     uint32_t n = 0;
     result_begin_results(op->result, 0);
+    op->context->transaction = op->result;
     for (; op->args.rest.size > 0 && operation_may_continue(op); n++) {
         run_next(op);
     }
+    op->context->transaction = NULL;
     bytes_put_u32(op->result->data.data, n);
 }
 

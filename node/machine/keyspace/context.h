@@ -12,6 +12,7 @@ struct operation_context {
     uint64_t index;  /* the entry's log index, and the version of the keys that it writes */
     uint64_t now_ms; /* the time for computing and checking new expiry times */
     uint64_t default_quota;
+    const struct result *transaction; /* the results so far of the running transaction, or NULL */
     /* The first storage error, or ERROR_BUSY if a read has paused. It ends all the operations. */
     enum error_code code;
     struct error *error;

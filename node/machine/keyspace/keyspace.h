@@ -47,6 +47,9 @@ static inline bool has_flag(const struct operation *op, unsigned flag) {
 bool keyspace_refuse(struct operation *op, struct refusal refusal);
 /* Refuses the command if a value of this size exceeds `max_value`. */
 bool keyspace_check_size(struct operation *op, uint64_t size, uint64_t max_value);
+/* Returns the maximum size of the result's data, which is lower within a transaction. A write that
+ * returns elements must check this before it changes anything, or they would be lost. */
+uint64_t keyspace_reply_room(const struct operation *op);
 /* Computes the expiry time that the command requests, or 0 for none. If it is out of range, refuses
  * the command under the given name. */
 bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t *expires_at_ms);

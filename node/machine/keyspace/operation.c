@@ -37,6 +37,16 @@ bool keyspace_check_size(struct operation *op, uint64_t size, uint64_t max_value
     return size <= limit || OP_REFUSE(op, REFUSAL_VALUE_SIZE, .numbers = {size, limit});
 }
 
+uint64_t keyspace_reply_room(const struct operation *op) {
+    const struct result *earlier = op->context->transaction;
+    if (earlier == NULL) {
+        /* The largest element must fit together with its key. */
+        return LIMIT_ANSWER_SIZE + 2 * (uint64_t)LIMIT_KEY_SIZE;
+    }
+    size_t used = earlier->data.size;
+    return used < LIMIT_TRANSACTION_ANSWER ? LIMIT_TRANSACTION_ANSWER - used : 0;
+}
+
 bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t *expires_at_ms) {
     const struct command *command = op->command;
     *expires_at_ms = 0;

@@ -45,6 +45,23 @@ TEST(maps_sets_doubles_and_null_arrays_render_in_both_versions) {
     result_free(&result);
 }
 
+TEST(pairs_and_entries_nest_in_one_version_only) {
+    struct result result = {0};
+    result_begin_element(&result);
+    size_t entries = result_open(&result, RESULT_TAG_ENTRIES);
+    result_add_entry(&result);
+    result_add_integer(&result, 1);
+    size_t pairs = result_open(&result, RESULT_TAG_PAIRS);
+    result_add_pair(&result);
+    result_add_integer(&result, 2);
+    result_add_double(&result, 30);
+    result_close(&result, pairs, 1);
+    result_close(&result, entries, 1);
+    expect_resp(&result, 2, "*1\r\n*2\r\n:1\r\n*2\r\n:2\r\n$2\r\n30\r\n");
+    expect_resp(&result, 3, "%1\r\n:1\r\n*1\r\n*2\r\n:2\r\n,30\r\n");
+    result_free(&result);
+}
+
 TEST(both_encodings_of_a_refusal_give_the_same_message) {
     for (unsigned id = 1; refusal_code(id) != ERROR_NONE; id++) {
         for (uint32_t part = 0; part < 2; part++) {

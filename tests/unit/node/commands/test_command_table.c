@@ -34,7 +34,7 @@ static bool fits_operation(const struct verb *verb) {
     bool repeats = rule->repeats;
     int words = 1;
     for (const char *letter = args; *letter != '\0'; letter++) {
-        assert_non_null(strchr(repeats ? "kvp" : "kviofpl", *letter));
+        assert_non_null(strchr(repeats ? "kvp" : "kviofdpl", *letter));
         words += *letter != 'l';
     }
     return verb->arity == (repeats ? -words : words);
