@@ -307,7 +307,7 @@ static void report_slow_operation(const struct reply_slot *slot, uint64_t took_u
     } else if (slot->session != NULL) {
         command.project = session_project(slot->session);
     }
-    command.project = redaction_public_part(host->credentials, command.project);
+    command.project = redaction_public_part(host->credentials, project_owner(command.project));
     struct session_slow slow = {.command = requests_name(slot->verb),
                                 .project = command.project,
                                 .shard = slot->op.shard,
@@ -362,6 +362,7 @@ static void add_to_slow_log(const struct reply_slot *slot, uint64_t took_us, boo
     } else if (session != NULL) {
         command.project = session_project(session);
     }
+    command.project = project_owner(command.project);
     if (slot->step != NULL) {
         command.kind = 0;
         command.project = redaction_public_part(host->credentials, command.project);
@@ -629,7 +630,7 @@ static void session_resume_write(struct session *session) {
 /* Handlers leave the project and token empty. */
 struct command call_complete(const struct session *session, const struct command *command) {
     struct command complete = *command;
-    complete.project = session_project(session);
+    complete.project = session_database(session);
     complete.token = session_access_token(&session->access);
     return complete;
 }

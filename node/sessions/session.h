@@ -139,3 +139,10 @@ void session_note_seen(struct session *session, unsigned shard, uint64_t index, 
 static inline struct slice session_project(const struct session *session) {
     return slice_make(session->access.project, session->access.project_size);
 }
+
+/* Returns the project name for operations on keys: that of the selected database. */
+static inline struct slice session_database(const struct session *session) {
+    const struct session_access *access = &session->access;
+    return access->database == 0 ? session_project(session)
+                                 : slice_make(access->database_name, 2U + access->project_size);
+}

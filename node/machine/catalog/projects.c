@@ -73,10 +73,64 @@ size_t projects_index_after(const struct projects *projects, uint64_t id) {
     return low;
 }
 
+uint64_t project_total_keys(const struct project *project) {
+    uint64_t keys = 0;
+    for (const struct project *each = project->owner; each != NULL; each = each->next_database) {
+        keys += each->keys;
+    }
+    return keys;
+}
+
+static bool is_dependent(struct slice name) {
+    return project_is_database(name) || project_is_of_pages(name);
+}
+
+/* Returns the owner of a database or the database of a companion, or NULL if there is none. */
+static struct project *parent_of(const struct projects *projects, struct slice name) {
+    struct project *parent = projects_find(projects, project_owner(name));
+    while (parent != NULL && project_is_of_pages(name) &&
+           parent->database != project_database(name)) {
+        parent = parent->next_database;
+    }
+    return parent;
+}
+
+/* Returns the pointer through which a database or companion is reached from its parent. */
+static struct project **link_to(struct project *parent, const struct project *project) {
+    struct project **link = &parent->next_database;
+    while (*link != NULL && (*link)->database < project->database) {
+        link = &(*link)->next_database;
+    }
+    return project->holds_pages ? &parent->pages : link;
+}
+
+static void attach(struct projects *projects, struct project *project) {
+    struct slice name = project_name(project);
+    struct project *parent = parent_of(projects, name);
+    project->holds_pages = project_is_of_pages(name);
+    project->database = (uint8_t)project_database(name);
+    project->owner = project->holds_pages ? project : parent;
+    struct project **link = link_to(parent, project);
+    project->next_database = *link;
+    *link = project;
+    projects->n_dependent++;
+}
+
+static void detach(struct projects *projects, const struct project *project) {
+    struct project *parent = parent_of(projects, project_name(project));
+    if (parent != NULL) {
+        *link_to(parent, project) = project->next_database;
+    }
+    projects->n_dependent--;
+}
+
 /* Hidden projects are counted separately, so that using scripts does not halve the limit. */
 bool projects_can_add(const struct projects *projects, struct slice name) {
-    return (project_is_hidden(name) ? projects->n_hidden : projects->count - projects->n_hidden) <
-           LIMIT_PROJECTS;
+    if (is_dependent(name)) {
+        return project_database(name) < LIMIT_DATABASES && parent_of(projects, name) != NULL;
+    }
+    size_t n_visible = projects->count - projects->n_hidden - projects->n_dependent;
+    return (project_is_hidden(name) ? projects->n_hidden : n_visible) < LIMIT_PROJECTS;
 }
 
 struct project *projects_add(struct projects *projects, struct slice name, uint64_t id) {
@@ -94,7 +148,12 @@ struct project *projects_add(struct projects *projects, struct slice name, uint6
         memcpy(project->name, name.data, name.size);
     }
     projects->by_id[projects->count++] = project;
-    projects->n_hidden += project_is_hidden(name);
+    project->owner = project;
+    if (is_dependent(name)) {
+        attach(projects, project);
+    } else {
+        projects->n_hidden += project_is_hidden(name);
+    }
     hash_table_insert(&projects->by_name, &project->node, project->seed);
     return project;
 }
@@ -126,7 +185,11 @@ struct project *projects_take_dirty(struct projects *projects) {
 static void release(struct projects *projects, struct project *project) {
     ASSERT(project->n_tokens == 0);
     hash_table_remove(&projects->by_name, &project->node);
-    projects->n_hidden -= project_is_hidden(project_name(project));
+    if (is_dependent(project_name(project))) {
+        detach(projects, project);
+    } else {
+        projects->n_hidden -= project_is_hidden(project_name(project));
+    }
     if (project->is_dirty) {
         project->is_removed = true;
     } else {

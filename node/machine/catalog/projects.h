@@ -1,7 +1,8 @@
 /* The in-memory table of a shard's projects, indexed by name and by ID.
  *
- * It holds up to LIMIT_PROJECTS projects and as many hidden ones. Each takes about 200 bytes, plus
- * 80 per token. A changed project stays on the dirty list until it is written back. */
+ * It holds up to LIMIT_PROJECTS projects and as many hidden ones, besides their databases and
+ * companions. Each takes about 200 bytes, plus 80 per token. A changed project stays on the dirty
+ * list until it is written back. */
 #pragma once
 
 #include <stdbool.h>
@@ -50,8 +51,14 @@ struct project {
     struct hash_node node;
     struct project *next_dirty;
     bool is_dirty;
-    bool is_removed; /* removed, while it was on the dirty list */
-    uint64_t id;     /* 1, 2, ... in order of creation, hence the same on every replica */
+    bool is_removed;  /* removed, while it was on the dirty list */
+    bool holds_pages; /* A companion's keys and bytes are not part of the shard's totals. */
+    uint8_t database; /* see project_database() */
+    /* The project that has the tokens, quota and settings. Only a database points to another. */
+    struct project *owner;
+    struct project *next_database; /* a list that starts at the owner, by ascending number */
+    struct project *pages;         /* the companion, or NULL */
+    uint64_t id; /* 1, 2, ... in order of creation, hence the same on every replica */
     uint64_t epoch;
     uint64_t quota;
     uint64_t used_bytes;
@@ -73,7 +80,8 @@ struct project {
 struct projects {
     struct project **by_id; /* in order of their ids */
     size_t count;
-    size_t n_hidden; /* included in `count`; see project_name.h */
+    size_t n_hidden;    /* included in `count`; see project_name.h */
+    size_t n_dependent; /* databases and companions, which are in `count` but not in `n_hidden` */
     size_t capacity;
     uint64_t last_id; /* the highest ID ever assigned */
     struct hash_table by_name;
@@ -92,15 +100,27 @@ struct project *projects_by_id(const struct projects *projects, uint64_t id);
 size_t projects_index_after(const struct projects *projects, uint64_t id);
 struct slice project_name(const struct project *project);
 
-/* Whether the project limit allows adding a project with this name. */
+/* Returns the bytes of all databases of the project's owner, which is what the quota limits. */
+static inline uint64_t project_total_bytes(const struct project *project) {
+    uint64_t bytes = 0;
+    for (const struct project *each = project->owner; each != NULL; each = each->next_database) {
+        bytes += each->used_bytes;
+    }
+    return bytes;
+}
+uint64_t project_total_keys(const struct project *project);
+
+/* Whether the project limit allows adding a project with this name. A database requires only its
+ * owner, and a companion only its database, so those always have the lower IDs. */
 bool projects_can_add(const struct projects *projects, struct slice name);
 /* Adds a project under an id greater than all there are, with everything but name and seed zero.
  * The name must not exist yet. */
 struct project *projects_add(struct projects *projects, struct slice name, uint64_t id);
-/* Removes and frees a project, which must have no tokens. Shifts the later entries of by_id, which
- * takes a few microseconds per ten thousand. */
+/* Removes and frees a project, which must have no tokens, databases or companion. Shifts the later
+ * entries of by_id, which takes a few microseconds per ten thousand. */
 void projects_remove(struct projects *projects, struct project *project);
-/* Removes each project whose position in by_id is set in `is_dropped`. */
+/* Removes each project whose position in by_id is set in `is_dropped`. An owner must be removed
+ * together with its databases and companions. */
 void projects_remove_some(struct projects *projects, const bool *is_dropped);
 
 void projects_mark_dirty(struct projects *projects, struct project *project);

@@ -17,5 +17,10 @@ enum machine_event_kind {
     MACHINE_EVENT_SET_TIMED = 9,
     /* PUBLISH, from feature level 4 on. The key holds u32+ channel and u32+ message. */
     MACHINE_EVENT_MESSAGE = 10,
-    MACHINE_EVENT_SHARDED_MESSAGE = 11 /* the same for SPUBLISH, from feature level 5 on */
+    MACHINE_EVENT_SHARDED_MESSAGE = 11, /* the same for SPUBLISH, from feature level 5 on */
+    /* A collection changed in a way that has no keyspace notification. */
+    MACHINE_EVENT_CHANGE = 12,
+#define CHANGE(kind, number, name, class) MACHINE_EVENT_##kind = (number),
+#include "node/machine/codec/changes.def"
+    MACHINE_EVENT_END
 };

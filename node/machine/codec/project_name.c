@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/utf8.h"
 
 enum { CHARACTER_BYTES = 4 };
@@ -45,12 +46,33 @@ enum error_code project_name_check(struct slice name, struct error *error) {
 struct buffer project_of_scripts(struct slice project) {
     struct buffer name = {0};
     buffer_put_u8(&name, PROJECT_OF_SCRIPTS);
-    buffer_append_slice(&name, project);
+    buffer_append_slice(&name, project_owner(project));
     return name;
+}
+
+static struct slice numbered_name(uint8_t kind, unsigned database, struct slice owner,
+                                  uint8_t bytes[PROJECT_NAME_MAX]) {
+    ASSERT(database < LIMIT_DATABASES && owner.size > 0 && owner.size <= LIMIT_PROJECT_NAME);
+    memmove(bytes + 2, owner.data, owner.size);
+    bytes[0] = kind;
+    bytes[1] = (uint8_t)database;
+    return slice_make(bytes, 2 + owner.size);
+}
+
+struct slice project_of_database(struct slice project, unsigned database,
+                                 uint8_t bytes[PROJECT_NAME_MAX]) {
+    struct slice owner = project_owner(project);
+    return database == 0 ? owner : numbered_name(PROJECT_OF_DATABASE, database, owner, bytes);
+}
+
+struct slice project_of_pages(struct slice database, uint8_t bytes[PROJECT_NAME_MAX]) {
+    return numbered_name(PROJECT_OF_PAGES, project_database(database), project_owner(database),
+                         bytes);
 }
 
 struct project_label project_label(struct slice name) {
     struct project_label label;
+    name = project_is_database(name) || project_is_of_pages(name) ? project_owner(name) : name;
     size_t most = sizeof label.text - sizeof "...";
     size_t size = name.size;
     if (size > most) {

@@ -5,11 +5,12 @@
 #include "base/limits.h"
 #include "node/machine/catalog/projects.h"
 
-enum { RECORD_INDEX = 0x80, RECORD_PROJECT = 0x81, RECORD_MUTED = 0x82 };
+enum { RECORD_INDEX = 0x80, RECORD_PROJECT = 0x81, RECORD_MUTED = 0x82, RECORD_DATABASE = 0x83 };
 enum {
     INDEX_SIZE = 1 + 8,
     PROJECT_HEADER_SIZE = 1 + 2,
     MUTED_SIZE = 1 + 2,
+    DATABASE_SIZE = 1 + 1,
     EVENT_HEADER_SIZE = 1 + 4
 };
 
@@ -29,6 +30,13 @@ static void put_muted(struct buffer *bytes, uint16_t muted) {
     if (muted != 0) {
         buffer_put_u8(bytes, RECORD_MUTED);
         buffer_put_u16(bytes, muted);
+    }
+}
+
+static void put_database(struct buffer *bytes, uint8_t database) {
+    if (database != 0) {
+        buffer_put_u8(bytes, RECORD_DATABASE);
+        buffer_put_u8(bytes, database);
     }
 }
 
@@ -64,8 +72,9 @@ static void discard_all(struct machine_events *events) {
 
 /* Returns the maximum size of an event's records. */
 static size_t size_of(const struct project *project, struct slice key) {
-    return INDEX_SIZE + PROJECT_HEADER_SIZE + project->name_size +
-           (project->muted != 0 ? MUTED_SIZE : 0) + EVENT_HEADER_SIZE + key.size;
+    return INDEX_SIZE + PROJECT_HEADER_SIZE + project->owner->name_size +
+           (project->owner->muted != 0 ? MUTED_SIZE : 0) +
+           (project->database != 0 ? DATABASE_SIZE : 0) + EVENT_HEADER_SIZE + key.size;
 }
 
 static bool fits(const struct machine_events *events, size_t size) {
@@ -92,7 +101,7 @@ static bool ends_with_gap(const struct machine_events *events, struct slice name
 
 static void put(struct machine_events *events, struct project *project,
                 enum machine_event_kind kind, struct slice key) {
-    struct slice name = project_name(project);
+    struct slice name = project_name(project->owner);
     size_t before = events->bytes.size;
     bool same_project = is_last_project(events, name);
     buffer_reserve(&events->bytes, size_of(project, key) + (before == 0 ? FIRST_CAPACITY : 0));
@@ -102,10 +111,11 @@ static void put(struct machine_events *events, struct project *project,
     if (!same_project) {
         put_project(events, name);
     }
-    put_muted(&events->bytes, project->muted);
+    put_muted(&events->bytes, project->owner->muted);
+    put_database(&events->bytes, project->database);
     events->last_at = events->bytes.size;
     put_event(&events->bytes, kind, key);
-    project->events_bytes += events->bytes.size - before;
+    project->owner->events_bytes += events->bytes.size - before;
 }
 
 void machine_event_record(struct machine_events *events, struct project *project,
@@ -116,12 +126,12 @@ void machine_event_record(struct machine_events *events, struct project *project
     if (events->bytes.size == 0) {
         events->from = events->index;
     }
-    if (has_share(events, project, size_of(project, key))) {
+    if (has_share(events, project->owner, size_of(project, key))) {
         put(events, project, kind, key);
-    } else if (ends_with_gap(events, project_name(project))) {
+    } else if (ends_with_gap(events, project_name(project->owner))) {
         return;
     } else if (fits(events, size_of(project, (struct slice){0}))) {
-        put(events, project, MACHINE_EVENT_UNKNOWN, (struct slice){0});
+        put(events, project->owner, MACHINE_EVENT_UNKNOWN, (struct slice){0});
     } else {
         discard_all(events);
     }
@@ -133,6 +143,7 @@ void machine_event_copy(struct buffer *bytes, const struct machine_event *event,
         buffer_put_u64(bytes, event->index);
     }
     put_muted(bytes, event->muted);
+    put_database(bytes, event->database);
     put_event(bytes, event->kind, event->key);
 }
 
@@ -140,6 +151,7 @@ bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
                         struct machine_event *event) {
     ASSERT(cursor->offset <= bytes.size);
     uint16_t muted = 0;
+    uint8_t database = 0;
     while (cursor->offset < bytes.size) {
         const uint8_t *record = bytes.data + cursor->offset;
         if (record[0] == RECORD_INDEX) {
@@ -152,6 +164,9 @@ bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
         } else if (record[0] == RECORD_MUTED) {
             muted = bytes_get_u16(record + 1);
             cursor->offset += MUTED_SIZE;
+        } else if (record[0] == RECORD_DATABASE) {
+            database = record[1];
+            cursor->offset += DATABASE_SIZE;
         } else {
             uint32_t key_size = bytes_get_u32(record + 1);
             *event = (struct machine_event){
@@ -160,6 +175,7 @@ bool machine_event_next(struct slice bytes, struct machine_event_cursor *cursor,
                 .project = slice_make(bytes.data + cursor->project_at, cursor->project_size),
                 .key = slice_make(record + EVENT_HEADER_SIZE, key_size),
                 .muted = muted,
+                .database = database,
             };
             cursor->offset += EVENT_HEADER_SIZE + key_size;
             ASSERT(cursor->offset <= bytes.size);
@@ -189,7 +205,7 @@ static bool is_valid_event(uint8_t kind, struct slice key) {
     case MACHINE_EVENT_SHARDED_MESSAGE:
         return machine_message_decode(key, &channel, &message);
     default:
-        return kind >= MACHINE_EVENT_SET && kind <= MACHINE_EVENT_SET_TIMED;
+        return kind >= MACHINE_EVENT_SET && kind < MACHINE_EVENT_END;
     }
 }
 
@@ -209,6 +225,9 @@ bool machine_events_are_valid(struct slice bytes, uint64_t last) {
         }
         if (kind == RECORD_MUTED) {
             (void)reader_u16(&reader);
+            continue;
+        }
+        if (kind == RECORD_DATABASE && reader_u8(&reader) < LIMIT_DATABASES) {
             continue;
         }
         if (!is_valid_event(kind, reader_bytes(&reader)) || !has_project || index == 0 ||

@@ -7,6 +7,7 @@
  *     u8   0x80, u64 index        what follows happened in that log entry
  *     u8   0x81, u16+ name        ... and to that project
  *     u8   0x82, u16 flags        `muted` of the next event, from feature level 5 on
+ *     u8   0x83, u8 number        `database` of the next event, unless it is 0
  *     u8   kind, u32+ key         an event
  *
  * A sequence begins with an index and a project, so sequences can be concatenated. They are sent to
@@ -50,8 +51,14 @@ struct machine_event {
     enum machine_event_kind kind;
     struct slice project; /* point into the bytes */
     struct slice key;
-    uint16_t muted; /* the disabled flags of node/machine/catalog/notifications.h */
+    uint16_t muted;   /* the disabled flags of node/machine/catalog/notifications.h */
+    uint8_t database; /* `project` is always the owner */
 };
+
+/* Whether a collection was created or changed. If it became empty, a deletion follows. */
+static inline bool machine_event_is_change(const struct machine_event *event) {
+    return event->kind >= MACHINE_EVENT_CHANGE;
+}
 
 static inline bool machine_event_is_message(const struct machine_event *event) {
     return event->kind == MACHINE_EVENT_MESSAGE || event->kind == MACHINE_EVENT_SHARDED_MESSAGE;

@@ -75,11 +75,18 @@ uint64_t session_access_token(const struct session_access *access) {
     return COMMAND_TOKEN_SERVICE;
 }
 
+void session_access_select(struct session_access *access, unsigned database) {
+    access->database = (uint8_t)database;
+    (void)project_of_database(slice_make(access->project, access->project_size), database,
+                              access->database_name);
+}
+
 void session_access_set_project(struct session_access *access, struct slice name) {
     ASSERT(name.size > 0 && name.size <= sizeof access->project);
     memcpy(access->project, name.data, name.size);
     access->project_size = (uint16_t)name.size;
     access->slot = (uint16_t)slot_of(name);
+    session_access_select(access, access->database);
 }
 
 static struct known_project *find_known(const struct session_access *access, struct slice name) {

@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "base/limits.h"
+#include "node/machine/codec/project_name.h"
 #include "node/sessions/auth/credentials.h"
 #include "protocol/credential.h"
 
@@ -27,8 +28,10 @@ struct session_access {
     enum session_role role;
     uint64_t token; /* ROLE_TOKEN: the token ID for the current project */
     uint16_t project_size;
-    uint16_t slot; /* of the project */
+    uint16_t slot;    /* of the project */
+    uint8_t database; /* SELECT */
     uint8_t project[LIMIT_PROJECT_NAME];
+    uint8_t database_name[PROJECT_NAME_MAX]; /* unless `database` is 0 */
     struct known_project *known;
     unsigned n_known;
     unsigned known_capacity;
@@ -48,7 +51,8 @@ void session_access_free(struct session_access *access);
 /* Returns the token ID for commands in the current project. */
 uint64_t session_access_token(const struct session_access *access);
 
-/* Selects a project without checking permissions. */
+void session_access_select(struct session_access *access, unsigned database);
+/* Selects a project without checking permissions. The database number stays the same. */
 void session_access_set_project(struct session_access *access, struct slice name);
 /* Records a verified token and selects its project. Fails with ERROR_TOOBIG if the connection
  * already has SESSION_PROJECTS others. */
