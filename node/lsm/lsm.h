@@ -118,7 +118,7 @@ enum error_code lsm_get_value(struct lsm *lsm, struct kept_row **kept, struct bu
 void lsm_put(struct lsm *lsm, struct row_place place, bool is_stored, const struct row *row,
              struct slice value);
 void lsm_delete(struct lsm *lsm, struct row_place place, bool is_stored);
-/* Changes the version, expiry and hash of a row, but not its value. */
+/* Changes the version, expiry and hash of a row, but not its type or value. */
 void lsm_touch(struct lsm *lsm, struct kept_row *kept, const struct row *row);
 /* Lets compaction drop the project's rows up to `epoch`, which the caller must no longer read.
  * `bytes` is their approximate size. */
@@ -227,6 +227,9 @@ void lsm_snapshot_release(struct lsm_snapshot *snapshot);
 /* lsm_snapshot_export() writes all rows into the legacy tables `kv` and `large`, which this schema
  * creates. The caller manages the transaction. */
 extern const char lsm_legacy_schema[];
+/* Adds the column that typed rows need. The caller must make releases without types refuse such a
+ * file. */
+extern const char lsm_legacy_type_column[];
 enum error_code lsm_snapshot_export(struct lsm_snapshot *snapshot, sqlite3 *to,
                                     struct error *error);
 /* Whether the snapshot includes a file in the legacy single-file format. */

@@ -113,8 +113,8 @@ static bool learn_by_tag(struct lsm *lsm, const struct wanted *wanted) {
                                            page, &block) == BLOCK_READ;
     if (!has_block ||
         !block_peek(block, file->meta.salt, wanted->key, block_tag(wanted->hash), &packed) ||
-        packed.row.hash !=
-            digest_row(wanted->seed, wanted->place.key, packed.value, packed.row.expires_at_ms)) {
+        packed.row.hash != digest_row(wanted->seed, wanted->place.key, packed.row.type,
+                                      packed.value, packed.row.expires_at_ms)) {
         return false;
     }
     memtable_cache(&lsm->memtable, wanted->place, &packed.row, packed.value)->is_unchecked = false;

@@ -21,6 +21,7 @@ const char lsm_legacy_schema[] =
     "CREATE TABLE large (id INTEGER PRIMARY KEY, value BLOB NOT NULL);"
     "CREATE TABLE garbage (project INTEGER NOT NULL, epoch INTEGER NOT NULL,"
     " PRIMARY KEY (project, epoch)) WITHOUT ROWID;";
+const char lsm_legacy_type_column[] = "ALTER TABLE kv ADD COLUMN type INTEGER NOT NULL DEFAULT 0";
 
 struct lsm_snapshot {
     struct lsm *lsm;
@@ -87,6 +88,7 @@ struct exporter {
     struct database to;
     sqlite3_stmt *put_row;
     sqlite3_stmt *put_large;
+    bool has_types;
     uint64_t n_large;
     uint64_t written; /* since the last write-back */
 };
@@ -116,6 +118,14 @@ static enum error_code export_row(struct exporter *exporter, const struct packed
     }
     const struct row *row = &packed->row;
     sqlite3_stmt *put = exporter->put_row;
+    if (exporter->has_types) {
+        (void)sqlite3_bind_int(put, 10, row->type);
+    } else if (row->type != 0) {
+        return error_set(
+            error, ERROR_CORRUPT,
+            "cannot write %s: a key has a type that the shard's feature level does not allow",
+            exporter->to.path);
+    }
     bool is_large = value.size >= LARGE_MIN && place.key.size + value.size > INLINE_MAX;
     uint64_t large = is_large ? ++exporter->n_large : 0;
     const uint64_t numbers[] = {place.epoch, row->version, row->expires_at_ms,
@@ -169,17 +179,20 @@ enum error_code lsm_snapshot_export(struct lsm_snapshot *snapshot, sqlite3 *to,
                                     struct error *error) {
     struct exporter exporter = {
         .to = {.handle = to, .path = (char *)(uintptr_t)sqlite3_db_filename(to, "main")}};
-    exporter.put_row =
-        immutable_db_prepare(&exporter.to,
-                             "INSERT INTO kv (project, key, epoch, version, expires_at, "
-                             "hash, size, large, value) "
-                             "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
-                             error);
+    enum error_code code = legacy_table_has_types(&exporter.to, &exporter.has_types, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    exporter.put_row = immutable_db_prepare(
+        &exporter.to,
+        exporter.has_types ? "INSERT INTO kv VALUES (?1, ?3, ?2, ?4, ?5, ?6, ?7, ?8, ?9, ?10)"
+                           : "INSERT INTO kv VALUES (?1, ?3, ?2, ?4, ?5, ?6, ?7, ?8, ?9)",
+        error);
     exporter.put_large =
         immutable_db_prepare(&exporter.to, "INSERT INTO large (id, value) VALUES (?1, ?2)", error);
-    enum error_code code = exporter.put_row != NULL && exporter.put_large != NULL
-                               ? export_rows(snapshot, &exporter, error)
-                               : exporter.to.failed;
+    code = exporter.put_row != NULL && exporter.put_large != NULL
+               ? export_rows(snapshot, &exporter, error)
+               : exporter.to.failed;
     sqlite3_finalize(exporter.put_row);
     sqlite3_finalize(exporter.put_large);
     return code;

@@ -353,6 +353,7 @@ struct kept_row *memtable_touch(struct memtable *memtable, struct kept_row *kept
                                 const struct row *row) {
     ASSERT(kept->row.exists && row->exists);
     struct row touched = *row;
+    touched.type = kept->row.type;
     touched.large = kept->row.large;
     touched.size = kept->row.size;
     if (row_is_frozen(memtable, kept)) {

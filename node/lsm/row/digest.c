@@ -30,9 +30,11 @@ uint64_t digest_seed(struct slice project) {
     return digest_bytes(0, project);
 }
 
-uint64_t digest_row(uint64_t seed, struct slice key, struct slice value, uint64_t expires_at_ms) {
-    /* XXH64 folds the length in, so that moving a byte from the key to the value changes both. */
-    uint64_t hash = digest_bytes(digest_bytes(seed, key), value);
+uint64_t digest_row(uint64_t seed, struct slice key, uint8_t type, struct slice value,
+                    uint64_t expires_at_ms) {
+    /* XXH64 folds the length in, so that moving a byte from the key to the value changes both.
+     * The type is added, so that strings have the same hash as in releases without types. */
+    uint64_t hash = digest_bytes(digest_bytes(seed, key) + type, value);
     return digest_mix(hash ^ digest_mix(expires_at_ms + GOLDEN_GAMMA));
 }
 

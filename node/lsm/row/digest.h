@@ -17,7 +17,8 @@ uint64_t digest_mix(uint64_t value);
 uint64_t digest_seed(struct slice project);
 
 /* Returns a live row's contribution to the digest. It is also stored with the row as a checksum. */
-uint64_t digest_row(uint64_t seed, struct slice key, struct slice value, uint64_t expires_at_ms);
+uint64_t digest_row(uint64_t seed, struct slice key, uint8_t type, struct slice value,
+                    uint64_t expires_at_ms);
 
 /* Updates a row's digest for a new expiry time, without needing its value. */
 uint64_t digest_row_moved(uint64_t digest, uint64_t old_expires_at_ms, uint64_t expires_at_ms);

@@ -7,9 +7,12 @@
 #include "base/bytes.h"
 #include "node/lsm/row/prefetch.h"
 
+enum { ROW_TYPE_MAX = 31 };
+
 /* The metadata of a row. A zeroed struct means that the row does not exist. */
 struct row {
     bool exists;
+    uint8_t type;           /* 0 for a string; the engine stores the tag without interpreting it */
     uint64_t expires_at_ms; /* 0: never */
     uint64_t hash;
     uint64_t size;    /* bytes of the value */

@@ -6,7 +6,8 @@
 #include "node/lsm/row/digest.h"
 #include "node/lsm/row/key_prefix.h"
 
-enum { HAS_VALUE = 1, IS_IN_BLOB = 2, EXPIRES = 4, KINDS = 8 };
+enum { HAS_VALUE = 1, IS_IN_BLOB = 2, EXPIRES = 4, TYPE_SHIFT = 3 };
+_Static_assert(ROW_TYPE_MAX == UINT8_MAX >> TYPE_SHIFT, "the type fills the rest of the kind byte");
 enum { HEADER = 6, VARINT_MAX = 10, OFFSET_SIZE = 2 };
 
 /* ---- places and numbers ---- */
@@ -122,6 +123,12 @@ static bool is_full(const struct block_writer *block, size_t size, size_t size_b
            (size > BLOCK_SIZE && size_before > BLOCK_SIZE / 4 * 3);
 }
 
+static unsigned kind_of(const struct row *row) {
+    ASSERT(row->type <= ROW_TYPE_MAX);
+    return HAS_VALUE | (row->large != 0 ? IS_IN_BLOB : 0U) |
+           (row->expires_at_ms != 0 ? EXPIRES : 0U) | (unsigned)row->type << TYPE_SHIFT;
+}
+
 bool block_add(struct block_writer *block, const struct packed_row *packed, uint8_t tag) {
     const struct row *row = &packed->row;
     size_t start = block->rows.size;
@@ -129,9 +136,7 @@ bool block_add(struct block_writer *block, const struct packed_row *packed, uint
     size_t common =
         block->n == 0 ? packed->key.size
                       : key_common(slice_make(block_first(block).data, block->common), packed->key);
-    unsigned kind = !row->exists ? 0
-                                 : HAS_VALUE | (row->large != 0 ? IS_IN_BLOB : 0) |
-                                       (row->expires_at_ms != 0 ? EXPIRES : 0);
+    unsigned kind = row->exists ? kind_of(row) : 0;
     ASSERT(!row->exists || row->large != 0 || row->size == packed->value.size);
     buffer_reserve(&block->rows, packed->key.size + packed->value.size + 64);
     size_t key_at = start + 1;
@@ -242,10 +247,11 @@ static inline unsigned read_head(struct reader *reader, struct slice *rest) {
 static inline bool read_body(struct reader *reader, unsigned kind, uint64_t mixed_epoch,
                              struct packed_row *packed) {
     struct row *row = &packed->row;
-    if (kind == 0 || kind >= KINDS) {
+    if ((kind & HAS_VALUE) == 0) {
         return kind == 0 && reader_done(reader);
     }
     row->exists = true;
+    row->type = (uint8_t)(kind >> TYPE_SHIFT);
     row->version = get_varint(reader);
     row->hash = mix_hash(reader_u64(reader), mixed_epoch, row->version);
     row->expires_at_ms = (kind & EXPIRES) != 0 ? reader_u64(reader) : 0;
@@ -353,7 +359,7 @@ bool block_peek(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag
         unsigned kind = read_head(&reader, &rest);
         if (slice_equal(rest, wanted)) {
             *packed = (struct packed_row){.key = key};
-            return (kind & ~(unsigned)EXPIRES) == HAS_VALUE &&
+            return (kind & (HAS_VALUE | IS_IN_BLOB)) == HAS_VALUE &&
                    read_body(&reader, kind, mix_epoch(salt, key), packed);
         }
     }

@@ -14,7 +14,10 @@
  * v is a varint: seven bits per byte, least significant first, with the top bit set in all but the
  * last byte. Keys are encoded with place_encode(). A tombstone has only a key.
  *
- * A row's hash covers its key, value and expiry (digest_row()). It is stored mixed with the
+ * The low three bits of the kind say whether the row has a value, has it in a blob file, and
+ * expires. The high five bits are its type. Releases without types reject a row that has one.
+ *
+ * A row's hash covers its key, type, value and expiry (digest_row()). It is stored mixed with the
  * project, epoch, version and file salt, so it protects those too. A lookup can thus find a row by
  * its tag and verify it without reading the whole block for the checksum. */
 #pragma once

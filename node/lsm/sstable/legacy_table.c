@@ -12,7 +12,9 @@
 
 enum { ROW_BYTES = 64 /* approximate minimum */ };
 
-#define COLUMNS "SELECT project, epoch, key, version, expires_at, hash, size, large, value FROM kv "
+#define COLUMNS(type)                                                                              \
+    "SELECT project, epoch, key, version, expires_at, hash, size, large, value, " type " FROM kv "
+#define SELECT_ROWS(has_types, rest) ((has_types) ? COLUMNS("type") rest : COLUMNS("0") rest)
 #define ORDERED "ORDER BY project, epoch, key "
 #define BACKWARDS "ORDER BY project DESC, epoch DESC, key DESC "
 
@@ -40,15 +42,17 @@ static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *st
         place_encode(&key, (struct row_place){.project = database_number(statement, 0),
                                               .epoch = database_number(statement, 1),
                                               .key = database_column(statement, 2)});
+        uint64_t type = database_number(statement, 9);
         struct packed_row row = {.key = buffer_slice(&key),
                                  .row = {.exists = true,
+                                         .type = (uint8_t)type,
                                          .version = database_number(statement, 3),
                                          .expires_at_ms = database_number(statement, 4),
                                          .hash = database_number(statement, 5),
                                          .size = database_number(statement, 6),
                                          .large = database_number(statement, 7)}};
         row.value = row.row.large == 0 ? database_column(statement, 8) : row.value;
-        is_sound = (row.row.large != 0 || row.row.size == row.value.size) &&
+        is_sound = type <= ROW_TYPE_MAX && (row.row.large != 0 || row.row.size == row.value.size) &&
                    (slice_compare(row.key, buffer_slice(&lowest)) < 0) == goes_back;
         buffer_assign(&lowest, row.key);
         buffer_put_u8(&lowest, 0);
@@ -61,8 +65,8 @@ static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *st
     if (!is_sound) {
         code =
             error_set(error, ERROR_CORRUPT,
-                      "%s is corrupt: a key is out of order, or the size of a value differs from "
-                      "its recorded size",
+                      "%s is corrupt: a key is out of order, a type is invalid, or the size of a "
+                      "value differs from its recorded size",
                       cursor->file->file.path);
     }
     cursor->at = 0;
@@ -240,17 +244,31 @@ static enum error_code read_bounds(struct sstable *file, struct error *error) {
     return code;
 }
 
+enum error_code legacy_table_has_types(const struct database *database, bool *has_types,
+                                       struct error *error) {
+    int64_t n = 0;
+    enum error_code code = database_query(
+        database, "SELECT count(*) FROM pragma_table_info('kv') WHERE name = 'type'", &n, error);
+    *has_types = n > 0;
+    return code;
+}
+
 enum error_code legacy_table_open(struct sstable *file, const char *path, struct error *error) {
     *file = (struct sstable){.is_legacy = true};
+    bool has_types = false;
     enum error_code code = database_open_as_it_is(&file->file, path, NULL, error);
+    code = code == ERROR_NONE ? legacy_table_has_types(&file->file, &has_types, error) : code;
     if (code != ERROR_NONE) {
+        database_close(&file->file);
         return code;
     }
     file->find = immutable_db_prepare(
-        &file->file, COLUMNS "WHERE (project, epoch, key) >= (?1, ?2, ?3) " ORDERED "LIMIT 32",
+        &file->file,
+        SELECT_ROWS(has_types, "WHERE (project, epoch, key) >= (?1, ?2, ?3) " ORDERED "LIMIT 32"),
         error);
     file->get_block = immutable_db_prepare(
-        &file->file, COLUMNS "WHERE (project, epoch, key) < (?1, ?2, ?3) " BACKWARDS "LIMIT 1",
+        &file->file,
+        SELECT_ROWS(has_types, "WHERE (project, epoch, key) < (?1, ?2, ?3) " BACKWARDS "LIMIT 1"),
         error);
     file->next_epoch =
         immutable_db_prepare(&file->file,

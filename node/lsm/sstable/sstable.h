@@ -161,3 +161,6 @@ enum error_code legacy_table_previous(struct sstable_cursor *cursor, struct erro
 enum error_code legacy_table_due(struct sstable *file, struct row_place only,
                                  uint64_t *expires_at_ms, struct buffer *key, uint64_t *lookups,
                                  struct error *error);
+/* Whether the table `kv` has the column `type`. Without it, every row is a string. */
+enum error_code legacy_table_has_types(const struct database *database, bool *has_types,
+                                       struct error *error);

@@ -16,7 +16,7 @@ static enum error_code corrupt_value(const struct project *project, struct slice
 
 static bool hash_matches(const struct project *project, struct slice key, const struct row *row,
                          struct slice value) {
-    return digest_row(project->seed, key, value, row->expires_at_ms) == row->hash;
+    return digest_row(project->seed, key, row->type, value, row->expires_at_ms) == row->hash;
 }
 
 /* A miss is not cached while entries are applied, because the key is usually written next. */
@@ -111,7 +111,7 @@ void row_put(struct keyspace *keyspace, struct project *project, const struct ke
     const struct row row = {
         .exists = true,
         .expires_at_ms = expires_at_ms,
-        .hash = digest_row(project->seed, old->name, value, expires_at_ms),
+        .hash = digest_row(project->seed, old->name, 0, value, expires_at_ms),
         .size = value.size,
         .version = version,
     };

@@ -64,7 +64,7 @@ static enum error_code count_row(struct recount *recount, struct row_place row_k
     if (project == NULL || project->epoch != row_key.epoch) {
         return differs(recount, error, "keys that belong to a deleted or cleared project", 1, 0);
     }
-    uint64_t hash = digest_row(project->seed, row_key.key, value, row->expires_at_ms);
+    uint64_t hash = digest_row(project->seed, row_key.key, row->type, value, row->expires_at_ms);
     if (hash != row->hash) {
         return differs(recount, error, "checksum of a value", hash, row->hash);
     }

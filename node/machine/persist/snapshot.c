@@ -67,6 +67,9 @@ static enum error_code fill(struct machine_export *export, const struct database
     snprintf(level, sizeof level, "PRAGMA user_version = %u", export->state.level + 1);
     enum error_code code = tables_create(to, "", 0, error);
     code = code == ERROR_NONE ? database_execute(to, lsm_legacy_schema, error) : code;
+    if (code == ERROR_NONE && export->state.level >= MACHINE_LEVEL_5) {
+        code = database_execute(to, lsm_legacy_type_column, error);
+    }
     code = code == ERROR_NONE ? database_execute(to, level, error) : code;
     code = code == ERROR_NONE ? tables_copy(&export->tables, to, error) : code;
     if (code == ERROR_NONE && export->state.level >= CHECKSUM_LEVEL) {

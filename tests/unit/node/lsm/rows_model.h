@@ -16,6 +16,7 @@ enum { MODEL_PROJECTS = 3, MODEL_KEYS = 400, MODEL_KEY_SIZE = 24 };
 
 struct model_row {
     bool exists;
+    uint8_t type;
     uint32_t size;
     uint64_t version;
     uint64_t expires_at_ms;
@@ -132,6 +133,7 @@ static inline struct slice model_value(struct model_test *test, const struct mod
 
 static inline struct row model_row_as_stored(const struct model_row *row) {
     return (struct row){.exists = row->exists,
+                        .type = row->type,
                         .version = row->version,
                         .hash = row->hash,
                         .size = row->size,
@@ -141,6 +143,7 @@ static inline struct row model_row_as_stored(const struct model_row *row) {
 static inline void model_assert_row(const struct model_row *wanted, const struct row *row) {
     CHECK(row->exists == wanted->exists);
     if (wanted->exists) {
+        CHECK(row->type == wanted->type);
         CHECK(row->version == wanted->version);
         CHECK(row->hash == wanted->hash);
         CHECK(row->size == wanted->size);
@@ -197,18 +200,21 @@ static inline void model_change(struct model_test *test) {
     } else if (pick < 300 && row->exists) {
         row->version = version;
         row->expires_at_ms = model_random_expiry(test);
-        row->hash = digest_row(project, place.key, model_value(test, row), row->expires_at_ms);
+        row->hash =
+            digest_row(project, place.key, row->type, model_value(test, row), row->expires_at_ms);
         struct row changed = model_row_as_stored(row);
         struct kept_row *kept;
         CHECK(lsm_get(rows, place, false, &kept, NULL) == ERROR_NONE && kept != NULL);
         lsm_touch(rows, kept, &changed);
     } else {
         *row = (struct model_row){.exists = true,
+                                  .type = (uint8_t)(version % (ROW_TYPE_MAX + 1)),
                                   .version = version,
                                   .seed = version,
                                   .size = model_random_size(test),
                                   .expires_at_ms = model_random_expiry(test)};
-        row->hash = digest_row(project, place.key, model_value(test, row), row->expires_at_ms);
+        row->hash =
+            digest_row(project, place.key, row->type, model_value(test, row), row->expires_at_ms);
         struct row put = model_row_as_stored(row);
         lsm_put(rows, place, true, &put, model_value(test, row));
     }

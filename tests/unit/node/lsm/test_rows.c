@@ -107,6 +107,7 @@ static sqlite3 *open_old_form(const char *name) {
         "CREATE TABLE large (id INTEGER PRIMARY KEY, value BLOB NOT NULL)",
         NULL, NULL, NULL);
     assert_int_equal(rc, SQLITE_OK);
+    assert_int_equal(sqlite3_exec(old, lsm_legacy_type_column, NULL, NULL, NULL), SQLITE_OK);
     return old;
 }
 

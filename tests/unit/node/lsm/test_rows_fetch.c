@@ -30,7 +30,8 @@ static struct model_row model_of(unsigned at) {
     char text[KEY_SIZE];
     struct model_row row = {.exists = true, .size = VALUE_SIZE, .version = 1000 + at, .seed = at};
     row.expires_at_ms = at % 3 == 0 ? 5000 + at : 0;
-    row.hash = digest_row(7, place_of(at, text).key, model_value(&test, &row), row.expires_at_ms);
+    row.hash = digest_row(7, place_of(at, text).key, row.type, model_value(&test, &row),
+                          row.expires_at_ms);
     return row;
 }
 

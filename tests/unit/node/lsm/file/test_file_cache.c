@@ -56,7 +56,7 @@ static void fill(struct model_test *shard) {
         struct model_row *row = &shard->now.rows[0][i];
         *row = (struct model_row){
             .exists = true, .size = i % 2 == 1 ? 5000 : 900, .seed = ++shard->now.entry};
-        row->hash = digest_row(0, place.key, model_value(shard, row), 0);
+        row->hash = digest_row(0, place.key, row->type, model_value(shard, row), 0);
         struct row stored = model_row_as_stored(row);
         lsm_put(shard->rows, place, true, &stored, model_value(shard, row));
         if ((i + 1) % KEYS_PER_FLUSH == 0) {

@@ -44,6 +44,7 @@ static void random_row(unsigned i) {
     values[i].size = size;
     *row = (struct row){.exists = true, .version = prng_next(&prng) >> prng_below(&prng, 64)};
     row->hash = prng_next(&prng);
+    row->type = (uint8_t)(row->hash % (ROW_TYPE_MAX + 1));
     row->expires_at_ms = prng_below(&prng, 3) == 0 ? 1 + prng_below(&prng, 500) : 0;
     row->large = prng_below(&prng, 20) == 0 ? 1 + prng_next(&prng) / 2 : 0;
     row->size = row->large != 0 ? prng_next(&prng) : size;

@@ -183,7 +183,7 @@ uint64_t model_digest(void) {
         for (unsigned k = 0; k < project->n_keys; k++) {
             const struct model_row *row = &project->rows[k];
             if (row->exists) {
-                digest += digest_row(seed, key_name(k), slice_make(row->value, row->size),
+                digest += digest_row(seed, key_name(k), 0, slice_make(row->value, row->size),
                                      row->expires_at_ms);
             }
         }
