@@ -168,7 +168,7 @@ static struct once_session *find_open(const struct operation_context *context,
 }
 
 void apply_once_open(struct operation *op) {
-    uint8_t bytes[COMMAND_SESSION_SIZE];
+    uint8_t bytes[COMMAND_SESSION_SIZE] = {0};
     struct slice id = slice_make(bytes, sizeof bytes);
     memcpy(bytes, next_arg(op).data, sizeof bytes);
     uint64_t ttl_ms = next_number(op);
