@@ -1,0 +1,36 @@
+/* The interface through which commands use collections. A collection consists of a few trees, whose
+ * meaning its type defines.
+ *
+ * Changes to the trees are buffered. When the handler returns, or its batch commits, the keyspace
+ * checks the quota and stores all changed collections together. If the result is an error by then,
+ * nothing is stored, so a handler may refuse its command at any point. The keyspace itself refuses
+ * a command that exceeds the work limit or TREE_KEY_MAX. A collection whose trees are all empty is
+ * deleted. */
+#pragma once
+
+#include "node/machine/keyspace/keyspace.h"
+#include "node/tree/tree.h"
+
+struct collection;
+
+/* Opens a key, which reads as an empty collection if it is missing. If the key has another type,
+ * refuses the command and returns NULL. Opening a name again returns the same collection. The
+ * keyspace closes it. */
+struct collection *collection_open(struct operation *op, struct slice name, enum key_type type);
+/* Returns a new, empty collection that will replace the key, whatever its type, and remove its
+ * expiry. collection_open() still returns the old contents, which must not be changed. */
+struct collection *collection_replace(struct operation *op, struct slice name, enum key_type type);
+/* `index` is below 8. Tree 0 has one element for each member, so its count is the length. */
+struct tree *collection_tree(struct collection *collection, unsigned index);
+/* Records a keyspace notification, such as "hset", and marks the key as written even if its trees
+ * are unchanged. A changed collection without a notification still produces a change event. */
+void collection_notify(struct collection *collection, const char *event);
+/* Exempts this command's growth from the quota. This is for bounded bookkeeping without which a
+ * full project could not be drained, and for returning an element that was just removed. */
+void keyspace_waive_quota(struct operation *op);
+
+/* Counts work outside the trees toward the work limit, in the units of node/tree/forest.h. Returns
+ * false once the command has failed for any reason. */
+bool keyspace_spend(struct operation *op, uint64_t units);
+/* Returns the cluster time at which the command executes. */
+uint64_t keyspace_now_ms(const struct operation *op);

@@ -1,0 +1,85 @@
+/* The in-memory state of a forest, which only this folder uses. */
+#pragma once
+
+#include "base/hash_table.h"
+#include "node/tree/page.h"
+
+/* A page in memory. */
+struct tree_node {
+    struct page page;
+    struct hash_node cached; /* Its hash is the page number, or 0 for a root. */
+    struct tree_node *next_dirty;
+    bool is_dirty;
+    bool is_removed;
+
+    /* These describe the most recent descent through the node. */
+    struct tree_node *parent;
+    size_t position;
+    uint64_t first_rank;
+};
+
+struct tree {
+    struct forest *forest;
+    struct tree_node root;    /* Until it is decoded, its page has only the header and totals. */
+    struct slice stored_root; /* in the head */
+    struct tree_node *leaf;   /* of the previous lookup, unless a change has followed */
+    uint64_t removed;         /* the number of elements ever removed, for scan cursors */
+};
+
+struct forest {
+    const struct page_store *store;
+    void *data;
+    uint64_t *budget;
+    enum forest_status status;
+    bool is_changed;
+    uint64_t first_new_page;
+    uint64_t next_page;
+    struct tree *trees[FOREST_TREES];
+    struct hash_table nodes;
+    size_t loaded_bytes;
+    struct tree_node *first_dirty;
+    struct tree_node **dirty_end;
+    struct buffer garbage;
+    struct buffer scratch;
+};
+
+/* Records the first failure, and returns false. */
+static inline bool forest_fail(struct forest *forest, enum forest_status status) {
+    forest->status = forest->status == FOREST_OK ? status : forest->status;
+    return false;
+}
+
+/* Returns false if the forest has failed, now or earlier. */
+static inline bool forest_spend(struct forest *forest, uint64_t cost) {
+    if (cost > *forest->budget) {
+        *forest->budget = 0;
+        return forest_fail(forest, FOREST_OVER_BUDGET);
+    }
+    *forest->budget -= cost;
+    return forest->status == FOREST_OK;
+}
+
+/* Reads a page from the store into a zeroed struct, which the caller frees in either case. */
+bool forest_read_page(struct forest *forest, uint64_t number, bool is_probe, struct page *page);
+
+/* These two start and continue a descent. They return NULL after a failure. */
+struct tree_node *tree_root(struct tree *tree);
+struct tree_node *tree_child(struct tree *tree, struct tree_node *parent, size_t position);
+/* Sets tree->leaf, which may evict the previous leaf from memory. */
+void tree_hold_leaf(struct tree *tree, struct tree_node *leaf);
+
+struct tree_node *tree_new_node(struct tree *tree, uint8_t height);
+void tree_mark_dirty(struct tree *tree, struct tree_node *node);
+void tree_remove_node(struct tree *tree, struct tree_node *node);
+/* Removes a subtree without reading it. The caller removes the parent's entry. */
+void tree_remove_subtree(struct tree *tree, const struct page_ref *ref);
+
+/* The position of an element, or the position at which it would be inserted. */
+struct tree_position {
+    struct tree_node *leaf; /* NULL after a failure */
+    size_t index;
+    bool exists;
+};
+
+struct tree_position tree_seek_key(struct tree *tree, struct slice key);
+struct tree_position tree_seek_rank(struct tree *tree, uint64_t rank);

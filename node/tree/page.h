@@ -1,0 +1,82 @@
+/* The encoding of pages and heads. v is a varint.
+ *
+ *     page            u8 tree, u8 height, then at least one entry
+ *     leaf entry      v key size, v value size, key, value
+ *     interior entry  v key size, v page number, v element count, v byte count, key
+ *     head            u8 format (1), v next page number, then each tree that is not empty
+ *     tree            v element count, v byte count, v elements removed so far, v size, root page
+ *
+ * The key of an interior entry is a lower bound for its subtree, and is empty in the first entry.
+ * Pages are edited in their encoded form, because most commands change one entry per page. */
+#pragma once
+
+#include "base/varint.h"
+#include "node/tree/forest.h"
+
+/* Larger pages multiply the bytes written by random updates, and smaller ones slow down scans. */
+enum { PAGE_TARGET_SIZE = 1024, PAGE_HEADER_SIZE = 2, HEAD_FORMAT = 1 };
+
+struct page_entry {
+    struct slice key;
+    struct slice value; /* only in a leaf */
+    uint64_t child;     /* only in an interior page */
+    uint64_t count;
+    uint64_t bytes;
+};
+
+struct page_slot {
+    size_t offset;
+    uint64_t rank; /* of the entry's first element within the page's subtree */
+};
+
+struct page {
+    struct buffer encoded;
+    struct page_slot *slots; /* one per entry, and one for the end */
+    size_t n;
+    size_t capacity;
+    uint64_t count;
+    uint64_t bytes;
+    uint8_t tree;
+    uint8_t height;
+};
+
+void page_init(struct page *page, uint8_t tree, uint8_t height);
+/* Checks and indexes a page that has only `encoded` set. The caller frees it in either case. */
+bool page_decode(struct page *page);
+void page_free(struct page *page);
+bool page_matches(const struct page *page, const struct page_ref *ref);
+
+struct page_entry page_entry(const struct page *page, size_t position);
+struct page_ref page_child(const struct page *page, size_t position);
+/* Returns the position of the first key that is not smaller than `key`. */
+size_t page_search(const struct page *page, struct slice key, bool *is_equal);
+/* Returns the position of the entry that contains a rank, or else that of the last entry. */
+size_t page_locate(const struct page *page, uint64_t rank);
+
+/* Replaces the contents of `out` with the encoded entry, and returns them. */
+struct slice page_encode_entry(struct buffer *out, uint8_t height, const struct page_entry *entry);
+/* Returns the encoded entries from `first` up to, but not including, `end`. */
+struct slice page_entries(const struct page *page, size_t first, size_t end);
+/* Replaces those entries with `n_new` encoded ones, which must not lie in this page. */
+void page_splice(struct page *page, size_t first, size_t end, struct slice entries, size_t n_new);
+
+/* One tree of a head. */
+struct head_tree {
+    struct page_ref ref;
+    uint64_t removed;
+    struct slice root;
+};
+
+struct head_reader {
+    struct reader reader; /* `failed` means that the head is malformed */
+    uint64_t next_page;
+    unsigned next_tree;
+};
+
+struct head_reader head_read(struct slice head);
+/* Returns false at the end or at an error. It does not decode the root's entries. */
+bool head_next(struct head_reader *head, struct head_tree *tree);
+void head_begin(struct buffer *head, uint64_t next_page);
+void head_add(struct buffer *head, const struct head_tree *tree);
+
+void page_list_push(struct buffer *list, const struct page_ref *ref);
