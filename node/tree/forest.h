@@ -98,3 +98,5 @@ bool page_list_of_head(struct buffer *list, struct slice head);
 bool page_list_pop(struct buffer *list, struct page_ref *ref);
 /* Verifies the encoding, key order and totals of a page, and pushes its children. */
 bool page_list_expand(struct buffer *list, const struct page_ref *ref, struct slice page);
+/* Sets every field of `ref` but the number from the page. Returns false if it is malformed. */
+bool page_describe(struct slice page, struct page_ref *ref);

@@ -58,3 +58,15 @@ bool page_list_of_head(struct buffer *list, struct slice head) {
     }
     return !trees.reader.failed;
 }
+
+bool page_describe(struct slice page, struct page_ref *ref) {
+    struct page decoded = {0};
+    buffer_assign(&decoded.encoded, page);
+    bool is_valid = page_decode(&decoded);
+    ref->count = decoded.count;
+    ref->bytes = decoded.bytes;
+    ref->tree = decoded.tree;
+    ref->height = decoded.height;
+    page_free(&decoded);
+    return is_valid;
+}
