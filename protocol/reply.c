@@ -44,6 +44,12 @@ void result_set_bulk(struct result *result, struct slice bytes) {
     buffer_append_slice(&result->data, bytes);
 }
 
+bool result_is_empty(const struct result *result) {
+    struct reader data = reader_make(buffer_slice(&result->data));
+    return result->kind == RESULT_NIL || (result->kind == RESULT_ARRAY && reader_u32(&data) == 0) ||
+           (result->kind == RESULT_ELEMENT && reader_u8(&data) == RESULT_TAG_NULL_ARRAY);
+}
+
 void result_set_elsewhere(struct result *result, unsigned child, uint64_t index) {
     result_free(result);
     *result = (struct result){.kind = RESULT_ERROR, .code = ERROR_ELSEWHERE};

@@ -66,6 +66,8 @@ static inline void result_set_integer(struct result *result, int64_t integer) {
 }
 /* Copies the bytes. */
 void result_set_bulk(struct result *result, struct slice bytes);
+/* Whether the result is nil, a null array or an empty array. */
+bool result_is_empty(const struct result *result);
 /* Sets ERROR_ELSEWHERE with the shard's latest completed split. Clients never see this error. */
 void result_set_elsewhere(struct result *result, unsigned child, uint64_t index);
 /* Returns false for any other result. */

@@ -2,6 +2,7 @@
 
 #include "node/commands/args.h"
 #include "node/history/busy_keys.h"
+#include "node/sessions/blocking/waiters.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "protocol/slot.h"
@@ -161,6 +162,22 @@ void call_submit(struct call *call, const struct command *command, const struct 
     struct submission submission = {
         .command = command, .args = args, .n_args = n_args, .level = read_level(call->session)};
     call_submit_as(call, &submission);
+}
+
+void call_submit_blocking(struct call *call, const struct command *command,
+                          const struct slice *args, unsigned n_args,
+                          const struct blocking *blocking) {
+    if (call->queueing != NULL || call->session->host->waiters == NULL) {
+        call_submit(call, command, args, n_args);
+    } else if (blocking->n_keys > BLOCKING_KEYS_MAX) {
+        call_error(call, "TOOBIG", "%u keys exceed the limit of %d for a blocking command",
+                   blocking->n_keys, BLOCKING_KEYS_MAX);
+    } else if (call_check_level(call, command_rules[command->kind].level) &&
+               !call_redirect(call, true) &&
+               (call->once == NULL || once_accepts(call, command->kind)) &&
+               session_limits_may_subscribe(call)) {
+        waiter_start(call, command, args, n_args, blocking);
+    }
 }
 
 void call_submit_words(struct call *call, const struct command *command, const struct slice *words,

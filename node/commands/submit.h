@@ -1,6 +1,7 @@
 /* Sends a handler's operation to the state machine: directly, in ONCE or as part of MULTI. */
 #pragma once
 
+#include "node/sessions/blocking/blocking.h"
 #include "node/sessions/call.h"
 
 /* Submits an operation for the session's project, and replies with its result. `command` needs only
@@ -10,6 +11,10 @@ void call_submit(struct call *call, const struct command *command, const struct 
 /* Like call_submit(), but first checks and converts the words with args_convert(). */
 void call_submit_words(struct call *call, const struct command *command, const struct slice *words,
                        unsigned n_words);
+/* Like call_submit(), but waits while the result is empty, except in MULTI and scripts. */
+void call_submit_blocking(struct call *call, const struct command *command,
+                          const struct slice *args, unsigned n_args,
+                          const struct blocking *blocking);
 /* The handler of all commands that the table binds with SUBMITS. */
 void verb_submit(struct call *call);
 

@@ -3,10 +3,15 @@
 #include "base/assert.h"
 #include "node/commands/admin/config.h"
 #include "node/commands/dispatch/run.h"
+#include "node/sessions/blocking/waiters.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
+
+/* A blocked session reads ahead until its input uses this much memory. Otherwise a pipelined
+ * command would hide the client's disconnect. */
+enum { BLOCKED_INPUT_MAX = 256 * 1024 };
 
 /* Replies with an error and returns false if the pending command is too large. */
 static bool session_admit_size(struct call *call) {
@@ -38,6 +43,10 @@ static void session_dispatch(struct session *session) {
     session->active_ms = session->run_us / 1000;
     session->host->stats.commands++;
     session->commands++;
+    session->is_silent = session->reply_mode != REPLIES_ON;
+    if (session->reply_mode == REPLIES_SKIP_NEXT) {
+        session->reply_mode = REPLIES_ON;
+    }
     if (!session_admit_size(&call)) {
         if (session->transaction.is_open) {
             transaction_break(&session->transaction);
@@ -55,6 +64,7 @@ static void session_dispatch(struct session *session) {
 /* Sends a final error, and stops accepting commands. */
 static void session_break(struct session *session, const char *prefix, const char *text) {
     struct call call = {.session = session};
+    session->is_silent = false;
     session->answered = false;
     call_error(&call, prefix, "%s", text);
     session_count_reply(session);
@@ -226,6 +236,9 @@ void session_resume(struct session *session) {
     session_send_again(session);
     session_take_commands(session);
     subscriptions_run(session);
+    if (session->closing) {
+        waiter_on_closing(session);
+    }
     session->running = false;
     session_count_input(session);
     session_count_replies(session);
@@ -245,7 +258,6 @@ const char *session_peer(const struct session *session) {
 }
 
 void session_input_space(struct session *session, uint8_t **data, size_t *size) {
-    ASSERT(!session->has_pending);
     resp_parser_space(session->parser, data, size);
 }
 
@@ -257,15 +269,18 @@ void session_input_filled(struct session *session, size_t size) {
 
 void session_input_end(struct session *session) {
     session->input_ended = true;
+    waiter_on_closing(session);
 }
 
 bool session_wants_read(const struct session *session) {
-    return !session->closing && !session->input_ended && !session->has_pending &&
+    bool has_room = !session->has_pending ||
+                    (session->waiter != NULL && session->input_memory < BLOCKED_INPUT_MAX);
+    return !session->closing && !session->input_ended && has_room &&
            session->unsent + session->queued < session->host->limits.max_output;
 }
 
 bool session_needs_resume(const struct session *session) {
-    return session_has_to_send_again(session) ||
+    return session_has_to_send_again(session) || (session->closing && session->suspended != NULL) ||
            (session->has_pending && !session->closing && session_may_dispatch(session)) ||
            subscriptions_are_due(session);
 }

@@ -8,10 +8,12 @@
 #include "node/connections/listener_uv_internal.h"
 #include "node/connections/loop_phase_uv.h"
 #include "node/process/logging.h"
+#include "node/sessions/blocking/waiters.h"
 #include "node/sessions/limits.h"
 
 enum {
     SCAN_INTERVAL_MS = 1000,
+    UNDO_GRACE_MS = 10000,              /* how long a shutdown waits to put back popped elements */
     HANDSHAKE_STEPS_PER_ITERATION = 16, /* steps of TLS handshakes, each up to some milliseconds */
     HANDLES = 4                         /* of struct listener, all closed by listener_close() */
 };
@@ -102,6 +104,7 @@ static void listener_on_scan(uv_timer_t *timer) {
     uint64_t now_ms = uv_now(listener->loop);
     if (listener->closing && now_ms >= listener->close_at_ms) {
         listener_close_all(listener);
+        listener_maybe_closed(listener);
         return;
     }
     listener_expire_handshakes(listener, now_ms);
@@ -261,8 +264,14 @@ static void listener_close_handle(struct listener *listener, void *handle) {
     }
 }
 
+static bool listener_awaits_undos(const struct listener *listener) {
+    const struct waiters *waiters = listener->sessions->waiters;
+    return waiters != NULL && waiters_hold_elements(waiters) &&
+           uv_now(listener->loop) < listener->close_at_ms + UNDO_GRACE_MS;
+}
+
 void listener_maybe_closed(struct listener *listener) {
-    if (!listener->closing || listener->n_connections > 0) {
+    if (!listener->closing || listener->n_connections > 0 || listener_awaits_undos(listener)) {
         return;
     }
     if (listener->n_handles > 0) {

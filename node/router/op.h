@@ -57,6 +57,10 @@ struct op {
     bool needs_feed; /* waits until this node has the shard's change feed */
     uint64_t client; /* identifies the connection */
     op_done done;
+    /* Optional, for writes. At the deadline, the router calls this instead of failing the write
+     * with -UNCERTAIN, and keeps waiting for the outcome until a leader has been reachable for a
+     * while. It may be called repeatedly, and must not submit operations. */
+    void (*on_overdue)(struct op *op);
     void *data;
 
     /* The index of the write's entry, or the last index that the read saw, or 0 if that is unknown.
@@ -89,6 +93,7 @@ struct op {
     struct job_read *job; /* OP_READING: its entry in the running read job, or NULL */
     bool is_forwarded;    /* a read forwarded by another node */
     bool outcome_lost;    /* a snapshot may have hidden its log entry */
+    uint8_t extensions;   /* of the deadline, since the leader was last unreachable */
     uint64_t deadline_ms; /* monotonic */
 };
 

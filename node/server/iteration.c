@@ -7,6 +7,7 @@
 #include "node/connections/loop_phase_uv.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/auth/keyring.h"
+#include "node/sessions/blocking/waiters.h"
 
 enum { ROUNDS_HERE = 4 }; /* rounds in which the loop may run state machine jobs itself */
 
@@ -104,9 +105,11 @@ static void ask_for_reads(struct server *server, uint64_t now_ms) {
 }
 
 /* Turns Raft decisions into replies, and new requests into proposals. A single-node cluster decides
- * at once, so this repeats until no work is left. Returns when the router is due again. */
+ * at once, so this repeats until no work is left. Returns when the router or a blocked client is
+ * due again. */
 static uint64_t settle(struct server *server, uint64_t now_ms) {
     uint64_t flush_ms = UINT64_MAX;
+    uint64_t waiters_ms;
     unsigned round = 0;
     (void)take_group_events(server, now_ms);
     do {
@@ -114,6 +117,7 @@ static uint64_t settle(struct server *server, uint64_t now_ms) {
         take_shard_events(server);
         census_hand_out(server->census);
         router_deliver_results(server->router);
+        waiters_ms = waiters_run(server->sessions.waiters);
         scripts_run(server->scripts);
         if (server->local.is_started) {
             flush_ms = router_flush(server->router, now_ms);
@@ -121,7 +125,7 @@ static uint64_t settle(struct server *server, uint64_t now_ms) {
         ask_for_reads(server, now_ms);
     } while (take_group_events(server, now_ms) ||
              workers_have_waiting(shards_workers(server->shards)));
-    return flush_ms;
+    return flush_ms < waiters_ms ? flush_ms : waiters_ms;
 }
 
 static void on_wake(uv_timer_t *timer) {

@@ -11,6 +11,7 @@
 #include "node/history/slow_log.h"
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
+#include "node/sessions/blocking/waiters.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/pubsub/publish.h"
 #include "node/sessions/sign_in.h"
@@ -229,6 +230,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
     }
     session_host_init(&server->sessions, &limits, &port);
     server->sessions.logins = logins_new(config->login_failures, seed);
+    server->sessions.waiters = waiters_new(&server->sessions, seed);
     session_host_open_keyring(&server->sessions);
     server->sessions.audit = audit_log_new();
     server->sessions.slow_log = slow_log_new(config->node_id);
@@ -320,6 +322,7 @@ static void free_server(struct local_node *local) {
     census_free(server->census);
     scripts_free(server->scripts);
     sandboxes_close(server->sandboxes);
+    waiters_free(server->sessions.waiters);
     feed_free(server->feed);
     shards_free(server->shards);
     registry_free(server->registry);

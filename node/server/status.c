@@ -7,6 +7,7 @@
 #include "node/process/release.h"
 #include "node/process/slow_steps.h"
 #include "node/server/server_internal.h"
+#include "node/sessions/blocking/waiters.h"
 
 static uint64_t expiry_of(const struct tls_keys *keys) {
     int64_t expiry_s = keys != NULL ? tls_keys_expiry_s(keys) : 0;
@@ -18,6 +19,7 @@ static void gather_clients(const struct server *server, struct status *to) {
     to->port = listener_port(server->listener);
     to->connections = host->n_sessions;
     to->connections_max = server->local.config->max_connections;
+    to->blocked_clients = waiters_count(host->waiters);
     to->operations = host->n_operations;
     to->input_bytes = host->input_bytes;
     to->reply_bytes = host->reply_bytes;

@@ -26,6 +26,7 @@ struct reply_slot {
     bool is_op;
     bool done;        /* the reply is known */
     bool is_deferred; /* a read that has to run again */
+    bool is_silent;   /* see session.is_silent */
     int version;
     size_t deferred_size; /* of its discarded result */
     size_t op_bytes;
@@ -102,6 +103,9 @@ static void render_array(struct session *session, const struct reply_slot *slot)
 
 /* Writes a finished slot's reply to the session's output. A large value is moved, not copied. */
 static void slot_render(struct session *session, struct reply_slot *slot) {
+    if (slot->is_silent) {
+        return;
+    }
     if (!slot->is_op) {
         session->unsent += slot->local.size;
         output_move(&session->output, &slot->local);
@@ -200,6 +204,7 @@ static struct reply_slot *slot_new(struct session *session, bool is_op) {
     slot->host = session->host;
     slot->is_op = is_op;
     slot->done = !is_op;
+    slot->is_silent = session->is_silent;
     slot->version = session->version;
     list_push(&session->reply_slots, &slot->link);
     return slot;
@@ -278,12 +283,13 @@ static void slot_take_step(struct reply_slot *slot) {
     struct call_step *step = slot->step;
     struct buffer reply = {0};
     step->again = false;
+    step->suspends = false;
     step->seen_index = slot->op.seen_index;
     bool replies = step->done != NULL && step->done(step, session, &slot->result, &reply);
-    if (step->again) {
+    if (step->again || step->suspends) {
         ASSERT(step->blocks && session->again == NULL);
         slot->done = false;
-        session->again = slot;
+        *(step->again ? &session->again : &session->suspended) = slot;
         result_free(&slot->result);
         return;
     }
@@ -446,6 +452,7 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
     slot->host->n_operations--;
     if (slot->window != NULL) {
         write_window_leave(slot->host, slot->window, result->data.size);
+        slot->window = NULL;
     }
     if (slot->project_key != 0) {
         project_limits_end(slot->host->projects, slot->project_key, slot->op_bytes);
@@ -453,11 +460,15 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
     uint64_t took_us = slot_took_us(slot, result);
     audit_result(slot, result);
     if (session == NULL) {
+        if (slot->step != NULL && slot->step->on_late_result != NULL) {
+            slot->step->on_late_result(slot->step, result);
+        }
         count_op(slot, result_number(result), took_us);
         slot_free(slot); /* the router frees what it still holds of the result */
         return;
     }
     session->deferred -= slot->is_deferred;
+    slot->is_deferred = false;
     session->scripts -= is_script(op);
     slot_free_command(slot);
     if (slot->is_exec) {
@@ -617,7 +628,7 @@ static void session_resume_write(struct session *session) {
         return;
     }
     session->waiting_write = NULL;
-    session->blocked = false;
+    session->blocked = slot->step != NULL;
     if (reservation == RESERVATION_GRANTED) {
         slot_route(slot);
     } else {
@@ -650,6 +661,17 @@ static void slot_charge(struct reply_slot *slot) {
     host->n_operations++;
 }
 
+static void slot_admit(struct reply_slot *slot, bool needs_window) {
+    struct session *session = slot->session;
+    if (needs_window && session->host->limits.max_replies > 0 &&
+        reply_memory_admit_write(session, &slot->window) != RESERVATION_GRANTED) {
+        session->waiting_write = slot;
+        session->blocked = true; /* later commands must not overtake it */
+        return;
+    }
+    slot_route(slot);
+}
+
 void call_submit_as(struct call *call, struct submission *submission) {
     struct session *session = call->session;
     ASSERT(!session->answered && call->queueing == NULL);
@@ -678,13 +700,7 @@ void call_submit_as(struct call *call, struct submission *submission) {
     ASSERT(!slot->op.is_write || session->reads == 0);
 
     slot_charge(slot);
-    if (slot->op.is_write && session->host->limits.max_replies > 0 && returns_values(submission) &&
-        reply_memory_admit_write(session, &slot->window) != RESERVATION_GRANTED) {
-        session->waiting_write = slot;
-        session->blocked = true; /* later commands must not overtake it */
-        return;
-    }
-    slot_route(slot);
+    slot_admit(slot, slot->op.is_write && returns_values(submission));
 }
 
 void call_step_prepare(struct call_step *step, const struct session *session,
@@ -695,6 +711,45 @@ void call_step_prepare(struct call_step *step, const struct session *session,
                       ? 0
                       : slot_map_owner(session_slots(session), project_slot(command->project));
     step->is_write = command_is_write(command->kind);
+}
+
+static void slot_abandon(struct reply_slot *slot) {
+    slot->session = NULL;
+    if (slot->step != NULL && slot->step->on_abandoned != NULL) {
+        slot->step->on_abandoned(slot->step);
+    }
+}
+
+/* Ends a blocking step's command with the reply in slot->local. */
+static void slot_end_locally(struct reply_slot *slot) {
+    struct session *session = slot->session;
+    slot->is_op = false;
+    slot->done = true;
+    session->blocked = false;
+    slot_count(slot);
+    session_flush_slots(session);
+    session_count_replies(session);
+    session_notify(session);
+}
+
+/* The client gets its error on time, and the step still learns the outcome. */
+static void step_on_overdue(struct op *op) {
+    struct reply_slot *slot = op->data;
+    struct session *session = slot->session;
+    if (session == NULL) {
+        return;
+    }
+    struct reply_slot *stand_in = slot_new(session, false);
+    list_move(&slot->link, &stand_in->link);
+    list_remove(&slot->link);
+    slot_abandon(slot);
+    session->writes--;
+    session->op_bytes -= slot->op_bytes;
+    session->host->stats.errors++;
+    resp_write_error(&stand_in->local, error_prefix(ERROR_UNCERTAIN),
+                     "the leader was lost or did not answer in time; if the command took an "
+                     "element, this node will try to put it back");
+    slot_end_locally(stand_in);
 }
 
 static void slot_send_step(struct reply_slot *slot) {
@@ -711,11 +766,12 @@ static void slot_send_step(struct reply_slot *slot) {
                            .needs_feed = step->needs_feed,
                            .client = session->id,
                            .done = session_op_done,
+                           .on_overdue = step->outlasts_timeout ? step_on_overdue : NULL,
                            .data = slot};
     step->command = (struct buffer){0};
     session->blocked = session->blocked || step->blocks;
     slot_charge(slot);
-    slot_route(slot);
+    slot_admit(slot, step->returns_values);
 }
 
 void call_submit_step(struct call *call, struct call_step *step) {
@@ -730,6 +786,25 @@ void call_submit_step(struct call *call, struct call_step *step) {
     slot_send_step(slot);
 }
 
+void session_continue_step(struct session *session) {
+    ASSERT(session->suspended != NULL && session->again == NULL);
+    session->again = session->suspended;
+    session->suspended = NULL;
+    /* The time that a client chooses to wait is not latency. */
+    session->again->started_us = session_host_now_us(session->host);
+    session_notify(session);
+}
+
+void session_end_step(struct session *session, struct buffer *reply) {
+    struct reply_slot *slot = session->suspended;
+    session->suspended = NULL;
+    slot->is_silent |= reply->size == 0;
+    slot->local = *reply;
+    *reply = (struct buffer){0};
+    count_op(slot, requests_result_of(buffer_slice(&slot->local)), 0);
+    slot_end_locally(slot);
+}
+
 /* ---- what handlers use ---- */
 
 /* Local replies go straight to the output, or are queued after the last pending operation. */
@@ -738,7 +813,7 @@ static struct buffer *session_reply(struct session *session) {
         return output_tail(&session->output);
     }
     struct reply_slot *last = LIST_ENTRY(session->reply_slots.prev, struct reply_slot, link);
-    if (last->is_op) {
+    if (last->is_op || last->is_silent) {
         last = slot_new(session, false);
     }
     return &last->local;
@@ -753,7 +828,7 @@ struct buffer *call_reply(struct call *call) {
     if (session->reply == NULL) {
         ASSERT(!session->answered);
         session->answered = true;
-        session->reply = session_reply(session);
+        session->reply = session->is_silent ? &session->discarded : session_reply(session);
         session->reply_start = session->reply->size;
     }
     return session->reply;
@@ -836,7 +911,9 @@ void session_count_reply(struct session *session) {
     if (session->reply == NULL) {
         return;
     }
-    if (list_empty(&session->reply_slots)) {
+    if (session->reply == &session->discarded) {
+        buffer_free(&session->discarded);
+    } else if (list_empty(&session->reply_slots)) {
         session->unsent += session->reply->size - session->reply_start;
     } else {
         slot_count(LIST_ENTRY(session->reply_slots.prev, struct reply_slot, link));
@@ -870,10 +947,10 @@ void session_send_again(struct session *session) {
 void session_abandon_operations(struct session *session) {
     LIST_DRAIN(struct reply_slot, slot, &session->reply_slots, link) {
         list_remove(&slot->link);
-        if (slot->done || slot == session->again) {
+        if (slot->done || slot == session->again || slot == session->suspended) {
             slot_free(slot);
         } else {
-            slot->session = NULL;
+            slot_abandon(slot);
             if (slot == session->waiting_write || (slot->is_deferred && slot != session->rerun)) {
                 slot_refuse_busy(slot);
             }

@@ -36,6 +36,16 @@ struct call_step {
     void (*release)(struct call_step *step); /* frees the step's other resources; may be NULL */
     bool blocks;                             /* later commands wait for this step */
     bool again;
+    /* `done` may set this instead of `again`. The command then has no operation until
+     * session_continue_step() or session_end_step(). */
+    bool suspends;
+    /* Optional, as a pair. The command has ended for its client while the operation is in flight,
+     * and then that operation has completed. */
+    void (*on_abandoned)(struct call_step *step);
+    void (*on_late_result)(struct call_step *step, const struct result *result);
+    /* For writes of blocking steps. */
+    bool returns_values;   /* see write_window.h */
+    bool outlasts_timeout; /* a timeout abandons the operation; see op.on_overdue */
     /* For reads: this node answers instead of the leader, once it has applied everything that the
      * session has seen. */
     bool is_local;
@@ -56,6 +66,10 @@ void call_step_prepare(struct call_step *step, const struct session *session,
                        const struct command *command, const struct slice *args, unsigned n_args);
 /* Ignores the session's consistency level, and never replies with -MOVED. */
 void call_submit_step(struct call *call, struct call_step *step);
+/* Submits the command that the session's suspended step has prepared. */
+void session_continue_step(struct session *session);
+/* Ends the suspended step, which may free it. Takes the reply, which may be empty. */
+void session_end_step(struct session *session, struct buffer *reply);
 
 /* The maximum size of a command's encoded header, without its project name. */
 enum { CALL_HEADER_SIZE = 64 };

@@ -27,6 +27,7 @@ struct project_limits;
 struct requests;
 struct slow_log;
 struct status;
+struct waiters;
 
 enum {
     SESSION_OUTPUT_DEFAULT = 8 * 1024 * 1024, /* max_output */
@@ -251,6 +252,7 @@ struct session_host {
     struct list_node sessions; /* of struct session */
     struct list_node watches;  /* for node/sessions/pubsub/subscriptions.c */
     struct channel_index channels;
+    struct waiters *waiters;        /* NULL where commands never block, as in scripts */
     bool subscribers_need_tick;     /* see subscriptions_tick() */
     uint64_t subscriptions_tick_ms; /* the time of that function's last call */
     uint64_t stale_grace_until_ms;  /* a stale feed disconnects nobody before this time */

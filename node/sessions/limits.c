@@ -266,8 +266,10 @@ bool session_limits_may_subscribe(struct call *call) {
     }
     struct slice project = session_project(session);
     call_error(call, "BUSY",
-               "the subscriptions of project '%.*s' use %llu bytes, which is its fair share of "
+               "the %s of project '%.*s' use %llu bytes, which is its fair share of "
                "this node's memory (max_memory_inflight)",
+               (call->verb->flags & VERB_BLOCKS) != 0 ? "blocked clients and subscriptions"
+                                                      : "subscriptions",
                shown_size(project), (const char *)project.data,
                (unsigned long long)project_limits_names(host->projects, key));
     session_limits_reached(host, BOUND_INFLIGHT, session->peer, project, NULL);

@@ -33,7 +33,8 @@ enum error_code session_limits_memory(const struct session_host *host, bool is_w
 /* Stops charging the connection to its project. */
 void session_limits_leave(struct session *session);
 
-/* Returns false, and replies with an error, if the project may not add subscriptions. */
+/* Returns false, and replies with an error, if the project may not add subscriptions or blocked
+ * clients, which share one limit. */
 bool session_limits_may_subscribe(struct call *call);
 /* Adjusts the subscription memory of the project with this key. Does nothing for key 0. */
 void session_limits_subscribe(struct session *session, uint64_t key, int64_t bytes);

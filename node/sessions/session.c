@@ -67,9 +67,12 @@ enum error_code session_host_require_level(struct session_host *host, unsigned l
     return REFUSE(error, REASON_LEVEL_REQUIRED, .name = name, .level = level);
 }
 
-const struct slot_map *session_slots(const struct session *session) {
-    const struct session_host *host = session->host;
+const struct slot_map *session_host_slots(const struct session_host *host) {
     return host->limits.slots != NULL ? host->limits.slots : &host->unsplit;
+}
+
+const struct slot_map *session_slots(const struct session *session) {
+    return session_host_slots(session->host);
 }
 
 /* A client that is unaware of splits treats an initial shard and its descendants as one shard, and
@@ -111,6 +114,8 @@ unsigned session_shard(const struct session *session) {
 void session_set_defaults(struct session *session) {
     transaction_end(&session->transaction);
     session->version = 2;
+    session->reply_mode = REPLIES_ON;
+    session->is_silent = false;
     session->consistency = READ_LINEARIZABLE;
     session->max_stale_ms = 0;
     session->name[0] = '\0';

@@ -10,6 +10,7 @@
 
 struct subscriptions;
 struct verb;
+struct waiter;
 
 /* See reply_memory.h. */
 struct reply_memory {
@@ -60,6 +61,11 @@ struct session {
     uint64_t *seen;        /* indexed by shard; see session_seen() */
     unsigned n_seen;
 
+    /* CLIENT REPLY. */
+    enum { REPLIES_ON, REPLIES_OFF, REPLIES_SKIP_NEXT } reply_mode;
+    bool is_silent; /* the current command's reply is discarded */
+    struct buffer discarded;
+
     bool redirect;   /* reply with -MOVED instead of forwarding to the leader */
     bool is_ioredis; /* according to CLIENT SETINFO */
     bool has_sent_readonly;
@@ -87,10 +93,12 @@ struct session {
     unsigned scripts;     /* how many of these reads and writes are scripts */
     unsigned read_window; /* the limit for `reads` */
     size_t op_bytes;
-    bool blocked;             /* the next command waits for a call_step to finish */
-    struct reply_slot *again; /* a call that has to submit its next operation */
-    unsigned deferred;        /* reads that have to run again; see reply_memory.h */
-    struct reply_slot *rerun; /* the deferred read that is running */
+    bool blocked;                 /* the next command waits for a call_step to finish */
+    struct reply_slot *again;     /* a call that has to submit its next operation */
+    struct reply_slot *suspended; /* see call_step.suspends */
+    struct waiter *waiter;        /* the blocking command in progress, or NULL */
+    unsigned deferred;            /* reads that have to run again; see reply_memory.h */
+    struct reply_slot *rerun;     /* the deferred read that is running */
 
     /* Replies. */
     struct output output;
@@ -127,6 +135,7 @@ enum error_code session_host_require_level(struct session_host *host, unsigned l
                                            const char *name, struct error *error);
 /* The shard of the connection's project. */
 unsigned session_shard(const struct session *session);
+const struct slot_map *session_host_slots(const struct session_host *host);
 const struct slot_map *session_slots(const struct session *session);
 /* session_seen() returns the highest index of a shard that the session has written or read. This
  * value means that the session may have seen the shard's projects on the other side of a split, so

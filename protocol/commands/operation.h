@@ -65,14 +65,15 @@ enum command_flags {
     COMMAND_FLAG_IFEQ = 32,  /* SET, DELETE_MATCHING, CHECK: only when the value equals the one that
                               * follows as one more argument */
     COMMAND_FLAG_IFVER = 64, /* the same with the version, a number; 0: the key is missing */
-    COMMAND_FLAG_COUNT = 128, /* SET returns 1 or 0 instead of OK or nil */
-    COMMAND_FLAG_GT = 4,      /* EXPIRE: only to a later time; no expiry is the latest */
-    COMMAND_FLAG_LT = 8,      /* EXPIRE: only to an earlier time */
-    COMMAND_FLAG_PERSIST = 4, /* GETEX removes the expiry */
-    COMMAND_FLAG_REPLACE = 4, /* COPY overwrites */
-    COMMAND_FLAG_REVERSE = 1, /* BROWSE_RANGE goes backwards */
-    COMMAND_FLAG_VALUES = 4,  /* BROWSE_RANGE also returns values */
-    COMMAND_FLAG_TOKEN = 1    /* PROJECT_CREATE adds a token, whose arguments follow */
+    COMMAND_FLAG_COUNT = 128,   /* SET returns 1 or 0 instead of OK or nil */
+    COMMAND_FLAG_GT = 4,        /* EXPIRE: only to a later time; no expiry is the latest */
+    COMMAND_FLAG_LT = 8,        /* EXPIRE: only to an earlier time */
+    COMMAND_FLAG_PERSIST = 4,   /* GETEX removes the expiry */
+    COMMAND_FLAG_REPLACE = 4,   /* COPY overwrites */
+    COMMAND_FLAG_REVERSE = 1,   /* BROWSE_RANGE goes backwards */
+    COMMAND_FLAG_VALUES = 4,    /* BROWSE_RANGE also returns values */
+    COMMAND_FLAG_TENTATIVE = 1, /* ONCE does not store an empty result; from feature level 5 on */
+    COMMAND_FLAG_TOKEN = 1      /* PROJECT_CREATE adds a token, whose arguments follow */
 };
 
 enum { COMMAND_CONDITIONS = COMMAND_FLAG_IFEQ | COMMAND_FLAG_IFVER };

@@ -12,6 +12,7 @@
 #include <sys/socket.h>
 
 #include "node/sessions/auth/credentials.h"
+#include "node/sessions/blocking/waiters.h"
 #include "tests/unit/node/machine/machine_fixture.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 
@@ -41,6 +42,7 @@ static void begin(bool is_secured) {
                                          .rows_bytes = FIXTURE_ROWS_BYTES};
     fixture_open(&f);
     session_fixture_prepare(limits, (struct session_port){.random = fill_random});
+    t.host.waiters = waiters_new(&t.host, 1);
     t.status.n_shards = 1;
     t.status.level = MACHINE_LEVEL_MAX;
     t.status.shards[0].leader = 1;
@@ -69,6 +71,15 @@ static struct result execute(struct op *op) {
     return result;
 }
 
+/* Conversations are sequential, so a blocking command that finds nothing can only time out. */
+static bool skip_wait(void) {
+    if (t.session->waiter == NULL) {
+        return false;
+    }
+    t.now_ms++;
+    return true;
+}
+
 /* Executes operations in the order in which the session submitted them. */
 static void execute_all(void) {
     do {
@@ -76,9 +87,10 @@ static void execute_all(void) {
             complete(i, execute(t.ops[i]));
         }
         t.n_ops = 0;
+        (void)waiters_run(t.host.waiters);
         session_host_begin_turn(&t.host);
         resume();
-    } while (t.n_ops > 0);
+    } while (t.n_ops > 0 || skip_wait());
 }
 
 static void advance_clock(uint64_t ms) {
@@ -184,6 +196,7 @@ int main(int argc, char **argv) {
             session_free(sessions[i]);
         }
     }
+    waiters_free(t.host.waiters);
     fixture_recount(&f);
     machine_close(f.machine);
     fixture_drop_results(&f);

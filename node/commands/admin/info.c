@@ -17,11 +17,6 @@ static void write_server(struct buffer *out, const struct status *status) {
                   status->uptime_ms / 86400000);
 }
 
-static void write_clients(struct buffer *out, const struct status *status) {
-    (void)status;
-    buffer_append_slice(out, slice_of("blocked_clients:0\r\n"));
-}
-
 /* Writes a human-readable size in Redis's format, which dashboards display verbatim. */
 static void write_size(struct buffer *out, const char *name, uint64_t bytes) {
     static const char units[] = "BKMGT";
@@ -102,7 +97,7 @@ static const struct {
     void (*write)(struct buffer *out, const struct status *status);
 } sections[] = {
     {"Server", SECTION_SERVER, write_server},
-    {"Clients", SECTION_CLIENTS, write_clients},
+    {"Clients", SECTION_CLIENTS, NULL},
     {"Memory", SECTION_MEMORY, write_memory},
     {"Persistence", SECTION_PERSISTENCE, write_persistence},
     {"Stats", SECTION_STATS, write_stats},

@@ -274,7 +274,8 @@ static bool may_run(struct executor *executor, struct once_session *session,
 static void run_and_store(struct operation *op, struct once_session *session, uint64_t sequence) {
     const struct command write = command_view(next_arg(op));
     operation_run(op->context, &write, op->result);
-    if (op->context->code == ERROR_NONE) {
+    bool will_repeat = has_flag(op, COMMAND_FLAG_TENTATIVE) && result_is_empty(op->result);
+    if (op->context->code == ERROR_NONE && !will_repeat) {
         struct buffer encoded = {0};
         result_encode(&encoded, op->result);
         once_store_result(op->context->executor, session, sequence, buffer_slice(&encoded));

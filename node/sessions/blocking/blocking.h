@@ -1,0 +1,46 @@
+/* Describes a blocking command. The client waits at its gateway, and the shard executes only
+ * operations that return at once:
+ *
+ * - The attempt is the command's non-blocking form. The client keeps waiting while its result is
+ *   nil, a null array or an empty array. Any other result is the reply. A timeout returns a null
+ *   array.
+ * - The probe is a read of one key that tells whether an attempt is worthwhile, so that idle
+ *   waiters write nothing. It runs again whenever the key changes, and returns an integer:
+ *
+ *       n > 0   up to n waiters should make an attempt (INT64_MAX: all of them)
+ *       0       nothing is available until the key changes
+ *       n < 0   something becomes available in -n milliseconds
+ *
+ *   After a WRONGTYPE error, only a client that has just arrived makes an attempt. To end all waits
+ *   with an error, let the probe return INT64_MAX and the attempt fail. */
+#pragma once
+
+#include "node/machine/codec/command.h"
+
+enum { BLOCKING_KEYS_MAX = 1024 };
+
+/* For key number i, this selects the attempt's argument first + i * step. */
+struct blocking_positions {
+    unsigned first;
+    unsigned step;
+};
+
+struct blocking {
+    uint64_t timeout_ms; /* 0 waits forever */
+    unsigned n_keys;
+    struct blocking_positions keys;
+
+    /* The probe's arguments are the key and, if its row lists a second one, the detail, such as a
+     * consumer group. Waiters with the same probe and arguments are served in order of arrival. */
+    enum command_kind probe;
+    struct blocking_positions details;
+
+    /* Optional. This read runs once before the wait, with the attempt's arguments. It returns an
+     * array of as many strings, which replace them. XREAD resolves `$` in this way. */
+    enum command_kind resolve;
+
+    /* Optional. Encodes a write that undoes an attempt whose client has left. `undo` already has
+     * its project and token. */
+    void (*encode_undo)(struct buffer *out, struct command undo, const struct command *attempt,
+                        const struct result *result);
+};

@@ -1,0 +1,75 @@
+/* Puts back the elements that were popped for a client that can no longer receive them. */
+#include "base/mem.h"
+#include "node/machine/codec/project_name.h"
+#include "node/process/logging.h"
+#include "node/sessions/blocking/waiters_internal.h"
+
+enum { RETRY_MS = 100 };
+
+struct undo {
+    struct list_node link;
+    struct waiters *waiters;
+    struct timer timer;
+    struct op op;
+};
+
+static void end_undo(struct undo *undo, const char *failure) {
+    if (failure != NULL) {
+        say_warn("popped elements may be lost", "project=%s reason=%s",
+                 project_label(command_project(buffer_slice(&undo->op.command))).text, failure);
+    }
+    timers_stop(&undo->waiters->timers, &undo->timer);
+    list_remove(&undo->link);
+    op_free_command(&undo->op);
+    mem_free(undo);
+}
+
+static void on_done(struct op *op, struct result *result) {
+    struct undo *undo = op->data;
+    struct waiters *waiters = undo->waiters;
+    enum error_code code = result->kind == RESULT_ERROR ? result->code : ERROR_NONE;
+    if (code == ERROR_NOLEADER || code == ERROR_BUSY || code == ERROR_NOMEM ||
+        code == ERROR_NOSPACE) {
+        timers_start(&waiters->timers, &undo->timer, session_host_now_ms(waiters->host) + RETRY_MS);
+    } else {
+        end_undo(undo, code != ERROR_NONE ? error_prefix(code) : NULL);
+    }
+}
+
+/* No client is waiting for the result, so a late one is as good as any. */
+static void on_overdue(struct op *op) {
+    (void)op;
+}
+
+static void submit(struct timer *timer) {
+    struct undo *undo = LIST_ENTRY(timer, struct undo, timer);
+    const struct session_host *host = undo->waiters->host;
+    const struct buffer command = undo->op.command;
+    unsigned slot = project_slot(command_project(buffer_slice(&command)));
+    undo->op = (struct op){.command = command,
+                           .shard = slot_map_owner(session_host_slots(host), slot),
+                           .is_write = true,
+                           .done = on_done,
+                           .on_overdue = on_overdue,
+                           .data = undo};
+    host->port.submit(host->port.data, &undo->op);
+}
+
+void undo_start(const struct waiter *waiter, const struct result *result) {
+    const struct command attempt = command_view(buffer_slice(&waiter->attempt));
+    /* The client's token may have been revoked since the pop. */
+    const struct command header = {.project = attempt.project, .token = COMMAND_TOKEN_SERVICE};
+    struct undo *undo = mem_zalloc(1, sizeof *undo);
+    undo->waiters = waiter->waiters;
+    undo->timer.fire = submit;
+    waiter->blocking.encode_undo(&undo->op.command, header, &attempt, result);
+    list_push(&undo->waiters->undos, &undo->link);
+    /* The router is delivering results, and must not be reentered. */
+    timers_start(&undo->waiters->timers, &undo->timer, 0);
+}
+
+void undos_free(struct waiters *waiters) {
+    LIST_DRAIN(struct undo, undo, &waiters->undos, link) {
+        end_undo(undo, "the node stopped before it could put them back");
+    }
+}
