@@ -331,7 +331,8 @@ void tree_remove_range(struct tree *tree, uint64_t first, uint64_t count) {
         n_steps++;
         rebalance(tree, node, n_steps == 1 && count == 0 ? MERGE_SHRUNK : MERGE_NONE);
     }
-    if (n_steps > 1) {
+    /* The pages at the two ends become siblings only after their parents have merged. */
+    for (unsigned level = n_steps > 1 ? tree->root.page.height : 0; level > 0; level--) {
         merge_around(tree, first - 1);
         merge_around(tree, first);
     }

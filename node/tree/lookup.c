@@ -108,8 +108,8 @@ uint64_t tree_range_bytes(struct tree *tree, uint64_t first, uint64_t count) {
  *
  * In case the leaf disappears, the cursor's low bits hold the sum of its rank and the number of
  * elements removed so far, rounded down. An element's rank drops by at most one per removal, so
- * subtracting the current number of removals gives a safe rank. With page numbers below 2^32, a
- * cursor fits in a JavaScript number. */
+ * subtracting the current number of removals gives a safe rank, at the price of repeating some
+ * elements. With page numbers below 2^32, a cursor fits in a JavaScript number. */
 
 enum { CURSOR_RANK_BITS = 21, CURSOR_RANK_SHIFT = 9 };
 

@@ -1,0 +1,89 @@
+/* Runs tree operations on an arbitrary head and arbitrary pages. The input is a sequence of parts,
+ * each with a u16 size: the operations, the head, and the pages from number 1 on. */
+#include "node/tree/forest.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+enum { N_PAGES = 32 };
+
+static enum page_lookup get_page(void *data, uint64_t number, bool is_probe, struct buffer *out) {
+    const struct slice *pages = data;
+    (void)is_probe;
+    if (number >= N_PAGES) {
+        return PAGE_MISSING;
+    }
+    buffer_append_slice(out, pages[number]);
+    return PAGE_FOUND;
+}
+
+static void put_page(void *data, uint64_t number, bool is_new, struct slice page) {
+    (void)data, (void)is_new;
+    ASSERT(number > 0 && page.size > 2);
+}
+
+static void remove_page(void *data, uint64_t number) {
+    (void)data;
+    ASSERT(number > 0);
+}
+
+static void run_operation(struct forest *forest, struct slice words) {
+    static const uint8_t zeros[2048];
+    struct tree *tree = forest_tree(forest, words.data[0] >> 7);
+    uint8_t rank = words.data[1], count = words.data[2];
+    struct slice key = slice_make(&rank, 1), value = slice_make(zeros, (size_t)count * 8);
+    struct element element;
+    switch (words.data[0] % 8) {
+    case 0:
+        (void)tree_put(tree, key, value);
+        break;
+    case 1:
+        (void)tree_delete(tree, key);
+        break;
+    case 2:
+        tree_insert_at(tree, rank, value);
+        break;
+    case 3:
+        tree_set_at(tree, rank, value);
+        break;
+    case 4:
+        tree_remove_range(tree, rank, count);
+        break;
+    case 5:
+        (void)tree_range_bytes(tree, rank, count);
+        break;
+    case 6:
+        (void)tree_scan(tree, (uint64_t)rank << 20, count, 4096);
+        break;
+    default:
+        (void)tree_at(tree, rank, &element);
+        (void)tree_find(tree, element.key, &element);
+    }
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+    static const struct page_store store = {get_page, put_page, remove_page};
+    struct reader input = reader_make(slice_make(data, size));
+    struct reader operations = reader_make(reader_take(&input, reader_u16(&input)));
+    struct slice pages[N_PAGES];
+    struct buffer head = {0}, list = {0};
+    for (size_t i = 0; i < N_PAGES; i++) {
+        struct page_ref ref = {0};
+        pages[i] = reader_take(&input, reader_u16(&input));
+        bool decodes = page_describe(pages[i], &ref);
+        bool is_valid = page_list_expand(&list, &ref, pages[i]);
+        ASSERT(decodes || !is_valid);
+    }
+    (void)page_list_of_head(&list, pages[0]);
+    uint64_t budget = 100000;
+    struct forest *forest = forest_open(pages[0], &store, pages, &budget);
+    while (operations.rest.size >= 3) {
+        run_operation(forest, reader_take(&operations, 3));
+    }
+    if (forest_status(forest) == FOREST_OK) {
+        forest_commit(forest, &head, &list);
+    }
+    forest_close(forest);
+    buffer_free(&head);
+    buffer_free(&list);
+    return 0;
+}
