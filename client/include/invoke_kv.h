@@ -129,11 +129,12 @@ static inline ikv_bytes ikv_text(const char *text) {
 
 enum ikv_type {
     IKV_NIL = 0,     /* no value */
-    IKV_STRING = 1,  /* a string of `size` bytes in `data` */
+    IKV_STRING = 1,  /* a string of `size` bytes in `data`; also a score, such as "1.5" or "inf" */
     IKV_STATUS = 2,  /* a status reply such as OK, in `data` and `size` */
     IKV_INTEGER = 3, /* a number in `integer` */
-    IKV_ARRAY = 4,   /* `size` values in `elements`; a map alternates names and values */
-    IKV_ERROR = 5    /* an error inside an array, as in a transaction; `data` is its text */
+    IKV_ARRAY =
+        4, /* `size` values in `elements`; also a set, or a map as alternating names and values */
+    IKV_ERROR = 5 /* an error inside an array, as in a transaction; `data` is its text */
 };
 
 typedef struct ikv_value {
@@ -327,6 +328,11 @@ enum ikv_level {
  * IKV_ERR_INVALID, IKV_ERR_NOMEM, IKV_ERR_FORKED. */
 IKV_API int ikv_project_open(ikv_client *client, const char *name, const char *token,
                              enum ikv_level level, uint32_t max_stale_ms, ikv_project **project);
+/* Opens another handle with the same project, token and consistency level, whose requests and
+ * watches use the given database (0 to 15). ikv_project_open() uses database 0. Nothing is sent, so
+ * a server without databases is reported by the first request, as IKV_ERR_REFUSED. The two handles
+ * are closed independently. Errors: IKV_ERR_INVALID, IKV_ERR_NOMEM, IKV_ERR_FORKED. */
+IKV_API int ikv_project_select(ikv_project *project, unsigned database, ikv_project **selected);
 /* Frees the handle. In-flight requests continue. NULL is ignored. */
 IKV_API void ikv_project_close(ikv_project *project);
 /* Returns the project's name, which is valid until the handle is closed. */
@@ -345,7 +351,8 @@ IKV_API const char *ikv_project_name(const ikv_project *project);
  * returns IKV_ERR_INVALID, IKV_ERR_TOO_BIG, IKV_ERR_BUSY, IKV_ERR_NOMEM, IKV_ERR_CLOSED or
  * IKV_ERR_FORKED. "Asynchronous value" below is what ikv_reply_value() returns in the callback. */
 
-/* Reads a key. The reply's value is IKV_STRING, or IKV_NIL if the key is missing or has expired. */
+/* Reads a key. The reply's value is IKV_STRING, or IKV_NIL if the key is missing or has expired.
+ * A collection fails with IKV_ERR_REFUSED and a message that starts with WRONGTYPE. */
 IKV_API int ikv_get(ikv_project *project, ikv_bytes key, uint32_t timeout_ms, ikv_reply **reply);
 IKV_API int ikv_get_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms,
                           ikv_callback callback, void *data);
@@ -402,7 +409,7 @@ IKV_API int ikv_delete(ikv_project *project, ikv_bytes key, uint32_t timeout_ms,
 IKV_API int ikv_delete_async(ikv_project *project, ikv_bytes key, uint32_t timeout_ms,
                              ikv_callback callback, void *data);
 
-/* Deletes all keys of the project atomically. */
+/* Deletes all keys of the handle's database atomically. */
 IKV_API int ikv_clear(ikv_project *project, uint32_t timeout_ms);
 IKV_API int ikv_clear_async(ikv_project *project, uint32_t timeout_ms, ikv_callback callback,
                             void *data);
@@ -464,7 +471,10 @@ IKV_API int ikv_get_usage_async(ikv_project *project, uint32_t timeout_ms, ikv_c
 /* Runs any key command from docs/commands.md. argv[0] is the command name. Because connections
  * are shared, commands that change connection state, such as AUTH, HELLO, SELECT, MULTI, EXEC,
  * WATCH, SUBSCRIBE and CONSISTENCY, fail with IKV_ERR_INVALID. Commands that the library does
- * not know are never retried. */
+ * not know are never retried.
+ *
+ * A command that waits, such as BLPOP or XREAD with BLOCK, would delay the other requests on its
+ * connection, and also fails with IKV_ERR_INVALID. Use a watch and the non-blocking form. */
 IKV_API int ikv_command(ikv_project *project, size_t argc, const ikv_bytes *argv,
                         uint32_t timeout_ms, ikv_reply **reply);
 IKV_API int ikv_command_async(ikv_project *project, size_t argc, const ikv_bytes *argv,
@@ -539,7 +549,8 @@ IKV_API int ikv_transaction_run_async(ikv_transaction *transaction, uint32_t tim
 enum ikv_event_type {
     IKV_EVENT_READY = 1,  /* changes after `index` follow; repeated after each failover */
     IKV_EVENT_CHANGE = 2, /* `kind` happened to `key`: "set", "del", "expired", "expire", "persist",
-                             "clear" (all keys; `key` is empty) and others that the server names */
+                             "change" (the elements of a collection), "clear" (all keys; `key` is
+                             empty) and others that the server names */
     IKV_EVENT_PROGRESS =
         3, /* all changes up to `index` were delivered; also sent every few seconds when idle */
     IKV_EVENT_GAP = 4, /* changes were missed because the history is no longer available; reload any

@@ -59,6 +59,25 @@ enum call_kind call_kind_of(size_t argc, const ikv_bytes *argv) {
                : kind_of(leaf->flags | shared, verb_has_keys(leaf));
 }
 
+bool call_would_block(size_t argc, const ikv_bytes *argv) {
+    const struct verb *verb = verb_find(slice_make(argv[0].data, argv[0].size));
+    if (verb == NULL || (verb->flags & VERB_BLOCKS) == 0) {
+        return false;
+    }
+    if (strstr(verb->syntax, "[BLOCK ") == NULL) {
+        return true;
+    }
+    /* A key, a group or a consumer may also have the name "block". */
+    for (size_t i = verb->keys.streams > 0 ? 1 : 2; i < argc; i++) {
+        struct slice word = slice_make(argv[i].data, argv[i].size);
+        if (slice_equal_nocase(word, "BLOCK") || slice_equal_nocase(word, "STREAMS")) {
+            return slice_equal_nocase(word, "BLOCK");
+        }
+        i += slice_equal_nocase(word, "GROUP") ? 2 : 0;
+    }
+    return false;
+}
+
 /* --- blocking calls --------------------------------------------------------------------------- */
 
 struct waiter {

@@ -49,6 +49,7 @@ static struct connection *connection_new(struct node *node, enum purpose purpose
     list_init(&connection->pending);
     list_init(&connection->unauthorised);
     list_init(&connection->unprimed);
+    list_init(&connection->unselected);
     list_init(&connection->refused);
     timer_init(&connection->timer, on_timer);
     list_push(&client->connections, &connection->link);
@@ -111,6 +112,7 @@ static void release_unsent(struct connection *connection) {
     list_take(&unsent, &connection->refused);
     list_take(&unsent, &connection->unauthorised);
     list_take(&unsent, &connection->unprimed);
+    list_take(&unsent, &connection->unselected);
     list_take(&unsent, &connection->pending);
     LIST_DRAIN(struct request, request, &unsent, link) {
         if (connection->error == IKV_ERR_AUTH && !request->maybe_applied) {
@@ -463,6 +465,18 @@ static void on_prime_reply(struct connection *connection, uint64_t slot) {
     }
 }
 
+/* An error may concern only the project that sent the SELECT, so other projects try again. */
+static void on_select_reply(struct connection *connection, uint64_t name) {
+    bool is_refused = connection->builder.root.type == IKV_ERROR;
+    connection->databases = is_refused ? DATABASES_UNTESTED : DATABASES_SUPPORTED;
+    LIST_EACH_SAFE(struct request, request, &connection->unselected, link) {
+        if (is_refused && request->project->identity->name_id == name) {
+            list_move(&connection->refused, &request->link);
+        }
+    }
+    requeue(connection, &connection->unselected);
+}
+
 static void note_queue_error(struct connection *connection) {
     const ikv_value *value = &connection->builder.root;
     if (value->type == IKV_ERROR && connection->queue_error == NULL) {
@@ -520,8 +534,11 @@ static struct request *handle_reply(struct connection *connection) {
     case ENTRY_USE:
         if (connection->builder.root.type == IKV_ERROR) {
             fail_with_reply(connection, IKV_ERR_PROTOCOL,
-                            "the server refused to select the request's project");
+                            "the server refused to select the request's project or database");
         }
+        break;
+    case ENTRY_SELECT:
+        on_select_reply(connection, done.subject);
         break;
     case ENTRY_SETTING:
         break;

@@ -2,10 +2,11 @@
  *
  * A request waits in `pending` until it is written to the output buffer, and then in the ring until
  * its reply arrives. Between requests, the client inserts commands that change the connection's
- * state: PROJECT USE, CLUSTER REDIRECT and CONSISTENCY.
+ * state: PROJECT USE, SELECT, CLUSTER REDIRECT and CONSISTENCY.
  *
  * The first requests of a project wait for the reply to AUTH or PROJECT USE. If they were pipelined
- * and that command failed, they would run in the previously selected project. */
+ * and that command failed, they would run in the previously selected project. The same holds for
+ * the first SELECT, which a server without databases refuses. */
 #pragma once
 
 #include "client/src/identity_map.h"
@@ -27,7 +28,8 @@ enum entry_kind {
     ENTRY_HANDSHAKE_AUTH, /* the AUTH of the handshake; an error closes the connection */
     ENTRY_PING,           /* the PING that completes the handshake */
     ENTRY_AUTHORISE,
-    ENTRY_USE,     /* selects a project that is already authorized, so it must succeed */
+    ENTRY_USE,     /* selects an authorized project or a supported database, so it must succeed */
+    ENTRY_SELECT,  /* finds out whether the server supports databases */
     ENTRY_SETTING, /* changes a setting; errors are ignored because they only cost speed */
     ENTRY_PRIME    /* a linearizable read that advances the session token; see put_prime() */
 };
@@ -38,7 +40,8 @@ struct entry {
     uint32_t replies;        /* number of replies still expected */
     uint64_t start;          /* offset of the command in the connection's output stream */
     struct request *request; /* for ENTRY_REQUEST; NULL if the request was abandoned */
-    uint64_t subject;        /* the name ID for ENTRY_AUTHORISE, or the slot + 1 for ENTRY_PRIME */
+    /* The name ID for ENTRY_AUTHORISE and ENTRY_SELECT, or the slot + 1 for ENTRY_PRIME. */
+    uint64_t subject;
 };
 
 struct connection {
@@ -101,6 +104,9 @@ struct connection {
     bool needs_no_token;    /* the server accepted a project without a token, so it accepts all */
     bool lacks_project_use; /* the server does not support PROJECT USE */
     int redirect; /* CLUSTER REDIRECT setting: 1 is on, 0 is off, -1 is the node's default */
+    int database; /* -1 if unknown */
+    enum { DATABASES_UNTESTED, DATABASES_TESTING, DATABASES_SUPPORTED } databases;
+    struct list_node unselected; /* requests that wait for the reply to ENTRY_SELECT */
     bool level_set;
     uint32_t max_stale_ms;
     bool needs_priming;

@@ -503,11 +503,20 @@ static int refuse_verb(void) {
                                         "of a connection that other requests share");
 }
 
+static int check_command(size_t argc, const ikv_bytes *argv) {
+    int error = call_check_arguments(argc, argv);
+    return error == IKV_OK && call_would_block(argc, argv)
+               ? message_set(IKV_ERR_INVALID,
+                             "the command is not allowed because it would block a connection that "
+                             "other requests share; watch the key and use the non-blocking form")
+               : error;
+}
+
 static int call_any(ikv_project *project, size_t argc, const ikv_bytes *argv, struct call *call) {
     if (project == NULL) {
         return call_refuse(call, message_set(IKV_ERR_INVALID, "the project handle is NULL"));
     }
-    int error = call_check_arguments(argc, argv);
+    int error = check_command(argc, argv);
     if (error != IKV_OK) {
         return call_refuse(call, error);
     }
@@ -533,7 +542,7 @@ int ikv_command_async(ikv_project *project, size_t argc, const ikv_bytes *argv, 
 static int call_node(ikv_client *client, const char *node, size_t argc, const ikv_bytes *argv,
                      struct call *call) {
     int error = client == NULL ? message_set(IKV_ERR_INVALID, "the client handle is NULL")
-                               : call_check_arguments(argc, argv);
+                               : check_command(argc, argv);
     if (error == IKV_OK && node != NULL && (*node == '\0' || strlen(node) >= CLIENT_NAME_SIZE)) {
         error = message_set(IKV_ERR_INVALID, "a node's address must be HOST:PORT");
     }

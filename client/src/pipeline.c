@@ -97,6 +97,9 @@ static bool put_project_switch(struct connection *connection, enum entry_kind ki
     }
     connection->last_requested_identity = identity->id;
     connection->current_identity = first ? 0 : identity->id;
+    if (connection->databases != DATABASES_UNTESTED) {
+        connection->database = -1; /* A SELECT fails if the previous project's token is revoked. */
+    }
     return put_internal_command(connection, kind, identity->name_id, 3, by_auth ? auth : use);
 }
 
@@ -148,6 +151,31 @@ static enum step use_project(struct connection *connection, struct request *requ
         return STEP_WAITS;
     }
     return put_authorise(connection, identity) ? STEP_WAITS : STEP_NO_MEMORY;
+}
+
+/* Selects the request's database, or makes the request wait until a SELECT has succeeded. */
+static enum step use_database(struct connection *connection, struct request *request) {
+    int database = request->project->database;
+    if (connection->database == database) {
+        return STEP_READY;
+    }
+    char number[16];
+    const char *argv[] = {"SELECT", number};
+    snprintf(number, sizeof number, "%d", database);
+    if (database == 0 || connection->databases == DATABASES_SUPPORTED) {
+        connection->database = database;
+        return put_internal_command(connection, ENTRY_USE, 0, 2, argv) ? STEP_READY
+                                                                       : STEP_NO_MEMORY;
+    }
+    request_wait(request, &connection->unselected);
+    if (connection->databases == DATABASES_TESTING) {
+        return STEP_WAITS;
+    }
+    connection->databases = DATABASES_TESTING;
+    connection->database = -1;
+    uint64_t name = request->project->identity->name_id;
+    return put_internal_command(connection, ENTRY_SELECT, name, 2, argv) ? STEP_WAITS
+                                                                         : STEP_NO_MEMORY;
 }
 
 static bool put_session_level(struct connection *connection) {
@@ -209,6 +237,7 @@ static enum step prepare(struct connection *connection, struct request *request)
         return STEP_READY;
     }
     enum step step = use_project(connection, request);
+    step = step == STEP_READY ? use_database(connection, request) : step;
     if (step != STEP_READY) {
         return step;
     }

@@ -7,6 +7,8 @@
 #include "client/src/url.h"
 #include "protocol/slot.h"
 
+enum { DATABASE_MAX = 15 };
+
 static bool is_same(const struct identity *identity, const char *name, const char *token) {
     if (strcmp(identity->name, name) != 0 || (identity->token == NULL) != (token == NULL)) {
         return false;
@@ -159,6 +161,22 @@ int ikv_project_open(ikv_client *client, const char *name, const char *token, en
     made->max_stale_ms = max_stale_ms;
     *project = made;
     return message_set(IKV_OK, NULL);
+}
+
+int ikv_project_select(ikv_project *project, unsigned database, ikv_project **selected) {
+    if (project == NULL || selected == NULL) {
+        return message_set(IKV_ERR_INVALID, "project and selected must not be NULL");
+    }
+    *selected = NULL;
+    if (database > DATABASE_MAX) {
+        return message_set(IKV_ERR_INVALID, "the database must be 0 to 15");
+    }
+    int error = ikv_project_open(project->client, project->identity->name, project->identity->token,
+                                 project->level, project->max_stale_ms, selected);
+    if (*selected != NULL) {
+        (*selected)->database = (int)database;
+    }
+    return error;
 }
 
 void ikv_project_close(ikv_project *project) {

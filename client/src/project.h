@@ -24,6 +24,7 @@ struct ikv_project {
     struct identity *identity;
     enum ikv_level level;
     uint32_t max_stale_ms;
+    int database;
 };
 
 void project_ref(struct ikv_project *project);

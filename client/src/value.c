@@ -5,7 +5,7 @@
 
 #include "base/number.h"
 
-enum { VALUE_ELEMENTS_MAX = 1 << 20, BLOCK_SIZE = 4000 };
+enum { VALUE_ELEMENTS_MAX = 1 << 22, BLOCK_SIZE = 4000 };
 
 struct value_block {
     struct value_block *next;

@@ -161,6 +161,17 @@ static void send_watchkeys(struct ikv_watch *watch, struct connection *connectio
     put(connection, watch->resumes ? 4 : 2, argv);
 }
 
+static void select_database(struct ikv_watch *watch, struct connection *connection) {
+    char number[16];
+    if (watch->project->database == 0) {
+        send_watchkeys(watch, connection);
+        return;
+    }
+    snprintf(number, sizeof number, "%d", watch->project->database);
+    watch->state = WATCH_SELECTING;
+    put(connection, 2, (const ikv_bytes[]){ikv_text("SELECT"), ikv_text(number)});
+}
+
 void watch_lost(struct connection *connection) {
     struct ikv_watch *watch = connection->watch;
     watch->connection = NULL;
@@ -293,6 +304,9 @@ static void on_reply(struct ikv_watch *watch, const ikv_value *value) {
     }
     switch (watch->state) {
     case WATCH_AUTHORISING:
+        select_database(watch, watch->connection);
+        return;
+    case WATCH_SELECTING:
         send_watchkeys(watch, watch->connection);
         return;
     case WATCH_STARTING:

@@ -7,6 +7,7 @@ enum watch_state {
     WATCH_IDLE, /* waiting for the next connection attempt */
     WATCH_CONNECTING,
     WATCH_AUTHORISING, /* waiting for the reply to AUTH or PROJECT USE */
+    WATCH_SELECTING,   /* waiting for the reply to SELECT */
     WATCH_STARTING,    /* waiting for the reply to WATCHKEYS */
     WATCH_RUNNING,
     WATCH_ENDED
