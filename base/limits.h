@@ -46,6 +46,9 @@ enum {
 /* The total size of BITOP's sources. Replicas must agree on it, so a change needs a feature level.
  */
 #define LIMIT_BITOP_BYTES (128 * MIB)
+/* The work that one command, transaction or script may do on collections, in the units of
+ * node/tree/forest.h. It decides results, so a change needs a feature level. */
+#define LIMIT_COMMAND_WORK (48 * MIB)
 #define LIMIT_ATOMIC_PARTS 1000
 /* In a transaction, KEYS and SCAN count as this many extra arguments, because they examine many
  * keys. */

@@ -3,10 +3,17 @@
 #include <assert.h>
 
 #include "base/assert.h"
+#include "base/limits.h"
 #include "node/machine/catalog/notifications.h"
 
-enum { PREFIX_SIZE = sizeof FEED_KEYSPACE - 1 };
-static_assert(sizeof FEED_KEYEVENT - 1 == PREFIX_SIZE, "both prefixes have the same length");
+#define PREFIXES(n)                                                                                \
+    { [FEED_KEYS] = "__keyspace@" #n "__:", [FEED_EVENT_NAMES] = "__keyevent@" #n "__:" }
+static const char *const prefixes[][2] = {PREFIXES(0),  PREFIXES(1),  PREFIXES(2),  PREFIXES(3),
+                                          PREFIXES(4),  PREFIXES(5),  PREFIXES(6),  PREFIXES(7),
+                                          PREFIXES(8),  PREFIXES(9),  PREFIXES(10), PREFIXES(11),
+                                          PREFIXES(12), PREFIXES(13), PREFIXES(14), PREFIXES(15)};
+static_assert(sizeof prefixes / sizeof prefixes[0] == LIMIT_DATABASES,
+              "each database has channels");
 
 static const struct {
     const char *name;
@@ -19,6 +26,9 @@ static const struct {
     [MACHINE_EVENT_EXPIRE] = {"expire", NOTIFY_GENERIC},
     [MACHINE_EVENT_PERSIST] = {"persist", NOTIFY_GENERIC},
     [MACHINE_EVENT_CLEAR] = {"clear", NOTIFY_GENERIC},
+    [MACHINE_EVENT_CHANGE] = {"change", 0},
+#define CHANGE(kind, number, name, class) [number] = {name, NOTIFY_##class},
+#include "node/machine/codec/changes.def"
 };
 
 struct slice feed_event_name(enum machine_event_kind kind) {
@@ -75,6 +85,9 @@ unsigned feed_event_messages(const struct machine_event *event,
         messages[0] = published_message(event);
         return 1;
     }
+    if (event->kind == MACHINE_EVENT_CHANGE) {
+        return 0;
+    }
     unsigned n = put_notifications(event, event->kind, messages);
     if (event->kind == MACHINE_EVENT_SET_TIMED) {
         n += put_notifications(event, MACHINE_EVENT_EXPIRE, messages + n);
@@ -86,25 +99,37 @@ struct feed_topic feed_channel_topic(enum channel_kind kind, struct slice name) 
     if (kind == CHANNEL_SHARDED) {
         return (struct feed_topic){FEED_SHARDED_CHANNELS, name};
     }
-    bool is_key = slice_has_prefix(name, FEED_KEYSPACE);
-    if (!is_key && !slice_has_prefix(name, FEED_KEYEVENT)) {
-        return (struct feed_topic){FEED_CHANNELS, name};
+    for (unsigned i = 0; i < LIMIT_DATABASES && machine_channel_is_reserved(name); i++) {
+        for (enum feed_space space = FEED_KEYS; space <= FEED_EVENT_NAMES; space++) {
+            size_t size = strlen(prefixes[i][space]);
+            if (slice_has_prefix(name, prefixes[i][space])) {
+                return (struct feed_topic){space, slice_make(name.data + size, name.size - size)};
+            }
+        }
     }
-    return (struct feed_topic){is_key ? FEED_KEYS : FEED_EVENT_NAMES,
-                               slice_make(name.data + PREFIX_SIZE, name.size - PREFIX_SIZE)};
+    return (struct feed_topic){FEED_CHANNELS, name};
 }
 
-struct slice feed_topic_channel(struct feed_topic topic, struct buffer *scratch) {
+struct slice feed_topic_channel(struct feed_topic topic, unsigned database,
+                                struct buffer *scratch) {
     if (topic.space != FEED_KEYS && topic.space != FEED_EVENT_NAMES) {
         return topic.name;
     }
-    buffer_assign(scratch, slice_of(topic.space == FEED_KEYS ? FEED_KEYSPACE : FEED_KEYEVENT));
+    buffer_assign(scratch, slice_of(prefixes[database][topic.space]));
     buffer_append_slice(scratch, topic.name);
     return buffer_slice(scratch);
 }
 
+static bool is_proper_prefix(struct slice prefix, const char *text) {
+    return prefix.size < strlen(text) && slice_equal(prefix, slice_make(text, prefix.size));
+}
+
 bool feed_prefix_covers_all_keys(struct slice prefix) {
-    return prefix.size < PREFIX_SIZE &&
-           (slice_equal(prefix, slice_make(FEED_KEYSPACE, prefix.size)) ||
-            slice_equal(prefix, slice_make(FEED_KEYEVENT, prefix.size)));
+    for (unsigned i = 0; i < LIMIT_DATABASES; i++) {
+        if (is_proper_prefix(prefix, prefixes[i][FEED_KEYS]) ||
+            is_proper_prefix(prefix, prefixes[i][FEED_EVENT_NAMES])) {
+            return true;
+        }
+    }
+    return false;
 }

@@ -5,12 +5,12 @@
 #include "node/feed/channel_index.h"
 #include "node/machine/keyspace/events.h"
 
-/* The channels of keyspace notifications. A key or an event name follows. */
-#define FEED_KEYSPACE "__keyspace@0__:"
-#define FEED_KEYEVENT "__keyevent@0__:"
+/* The longest prefix of a keyspace notification's channel. A key or an event name follows. */
+enum { FEED_PREFIX_MAX = sizeof "__keyspace@15__:" - 1 };
 
 enum feed_space { FEED_KEYS, FEED_EVENT_NAMES, FEED_CHANNELS, FEED_SHARDED_CHANNELS, FEED_SPACES };
 
+/* All databases share the topics, so a reader must check the database of each event. */
 struct feed_topic {
     enum feed_space space;
     struct slice name;
@@ -35,7 +35,7 @@ unsigned feed_event_messages(const struct machine_event *event,
 /* The topic of a channel, or of the literal prefix of a pattern. */
 struct feed_topic feed_channel_topic(enum channel_kind kind, struct slice name);
 /* The channel of a topic. The result may point into `scratch`. */
-struct slice feed_topic_channel(struct feed_topic topic, struct buffer *scratch);
+struct slice feed_topic_channel(struct feed_topic topic, unsigned database, struct buffer *scratch);
 /* Whether a literal prefix, such as that of "__key*", is so short that its pattern may match the
  * notifications of any key in addition to the prefix's own topic. */
 bool feed_prefix_covers_all_keys(struct slice prefix);

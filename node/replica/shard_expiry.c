@@ -96,7 +96,8 @@ static bool step_is_due(const struct shard *shard, uint64_t now_ms) {
     const struct shard_expiry *expiry = shard->expiry;
     return clock_is_awaited(shard) || expiry->must_restart ||
            shard_has_expired(shard, expiry->time_ms) ||
-           (now_ms >= expiry->began_ms + shard->options.tick_ms &&
+           ((now_ms >= expiry->began_ms + shard->options.tick_ms ||
+             shard->state.garbage_ms > expiry->time_ms) &&
             shard_has_expired(shard, cluster_time_estimate(&shard->clock, now_ms)));
 }
 

@@ -187,7 +187,7 @@ void audit_refused_token(const struct session_host *host, const struct session *
     if (command.size > 0) {
         struct command decoded = command_view(command);
         record.id = decoded.token;
-        set_target(host, &record, decoded.project);
+        set_target(host, &record, project_owner(decoded.project));
     }
     set_action(&record, verb);
     audit_log_write(host->audit, &record);

@@ -140,7 +140,7 @@ enum error_code transaction_watch(struct transaction *transaction, struct slice 
     }
     if (!slice_equal(buffer_slice(&transaction->project), project)) {
         return error_set(error, ERROR_GENERIC,
-                         "keys of another project are watched; UNWATCH them first");
+                         "keys of another project or database are watched; UNWATCH them first");
     }
     if (transaction->n_watched == TRANSACTION_WATCHED_MAX ||
         transaction->watched.size + key.size > TRANSACTION_WATCHED_BYTES_MAX) {

@@ -10,7 +10,23 @@ enum command_kind {
 #include "protocol/commands/all.def"
 };
 
-enum key_type { KEY_STRING = 0, KEY_ANY = 255 };
+/* Rows store these numbers. */
+enum key_type {
+    KEY_STRING = 0,
+    KEY_LIST = 1,
+    KEY_HASH = 2,
+    KEY_SET = 3,
+    KEY_ZSET = 4,
+    KEY_STREAM = 5,
+    KEY_QUEUE = 6,
+    KEY_ANY = 255
+};
+
+/* Returns the name that TYPE reports. */
+static inline const char *key_type_name(enum key_type type) {
+    static const char *const names[] = {"string", "list", "hash", "set", "zset", "stream", "queue"};
+    return type <= KEY_QUEUE ? names[type] : "unknown";
+}
 
 enum operation_trait {
     /* Arguments. */
@@ -70,6 +86,7 @@ enum command_flags {
     COMMAND_FLAG_LT = 8,        /* EXPIRE: only to an earlier time */
     COMMAND_FLAG_PERSIST = 4,   /* GETEX removes the expiry */
     COMMAND_FLAG_REPLACE = 4,   /* COPY overwrites */
+    COMMAND_FLAG_MOVE = 8,      /* COPY_TO_DATABASE deletes the source */
     COMMAND_FLAG_REVERSE = 1,   /* BROWSE_RANGE goes backwards */
     COMMAND_FLAG_VALUES = 4,    /* BROWSE_RANGE also returns values */
     COMMAND_FLAG_TENTATIVE = 1, /* ONCE does not store an empty result; from feature level 5 on */

@@ -108,6 +108,7 @@ module.exports = {
   'memory|help': [2, 'read'],
   'memory|usage': [-3, 'read'],
   mget: [-2, 'read', 'guest'],
+  move: [3, 'write'],
   mset: [-3, 'write', 'guest'],
   msetnx: [-3, 'write', 'guest'],
   multi: [1, 'connection'],

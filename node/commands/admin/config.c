@@ -26,7 +26,7 @@ static const struct {
     const char *name;
     const char *value; /* NULL: see value_of() */
 } settings[] = {
-    {"appendonly", "yes"}, {"databases", "1"},
+    {"appendonly", "yes"}, {"databases", "16"},
     {"maxmemory", "0"},    {"maxmemory-policy", "noeviction"},
     {EVENTS, NULL},        {"save", ""},
     {SLOWER_THAN, NULL},   {"slowlog-max-len", "64"},
@@ -176,7 +176,7 @@ void verb_config_get(struct call *call) {
     } else if (check_level(session->host, &error) == ERROR_NONE) {
         read_flags(call, (struct config_step){.base.done = finish_get, .wanted = wanted});
     } else if (error.code != ERROR_NOLEADER) {
-        write_settings(session, wanted, NOTIFY_DEFAULT, call_reply(call));
+        write_settings(session, wanted, NOTIFY_DEFAULT & ~NOTIFY_COLLECTIONS, call_reply(call));
     } else if (wanted != events) {
         write_settings(session, wanted & ~events, 0, call_reply(call));
     } else {

@@ -76,9 +76,10 @@ static void write_shards(struct buffer *out, const struct status *status) {
     }
 }
 
-static void write_keys(struct buffer *out, uint64_t keys) {
+static void write_keys(struct buffer *out, uint64_t database, uint64_t keys) {
     if (keys > 0) {
-        buffer_printf(out, "db0:keys=%" PRIu64 ",expires=0,avg_ttl=0\r\n", keys);
+        buffer_printf(out, "db%" PRIu64 ":keys=%" PRIu64 ",expires=0,avg_ttl=0\r\n", database,
+                      keys);
     }
 }
 
@@ -87,7 +88,7 @@ static void write_keyspace(struct buffer *out, const struct status *status) {
     for (unsigned i = 0; i < status->n_shards; i++) {
         keys += status->shards[i].state.keys;
     }
-    write_keys(out, keys);
+    write_keys(out, 0, keys);
 }
 
 /* `write` adds the fields that the metrics table does not define. */
@@ -175,7 +176,12 @@ static bool write_own_keys(struct call_step *base, struct session *session,
     (void)session;
     write_heading(text, "Keyspace");
     if (result->kind == RESULT_INTEGER) {
-        write_keys(text, (uint64_t)result->integer);
+        write_keys(text, 0, (uint64_t)result->integer);
+    }
+    struct reader counts = reader_make(buffer_slice(&result->data));
+    while (result->kind == RESULT_INTEGERS && counts.rest.size > 0 && !counts.failed) {
+        uint64_t database = reader_u64(&counts);
+        write_keys(text, database, reader_u64(&counts));
     }
     resp_write_bulk(out, buffer_slice(text));
     return true;
@@ -184,9 +190,10 @@ static bool write_own_keys(struct call_step *base, struct session *session,
 /* Takes ownership of `text`. */
 static void add_own_keys(struct call *call, struct buffer *text) {
     const struct session *session = call->session;
-    const struct command command = {.kind = COMMAND_DBSIZE,
-                                    .project = session_project(session),
-                                    .token = session_access_token(&session->access)};
+    const struct command command = {
+        .kind = session_has_level(session, MACHINE_LEVEL_5) ? COMMAND_DATABASES : COMMAND_DBSIZE,
+        .project = session_project(session),
+        .token = session_access_token(&session->access)};
     struct own_keys *step = mem_zalloc(1, sizeof *step);
     step->text = *text;
     step->base.done = write_own_keys;

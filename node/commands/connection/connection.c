@@ -39,18 +39,6 @@ void verb_reset(struct call *call) {
     resp_write_simple(call_reply(call), "RESET");
 }
 
-void verb_select(struct call *call) {
-    int64_t index;
-    if (!args_integer(call, call->argv[1], INT64_MIN, &index)) {
-        return;
-    }
-    if (index != 0) {
-        call_error(call, "ERR", "DB index is out of range");
-    } else {
-        call_ok(call);
-    }
-}
-
 /* A name may be empty, which removes it. */
 static bool check_name(struct call *call, struct slice name) {
     if (name.size > SESSION_CLIENT_NAME) {

@@ -90,8 +90,8 @@ void verb_exec(struct call *call) {
         return;
     }
     if (transaction->n_watched > 0 &&
-        !slice_equal(buffer_slice(&transaction->project), session_project(session))) {
-        call_abort_transaction(call, ": the watched keys belong to another project.");
+        !slice_equal(buffer_slice(&transaction->project), session_database(session))) {
+        call_abort_transaction(call, ": the watched keys belong to another project or database.");
         return;
     }
     if (transaction->plan.results == 0 && transaction->n_watched == 0) {
@@ -140,8 +140,9 @@ void verb_watch(struct call *call) {
     enum error_code code = ERROR_NONE;
     for (unsigned i = 1; i < call->argc && code == ERROR_NONE; i++) {
         /* A key that is already watched keeps its original version. */
-        if (!transaction_watches(transaction, call->argv[i])) {
-            code = transaction_watch(transaction, session_project(session), call->argv[i], &error);
+        if (!transaction_watches(transaction, call->argv[i]) ||
+            !slice_equal(buffer_slice(&transaction->project), session_database(session))) {
+            code = transaction_watch(transaction, session_database(session), call->argv[i], &error);
             keys[n_keys++] = call->argv[i];
         }
     }
@@ -182,7 +183,7 @@ static bool watch_versions(struct call *call) {
         }
         uint32_t number = transaction->n_watched;
         enum error_code code =
-            transaction_watch(transaction, session_project(call->session), call->argv[i], &error);
+            transaction_watch(transaction, session_database(call->session), call->argv[i], &error);
         if (code != ERROR_NONE) {
             call_error(call, error_prefix(code), "%s", error.message);
             return false;

@@ -1,35 +1,104 @@
 /* Parses the commands for keys of any type. */
 #include "base/number.h"
 #include "node/commands/handlers.h"
+#include "node/machine/codec/state.h"
 
-void verb_flushdb(struct call *call) {
+/* Finds out whether collections and other databases can exist. Returns false after an error reply
+ * if the node cannot tell yet. */
+static bool check_level_5(struct call *call, bool *has_level) {
+    struct error error;
+    enum error_code code =
+        session_host_require_level(call->session->host, MACHINE_LEVEL_5, call->verb->name, &error);
+    *has_level = code == ERROR_NONE;
+    return code != ERROR_NOLEADER || call_check_level(call, MACHINE_LEVEL_5);
+}
+
+/* ---- databases ---- */
+
+static void submit_clear(struct call *call, enum command_kind kind) {
     /* Both modes are the same here, because clearing takes constant time. */
     if (args_require(call,
                      call->argc == 1 ||
                          (call->argc == 2 && ARGS_KEYWORD(call->argv[1], "ASYNC", "SYNC") >= 0))) {
-        call_submit(call, &(struct command){.kind = COMMAND_CLEAR}, NULL, 0);
+        call_submit(call, &(struct command){.kind = kind}, NULL, 0);
+    }
+}
+
+void verb_flushdb(struct call *call) {
+    submit_clear(call, COMMAND_CLEAR);
+}
+
+void verb_flushall(struct call *call) {
+    bool has_databases;
+    if (check_level_5(call, &has_databases)) {
+        submit_clear(call, has_databases ? COMMAND_CLEAR_ALL : COMMAND_CLEAR);
     }
 }
 
 static bool parse_database(struct call *call, struct slice text, int64_t *database) {
     return args_integer(call, text, INT64_MIN, database) &&
-           (*database == 0 || REJECT(call, "DB index is out of range"));
+           ((*database >= 0 && *database < LIMIT_DATABASES) ||
+            REJECT(call, "DB index is out of range"));
+}
+
+/* Only the session of a script has no access to the node's status. */
+static bool may_leave_database(struct call *call) {
+    return call->session->host->port.status != NULL ||
+           REJECT(call, "a script cannot use another database");
+}
+
+void verb_select(struct call *call) {
+    int64_t database;
+    if (!parse_database(call, call->argv[1], &database)) {
+        return;
+    }
+    if (database == call->session->access.database) {
+        call_ok(call);
+    } else if (!may_leave_database(call) || !call_check_level(call, MACHINE_LEVEL_5)) {
+        return;
+    } else if (call->queueing != NULL) {
+        /* EXEC must fail, or the following commands would change the wrong database. */
+        call->queueing->answered = true;
+        call->queueing->is_command = true;
+        call->queueing->code =
+            error_set(&call->queueing->error, ERROR_GENERIC,
+                      "a transaction cannot change the database; send SELECT before MULTI");
+    } else {
+        session_access_select(&call->session->access, (unsigned)database);
+        call_ok(call);
+    }
+}
+
+static void submit_copy(struct call *call, int64_t database, struct slice destination,
+                        unsigned flags) {
+    struct command command = {.kind = COMMAND_COPY, .flags = (uint8_t)flags};
+    bool stays = database == call->session->access.database;
+    if (stays && slice_equal(call->argv[1], destination)) {
+        call_error(call, "ERR", "source and destination objects are the same");
+    } else if (stays) {
+        call_submit(call, &command, call->argv + 1, 2);
+    } else if (may_leave_database(call)) {
+        const struct slice args[] = {call->argv[1], SLICE_U64((uint64_t)database), destination};
+        command.kind = COMMAND_COPY_TO_DATABASE;
+        call_submit(call, &command, args, COUNT(args));
+    }
 }
 
 void verb_copy(struct call *call) {
     unsigned flags = 0;
-    int64_t database = 0;
+    int64_t database = call->session->access.database;
     const struct arg_option *options =
         OPTIONS({"REPLACE", .flag = COMMAND_FLAG_REPLACE},
                 {"DB", .integer = &database, .parse = parse_database});
-    if (!args_options(call, 3, &flags, options) || !args_keys(call, 1, 3)) {
-        return;
+    if (args_options(call, 3, &flags, options) && args_keys(call, 1, 3)) {
+        submit_copy(call, database, call->argv[2], flags);
     }
-    if (slice_equal(call->argv[1], call->argv[2])) {
-        call_error(call, "ERR", "source and destination objects are the same");
-    } else {
-        const struct command command = {.kind = COMMAND_COPY, .flags = (uint8_t)flags};
-        call_submit(call, &command, call->argv + 1, 2);
+}
+
+void verb_move(struct call *call) {
+    int64_t database;
+    if (parse_database(call, call->argv[2], &database) && args_keys(call, 1, 2)) {
+        submit_copy(call, database, call->argv[1], COMMAND_FLAG_MOVE);
     }
 }
 
@@ -78,31 +147,46 @@ void verb_randomkey(struct call *call) {
     call_submit(call, &command, &arg, 1);
 }
 
+/* Returns KEY_ANY for an unknown name. */
+static enum key_type type_named(struct slice name) {
+    for (enum key_type type = KEY_STRING; type <= KEY_QUEUE; type++) {
+        if (slice_equal_nocase(name, key_type_name(type))) {
+            return type;
+        }
+    }
+    return KEY_ANY;
+}
+
 void verb_scan(struct call *call) {
     int64_t cursor;
     int64_t count = 10;
     struct slice pattern = slice_of("*");
-    struct slice type = slice_of("string");
+    struct slice type_name = slice_of("string");
+    unsigned has_type = 0;
+    bool filters = false;
     const struct arg_option *options =
-        OPTIONS({"MATCH", .text = &pattern}, {"TYPE", .text = &type},
+        OPTIONS({"MATCH", .text = &pattern}, {"TYPE", .flag = 1, .text = &type_name},
                 {"COUNT", .integer = &count, .parse = args_scan_count});
     if (!number_parse_integer(call->argv[1], &cursor) || cursor < 0) {
         call_error(call, "ERR", "invalid cursor");
         return;
     }
-    if (!args_options(call, 2, NULL, options) || !args_pattern(call, pattern)) {
+    if (!args_options(call, 2, &has_type, options) || !args_pattern(call, pattern) ||
+        (has_type != 0 && !check_level_5(call, &filters))) {
         return;
     }
-    if (!slice_equal_nocase(type, "string")) {
+    enum key_type type = type_named(type_name);
+    if (type == KEY_ANY || (type != KEY_STRING && !filters)) {
         struct buffer *out = call_reply(call);
         resp_write_array(out, 2);
         resp_write_bulk(out, slice_of("0"));
         resp_write_array(out, 0);
         return;
     }
-    struct slice args[] = {SLICE_U64((uint64_t)cursor), SLICE_U64((uint64_t)count), pattern};
-    struct command command = {.kind = COMMAND_SCAN};
-    call_submit(call, &command, args, 3);
+    struct slice args[] = {SLICE_U64((uint64_t)cursor), SLICE_U64((uint64_t)count), pattern,
+                           SLICE_U64(type)};
+    struct command command = {.kind = filters ? COMMAND_SCAN_TYPE : COMMAND_SCAN};
+    call_submit(call, &command, args, filters ? 4 : 3);
 }
 
 /* ---- OBJECT and MEMORY ---- */

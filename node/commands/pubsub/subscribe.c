@@ -190,8 +190,7 @@ static void check_and_begin(struct call *call, const struct feed_step *wanted, u
 }
 
 static bool check_names(struct call *call, enum channel_kind kind) {
-    size_t limit =
-        kind == CHANNEL_PATTERN ? LIMIT_PATTERN_SIZE : LIMIT_KEY_SIZE + sizeof FEED_KEYSPACE - 1;
+    size_t limit = kind == CHANNEL_PATTERN ? LIMIT_PATTERN_SIZE : LIMIT_KEY_SIZE + FEED_PREFIX_MAX;
     for (unsigned i = 1; i < call->argc; i++) {
         if (call->argv[i].size > limit) {
             call_error(call, "TOOBIG", "%s of %zu bytes exceeds the limit of %zu bytes",

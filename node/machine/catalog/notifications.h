@@ -14,15 +14,21 @@
 enum notification_flag {
     NOTIFY_GENERIC = 1 << 0,
     NOTIFY_STRING = 1 << 1,
+    NOTIFY_LIST = 1 << 2,
+    NOTIFY_SET = 1 << 3,
+    NOTIFY_HASH = 1 << 4,
+    NOTIFY_ZSET = 1 << 5,
     NOTIFY_EXPIRED = 1 << 6,
+    NOTIFY_STREAM = 1 << 8,
     NOTIFY_KEYSPACE = 1 << 10,
     NOTIFY_KEYEVENT = 1 << 11,
 
+    NOTIFY_COLLECTIONS = NOTIFY_LIST | NOTIFY_SET | NOTIFY_HASH | NOTIFY_ZSET | NOTIFY_STREAM,
     NOTIFY_CLASSES = NOTIFY_KEYSPACE - 1, /* the letter A */
     NOTIFY_ALL = NOTIFY_CLASSES | NOTIFY_KEYSPACE | NOTIFY_KEYEVENT,
     /* Everything that can occur. A project without the setting gets all of it. */
-    NOTIFY_DEFAULT =
-        NOTIFY_GENERIC | NOTIFY_STRING | NOTIFY_EXPIRED | NOTIFY_KEYSPACE | NOTIFY_KEYEVENT
+    NOTIFY_DEFAULT = NOTIFY_GENERIC | NOTIFY_STRING | NOTIFY_COLLECTIONS | NOTIFY_EXPIRED |
+                     NOTIFY_KEYSPACE | NOTIFY_KEYEVENT
 };
 
 /* Returns the hidden project's name, which the caller frees. */

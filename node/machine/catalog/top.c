@@ -37,15 +37,16 @@ static void examine(struct machine_top *top, const struct project *project) {
     if (project_is_hidden(project_name(project))) {
         return;
     }
+    uint64_t used_bytes = project_total_bytes(project);
     top->projects++;
-    top->near_quota += project->used_bytes >= project->quota - project->quota / 10 ? 1 : 0;
-    struct machine_top_entry *slot = slot_for(top, project->used_bytes);
+    top->near_quota += used_bytes >= project->quota - project->quota / 10 ? 1 : 0;
+    struct machine_top_entry *slot = slot_for(top, used_bytes);
     if (slot == NULL) {
         return;
     }
-    slot->used_bytes = project->used_bytes;
+    slot->used_bytes = used_bytes;
     slot->quota = project->quota;
-    slot->keys = project->keys;
+    slot->keys = project_total_keys(project);
     slot->shard = top->shard;
     slot->name_size = (unsigned)project->name_size;
     memcpy(slot->name, project->name, project->name_size);

@@ -128,7 +128,7 @@ struct slice command_project(struct slice bytes) {
     if (reader.failed) {
         return slice_make(NULL, 0);
     }
-    return command.project;
+    return project_owner(command.project);
 }
 
 bool command_may_nest(enum command_kind outer, enum command_kind kind) {
@@ -227,14 +227,27 @@ static enum error_code check_options(const struct command *command, const struct
     return check_expiry(command, rule, error);
 }
 
+static bool may_use_hidden(struct slice name, const struct command_rule *rule) {
+    if (project_database(name) >= LIMIT_DATABASES) {
+        return false;
+    }
+    if (project_is_database(name)) {
+        return project_database(name) > 0 && (rule->traits & TRAIT_ADMINISTERS) == 0;
+    }
+    /* A project of scripts has no companion, so it accepts only the writes of the first release. */
+    return project_is_of_pages(name)
+               ? rule->kind == COMMAND_FREE_PAGES
+               : project_is_of_scripts(name) && !(rule->is_write && rule->level > 0);
+}
+
 static enum error_code check_project(const struct command *command, const struct command_rule *rule,
                                      struct error *error) {
     if (command->project.size == 0 && (rule->traits & TRAIT_PROJECTLESS)) {
         return ERROR_NONE;
     }
     struct slice name = command->project;
-    if (project_is_of_scripts(name)) {
-        name = slice_make(name.data + 1, name.size - 1);
+    if (project_is_hidden(name) && may_use_hidden(name, rule)) {
+        name = project_owner(name);
     }
     return project_name_check(name, error);
 }

@@ -159,7 +159,8 @@ unsigned command_level(struct slice bytes);
 static inline bool command_is(struct slice bytes, enum command_kind kind) {
     return bytes.size > 0 && bytes.data[0] == (uint8_t)kind;
 }
-/* Returns the project of an encoded command, or an empty slice if it has none or is malformed. */
+/* Returns the project_owner() of an encoded command, or an empty slice if it has none or is
+ * malformed. */
 struct slice command_project(struct slice bytes);
 
 /* Appends the encoded command with the given arguments. */

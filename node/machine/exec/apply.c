@@ -23,6 +23,10 @@ static struct operation_context context_of(struct executor *executor, struct err
                                       .error = error};
 }
 
+static void renew_budget(struct keyspace *keyspace) {
+    keyspace->budget = keyspace->is_mirror ? keyspace->budget : LIMIT_COMMAND_WORK;
+}
+
 /* ---- writes ---- */
 
 static void advance_clock(struct operation_context *context, uint64_t time_ms) {
@@ -48,10 +52,11 @@ static void apply_next(struct operation_context *context, struct command_origin 
     struct result result = {0};
     struct machine_work *work = context->keyspace->work;
     if (work != NULL) {
-        work->project = command->project;
+        work->project = project_owner(command->project);
         work->began_us = work->meter.total_us;
         work->copies = false;
     }
+    context->keyspace->budget = LIMIT_COMMAND_WORK;
     operation_run(context, command, &result);
     if (command->kind == COMMAND_SCRIPT && result.kind != RESULT_REPLY) {
         context->script_lost = true;
@@ -149,6 +154,7 @@ enum error_code executor_execute(struct executor *executor, const struct command
     }
     executor->keyspace->is_applying = true;
     advance_clock(&context, now_ms);
+    renew_budget(context.keyspace);
     operation_run(&context, command, result);
     executor->keyspace->is_applying = false;
     return context.code;
@@ -171,6 +177,7 @@ static bool fits_step(struct keyspace *keyspace, const struct command *command) 
 static void read_next(struct operation_context *context, const struct command *command,
                       struct result *result) {
     context->keyspace->walks.is_admitted = false;
+    renew_budget(context->keyspace);
     if (command_is_write(command->kind)) {
         result_set_error(result, ERROR_INVALID,
                          "internal error: command %u of a read batch is not read-only",

@@ -52,7 +52,8 @@ static void find_keys(struct operation *op) {
 
 static void run_read(struct operation *part, struct result *replies) {
     const struct key key = keyspace_find(part, key_of(part->command));
-    if (key.exists && replies->data.size + key.size > LIMIT_TRANSACTION_ANSWER) {
+    if (key.exists && key.type == KEY_STRING &&
+        replies->data.size + key.size > LIMIT_TRANSACTION_ANSWER) {
         OP_REFUSE(part, REFUSAL_ATOMIC_SIZE, .numbers = {LIMIT_TRANSACTION_ANSWER});
         return;
     }

@@ -29,25 +29,29 @@ static inline struct operation operation_in_batch(const struct operation *outer,
 /* Calls the handler of an operation that is already authorized. */
 static inline void operation_call(struct operation *op) {
     op->context->handlers[op->command->kind](op);
+    if (op->batch != NULL || op->failure != 0) {
+        keyspace_finish(op);
+    }
 }
 
 /* Authorizes, counts and executes a command. */
 static inline void operation_run(struct operation_context *context, const struct command *command,
                                  struct result *result) {
     struct operation op = operation_make(context, command, result);
-    if (!access_is_allowed(context->catalog, op.project, command, result)) {
+    struct project *owner = operation_owner(&op);
+    if (!access_is_allowed(context->catalog, owner, command, result)) {
         return;
     }
-    bool is_counted = op.project != NULL && !command_has(command->kind, TRAIT_UNCOUNTED);
+    bool is_counted = owner != NULL && !command_has(command->kind, TRAIT_UNCOUNTED);
     if (!command_is_write(command->kind)) {
         operation_call(&op);
         if (is_counted && context->code != ERROR_BUSY) { /* A paused read runs again. */
-            request_rate_add(&op.project->rate, catalog_now_ms(context->catalog));
+            request_rate_add(&owner->rate, catalog_now_ms(context->catalog));
         }
         return;
     }
     if (is_counted) { /* The write may delete the project. */
-        request_rate_add(&op.project->rate, context->catalog->state.clock_ms);
+        request_rate_add(&owner->rate, context->catalog->state.clock_ms);
     }
     if (command_has(command->kind, TRAIT_COPIES) && context->keyspace->work != NULL) {
         context->keyspace->work->copies = true;

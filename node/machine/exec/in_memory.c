@@ -2,17 +2,26 @@
 #include "base/threshold.h"
 #include "node/machine/exec/executor.h"
 #include "node/machine/exec/prefetch.h"
+#include "node/machine/keyspace/pages.h"
 
 /* Limits on value sizes, because copying more would stall the event loop. */
 enum { READ_BYTES_MAX = 256 << 10, VALUE_BYTES_MAX = 64 << 10 };
 
-/* Whether the row and its value are available without blocking. A missing row has the size 0. */
+/* Older operations need only the head of a collection, even to delete it. */
+static bool may_read_pages(const struct command *command, const struct kept_row *cached) {
+    struct head head;
+    return command_rules[command->kind].level >= MACHINE_LEVEL_5 &&
+           (!head_decode(cached->row.type, kept_row_value(cached), &head) || head.has_pages);
+}
+
+/* Whether all that the command needs of a key is available without blocking. A missing row has the
+ * size 0. */
 static inline bool is_cached(const struct executor *executor, const struct project *project,
-                             struct slice key, uint64_t *size) {
+                             const struct command *command, struct slice key, uint64_t *size) {
     struct kept_row *cached;
     bool is_available = lsm_try_get(executor->keyspace->lsm, row_key_of(project, key), &cached);
-    *size = is_available && cached != NULL ? cached->row.size : 0;
-    return is_available;
+    *size = is_available ? cached->row.size : 0;
+    return is_available && (cached->row.type == KEY_STRING || !may_read_pages(command, cached));
 }
 
 /* Subtracts the values' sizes from *room, and returns false if they exceed it. */
@@ -23,7 +32,7 @@ static bool rows_are_in_memory(const struct executor *executor, const struct pro
         struct slice arg = command_next_arg(&args);
         uint64_t size = 0;
         if (command_arg_letter(&command_rules[command->kind], i) == 'k' &&
-            (!is_cached(executor, project, arg, &size) || size > *budget)) {
+            (!is_cached(executor, project, command, arg, &size) || size > *budget)) {
             return false;
         }
         *budget -= size;
@@ -63,7 +72,7 @@ bool executor_reads_memory_only(const struct executor *executor, const struct sl
  * loop applies in one go at most. */
 static bool may_reach_quota(const struct project *project) {
     enum { MARGIN_BYTES = 256 << 10 };
-    return project->used_bytes + MARGIN_BYTES > project->quota;
+    return project_total_bytes(project) + MARGIN_BYTES > project->owner->quota;
 }
 
 static bool reads_large_value(const struct command *command, uint64_t size) {
@@ -82,7 +91,7 @@ static bool script_changes_memory_only(const struct executor *executor,
     (void)command_next_arg(&args);
     uint64_t n_watched = bytes_get_u64(command_next_arg(&args).data);
     for (uint64_t i = 0; i < n_watched; i++) {
-        if (!is_cached(executor, project, command_next_arg(&args), &size)) {
+        if (!is_cached(executor, project, command, command_next_arg(&args), &size)) {
             return false;
         }
         (void)command_next_arg(&args);
@@ -120,9 +129,10 @@ static bool command_changes_memory_only(const struct executor *executor,
     for (uint32_t i = 0; i < command->n_args && in_memory; i++) {
         struct slice arg = command_next_arg(&args);
         uint64_t size;
-        in_memory = command_arg_letter(rule, i) == 'k' ? is_cached(executor, project, arg, &size) &&
-                                                             !reads_large_value(command, size)
-                                                       : arg.size <= THRESHOLD(VALUE_BYTES_MAX);
+        in_memory = command_arg_letter(rule, i) == 'k'
+                        ? is_cached(executor, project, command, arg, &size) &&
+                              !reads_large_value(command, size)
+                        : arg.size <= THRESHOLD(VALUE_BYTES_MAX);
     }
     return in_memory;
 }

@@ -25,7 +25,8 @@ static bool has_shares(const struct executor *executor) {
 
 /* Returns the payer that is charged for this client's sessions. */
 static struct slice payer_of(const struct command *command) {
-    return command->token == COMMAND_TOKEN_SERVICE ? slice_of(service_name) : command->project;
+    return command->token == COMMAND_TOKEN_SERVICE ? slice_of(service_name)
+                                                   : project_owner(command->project);
 }
 
 static struct project_label label_of(struct slice payer) {

@@ -52,6 +52,8 @@ void apply_project_create(struct operation *op) {
 
 static void remove_project(const struct operation *op, struct project *project) {
     if (project != NULL) {
+        remove_project(op, project->next_database);
+        remove_project(op, project->pages);
         keyspace_retire_project(op->context->keyspace, project);
         projects_remove(&op->context->catalog->projects, project);
     }
@@ -73,6 +75,12 @@ void apply_clear(struct operation *op) {
     }
 }
 
+void apply_clear_all(struct operation *op) {
+    for (struct project *each = operation_owner(op); each != NULL; each = each->next_database) {
+        keyspace_clear(op->context->keyspace, each);
+    }
+}
+
 void apply_project_set_quota(struct operation *op) {
     if (access_require_project(op->project, op->command, op->result)) {
         catalog_set_quota(op->context->catalog, op->project, next_number(op));
@@ -80,11 +88,11 @@ void apply_project_set_quota(struct operation *op) {
 }
 
 void apply_set_notifications(struct operation *op) {
-    if (project_is_hidden(op->command->project)) {
+    if (project_is_of_scripts(op->command->project)) {
         (void)access_require_project(NULL, op->command, op->result);
         return;
     }
-    struct buffer name = notifications_holder_name(op->command->project);
+    struct buffer name = notifications_holder_name(project_owner(op->command->project));
     struct project *holder =
         keyspace_ensure_project(op) ? keyspace_open_project(op, buffer_slice(&name)) : NULL;
     if (holder != NULL) {

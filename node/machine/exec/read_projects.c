@@ -38,8 +38,8 @@ void read_project_info(struct operation *op) {
     op->result->kind = RESULT_NIL;
     if (op->project != NULL) {
         op->result->kind = RESULT_INTEGERS;
-        buffer_put_u64(&op->result->data, op->project->keys);
-        buffer_put_u64(&op->result->data, op->project->used_bytes);
+        buffer_put_u64(&op->result->data, project_total_keys(op->project));
+        buffer_put_u64(&op->result->data, project_total_bytes(op->project));
         buffer_put_u64(&op->result->data, op->project->quota);
         buffer_put_u64(&op->result->data,
                        request_rate_of(op->project->rate, catalog_now_ms(op->context->catalog)));
@@ -78,16 +78,26 @@ void read_authenticate(struct operation *op) {
 
 void read_notifications(struct operation *op) {
     const struct project *holder =
-        notifications_holder(&op->context->catalog->projects, op->command->project);
+        notifications_holder(&op->context->catalog->projects, project_owner(op->command->project));
     op->result->kind = holder != NULL ? RESULT_INTEGER : RESULT_NIL;
     op->result->integer = holder != NULL ? (int64_t)holder->quota : 0;
 }
 
 void read_usage(struct operation *op) {
+    const struct project *owner = operation_owner(op);
     op->result->kind = RESULT_INTEGERS;
-    buffer_put_u64(&op->result->data, op->project != NULL ? op->project->keys : 0);
-    buffer_put_u64(&op->result->data, op->project != NULL ? op->project->used_bytes : 0);
-    buffer_put_u64(&op->result->data, op->project != NULL ? op->project->quota : 0);
+    buffer_put_u64(&op->result->data, owner != NULL ? project_total_keys(owner) : 0);
+    buffer_put_u64(&op->result->data, owner != NULL ? project_total_bytes(owner) : 0);
+    buffer_put_u64(&op->result->data, owner != NULL ? owner->quota : 0);
+}
+
+void read_databases(struct operation *op) {
+    op->result->kind = RESULT_INTEGERS;
+    for (const struct project *each = operation_owner(op); each != NULL;
+         each = each->next_database) {
+        buffer_put_u64(&op->result->data, each->database);
+        buffer_put_u64(&op->result->data, each->keys);
+    }
 }
 
 void read_dbsize(struct operation *op) {

@@ -22,8 +22,9 @@ struct collection *collection_open(struct operation *op, struct slice name, enum
 struct collection *collection_replace(struct operation *op, struct slice name, enum key_type type);
 /* `index` is below 8. Tree 0 has one element for each member, so its count is the length. */
 struct tree *collection_tree(struct collection *collection, unsigned index);
-/* Records a keyspace notification, such as "hset", and marks the key as written even if its trees
- * are unchanged. A changed collection without a notification still produces a change event. */
+/* Records a keyspace notification of codec/changes.def, such as "hset", and marks the key as
+ * written even if its trees are unchanged. A changed collection without a notification still
+ * produces a change event. */
 void collection_notify(struct collection *collection, const char *event);
 /* Exempts this command's growth from the quota. This is for bounded bookkeeping without which a
  * full project could not be drained, and for returning an element that was just removed. */

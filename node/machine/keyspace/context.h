@@ -1,6 +1,7 @@
 /* What the operations of one log entry, or of one call to machine_read(), have in common. */
 #pragma once
 
+#include "node/machine/codec/project_name.h"
 #include "node/machine/keyspace/keyspace.h"
 #include "node/machine/keyspace/rows.h"
 
@@ -12,6 +13,7 @@ struct operation_context {
     uint64_t index;  /* the entry's log index, and the version of the keys that it writes */
     uint64_t now_ms; /* the time for computing and checking new expiry times */
     uint64_t default_quota;
+    bool ignores_quota;
     const struct result *transaction; /* the results so far of the running transaction, or NULL */
     /* The first storage error, or ERROR_BUSY if a read has paused. It ends all the operations. */
     enum error_code code;
@@ -25,8 +27,23 @@ struct operation_context {
 };
 
 static inline bool operation_may_continue(const struct operation *op) {
-    return op->context->code == ERROR_NONE && op->result->kind != RESULT_ERROR;
+    return op->context->code == ERROR_NONE && op->result->kind != RESULT_ERROR && op->failure == 0;
 }
+
+/* Returns the project that has the operation's tokens and quota, or NULL. It may exist although the
+ * operation's database does not. */
+static inline struct project *operation_owner(const struct operation *op) {
+    if (op->project != NULL) {
+        return op->project->owner;
+    }
+    struct slice name = op->command->project;
+    return project_is_database(name)
+               ? projects_find(&op->context->catalog->projects, project_owner(name))
+               : NULL;
+}
+
+/* Must follow a handler that leaves a failure or a batch. Stores or stages its collections. */
+void keyspace_finish(struct operation *op);
 
 /* Finds or creates a project. Returns NULL and refuses the command if there are too many. */
 struct project *keyspace_open_project(struct operation *op, struct slice name);

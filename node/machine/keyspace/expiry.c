@@ -106,22 +106,25 @@ enum { RECLAIM_KEYS = 256 };
 
 enum error_code expiry_reclaim(struct keyspace *keyspace, const struct project *project,
                                uint64_t growth, bool *fits, struct error *error) {
-    const struct due_range range = {.purged_ms = keyspace->expiry.purged_ms,
-                                    .until_ms = keyspace->catalog->state.clock_ms,
-                                    .project = project->id,
-                                    .epoch = project->epoch};
-    uint64_t used_bytes = project->used_bytes;
+    struct due_range range = {.purged_ms = keyspace->expiry.purged_ms,
+                              .until_ms = keyspace->catalog->state.clock_ms};
+    const struct project *database = project;
+    uint64_t used_bytes = project_total_bytes(project);
+    uint64_t n_purged = 0;
     enum error_code code = ERROR_NONE;
     *fits = false;
-    for (uint64_t n = 1; code == ERROR_NONE && range.purged_ms < range.until_ms && !*fits; n++) {
+    while (database != NULL && code == ERROR_NONE && range.purged_ms < range.until_ms && !*fits) {
         struct expired_row first;
+        range.project = database->id;
+        range.epoch = database->epoch;
         code = lsm_first_expired(keyspace->lsm, range, &first, error);
         if (first.expires_at_ms == 0) {
-            break;
+            database = database->next_database;
+            continue;
         }
         code = remove_indexed(keyspace, &first, error);
-        uint64_t wanted = project->used_bytes + growth;
-        *fits = wanted <= project->quota || (n >= RECLAIM_KEYS && wanted <= used_bytes);
+        uint64_t wanted = project_total_bytes(project) + growth;
+        *fits = wanted <= project->quota || (++n_purged >= RECLAIM_KEYS && wanted <= used_bytes);
     }
     return code;
 }

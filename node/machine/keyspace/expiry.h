@@ -29,7 +29,8 @@ enum error_code expiry_advance(struct keyspace *keyspace, uint64_t now_ms, uint6
 /* Updates state.next_expiry_ms, given the earliest expiry time of any session. */
 enum error_code expiry_update_next(struct keyspace *keyspace, uint64_t session_ms,
                                    struct error *error);
-/* Purges the project's expired keys until `growth` more bytes fit, or none is left. */
+/* Purges the expired keys of an owner's databases until `growth` more bytes fit, or none is left.
+ */
 enum error_code expiry_reclaim(struct keyspace *keyspace, const struct project *project,
                                uint64_t growth, bool *fits, struct error *error);
 /* purge_plan.c: see machine_plan_purge(). */

@@ -8,7 +8,9 @@
 struct key {
     struct slice name;
     bool exists;
-    uint64_t size;          /* of the value */
+    uint8_t type;           /* enum key_type; a missing key reads as a string */
+    bool has_pages;         /* It is a collection that does not fit in its own row. */
+    uint64_t size;          /* of a string, or what the quota counts for a collection's elements */
     uint64_t expires_at_ms; /* 0: never */
     uint64_t version;
 

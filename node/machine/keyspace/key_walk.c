@@ -78,6 +78,7 @@ bool key_walk_next(struct key_walk *walk) {
     context->code = lsm_iterator_next(walk->iterator, &found, &row_key, &row, context->error);
     keyspace->walks.work += lsm_tombstones_skipped(keyspace->lsm) - skipped;
     if (found) {
+        walk->type = row.type;
         walk->key = row_key.key;
         walk->expires_at_ms = row.expires_at_ms;
     }

@@ -13,6 +13,7 @@ struct key_walk {
     struct lsm_iterator *iterator;
     struct slice key; /* valid until the next step */
     uint64_t expires_at_ms;
+    uint8_t type;
 };
 
 /* See machine_allow_pauses(). */

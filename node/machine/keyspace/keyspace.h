@@ -20,6 +20,7 @@ struct operation {
     struct project *project;   /* NULL while the project does not exist */
     struct write_batch *batch; /* NULL if writes take effect immediately */
     uint32_t part;             /* the one-based position within ATOMIC, or 0 */
+    uint8_t failure; /* a refusal that replaces the result when the handler returns, or 0 */
 };
 
 /* Declares the handler of each operation. */
@@ -58,11 +59,16 @@ bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t 
 
 /* Looks up a key without reading its value. An expired key is missing. */
 struct key keyspace_find(struct operation *op, struct slice name);
-/* Looks up a string, and replaces the contents of `value` with it. */
+/* Looks up a key of any type. `value` receives a string, and is emptied for a collection. */
+struct key keyspace_get_any(struct operation *op, struct slice name, struct buffer *value);
+/* Looks up a string, and replaces the contents of `value` with it unless that is NULL. A collection
+ * reads as missing, and the command then writes nothing and fails with WRONGTYPE. */
 struct key keyspace_get(struct operation *op, struct slice name, struct buffer *value);
 /* Like keyspace_get(), for a read whose reply can be far smaller than the value. The limit on
  * replies does not bound a pipeline of such reads, so this may postpone the command. */
 struct key keyspace_get_paced(struct operation *op, struct slice name, struct buffer *value);
+/* Returns the number of members of a stored collection. */
+uint64_t keyspace_length(struct operation *op, const struct key *key);
 /* Returns the TTL in milliseconds, -1 if the key never expires, or -2 if it is missing. */
 int64_t keyspace_ttl_ms(const struct operation *op, const struct key *key);
 
@@ -80,9 +86,13 @@ void keyspace_set(struct operation *op, const struct key *key, struct slice valu
 /* These two ignore a missing key, and are never refused. */
 void keyspace_expire(struct operation *op, const struct key *key, uint64_t expires_at_ms);
 void keyspace_delete(struct operation *op, const struct key *key);
-/* Copies the value and expiry time of an existing key to a different key. */
-void keyspace_copy(struct operation *op, const struct key *from, const struct key *to,
-                   bool deletes_source);
+/* Copies an existing key with its expiry time to a different key, outside a batch. `to` is from
+ * `target`, which is either `op` or the result of keyspace_in_database(). */
+void keyspace_copy(struct operation *op, const struct key *from, struct operation *target,
+                   const struct key *to, bool deletes_source);
+/* Returns an operation on another database, which is created if necessary. The database of `op`
+ * must exist. */
+struct operation keyspace_in_database(struct operation *op, unsigned database);
 
 /* ---- batches ----
  *

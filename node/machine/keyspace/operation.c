@@ -1,29 +1,8 @@
 /* Implements keyspace.h: the quota, direct writes and batches. */
 #include "node/lsm/row/digest.h"
-#include "node/machine/codec/project_name.h"
+#include "node/machine/keyspace/batch.h"
 #include "node/machine/keyspace/expiry.h"
 #include "node/machine/keyspace/key_walk.h"
-
-struct staged_key {
-    struct hash_node node;
-    struct staged_key *next;
-    struct key stored;
-    struct key current; /* after the writes so far */
-    bool has_value;     /* `value` replaces the stored one */
-    bool is_due;        /* see BATCH_EXPIRES_AT_COMMIT */
-    struct slice value; /* points into a command, or to `copy` */
-    struct buffer copy;
-};
-
-struct write_batch {
-    struct hash_table keys;
-    struct staged_key *first;
-    struct staged_key **end;
-    int64_t growth; /* of the project's usage */
-    /* The growth has passed the quota check. Another check could purge further keys. */
-    bool is_checked;
-    enum batch_expiry expiry;
-};
 
 /* ---- checks ---- */
 
@@ -67,6 +46,11 @@ static uint64_t initial_quota(const struct operation *op, struct slice project) 
 struct project *keyspace_open_project(struct operation *op, struct slice name) {
     struct catalog *catalog = op->context->catalog;
     struct project *project = projects_find(&catalog->projects, name);
+    if (project == NULL && project_is_database(name)) {
+        return keyspace_open_project(op, project_owner(name)) != NULL
+                   ? catalog_add_project(catalog, name, 0)
+                   : NULL;
+    }
     project =
         project != NULL ? project : catalog_add_project(catalog, name, initial_quota(op, name));
     if (project == NULL) {
@@ -82,16 +66,24 @@ bool keyspace_ensure_project(struct operation *op) {
     return op->project != NULL;
 }
 
+struct operation keyspace_in_database(struct operation *op, unsigned database) {
+    uint8_t bytes[PROJECT_NAME_MAX];
+    struct operation other = *op;
+    other.project =
+        keyspace_open_project(op, project_of_database(op->command->project, database, bytes));
+    return other;
+}
+
 /* Purges expired keys as needed to stay within the quota. */
 static bool may_grow(struct operation *op, uint64_t growth) {
     struct operation_context *context = op->context;
-    const struct project *project = op->project;
-    uint64_t used = project != NULL ? project->used_bytes : 0;
+    const struct project *project = operation_owner(op);
+    uint64_t used = project != NULL ? project_total_bytes(project) : 0;
     uint64_t quota = project != NULL ? project->quota : initial_quota(op, op->command->project);
-    bool fits = used + growth <= quota;
+    bool fits = used + growth <= quota || context->ignores_quota;
     if (!fits && project != NULL) {
         context->code = expiry_reclaim(context->keyspace, project, growth, &fits, context->error);
-        used = project->used_bytes;
+        used = project_total_bytes(project);
     }
     if (!fits) {
         const struct project_label label = project_label(op->command->project);
@@ -103,7 +95,8 @@ static bool may_grow(struct operation *op, uint64_t growth) {
 
 /* A project above its quota can still make writes that do not increase its usage. */
 static inline bool fits_quota(struct operation *op, int64_t growth) {
-    return op->context->code == ERROR_NONE && (growth <= 0 || may_grow(op, (uint64_t)growth));
+    return op->context->code == ERROR_NONE && op->failure == 0 &&
+           (growth <= 0 || may_grow(op, (uint64_t)growth));
 }
 
 static int64_t growth_of(const struct key *key, bool exists, uint64_t size) {
@@ -131,41 +124,84 @@ static inline struct key find_stored(struct operation *op, struct slice name,
     return key;
 }
 
-static struct key find_staged(struct operation *op, struct slice name, struct buffer *value) {
-    struct write_batch *batch = op->batch;
-    uint64_t hash = digest_bytes((uintptr_t)batch, name); /* Clients cannot predict this seed. */
-    HASH_EACH_MATCH(struct staged_key, known, &batch->keys, node, hash) {
-        if (!slice_equal(known->stored.name, name)) {
-            continue;
-        }
-        if (value != NULL && known->has_value) {
-            buffer_append_slice(value, known->value);
-        } else if (value != NULL && known->current.exists && !find_stored(op, name, value).exists) {
-            return (struct key){.name = name, .staged = known};
-        }
-        return known->current;
+static struct staged_key *find_again(struct operation *op, struct staged_key *known,
+                                     struct buffer *value) {
+    if (value == NULL || known->collection != NULL) {
+        return known;
     }
-    struct staged_key *staged = mem_alloc(sizeof *staged);
-    *staged = (struct staged_key){.stored = find_stored(op, name, value)};
+    if (known->has_value) {
+        buffer_append_slice(value, known->value);
+    } else if (known->current.exists && !find_stored(op, known->stored.name, value).exists) {
+        known->current = (struct key){.name = known->stored.name, .staged = known};
+    }
+    return known;
+}
+
+struct staged_key *batch_find(struct operation *op, struct slice name, struct buffer *value) {
+    struct write_batch *batch = op->batch;
+    struct staged_key *staged = &batch->first;
+    if (batch->last != NULL) {
+        if (slice_equal(staged->stored.name, name)) {
+            return find_again(op, staged, value);
+        }
+        uint64_t hash = digest_bytes((uintptr_t)batch, name); /* Clients cannot predict the seed. */
+        HASH_EACH_MATCH(struct staged_key, known, &batch->others, node, hash) {
+            if (slice_equal(known->stored.name, name)) {
+                return find_again(op, known, value);
+            }
+        }
+        staged = mem_alloc(sizeof *staged);
+        *staged = (struct staged_key){0};
+        hash_table_insert(&batch->others, &staged->node, hash);
+        batch->last->next = staged;
+    }
+    batch->last = staged;
+    staged->stored = find_stored(op, name, value);
     staged->current = staged->stored;
     staged->current.staged = staged;
-    hash_table_insert(&batch->keys, &staged->node, hash);
-    *batch->end = staged;
-    batch->end = &staged->next;
-    return staged->current;
+    return staged;
+}
+
+static inline struct key find(struct operation *op, struct slice name, struct buffer *value) {
+    if (value != NULL) {
+        value->size = 0;
+    }
+    const struct key key =
+        op->batch != NULL ? batch_find(op, name, value)->current : find_stored(op, name, value);
+    if (key.type != KEY_STRING && value != NULL) {
+        value->size = 0;
+    }
+    return key;
 }
 
 struct key keyspace_find(struct operation *op, struct slice name) {
-    return op->batch != NULL ? find_staged(op, name, NULL) : find_stored(op, name, NULL);
+    return find(op, name, NULL);
+}
+
+struct key keyspace_get_any(struct operation *op, struct slice name, struct buffer *value) {
+    return find(op, name, value);
 }
 
 struct key keyspace_get(struct operation *op, struct slice name, struct buffer *value) {
-    value->size = 0;
-    return op->batch != NULL ? find_staged(op, name, value) : find_stored(op, name, value);
+    struct key key = find(op, name, value);
+    if (key.type != KEY_STRING) {
+        op->failure = REFUSAL_WRONG_TYPE;
+        key = (struct key){.name = name};
+    }
+    return key;
+}
+
+uint64_t keyspace_length(struct operation *op, const struct key *key) {
+    struct buffer value = {0};
+    struct head head;
+    (void)find_stored(op, key->name, &value);
+    (void)head_decode(key->type, buffer_slice(&value), &head);
+    buffer_free(&value);
+    return head.length;
 }
 
 struct key keyspace_get_paced(struct operation *op, struct slice name, struct buffer *value) {
-    uint64_t size = keyspace_find(op, name).size;
+    uint64_t size = keyspace_get(op, name, NULL).size;
     if (size > ROW_PACKED_MAX && op->batch == NULL) {
         (void)key_walk_admit(op, (unsigned)(size / REPLAY_BYTES_PER_US));
     }
@@ -187,17 +223,35 @@ static bool is_changed(const struct staged_key *staged) {
            staged->current.expires_at_ms != staged->stored.expires_at_ms;
 }
 
-static void stage(struct operation *op, struct staged_key *staged, bool exists, uint64_t size,
-                  uint64_t expires_at_ms) {
+/* A key may have been looked up before an implicit batch began. */
+static struct staged_key *staged_of(struct operation *op, const struct key *key) {
+    return key->staged != NULL ? key->staged : batch_find(op, key->name, NULL);
+}
+
+void batch_stage(struct operation *op, struct staged_key *staged, struct key after) {
     struct key *key = &staged->current;
-    op->batch->growth += growth_of(key, exists, size);
+    int64_t growth = growth_of(key, after.exists, after.size);
+    op->batch->growth += growth > 0 && op->batch->waives_quota ? 0 : growth;
     op->batch->is_checked = false;
-    staged->has_value = staged->has_value && exists;
-    staged->is_due = staged->is_due && expires_at_ms != 0;
-    key->exists = exists;
-    key->size = size;
-    key->expires_at_ms = expires_at_ms;
-    key->version = !exists ? 0 : is_changed(staged) ? op->context->index : staged->stored.version;
+    staged->has_value = staged->has_value && after.exists;
+    staged->is_due = staged->is_due && after.expires_at_ms != 0;
+    staged->collection = after.type != KEY_STRING ? staged->collection : NULL;
+    key->exists = after.exists;
+    key->type = after.type;
+    key->size = after.size;
+    key->expires_at_ms = after.expires_at_ms;
+    key->version = !key->exists         ? 0
+                   : is_changed(staged) ? op->context->index
+                                        : staged->stored.version;
+}
+
+/* Must precede the replacement or removal of a key. Returns false after a storage error. */
+static inline bool discard_pages(struct operation *op, const struct key *key) {
+    struct operation_context *context = op->context;
+    if (key->has_pages && context->code == ERROR_NONE) {
+        context->code = row_discard_pages(context->keyspace, op->project, key, context->error);
+    }
+    return context->code == ERROR_NONE;
 }
 
 static void stage_value(struct operation *op, struct staged_key *staged, struct slice value,
@@ -209,16 +263,19 @@ static void stage_value(struct operation *op, struct staged_key *staged, struct 
     }
     staged->value = is_argument ? value : buffer_slice(&staged->copy);
     staged->has_value = true;
-    stage(op, staged, true, value.size, expires_at_ms);
+    batch_stage(op, staged,
+                (struct key){.exists = true, .size = value.size, .expires_at_ms = expires_at_ms});
 }
 
 /* The write must have been admitted. */
 static inline void put(struct operation *op, const struct key *key, struct slice value,
                        uint64_t expires_at_ms, bool sets_expiry) {
     if (op->batch != NULL) {
-        stage_value(op, key->staged, value, expires_at_ms);
-    } else if (op->context->code == ERROR_NONE) {
-        row_put(op->context->keyspace, op->project, key, value, expires_at_ms, op->context->index,
+        stage_value(op, staged_of(op, key), value, expires_at_ms);
+    } else if (discard_pages(op, key)) {
+        const struct key after = {
+            .size = value.size, .expires_at_ms = expires_at_ms, .version = op->context->index};
+        row_put(op->context->keyspace, op->project, key, &after, value,
                 sets_expiry && expires_at_ms != 0 ? MACHINE_EVENT_SET_TIMED : MACHINE_EVENT_SET);
     }
 }
@@ -228,7 +285,7 @@ static inline bool delete_if_due(struct operation *op, const struct key *key,
                                  uint64_t expires_at_ms) {
     bool is_due = expiry_is_due(expires_at_ms, op->context->now_ms);
     if (op->batch != NULL && op->batch->expiry == BATCH_EXPIRES_AT_COMMIT) {
-        key->staged->is_due = is_due;
+        staged_of(op, key)->is_due = is_due;
         return false;
     }
     if (is_due) {
@@ -257,7 +314,9 @@ void keyspace_expire(struct operation *op, const struct key *key, uint64_t expir
         return;
     }
     if (op->batch != NULL) {
-        stage(op, key->staged, true, key->size, expires_at_ms);
+        struct key after = staged_of(op, key)->current;
+        after.expires_at_ms = expires_at_ms;
+        batch_stage(op, after.staged, after);
     } else if (context->code == ERROR_NONE) {
         context->code = row_touch(context->keyspace, op->project, key, expires_at_ms,
                                   context->index, context->error);
@@ -266,27 +325,68 @@ void keyspace_expire(struct operation *op, const struct key *key, uint64_t expir
 
 void keyspace_delete(struct operation *op, const struct key *key) {
     if (op->batch != NULL) {
-        stage(op, key->staged, false, 0, 0);
-    } else if (key->exists && op->context->code == ERROR_NONE) {
+        batch_stage(op, staged_of(op, key), (struct key){0});
+    } else if (key->exists && op->failure == 0 && discard_pages(op, key)) {
         row_remove(op->context->keyspace, op->project, key, MACHINE_EVENT_DELETE);
     }
 }
 
-void keyspace_copy(struct operation *op, const struct key *from, const struct key *to,
-                   bool deletes_source) {
+/* ---- copying ---- */
+
+/* A copy stays in memory until the next flush, so it costs more than reading the same bytes. */
+static bool afford_copy(struct operation *op, const struct key *key) {
+    enum { BYTES_PER_UNIT = 3 };
+    uint64_t *budget = &op->context->keyspace->budget;
+    uint64_t units = key->size * (key->type == KEY_ZSET ? 2 : 1) / BYTES_PER_UNIT;
+    if (units > *budget) {
+        return OP_REFUSE(op, REFUSAL_WORK);
+    }
+    *budget -= units;
+    return true;
+}
+
+/* Gives the head in `value` its own pages in the target's database. */
+static void copy_pages(const struct operation *op, const struct operation *target,
+                       struct buffer *value) {
+    struct head head;
+    struct buffer copy = {0};
+    (void)head_split(buffer_slice(value), &head);
+    struct page_set from = {.context = op->context, .database = op->project, .id = head.id};
+    struct page_set to = {.context = op->context, .database = target->project};
+    companion_copy(&from, head.forest, &to);
+    head_put_id(&copy, to.id);
+    buffer_append_slice(&copy, head.forest);
+    buffer_free(value);
+    *value = copy;
+}
+
+void keyspace_copy(struct operation *op, const struct key *from, struct operation *target,
+                   const struct key *to, bool deletes_source) {
+    ASSERT(op->batch == NULL);
+    bool renames = deletes_source && target->project == op->project;
+    bool copies_pages = from->type != KEY_STRING && !renames;
     if (!admit(op,
-               growth_of(to, true, from->size) + growth_of(from, !deletes_source, from->size))) {
+               growth_of(to, true, from->size) + growth_of(from, !deletes_source, from->size)) ||
+        (copies_pages && !afford_copy(op, from))) {
         return;
     }
     struct buffer value = {0};
-    (void)keyspace_get(op, from->name, &value);
-    put(op, to, buffer_slice(&value), from->expires_at_ms, false);
-    buffer_free(&value);
-    if (op->batch != NULL) {
-        to->staged->is_due = from->staged->is_due;
+    struct key key = find_stored(op, from->name, &value);
+    if (copies_pages && key.exists) {
+        copy_pages(op, target, &value);
     }
+    key.version = op->context->index;
+    if (discard_pages(target, to)) {
+        row_put(op->context->keyspace, target->project, to, &key, buffer_slice(&value),
+                key.type == KEY_STRING ? MACHINE_EVENT_SET
+                : renames              ? MACHINE_EVENT_RENAME_TO
+                : deletes_source       ? MACHINE_EVENT_MOVE_TO
+                                       : MACHINE_EVENT_COPY_TO);
+    }
+    buffer_free(&value);
     if (deletes_source) {
-        keyspace_delete(op, from);
+        key.has_pages = key.has_pages && !renames; /* The new name has taken them over. */
+        keyspace_delete(op, &key);
     }
 }
 
@@ -295,11 +395,11 @@ void keyspace_copy(struct operation *op, const struct key *from, const struct ke
 void keyspace_begin(struct operation *op, enum batch_expiry expiry) {
     ASSERT(op->batch == NULL);
     op->batch = mem_alloc(sizeof *op->batch);
-    *op->batch = (struct write_batch){.end = &op->batch->first, .expiry = expiry};
+    *op->batch = (struct write_batch){.budget = op->context->keyspace->budget, .expiry = expiry};
 }
 
 size_t keyspace_batch_size(const struct operation *op) {
-    return op->batch->keys.count;
+    return op->batch->others.count + (op->batch->last != NULL);
 }
 
 bool keyspace_check_quota(struct operation *op) {
@@ -307,31 +407,85 @@ bool keyspace_check_quota(struct operation *op) {
     return op->batch->is_checked;
 }
 
+static void write_collection(struct operation *op, const struct staged_key *staged) {
+    struct keyspace *keyspace = op->context->keyspace;
+    struct collection *collection = staged->collection;
+    struct buffer forest = {0}, garbage = {0};
+    if (collection->value.size == 0 && !discard_pages(op, &staged->stored)) {
+        return;
+    }
+    collection->pages.database = op->project;
+    forest_commit(collection->forest, &forest, &garbage);
+    row_add_garbage(keyspace, op->project, collection->pages.id, buffer_slice(&garbage));
+    collection->value.size = 0;
+    head_put_id(&collection->value, collection->pages.id);
+    buffer_append_slice(&collection->value, buffer_slice(&forest));
+    row_put(keyspace, op->project, &staged->stored, &staged->current,
+            buffer_slice(&collection->value), staged->n_events == 0 ? MACHINE_EVENT_CHANGE : 0);
+    buffer_free(&forest);
+    buffer_free(&garbage);
+}
+
+static void record_events(const struct operation *op, const struct staged_key *staged) {
+    for (unsigned i = 0; i < staged->n_events; i++) {
+        machine_event_record(op->context->keyspace->events, op->project, staged->events[i],
+                             staged->stored.name);
+    }
+}
+
 /* Only creating the project can be refused, which precedes the first change. */
 static void write_staged(struct operation *op, const struct staged_key *staged) {
     const struct key *stored = &staged->stored;
     uint64_t expires_at_ms = staged->current.expires_at_ms;
     if (!staged->current.exists || staged->is_due) {
+        if (stored->exists) {
+            record_events(op, staged);
+        }
         keyspace_delete(op, stored);
     } else if (!staged->has_value && is_changed(staged)) {
         keyspace_expire(op, stored, expires_at_ms);
     } else if (staged->has_value && keyspace_ensure_project(op)) {
-        put(op, stored, staged->value, expires_at_ms, expires_at_ms != stored->expires_at_ms);
+        record_events(op, staged);
+        if (staged->collection != NULL) {
+            write_collection(op, staged);
+        } else {
+            put(op, stored, staged->value, expires_at_ms, expires_at_ms != stored->expires_at_ms);
+        }
+    }
+}
+
+/* Lets the scheduler and the router pace a project by what its collections have cost. */
+static void close_collections(struct keyspace *keyspace, const struct write_batch *batch) {
+    enum { UNITS_PER_US = 20, COSTLY_US = 1000 };
+    uint64_t us = (batch->budget - keyspace->budget) / UNITS_PER_US;
+    for (struct collection *each = batch->collections, *next; each != NULL; each = next) {
+        next = each->next;
+        forest_close(each->forest);
+        buffer_free(&each->value);
+        mem_free(each);
+    }
+    keyspace->walks.work += us;
+    keyspace_count_work(keyspace, us, 0);
+    if (us >= COSTLY_US && keyspace->work != NULL) {
+        keyspace->work->copies = true;
     }
 }
 
 static void end_batch(struct operation *op, bool commits) {
     struct write_batch *batch = op->batch;
     op->batch = NULL;
-    for (struct staged_key *staged = batch->first, *next; staged != NULL; staged = next) {
+    for (struct staged_key *staged = &batch->first, *next; staged != NULL; staged = next) {
         if (commits && operation_may_continue(op)) {
             write_staged(op, staged);
         }
         next = staged->next;
         buffer_free(&staged->copy);
-        mem_free(staged);
+        if (staged != &batch->first) {
+            mem_free(staged);
+        }
     }
-    hash_table_free(&batch->keys);
+    close_collections(op->context->keyspace, batch);
+    hash_table_free(&batch->others);
     mem_free(batch);
 }
 

@@ -9,6 +9,7 @@
 enum {
     STEP_ROWS_MIN = 512,
     STEP_ROWS_MAX = 8192,
+    STEP_PAGES_MIN = 128,
     /* After this much work on stale index entries, the watermark alone is worth an entry. */
     WATERMARK_WORK = 1024
 };
@@ -18,6 +19,21 @@ enum {
 static unsigned step_rows(const struct expiry *expiry) {
     uint64_t rows = THRESHOLD(STEP_ROWS_MIN) + (expiry->has_backlog ? 2 * expiry->n_written : 0);
     return rows < THRESHOLD(STEP_ROWS_MAX) ? (unsigned)rows : (unsigned)THRESHOLD(STEP_ROWS_MAX);
+}
+
+/* Returns the number of pages to free from each garbage row. It grows in the same way, with the
+ * pages that were added. */
+static uint64_t pages_per_row(const struct keyspace *keyspace, const struct due_sweep *sweep) {
+    const struct expiry *expiry = &keyspace->expiry;
+    bool has_backlog = keyspace->catalog->state.garbage_ms > expiry->searched_ms;
+    uint64_t pages = STEP_PAGES_MIN + (has_backlog ? 2 * expiry->n_new_pages : 0);
+    unsigned n_rows = 0;
+    for (unsigned i = 0; i < sweep->n_rows; i++) {
+        const struct project *project =
+            projects_by_id(&keyspace->catalog->projects, sweep->rows[i].place.project);
+        n_rows += project != NULL && project->holds_pages;
+    }
+    return n_rows > 0 ? 1 + pages / n_rows : 0;
 }
 
 static int compare_rows(const void *a, const void *b) {
@@ -49,10 +65,11 @@ static void add_watermark(const struct keyspace *keyspace, uint64_t complete_ms,
     add_command(batch, &(struct command){.kind = COMMAND_PURGED_UNTIL}, &arg, 1);
 }
 
-/* Adds one PURGE for each project. */
+/* Adds one PURGE for each project, or one FREE_PAGES for a companion. */
 static enum error_code add_keys(const struct keyspace *keyspace, struct due_sweep *sweep,
                                 struct buffer *batch, struct error *error) {
-    struct slice *keys = mem_zalloc(sweep->n_rows, sizeof *keys);
+    const struct slice n_pages = SLICE_U64(pages_per_row(keyspace, sweep));
+    struct slice *keys = mem_zalloc(1 + sweep->n_rows, sizeof *keys);
     enum error_code code = ERROR_NONE;
     qsort(sweep->rows, sweep->n_rows, sizeof sweep->rows[0], compare_rows);
     for (unsigned i = 0; i < sweep->n_rows;) {
@@ -63,10 +80,15 @@ static enum error_code add_keys(const struct keyspace *keyspace, struct due_swee
             break;
         }
         uint32_t n = 0;
+        if (project->holds_pages) {
+            keys[n++] = n_pages;
+        }
         while (i < sweep->n_rows && sweep->rows[i].place.project == project->id) {
             keys[n++] = sweep->rows[i++].place.key;
         }
-        const struct command purge = {.kind = COMMAND_PURGE, .project = project_name(project)};
+        const struct command purge = {.kind =
+                                          project->holds_pages ? COMMAND_FREE_PAGES : COMMAND_PURGE,
+                                      .project = project_name(project)};
         add_command(batch, &purge, keys, n);
     }
     mem_free(keys);
@@ -88,6 +110,7 @@ enum error_code expiry_plan_purge(struct keyspace *keyspace, uint64_t now_ms, bo
     uint64_t work = lsm_expiry_work(keyspace->lsm);
     if (restarts) {
         lsm_rewind_sweep(keyspace->lsm);
+        expiry->n_new_pages = 0; /* A new leader has counted them for as long as it followed. */
     }
     enum error_code code = lsm_sweep(keyspace->lsm, &sweep, error);
     expiry->unlogged_work += lsm_expiry_work(keyspace->lsm) - work;
@@ -99,6 +122,8 @@ enum error_code expiry_plan_purge(struct keyspace *keyspace, uint64_t now_ms, bo
         add_watermark(keyspace, sweep.complete_ms, batch);
         code = add_keys(keyspace, &sweep, batch, error);
     }
+    expiry->n_new_pages = 0;
+    expiry->searched_ms = now_ms;
     due_sweep_free(&sweep);
     return code;
 }

@@ -4,9 +4,20 @@
 #include "node/lsm/row/digest.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
+#include "node/machine/keyspace/pages.h"
+
+enum error_code row_collection_is_corrupt(const struct project *project, struct error *error) {
+    return error_set(
+        error, ERROR_CORRUPT,
+        "project %s: a page of a collection is missing or invalid; see docs/corruption.md",
+        project_label(project_name(project)).text);
+}
 
 static enum error_code corrupt_value(const struct project *project, struct slice key,
                                      struct error *error) {
+    if (project->holds_pages) {
+        return row_collection_is_corrupt(project, error);
+    }
     int shown = key.size < 64 ? (int)key.size : 64;
     return error_set(error, ERROR_CORRUPT,
                      "project %s, key %.*s: the stored value does not match its checksum; see "
@@ -24,6 +35,12 @@ static inline enum error_code find_stored(struct keyspace *keyspace, const struc
                                           struct slice key, struct kept_row **cached,
                                           struct error *error) {
     *cached = NULL;
+    if (keyspace->before_lookup != NULL) {
+        enum error_code code = keyspace->before_lookup(keyspace->on_change_data, project, key);
+        if (code != ERROR_NONE) {
+            return error_set(error, code, "cannot fetch a row");
+        }
+    }
     keyspace_count_work(keyspace, REPLAY_LOOKUP_US, 0);
     enum error_code code =
         lsm_get(keyspace->lsm, row_key_of(project, key), !keyspace->is_applying, cached, error);
@@ -40,6 +57,7 @@ static inline enum error_code find_stored(struct keyspace *keyspace, const struc
 
 static inline void describe(struct key *key, const struct row *row) {
     key->exists = row->exists;
+    key->type = row->type;
     key->size = row->size;
     key->expires_at_ms = row->expires_at_ms;
     key->version = row->version;
@@ -55,12 +73,63 @@ static enum error_code read_value(struct keyspace *keyspace, const struct projec
         return ERROR_NONE;
     }
     const struct row row = cached->row;
+    size_t at = value->size;
     enum error_code code = lsm_get_value(keyspace->lsm, &cached, value, error);
-    if (code == ERROR_NONE && !hash_matches(project, name, &row, buffer_slice(value))) {
+    if (code == ERROR_NONE &&
+        !hash_matches(project, name, &row, slice_make(value->data + at, value->size - at))) {
         code = corrupt_value(project, name, error);
     }
-    value->size = code == ERROR_NONE ? value->size : 0;
+    value->size = code == ERROR_NONE ? value->size : at;
     return code;
+}
+
+static bool describe_head(struct key *key, struct slice value) {
+    struct head head;
+    bool is_valid = head_decode(key->type, value, &head);
+    key->size = head.size;
+    key->has_pages = head.has_pages;
+    return is_valid;
+}
+
+/* The size of a collection is in its head, so that is read even if the caller wants no value. */
+static enum error_code read_head(struct keyspace *keyspace, const struct project *project,
+                                 struct key *key, struct kept_row *cached, struct buffer *value,
+                                 struct error *error) {
+    struct buffer copy = {0};
+    struct slice head = kept_row_value(cached);
+    enum error_code code = ERROR_NONE;
+    if (!cached->has_value) {
+        code = read_value(keyspace, project, key->name, cached, &copy, error);
+        head = buffer_slice(&copy);
+    }
+    if (code == ERROR_NONE && !describe_head(key, head)) {
+        code = row_collection_is_corrupt(project, error);
+    }
+    if (code == ERROR_NONE && value != NULL) {
+        buffer_append_slice(value, head);
+    }
+    buffer_free(&copy);
+    return code;
+}
+
+static inline enum error_code read_row(struct keyspace *keyspace, const struct project *project,
+                                       struct key *key, struct kept_row *cached,
+                                       struct buffer *value, struct error *error) {
+    describe(key, &cached->row);
+    if (key->type != KEY_STRING) {
+        return read_head(keyspace, project, key, cached, value, error);
+    }
+    return value != NULL ? read_value(keyspace, project, key->name, cached, value, error)
+                         : ERROR_NONE;
+}
+
+enum error_code row_find_any(struct keyspace *keyspace, const struct project *project,
+                             struct key *key, struct buffer *value, struct error *error) {
+    struct kept_row *cached;
+    enum error_code code = find_stored(keyspace, project, key->name, &cached, error);
+    return code == ERROR_NONE && cached != NULL
+               ? read_row(keyspace, project, key, cached, value, error)
+               : code;
 }
 
 enum error_code row_find(struct keyspace *keyspace, struct project *project, struct key *key,
@@ -70,14 +139,13 @@ enum error_code row_find(struct keyspace *keyspace, struct project *project, str
     if (code != ERROR_NONE || cached == NULL) {
         return code;
     }
-    if (expiry_has_passed(keyspace->catalog, cached->row.expires_at_ms)) {
+    if (expiry_has_passed(keyspace->catalog, cached->row.expires_at_ms) &&
+        !keyspace->keeps_expired) {
         return keyspace->is_applying ? row_purge(keyspace, project, key->name,
                                                  keyspace->catalog->state.clock_ms, error)
                                      : ERROR_NONE;
     }
-    describe(key, &cached->row);
-    return value != NULL ? read_value(keyspace, project, key->name, cached, value, error)
-                         : ERROR_NONE;
+    return read_row(keyspace, project, key, cached, value, error);
 }
 
 /* A negative difference is added by unsigned wraparound. */
@@ -86,38 +154,56 @@ static inline void add_totals(struct catalog *catalog, struct project *project, 
     project->keys += keys;
     project->used_bytes += bytes;
     project->digest += digest;
-    catalog->state.keys += keys;
-    catalog->state.used_bytes += bytes;
+    if (project->holds_pages) {
+        catalog->state.page_bytes += bytes;
+    } else {
+        catalog->state.keys += keys;
+        catalog->state.used_bytes += bytes;
+    }
     catalog->state.digest += digest;
     projects_mark_dirty(&catalog->projects, project);
 }
 
 static inline void record_change(struct keyspace *keyspace, struct project *project,
-                                 const struct key *old, const struct row *row,
+                                 const struct key *old, const struct row *row, uint64_t size,
                                  enum machine_event_kind event) {
-    const struct key key = {.name = old->name, .exists = row->exists, .size = row->size};
+    const struct key key = {.name = old->name, .exists = row->exists, .size = size};
     add_totals(keyspace->catalog, project, (uint64_t)row->exists - old->exists,
                key_usage(&key) - key_usage(old), row->hash - old->hash);
     keyspace->expiry.n_written += row->expires_at_ms != 0;
     if (keyspace->on_change != NULL) {
         keyspace->on_change(keyspace->on_change_data, project, old, row);
     }
-    machine_event_record(keyspace->events, project, event, old->name);
+    if (event != 0) {
+        machine_event_record(keyspace->events, project, event, old->name);
+    }
 }
 
 void row_put(struct keyspace *keyspace, struct project *project, const struct key *old,
-             struct slice value, uint64_t expires_at_ms, uint64_t version,
-             enum machine_event_kind event) {
+             const struct key *key, struct slice value, enum machine_event_kind event) {
     const struct row row = {
         .exists = true,
-        .expires_at_ms = expires_at_ms,
-        .hash = digest_row(project->seed, old->name, 0, value, expires_at_ms),
+        .type = key->type,
+        .expires_at_ms = key->expires_at_ms,
+        .hash = digest_row(project->seed, old->name, key->type, value, key->expires_at_ms),
         .size = value.size,
-        .version = version,
+        .version = key->version,
     };
     keyspace_count_work(keyspace, 0, value.size);
     lsm_put(keyspace->lsm, row_key_of(project, old->name), old->exists, &row, value);
-    record_change(keyspace, project, old, &row, event);
+    record_change(keyspace, project, old, &row, key->size, event);
+}
+
+bool row_import(struct keyspace *keyspace, struct project *project, struct slice name,
+                const struct row *row, struct slice value) {
+    struct key key;
+    describe(&key, row);
+    key.size = value.size;
+    if (key.type != KEY_STRING && !describe_head(&key, value)) {
+        return false;
+    }
+    row_put(keyspace, project, &(struct key){.name = name}, &key, value, 0);
+    return true;
 }
 
 enum error_code row_touch(struct keyspace *keyspace, struct project *project, const struct key *old,
@@ -133,7 +219,7 @@ enum error_code row_touch(struct keyspace *keyspace, struct project *project, co
     row.version = version;
     row.hash = digest_row_moved(old->hash, old->expires_at_ms, expires_at_ms);
     lsm_touch(keyspace->lsm, cached, &row);
-    record_change(keyspace, project, old, &row,
+    record_change(keyspace, project, old, &row, old->size,
                   expires_at_ms != 0 ? MACHINE_EVENT_EXPIRE : MACHINE_EVENT_PERSIST);
     return ERROR_NONE;
 }
@@ -142,29 +228,94 @@ void row_remove(struct keyspace *keyspace, struct project *project, const struct
                 enum machine_event_kind event) {
     ASSERT(old->exists && project->keys > 0);
     lsm_delete(keyspace->lsm, row_key_of(project, old->name), true);
-    record_change(keyspace, project, old, &(struct row){0}, event);
+    record_change(keyspace, project, old, &(struct row){0}, 0, event);
 }
 
 enum error_code row_purge(struct keyspace *keyspace, struct project *project, struct slice name,
                           uint64_t until_ms, struct error *error) {
-    struct kept_row *cached;
-    enum error_code code = find_stored(keyspace, project, name, &cached, error);
-    if (code == ERROR_NONE && cached != NULL &&
-        expiry_is_due(cached->row.expires_at_ms, until_ms)) {
-        struct key old = {.name = name};
-        describe(&old, &cached->row);
+    struct key old = {.name = name};
+    enum error_code code = row_find_any(keyspace, project, &old, NULL, error);
+    if (code != ERROR_NONE || !expiry_is_due(old.expires_at_ms, until_ms)) {
+        return code;
+    }
+    code = row_discard_pages(keyspace, project, &old, error);
+    if (code == ERROR_NONE) {
         row_remove(keyspace, project, &old, MACHINE_EVENT_EXPIRED);
     }
     return code;
 }
 
+/* ---- companions ---- */
+
+struct project *keyspace_companion(struct keyspace *keyspace, const struct project *project) {
+    uint8_t bytes[PROJECT_NAME_MAX];
+    if (project->pages == NULL) {
+        (void)catalog_add_project(keyspace->catalog, project_of_pages(project_name(project), bytes),
+                                  0);
+    }
+    ASSERT(project->pages != NULL);
+    return project->pages;
+}
+
+uint64_t keyspace_next_id(struct keyspace *keyspace, const struct project *project) {
+    struct project *companion = keyspace_companion(keyspace, project);
+    catalog_set_quota(keyspace->catalog, companion, companion->quota + 1);
+    return companion->quota | (uint64_t)keyspace->is_mirror << 63;
+}
+
+void row_add_garbage(struct keyspace *keyspace, const struct project *project, uint64_t id,
+                     struct slice list) {
+    if (list.size == 0 || keyspace->is_mirror) {
+        return;
+    }
+    const struct machine_state *state = &keyspace->catalog->state;
+    const struct row row = {.expires_at_ms = state->clock_ms + 1,
+                            .version = state->applied_index + 1};
+    uint8_t bytes[PAGE_KEY_SIZE];
+    struct slice name = page_key(GARBAGE_ID, keyspace_next_id(keyspace, project), bytes);
+    struct buffer value = {0};
+    buffer_put_u64(&value, id);
+    buffer_append_slice(&value, list);
+    (void)row_import(keyspace, project->pages, name, &row, buffer_slice(&value));
+    buffer_free(&value);
+}
+
+enum error_code row_discard_pages(struct keyspace *keyspace, const struct project *project,
+                                  const struct key *old, struct error *error) {
+    if (!old->has_pages) {
+        return ERROR_NONE;
+    }
+    struct buffer value = {0}, list = {0};
+    struct head head;
+    enum error_code code =
+        row_find_any(keyspace, project, &(struct key){.name = old->name}, &value, error);
+    if (head_split(buffer_slice(&value), &head) && page_list_of_head(&list, head.forest)) {
+        row_add_garbage(keyspace, project, head.id, buffer_slice(&list));
+    } else if (code == ERROR_NONE) {
+        code = row_collection_is_corrupt(project, error);
+    }
+    buffer_free(&value);
+    buffer_free(&list);
+    return code;
+}
+
 /* ---- whole projects ---- */
 
-void keyspace_clear(struct keyspace *keyspace, struct project *project) {
+static void clear_rows(struct keyspace *keyspace, struct project *project) {
     if (project->keys > 0) {
         lsm_clear(keyspace->lsm, project->id, project->epoch++, project->used_bytes);
         add_totals(keyspace->catalog, project, -project->keys, -project->used_bytes,
                    -project->digest);
+    }
+}
+
+void keyspace_clear(struct keyspace *keyspace, struct project *project) {
+    bool has_keys = project->keys > 0 && !project->holds_pages;
+    clear_rows(keyspace, project);
+    if (project->pages != NULL) {
+        clear_rows(keyspace, project->pages);
+    }
+    if (has_keys) {
         machine_event_record(keyspace->events, project, MACHINE_EVENT_CLEAR, (struct slice){0});
     }
 }

@@ -14,6 +14,8 @@ struct expiry {
     uint64_t batch_purges_at_ms; /* any batch from this time on has to purge something; 0: never */
     /* For machine_plan_purge(). */
     uint64_t n_written;     /* expiring keys, since the previous search */
+    uint64_t n_new_pages;   /* since the previous search */
+    uint64_t searched_ms;   /* the time of that search */
     uint64_t unlogged_work; /* of searches since the previous purge entry */
     bool has_backlog;
 };
@@ -38,13 +40,20 @@ struct keyspace {
     struct expiry expiry;
     struct walk_step walks;
     bool is_applying;
+    /* A mirror holds copies of some rows of another machine. Its new collections get IDs that the
+     * other machine never uses, it frees no pages, and its user resets `budget`. */
+    bool is_mirror;
+    bool keeps_expired;            /* Lookups treat expired keys as present. */
+    uint64_t budget;               /* what remains of LIMIT_COMMAND_WORK */
     uint64_t replay_us;            /* see machine_apply() */
     struct machine_work *work;     /* see machine_count_work() */
     struct machine_events *events; /* NULL if events are not recorded */
     /* Unless NULL, this is called after each change. `old` or `row` may be missing. */
     void (*on_change)(void *data, const struct project *project, const struct key *old,
                       const struct row *row);
-    void *on_change_data;
+    /* Unless NULL, this is called before each lookup of a key or page, and may row_import() it. */
+    enum error_code (*before_lookup)(void *data, const struct project *project, struct slice key);
+    void *on_change_data; /* for both functions */
 };
 
 /* The cost model of replay_us: per entry, per row lookup, per value byte, and for the first change
@@ -78,19 +87,40 @@ static inline struct row_place row_key_of(const struct project *project, struct 
  * An expired key is missing, and while an entry is being applied, the lookup purges it. */
 enum error_code row_find(struct keyspace *keyspace, struct project *project, struct key *key,
                          struct buffer *value, struct error *error);
-/* These three change the key `old`, which row_find() returned. */
+/* The same, but ignores the expiry time. */
+enum error_code row_find_any(struct keyspace *keyspace, const struct project *project,
+                             struct key *key, struct buffer *value, struct error *error);
+/* These three change the key `old`, which row_find() returned. They do not free its pages. `key`
+ * has the new type, size, expiry time and version. Event 0 is not recorded. */
 void row_put(struct keyspace *keyspace, struct project *project, const struct key *old,
-             struct slice value, uint64_t expires_at_ms, uint64_t version,
-             enum machine_event_kind event);
+             const struct key *key, struct slice value, enum machine_event_kind event);
 enum error_code row_touch(struct keyspace *keyspace, struct project *project, const struct key *old,
                           uint64_t expires_at_ms, uint64_t version, struct error *error);
 void row_remove(struct keyspace *keyspace, struct project *project, const struct key *old,
                 enum machine_event_kind event);
+/* Adds a missing row of any kind from another machine, with its type, expiry time and version.
+ * Returns false if it is a malformed head. */
+bool row_import(struct keyspace *keyspace, struct project *project, struct slice name,
+                const struct row *row, struct slice value);
 /* Purges the key if it exists and expires at or before `until_ms`. */
 enum error_code row_purge(struct keyspace *keyspace, struct project *project, struct slice name,
                           uint64_t until_ms, struct error *error);
 
-/* Advances the project's epoch, which makes its rows unreachable without touching them. */
+/* Returns the project's companion, which is created if necessary. */
+struct project *keyspace_companion(struct keyspace *keyspace, const struct project *project);
+/* Returns an unused collection ID or garbage number. */
+uint64_t keyspace_next_id(struct keyspace *keyspace, const struct project *project);
+/* Schedules the subtrees of a page list to be freed. Reads nothing. */
+void row_add_garbage(struct keyspace *keyspace, const struct project *project, uint64_t id,
+                     struct slice list);
+/* Does that for all pages of a key that is about to be replaced or removed. */
+enum error_code row_discard_pages(struct keyspace *keyspace, const struct project *project,
+                                  const struct key *old, struct error *error);
+/* Returns ERROR_CORRUPT. */
+enum error_code row_collection_is_corrupt(const struct project *project, struct error *error);
+
+/* Advances the epochs of the project and its companion, which makes their rows unreachable without
+ * touching them. */
 void keyspace_clear(struct keyspace *keyspace, struct project *project);
 void keyspace_revoke_token(struct keyspace *keyspace, struct project *project, uint64_t id);
 void keyspace_revoke_tokens(struct keyspace *keyspace, struct project *project);

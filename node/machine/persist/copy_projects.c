@@ -28,8 +28,9 @@ static void merge_state(struct machine *machine, const struct machine_state *oth
 static enum error_code copy_row(struct machine *machine, struct project *project, struct slice key,
                                 const struct row *row, struct slice value, struct error *error) {
     enum error_code code = ERROR_NONE;
-    row_put(&machine->keyspace, project, &(struct key){.name = key}, value, row->expires_at_ms,
-            row->version, MACHINE_EVENT_SET);
+    if (!row_import(&machine->keyspace, project, key, row, value)) {
+        return row_collection_is_corrupt(project, error);
+    }
     if (machine_state(machine).has_many_rows) {
         code = machine_force_flush(machine, error);
         machine_enforce_memory_limit(machine);

@@ -241,8 +241,12 @@ static enum error_code check_totals(struct machine *machine, struct error *error
     uint64_t digest = 0;
     for (size_t i = 0; i < machine->catalog.projects.count; i++) {
         const struct project *project = machine->catalog.projects.by_id[i];
-        keys += project->keys;
-        used_bytes += project->used_bytes;
+        if (project->holds_pages) {
+            machine->catalog.state.page_bytes += project->used_bytes;
+        } else {
+            keys += project->keys;
+            used_bytes += project->used_bytes;
+        }
         digest += project->digest + digest_project(project->seed, project->quota);
     }
     digest += machine->executor.once.digest;

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "node/lsm/expiry_index.h"
 #include "node/lsm/row/digest.h"
+#include "node/machine/keyspace/pages.h"
 #include "node/machine/persist/load.h"
 #include "node/machine/persist/once_rows.h"
 
@@ -71,9 +72,13 @@ static enum error_code count_row(struct recount *recount, struct row_place row_k
     if (value.size != row->size) {
         return differs(recount, error, "size of a value", value.size, row->size);
     }
+    struct head head = {.size = value.size};
+    if (row->type != KEY_STRING && !head_decode(row->type, value, &head)) {
+        return row_collection_is_corrupt(project, error);
+    }
     struct sums *sums = &recount->projects[projects_index_after(projects, project->id - 1)];
     sums->keys++;
-    sums->used_bytes += row_key.key.size + value.size;
+    sums->used_bytes += row_key.key.size + head.size;
     sums->digest += hash;
     enum error_code code = compare_cached(recount, row_key, row, error);
     return code == ERROR_NONE ? count_expiry(recount, row, error) : code;
@@ -119,8 +124,8 @@ static enum error_code compare_projects(const struct recount *recount, struct er
         if (sums->digest != project->digest) {
             return differs(recount, error, "digest of a project", sums->digest, project->digest);
         }
-        total.keys += sums->keys;
-        total.used_bytes += sums->used_bytes;
+        total.keys += project->holds_pages ? 0 : sums->keys;
+        total.used_bytes += project->holds_pages ? 0 : sums->used_bytes;
         total.digest += sums->digest + digest_project(project->seed, project->quota);
     }
     if (total.keys != machine->catalog.state.keys) {

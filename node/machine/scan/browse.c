@@ -125,7 +125,8 @@ static void walk_back(struct browsing *browsing) {
 }
 
 /* Adds an entry to the page: [folder], or [key, value size, TTL in milliseconds, version] and
- * optionally the value. Returns false if the value would exceed the page's limit. */
+ * optionally the value. A collection has nil as its value, then its type and length. Returns false
+ * if the value would exceed the page's limit. */
 static bool describe(const struct browsing *browsing, bool is_folder, struct slice name,
                      struct result *page) {
     if (is_folder) {
@@ -134,15 +135,21 @@ static bool describe(const struct browsing *browsing, bool is_folder, struct sli
         return true;
     }
     const struct key key = keyspace_find(browsing->op, name);
-    if (browsing->has_values && page->data.size > 0 && page->data.size + key.size > VALUES_MAX) {
+    bool is_string = key.type == KEY_STRING;
+    if (is_string && browsing->has_values && page->data.size > 0 &&
+        page->data.size + key.size > VALUES_MAX) {
         return false;
     }
-    result_add_array(page, browsing->has_values ? 5 : 4);
+    result_add_array(page, !is_string ? 7 : browsing->has_values ? 5 : 4);
     result_add_bulk(page, name);
     result_add_integer(page, (int64_t)key.size);
     result_add_integer(page, keyspace_ttl_ms(browsing->op, &key));
     result_add_integer(page, (int64_t)key.version);
-    if (browsing->has_values) {
+    if (!is_string) {
+        result_add_nil(page);
+        result_add_bulk(page, slice_of(key_type_name(key.type)));
+        result_add_integer(page, (int64_t)keyspace_length(browsing->op, &key));
+    } else if (browsing->has_values) {
         struct buffer value = {0};
         (void)keyspace_get(browsing->op, name, &value);
         result_add_bulk(page, buffer_slice(&value));

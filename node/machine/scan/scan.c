@@ -36,6 +36,7 @@ struct page {
     uint64_t cursor;        /* for the next call; 0 at the end */
     struct result elements; /* array of the keys that match */
     uint32_t count;
+    uint64_t type; /* of the keys to return, or KEY_ANY */
 };
 
 /* Searches from the page's position for the cursor's key, and moves the position after it, or to
@@ -106,7 +107,8 @@ static void fill_page(struct operation *op, uint64_t max_keys, struct slice patt
         examined++;
         bytes += key.size;
         buffer_assign(&last, key);
-        if (is_live && glob_match_counted(pattern, key, &match_steps)) {
+        if (is_live && (page->type == KEY_ANY || page->type == walk.type) &&
+            glob_match_counted(pattern, key, &match_steps)) {
             result_add_bulk(&page->elements, key);
             page->count++;
         }
@@ -129,7 +131,7 @@ void read_scan(struct operation *op) {
     uint64_t count = next_number(op);
     struct slice pattern = next_arg(op);
     uint64_t limit = count < 1 ? 1 : count < LIMIT_SCAN_KEYS ? count : LIMIT_SCAN_KEYS;
-    struct page page = {0};
+    struct page page = {.type = op->command->kind == COMMAND_SCAN_TYPE ? next_number(op) : KEY_ANY};
     if (op->project != NULL) {
         find_position(op, cursor, &page);
     }

@@ -143,7 +143,7 @@ static bool measure_sources(struct operation *op, uint64_t max_value, uint64_t *
     uint64_t total = 0;
     *longest = 0;
     for (struct reader names = op->args; names.rest.size > 0;) {
-        uint64_t size = keyspace_find(op, reader_bytes(&names)).size;
+        uint64_t size = keyspace_get(op, reader_bytes(&names), NULL).size;
         total += size;
         *longest = size > *longest ? size : *longest;
     }

@@ -1,4 +1,5 @@
 /* Commands that apply to keys of any type. */
+#include "base/limits.h"
 #include "base/number.h"
 #include "node/machine/keyspace/keyspace.h"
 
@@ -22,18 +23,34 @@ void apply_rename(struct operation *op) {
     if (!from.exists) {
         OP_REFUSE(op, REFUSAL_NO_KEY);
     } else if (moves) {
-        keyspace_copy(op, &from, &to, true);
+        keyspace_copy(op, &from, op, &to, true);
+    }
+}
+
+static void copy_key(struct operation *op, const struct key *from, struct operation *target) {
+    const struct key to = keyspace_find(target, next_arg(op));
+    bool is_same = target->project == op->project && slice_equal(from->name, to.name);
+    bool copies = from->exists && !is_same && (!to.exists || has_flag(op, COMMAND_FLAG_REPLACE));
+    result_set_integer(op->result, copies);
+    if (copies) {
+        keyspace_copy(op, from, target, &to, has_flag(op, COMMAND_FLAG_MOVE));
     }
 }
 
 void apply_copy(struct operation *op) {
     const struct key from = keyspace_find(op, next_arg(op));
-    const struct key to = keyspace_find(op, next_arg(op));
-    bool copies = from.exists && !slice_equal(from.name, to.name) &&
-                  (!to.exists || has_flag(op, COMMAND_FLAG_REPLACE));
-    result_set_integer(op->result, copies);
-    if (copies) {
-        keyspace_copy(op, &from, &to, false);
+    copy_key(op, &from, op);
+}
+
+void apply_copy_to_database(struct operation *op) {
+    const struct key from = keyspace_find(op, next_arg(op));
+    uint64_t database = next_number(op);
+    result_set_integer(op->result, 0);
+    if (database >= LIMIT_DATABASES) {
+        OP_REFUSE(op, REFUSAL_DATABASE);
+    } else if (from.exists) {
+        struct operation target = keyspace_in_database(op, (unsigned)database);
+        copy_key(op, &from, &target);
     }
 }
 
@@ -97,7 +114,24 @@ void read_versions(struct operation *op) {
 
 void read_type(struct operation *op) {
     op->result->kind = RESULT_STATUS;
-    buffer_put_text(&op->result->data, keyspace_find(op, next_arg(op)).exists ? "string" : "none");
+    const struct key key = keyspace_find(op, next_arg(op));
+    buffer_put_text(&op->result->data, key.exists ? key_type_name(key.type) : "none");
+}
+
+/* Returns the name of Redis's compact encoding for a collection that fits in one row. */
+static const char *collection_encoding(const struct key *key) {
+    switch (key->type) {
+    case KEY_LIST:
+        return "quicklist";
+    case KEY_SET:
+        return "hashtable";
+    case KEY_HASH:
+        return key->has_pages ? "hashtable" : "listpack";
+    case KEY_ZSET:
+        return key->has_pages ? "skiplist" : "listpack";
+    default:
+        return key_type_name(key->type);
+    }
 }
 
 /* Returns the encoding that Redis would use for the value. */
@@ -118,7 +152,8 @@ void read_inspect(struct operation *op) {
         op->result->kind = RESULT_NIL;
     } else if (aspect == COMMAND_ASPECT_ENCODING) {
         op->result->kind = RESULT_BULK;
-        buffer_put_text(&op->result->data, encoding_of(op, &key));
+        buffer_put_text(&op->result->data,
+                        key.type == KEY_STRING ? encoding_of(op, &key) : collection_encoding(&key));
     } else if (aspect == COMMAND_ASPECT_REFCOUNT || aspect == COMMAND_ASPECT_IDLETIME) {
         result_set_integer(op->result, aspect == COMMAND_ASPECT_REFCOUNT);
     } else if (aspect == COMMAND_ASPECT_MEMORY) {

@@ -30,13 +30,18 @@ void apply_getex(struct operation *op) {
     }
 }
 
+/* A collection has a version but no value. Older clients end their watches after an error. */
 void read_version(struct operation *op) {
     struct buffer value = {0};
-    const struct key key = keyspace_get(op, next_arg(op), &value);
+    const struct key key = keyspace_get_any(op, next_arg(op), &value);
     op->result->kind = RESULT_NIL;
     if (key.exists) {
         result_begin_array(op->result, 2);
-        result_add_bulk(op->result, buffer_slice(&value));
+        if (key.type == KEY_STRING) {
+            result_add_bulk(op->result, buffer_slice(&value));
+        } else {
+            result_add_nil(op->result);
+        }
         result_add_integer(op->result, (int64_t)key.version);
     }
     buffer_free(&value);
@@ -49,7 +54,8 @@ static inline bool condition_holds(struct operation *op, const struct key *key) 
     }
     struct slice wanted = next_arg(op);
     struct buffer value = {0};
-    bool holds = key->size == wanted.size && keyspace_get(op, key->name, &value).exists &&
+    bool holds = key->type == KEY_STRING && key->size == wanted.size &&
+                 keyspace_get(op, key->name, &value).exists &&
                  slice_equal(buffer_slice(&value), wanted);
     buffer_free(&value);
     return holds;
@@ -92,7 +98,7 @@ void apply_set(struct operation *op) {
 /* ---- ranges ---- */
 
 void read_strlen(struct operation *op) {
-    result_set_integer(op->result, (int64_t)keyspace_find(op, next_arg(op)).size);
+    result_set_integer(op->result, (int64_t)keyspace_get(op, next_arg(op), NULL).size);
 }
 
 /* Resolves an index that may count from the end. */
@@ -139,12 +145,12 @@ static void write_range(struct operation *op, const struct key *key, uint64_t of
 }
 
 void apply_append(struct operation *op) {
-    const struct key key = keyspace_find(op, next_arg(op));
+    const struct key key = keyspace_get(op, next_arg(op), NULL);
     write_range(op, &key, key.size, next_arg(op));
 }
 
 void apply_setrange(struct operation *op) {
-    const struct key key = keyspace_find(op, next_arg(op));
+    const struct key key = keyspace_get(op, next_arg(op), NULL);
     uint64_t offset = next_number(op);
     struct slice patch = next_arg(op);
     result_set_integer(op->result, (int64_t)key.size);
@@ -160,10 +166,10 @@ static void reply_values(struct operation *op, bool with_metadata) {
     struct buffer value = {0};
     result_begin_array(result, op->command->n_args);
     for (uint32_t i = 0; i < op->command->n_args && result->kind != RESULT_ERROR; i++) {
-        const struct key key = keyspace_get(op, next_arg(op), &value);
+        const struct key key = keyspace_get_any(op, next_arg(op), &value);
         if (result->data.size + value.size > LIMIT_ANSWER_SIZE) {
             OP_REFUSE(op, REFUSAL_MGET_SIZE, .numbers = {LIMIT_ANSWER_SIZE});
-        } else if (!key.exists) {
+        } else if (!key.exists || key.type != KEY_STRING) {
             result_add_nil(result);
         } else if (with_metadata) {
             result_add_array(result, 3);

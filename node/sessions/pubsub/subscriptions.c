@@ -201,7 +201,8 @@ static bool deliver(struct subscriber *subscriber, const struct machine_event *e
 static bool deliver_message(struct subscriber *subscriber, const struct machine_event *event,
                             const struct feed_message *message) {
     struct session *session = subscriber->session;
-    struct slice channel = feed_topic_channel(message->topic, &session->subscriptions->channel);
+    struct slice channel =
+        feed_topic_channel(message->topic, event->database, &session->subscriptions->channel);
     if (!subscriber->is_at_patterns) {
         enum channel_kind kind =
             message->topic.space == FEED_SHARDED_CHANNELS ? CHANNEL_SHARDED : CHANNEL_PLAIN;

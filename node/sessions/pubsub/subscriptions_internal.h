@@ -10,6 +10,7 @@ struct watch {
     struct session *session;
     struct feed_reader reader;
     struct feed_interest interest;
+    uint8_t database;
     struct buffer prefix;
     uint64_t project_key; /* the project charged in host->projects, or 0 */
     uint64_t token;

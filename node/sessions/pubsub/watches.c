@@ -48,13 +48,16 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
     if (!subscriptions_may_work(watch->session)) {
         return false;
     }
-    if (!is_watched(watch, event)) {
+    if (event->database != watch->database || !is_watched(watch, event)) {
         return true;
     }
     if (!subscriptions_have_room(watch->session)) {
         return false;
     }
-    push_watched(watch, event->index, feed_event_name(event->kind), event->key);
+    push_watched(
+        watch, event->index,
+        feed_event_name(machine_event_is_change(event) ? MACHINE_EVENT_CHANGE : event->kind),
+        event->key);
     watch->needs_progress = true;
     return true;
 }
@@ -136,6 +139,7 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
     }
     struct watch *watch = mem_zalloc(1, sizeof *watch);
     watch->session = session;
+    watch->database = session->access.database;
     watch->reader.listener = &watch_listener;
     watch->reader.data = watch;
     watch->token = session_access_token(&session->access);

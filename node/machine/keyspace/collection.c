@@ -1,0 +1,175 @@
+#include "node/machine/keyspace/collection.h"
+
+#include "node/machine/keyspace/batch.h"
+#include "node/machine/keyspace/key_walk.h"
+
+/* ---- opening ---- */
+
+static struct write_batch *batch_of(struct operation *op) {
+    if (op->batch == NULL) {
+        keyspace_begin(op, BATCH_EXPIRES_AT_ONCE);
+        op->batch->is_implicit = true;
+    }
+    return op->batch;
+}
+
+/* Takes ownership of `value`. */
+static struct collection *open_head(struct operation *op, struct staged_key *staged,
+                                    struct buffer value) {
+    struct collection *collection = mem_alloc(sizeof *collection);
+    struct head head;
+    (void)head_split(buffer_slice(&value), &head);
+    *collection = (struct collection){
+        .next = op->batch->collections,
+        .staged = staged,
+        .value = value,
+        .pages = {.context = op->context, .database = op->project, .id = head.id}};
+    collection->forest = forest_open(head.forest, &companion_store, &collection->pages,
+                                     &op->context->keyspace->budget);
+    op->batch->collections = collection;
+    return collection;
+}
+
+static struct collection *use(struct write_batch *batch, struct collection *collection,
+                              enum key_type type) {
+    collection->type = (uint8_t)type;
+    if (!collection->is_used) {
+        collection->is_used = true;
+        collection->next_used = batch->used;
+        batch->used = collection;
+    }
+    return collection;
+}
+
+struct collection *collection_open(struct operation *op, struct slice name, enum key_type type) {
+    struct write_batch *batch = batch_of(op);
+    struct buffer value = {0};
+    struct staged_key *staged = batch_find(op, name, &value);
+    if (staged->current.exists && staged->current.type != type) {
+        buffer_free(&value);
+        op->failure = REFUSAL_WRONG_TYPE;
+        OP_REFUSE(op, REFUSAL_WRONG_TYPE);
+        return NULL;
+    }
+    /* The limit on replies does not bound a pipeline of reads such as LPOS. */
+    if (staged->stored.has_pages && op->context->keyspace->walks.may_pause) {
+        (void)key_walk_admit(op, 0);
+    }
+    if (staged->collection == NULL) {
+        staged->collection = open_head(op, staged, value);
+    }
+    return use(batch, staged->collection, type);
+}
+
+struct collection *collection_replace(struct operation *op, struct slice name, enum key_type type) {
+    struct write_batch *batch = batch_of(op);
+    struct collection *collection = open_head(op, batch_find(op, name, NULL), (struct buffer){0});
+    collection->replaces = true;
+    return use(batch, collection, type);
+}
+
+/* ---- what handlers use ---- */
+
+struct tree *collection_tree(struct collection *collection, unsigned index) {
+    return forest_tree(collection->forest, index);
+}
+
+static uint8_t event_named(const char *event) {
+    static const struct {
+        const char *name;
+        uint8_t kind;
+    } changes[] = {
+#define CHANGE(kind, number, name, class) {name, number},
+#include "node/machine/codec/changes.def"
+    };
+    for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) {
+        if (changes[i].name[0] == event[0] && strcmp(changes[i].name, event) == 0) {
+            return changes[i].kind;
+        }
+    }
+    return MACHINE_EVENT_CHANGE;
+}
+
+void collection_notify(struct collection *collection, const char *event) {
+    struct staged_key *staged = collection->staged;
+    collection->is_notified = true;
+    if (staged->n_events < STAGED_EVENTS_MAX) {
+        staged->events[staged->n_events++] = event_named(event);
+    }
+}
+
+void keyspace_waive_quota(struct operation *op) {
+    batch_of(op)->waives_quota = true;
+}
+
+bool keyspace_spend(struct operation *op, uint64_t units) {
+    uint64_t *budget = &op->context->keyspace->budget;
+    const struct collection *latest = batch_of(op)->used;
+    *budget -= units < *budget ? units : *budget;
+    if (*budget == 0 && operation_may_continue(op)) {
+        op->failure = REFUSAL_WORK;
+    }
+    return operation_may_continue(op) &&
+           (latest == NULL || forest_status(latest->forest) == FOREST_OK);
+}
+
+uint64_t keyspace_now_ms(const struct operation *op) {
+    const struct operation_context *context = op->context;
+    return context->keyspace->is_applying ? context->now_ms : catalog_now_ms(context->catalog);
+}
+
+/* ---- after the handler ---- */
+
+static void check_forest(struct operation *op, const struct forest *forest) {
+    enum forest_status status = forest_status(forest);
+    if (status == FOREST_OVER_BUDGET) {
+        op->failure = REFUSAL_WORK;
+    } else if (status == FOREST_KEY_TOO_LARGE) {
+        op->failure = REFUSAL_MEMBER_SIZE;
+    } else if (status != FOREST_OK && op->context->code == ERROR_NONE) {
+        op->context->code = row_collection_is_corrupt(op->project, op->context->error);
+    }
+}
+
+/* An empty collection is staged as a deletion, which discards all the stored pages. */
+static void stage_collection(struct operation *op, struct collection *collection) {
+    struct staged_key *staged = collection->staged;
+    bool is_written = collection->is_notified || forest_is_changed(collection->forest);
+    if (!collection->replaces && (!is_written || staged->collection != collection)) {
+        return;
+    }
+    const struct forest_totals totals = forest_totals(collection->forest);
+    struct key after = {.size = head_size_of(collection->type, &totals)};
+    if (after.size > 0) {
+        after.exists = true;
+        after.type = collection->type;
+        after.expires_at_ms = collection->replaces ? 0 : staged->current.expires_at_ms;
+    } else if (collection->replaces) {
+        staged->n_events = 0; /* Redis reports only the deletion. */
+    }
+    collection->replaces = false;
+    staged->collection = collection;
+    staged->has_value = true;
+    batch_stage(op, staged, after);
+}
+
+void keyspace_finish(struct operation *op) {
+    struct write_batch *batch = batch_of(op);
+    bool writes = command_is_write(op->command->kind);
+    for (; batch->used != NULL; batch->used = batch->used->next_used) {
+        batch->used->is_used = false;
+        check_forest(op, batch->used->forest);
+        if (writes && operation_may_continue(op)) {
+            stage_collection(op, batch->used);
+        }
+    }
+    batch->waives_quota = false;
+    if (op->failure != 0) {
+        OP_REFUSE(op, op->failure);
+    }
+    if (batch->is_implicit && writes) {
+        (void)keyspace_commit(op);
+    } else if (batch->is_implicit) {
+        keyspace_abort(op);
+    }
+}

@@ -1,0 +1,147 @@
+#include "node/machine/keyspace/companion.h"
+
+/* The cost of decoding or encoding a page, in the model of rows.h. */
+enum { REPLAY_PAGE_US = 4 };
+
+static bool require(struct operation_context *context, const struct project *project,
+                    bool is_valid) {
+    if (!is_valid && context->code == ERROR_NONE) {
+        context->code = row_collection_is_corrupt(project, context->error);
+    }
+    return context->code == ERROR_NONE;
+}
+
+static struct key find_row(struct operation_context *context, const struct project *companion,
+                           struct slice name, struct buffer *value) {
+    struct key key = {.name = name};
+    keyspace_count_work(context->keyspace, REPLAY_PAGE_US, 0);
+    if (context->code == ERROR_NONE && companion != NULL) {
+        context->code = row_find_any(context->keyspace, companion, &key, value, context->error);
+    }
+    return key;
+}
+
+static void remove_row(struct operation_context *context, struct project *companion,
+                       struct slice name, struct buffer *value) {
+    const struct key old = find_row(context, companion, name, value);
+    if (require(context, companion, old.exists)) {
+        row_remove(context->keyspace, companion, &old, 0);
+    }
+}
+
+/* ---- the page store ---- */
+
+static enum page_lookup get_page(void *data, uint64_t number, bool is_probe, struct buffer *out) {
+    const struct page_set *set = data;
+    struct keyspace *keyspace = set->context->keyspace;
+    uint8_t bytes[PAGE_KEY_SIZE];
+    (void)is_probe;
+    if (set->id == 0) {
+        return PAGE_MISSING;
+    }
+    const struct project *companion =
+        keyspace->is_mirror ? keyspace_companion(keyspace, set->database) : set->database->pages;
+    bool exists = find_row(set->context, companion, page_key(set->id, number, bytes), out).exists;
+    return set->context->code != ERROR_NONE ? PAGE_UNREADABLE : exists ? PAGE_FOUND : PAGE_MISSING;
+}
+
+static void put_page(void *data, uint64_t number, bool is_new, struct slice page) {
+    struct page_set *set = data;
+    struct operation_context *context = set->context;
+    struct project *companion = keyspace_companion(context->keyspace, set->database);
+    uint8_t bytes[PAGE_KEY_SIZE];
+    if (set->id == 0) {
+        set->id = keyspace_next_id(context->keyspace, set->database);
+    }
+    struct slice name = page_key(set->id, number, bytes);
+    const struct key old =
+        is_new ? (struct key){.name = name} : find_row(context, companion, name, NULL);
+    if (require(context, companion, is_new || old.exists)) {
+        row_put(context->keyspace, companion, &old,
+                &(struct key){.size = page.size, .version = context->index}, page, 0);
+        context->keyspace->expiry.n_new_pages += is_new;
+    }
+}
+
+static void remove_page(void *data, uint64_t number) {
+    const struct page_set *set = data;
+    uint8_t bytes[PAGE_KEY_SIZE];
+    remove_row(set->context, keyspace_companion(set->context->keyspace, set->database),
+               page_key(set->id, number, bytes), NULL);
+}
+
+const struct page_store companion_store = {.get = get_page, .put = put_page, .remove = remove_page};
+
+/* ---- whole subtrees ---- */
+
+void companion_copy(struct page_set *from, struct slice forest, struct page_set *to) {
+    struct buffer list = {0}, page = {0};
+    struct page_ref ref;
+    bool is_valid = page_list_of_head(&list, forest);
+    while (require(from->context, from->database, is_valid) && page_list_pop(&list, &ref)) {
+        page.size = 0;
+        is_valid = get_page(from, ref.number, false, &page) == PAGE_FOUND &&
+                   (ref.height == 0 || page_list_expand(&list, &ref, buffer_slice(&page)));
+        if (is_valid) {
+            put_page(to, ref.number, true, buffer_slice(&page));
+        }
+    }
+    buffer_free(&list);
+    buffer_free(&page);
+}
+
+/* The value of a leaf is not needed, which matters if it is in a blob file. */
+static void free_subtrees(struct operation *op, uint64_t id, struct buffer *list,
+                          uint64_t n_pages) {
+    struct buffer page = {0};
+    struct page_ref ref;
+    for (; n_pages > 0 && operation_may_continue(op) && page_list_pop(list, &ref); n_pages--) {
+        uint8_t bytes[PAGE_KEY_SIZE];
+        page.size = 0;
+        remove_row(op->context, op->project, page_key(id, ref.number, bytes),
+                   ref.height > 0 ? &page : NULL);
+        (void)require(op->context, op->project,
+                      ref.height == 0 || page_list_expand(list, &ref, buffer_slice(&page)));
+    }
+    buffer_free(&page);
+}
+
+static void renew_garbage(struct operation *op, const struct key *old, struct slice value) {
+    struct keyspace *keyspace = op->context->keyspace;
+    struct machine_state *state = &keyspace->catalog->state;
+    state->garbage_ms = state->clock_ms + 1;
+    const struct key key = {
+        .size = value.size, .expires_at_ms = state->garbage_ms, .version = op->context->index};
+    row_put(keyspace, op->project, old, &key, value, 0);
+    keyspace->expiry.n_written--; /* A step must not make the next one larger. */
+}
+
+/* The leader may list a row twice, or one that a clear has removed since. */
+static void free_garbage(struct operation *op, struct slice name, uint64_t n_pages) {
+    struct operation_context *context = op->context;
+    struct buffer value = {0}, list = {0};
+    struct slice subtrees;
+    uint64_t id;
+    const struct key old = find_row(context, op->project, name, &value);
+    if (expiry_is_due(old.expires_at_ms, context->catalog->state.clock_ms) &&
+        require(context, op->project, garbage_decode(buffer_slice(&value), &id, &subtrees))) {
+        buffer_assign(&list, subtrees);
+        free_subtrees(op, id, &list, n_pages);
+        value.size -= subtrees.size;
+        buffer_append_slice(&value, buffer_slice(&list));
+        if (list.size > 0) {
+            renew_garbage(op, &old, buffer_slice(&value));
+        } else {
+            row_remove(context->keyspace, op->project, &old, 0);
+        }
+    }
+    buffer_free(&value);
+    buffer_free(&list);
+}
+
+void apply_free_pages(struct operation *op) {
+    uint64_t n_pages = next_number(op);
+    while (op->project != NULL && op->project->holds_pages && op->args.rest.size > 0) {
+        free_garbage(op, next_arg(op), n_pages);
+    }
+}

@@ -1,0 +1,18 @@
+/* Reads, writes, copies and frees the pages of collections. pages.h describes their rows. A storage
+ * error is recorded in the context, and makes all further calls do nothing. */
+#pragma once
+
+#include "node/machine/keyspace/context.h"
+#include "node/machine/keyspace/pages.h"
+
+/* The pages of one collection. This is the `data` of companion_store. */
+struct page_set {
+    struct operation_context *context;
+    const struct project *database; /* may be NULL until a page is written */
+    uint64_t id;                    /* 0 until then */
+};
+
+extern const struct page_store companion_store;
+
+/* Copies all pages that a forest's head refers to. */
+void companion_copy(struct page_set *from, struct slice forest, struct page_set *to);
