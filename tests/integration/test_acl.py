@@ -26,7 +26,7 @@ EXAMPLES = {
     "auth": ("@user", "@secret"), "hello": ("3", "AUTH", "@user", "@secret"), "cluster redirect": ("OFF",),
     "cluster backup": ("STATE", "1"), "cluster archive": ("READ", "64", "1"), "config set": ("save", ""),
     "getex": ("s", "PERSIST"), "project create": ("@new",), "project token": ("LIST", "spare"),
-    "project use": (PROJECT,), "atomic": ("SUM", "s", "1"), "cluster isolate": ("",),
+    "move": ("missing", "1"), "project use": (PROJECT,), "atomic": ("SUM", "s", "1"), "cluster isolate": ("",),
     "bitfield": ("s", "SET", "u8", "0", "1"), "bitop": ("NOT", "t", "s"),
     "command getkeys": ("GET", "s"),
 }  # fmt: skip
