@@ -49,6 +49,13 @@ enum {
 /* The work that one command, transaction or script may do on collections, in the units of
  * node/tree/forest.h. It decides results, so a change needs a feature level. */
 #define LIMIT_COMMAND_WORK (48 * MIB)
+/* The number of elements that a command on collections may return or search, the number and total
+ * size of those that it may change or combine one by one, and the number of keys that it may
+ * combine. A change needs a feature level. */
+#define LIMIT_ELEMENTS_READ (1 << 21)
+#define LIMIT_ELEMENTS_CHANGED (1 << 20)
+#define LIMIT_ELEMENTS_BYTES (128 * MIB)
+#define LIMIT_COMBINED_KEYS 10000
 #define LIMIT_ATOMIC_PARTS 1000
 /* In a transaction, KEYS and SCAN count as this many extra arguments, because they examine many
  * keys. */

@@ -59,9 +59,8 @@ bool number_take_digits(struct slice *text, uint64_t *number) {
 
 /* Converting the result of strtold() to a double would round twice. */
 static bool parse_real(struct slice text, bool is_double, long double *number) {
-    enum { BUFFER_SIZE = 5 * 1024 }; /* the largest long double has 4933 digits */
-    char digits[BUFFER_SIZE];
-    if (text.size == 0 || text.size >= BUFFER_SIZE || isspace(text.data[0])) {
+    char digits[NUMBER_FLOAT_SIZE];
+    if (text.size == 0 || text.size >= NUMBER_FLOAT_SIZE || isspace(text.data[0])) {
         return false;
     }
     slice_to_text(text, digits, sizeof digits);
@@ -86,6 +85,22 @@ bool number_parse_double(struct slice text, double *number) {
     bool is_valid = parse_real(text, true, &parsed);
     *number = (double)parsed;
     return is_valid;
+}
+
+void number_format_float(long double number, char text[NUMBER_FLOAT_SIZE]) {
+    int size = snprintf(text, NUMBER_FLOAT_SIZE, "%.17Lf", number);
+    ASSERT(size > 18 && size < NUMBER_FLOAT_SIZE);
+    char *end = text + size;
+    while (end[-1] == '0') {
+        end--;
+    }
+    if (end[-1] == '.') {
+        end--;
+    }
+    *end = '\0';
+    if (strcmp(text, "-0") == 0) {
+        memcpy(text, "0", 2);
+    }
 }
 
 struct slice number_format_double(double number, char text[NUMBER_TEXT_SIZE]) {

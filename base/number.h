@@ -26,6 +26,10 @@ bool number_parse_float(struct slice text, long double *number);
 /* Like number_parse_float(), with the precision and range of a double. */
 bool number_parse_double(struct slice text, double *number);
 
+enum { NUMBER_FLOAT_SIZE = 5 * 1024 }; /* The largest long double has 4933 integer digits. */
+/* Writes a finite number with up to 17 decimal places, without trailing zeros or an exponent. */
+void number_format_float(long double number, char text[NUMBER_FLOAT_SIZE]);
+
 enum { NUMBER_TEXT_SIZE = 32 };
 /* Formats a number as "%.17g" does, and returns the part of `text` that holds it. */
 struct slice number_format_double(double number, char text[NUMBER_TEXT_SIZE]);

@@ -128,6 +128,18 @@ bool args_at_least(struct call *call, struct slice text, int64_t min, int64_t *n
     return (number_parse_integer(text, number) && *number >= min) || REJECT(call, "%s", message);
 }
 
+bool args_negatable(struct call *call, struct slice text, int64_t *number) {
+    return args_integer(call, text, INT64_MIN, number) &&
+           (*number != INT64_MIN || REJECT(call, "value is out of range"));
+}
+
+struct slice *args_prepend(struct slice first, const struct slice *rest, unsigned n) {
+    struct slice *words = mem_alloc((1 + (size_t)n) * sizeof *words);
+    words[0] = first;
+    memcpy(words + 1, rest, n * sizeof *words);
+    return words;
+}
+
 bool args_scan_count(struct call *call, struct slice text, int64_t *count) {
     return args_integer(call, text, INT64_MIN, count) && args_require(call, *count >= 1);
 }

@@ -81,6 +81,8 @@ bool args_integer(struct call *call, struct slice text, int64_t min, int64_t *nu
 /* Like args_integer(), with a different error message. */
 bool args_at_least(struct call *call, struct slice text, int64_t min, int64_t *number,
                    const char *message);
+/* Accepts any integer except INT64_MIN. */
+bool args_negatable(struct call *call, struct slice text, int64_t *number);
 /* Parses the COUNT of SCAN and its relatives. */
 bool args_scan_count(struct call *call, struct slice text, int64_t *count);
 
@@ -92,6 +94,15 @@ static inline uint64_t call_seed(const struct call *call) {
 static inline uint64_t call_max_value(const struct call *call) {
     return call->session->host->limits.max_value;
 }
+
+/* Returns the operation of the command's table row, with further flags. */
+static inline struct command call_operation(const struct call *call, unsigned flags) {
+    return (struct command){.kind = call->verb->operation,
+                            .flags = (uint8_t)(call->verb->operation_flags | flags)};
+}
+
+/* Returns an array of `first` and the `n` other words, which the caller frees with mem_free(). */
+struct slice *args_prepend(struct slice first, const struct slice *rest, unsigned n);
 
 /* Converts a client's words to the arguments that the table lists for the operation. `args` and
  * `numbers`, which holds the encoded integers, need one element more than there are words. */

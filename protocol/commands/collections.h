@@ -18,6 +18,9 @@ enum {
     REPLY_WITH_VALUES = 128 /* each member is followed by its value or score */
 };
 
+/* ZADD takes COMMAND_FLAG_NX, _XX, _GT and _LT, and REPLY_CHANGED. */
+enum { ZADD_FLAGS = 31 };
+
 /* Ranges of a sorted set are by rank unless a flag says otherwise. */
 enum { RANGE_BY_SCORE = 1, RANGE_BY_LEX = 2, RANGE_BY = 3, RANGE_REVERSE = 4 };
 
@@ -29,5 +32,7 @@ enum {
     COMBINE_OPERATOR = 3,
     COMBINE_MIN = 4,
     COMBINE_MAX = 8,
-    COMBINE_FLAGS = 15
+    /* The options have a syntax error, which Redis reports only after it has checked the types. */
+    COMBINE_MALFORMED = 16,
+    COMBINE_FLAGS = 31
 };

@@ -18,6 +18,7 @@
 
 #define SUBMITS(kind, flags) .operation = COMMAND_##kind, .operation_flags = (flags)
 #define PARSES(kind, handler) .operation = COMMAND_##kind
+#define PARSES_WITH(kind, flags, handler) SUBMITS(kind, flags)
 #define RUNS(handler) .operation = 0
 #define NEEDS_SUBCOMMAND .operation = 0
 

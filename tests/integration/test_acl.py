@@ -31,14 +31,21 @@ EXAMPLES = {
     "command getkeys": ("GET", "s"),
 }  # fmt: skip
 
+# Commands on collections get a missing key, because `s` is a string.
+COLLECTIONS = (b"list", b"hash", b"set", b"sorted-set")
+COLLECTION_WORDS = WORDS | {
+    "key": "c", "source": "c", "numkeys": "1", "count": "1", "stop": "1", "score": "1", "min": "(0", "max": "(1",
+}  # fmt: skip
+EXAMPLES |= {"linsert": ("c", "AFTER", "x", "y"), "lmove": ("c", "t", "LEFT", "LEFT")}
 
-def example(name, syntax):
+
+def example(name, syntax, words):
     """The command's arguments: the first choice of its syntax, without what is optional."""
     if name in EXAMPLES:
         return EXAMPLES[name]
     while "[" in syntax:
         syntax = re.sub(r"\[[^][]*\]", "", syntax)
-    return tuple(WORDS.get(word, word) for word in syntax.split(" | ")[0].split())
+    return tuple(words.get(word, word) for word in syntax.split(" | ")[0].split())
 
 
 # Commands that may be given and then answer with an error of their own.
@@ -47,6 +54,7 @@ OWN_ERRORS = {
     "cluster drain": "no node", "cluster transfer": "no shard", "config set": "settings cannot be changed", "discard": "without MULTI",
     "exec": "without MULTI", "evalsha": "NOSCRIPT", "evalsha_ro": "NOSCRIPT", "object freq": "LFU", "script kill": "NOTBUSY", "unwatchkeys": "",
     "cluster split": "not a number from", "cluster isolate": "project", "cluster recover": "nothing to recover",
+    "lset": "no such key",
 }  # fmt: skip
 
 
@@ -89,7 +97,7 @@ def registered(client):
             name, about = name.decode().replace("|", " "), dict(zip(fields[::2], fields[1::2]))
             syntax = about[b"syntax"].decode()
             if syntax != "subcommand":
-                known[name] = example(name, syntax)
+                known[name] = example(name, syntax, COLLECTION_WORDS if about[b"group"] in COLLECTIONS else WORDS)
             add(about.get(b"subcommands", []))
 
     add(client.call("COMMAND", "DOCS"))

@@ -1,4 +1,4 @@
-/* The Redis commands for value types that this store does not have. */
+/* The Redis commands for data types and features that this store does not have. */
 #pragma once
 
 #include "base/bytes.h"

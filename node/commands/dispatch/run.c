@@ -11,6 +11,7 @@
 
 #define RUNS(handler) handler
 #define PARSES(kind, handler) handler
+#define PARSES_WITH(kind, flags, handler) handler
 #define SUBMITS(kind, flags) verb_submit
 #define NEEDS_SUBCOMMAND NULL
 

@@ -11,8 +11,6 @@
 #include "base/number.h"
 #include "node/machine/keyspace/keyspace.h"
 
-enum { FLOAT_TEXT_MAX = 5 * 1024 }; /* the largest long double has 4933 integer digits */
-
 /* The next argument is the limit on the value's size. */
 static void store_text(struct operation *op, const struct key *key, const char *text) {
     struct slice value = slice_of(text);
@@ -38,23 +36,6 @@ void apply_increment(struct operation *op) {
     buffer_free(&value);
 }
 
-/* Writes up to 17 decimal places, without trailing zeros or an exponent. */
-static void format_float(long double number, char text[FLOAT_TEXT_MAX]) {
-    int size = snprintf(text, FLOAT_TEXT_MAX, "%.17Lf", number);
-    ASSERT(size > 18 && size < FLOAT_TEXT_MAX);
-    char *end = text + size;
-    while (end[-1] == '0') {
-        end--;
-    }
-    if (end[-1] == '.') {
-        end--;
-    }
-    *end = '\0';
-    if (strcmp(text, "-0") == 0) {
-        memcpy(text, "0", 2);
-    }
-}
-
 void apply_increment_float(struct operation *op) {
     struct buffer value = {0};
     const struct key key = keyspace_get(op, next_arg(op), &value);
@@ -66,8 +47,8 @@ void apply_increment_float(struct operation *op) {
     } else if (!isfinite(old + added)) {
         OP_REFUSE(op, REFUSAL_NOT_FINITE);
     } else {
-        char text[FLOAT_TEXT_MAX];
-        format_float(old + added, text);
+        char text[NUMBER_FLOAT_SIZE];
+        number_format_float(old + added, text);
         op->result->kind = RESULT_BULK;
         buffer_put_text(&op->result->data, text);
         store_text(op, &key, text);

@@ -16,6 +16,7 @@
 
 #define RUNS(handler) false
 #define PARSES(kind, handler) false
+#define PARSES_WITH(kind, flags, handler) false
 #define SUBMITS(kind, flags) true
 #define NEEDS_SUBCOMMAND false
 static const bool submits[] = {
