@@ -3,12 +3,13 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/threshold.h"
+#include "base/varint.h"
 #include "node/lsm/row/digest.h"
 #include "node/lsm/row/key_prefix.h"
 
 enum { HAS_VALUE = 1, IS_IN_BLOB = 2, EXPIRES = 4, TYPE_SHIFT = 3 };
 _Static_assert(ROW_TYPE_MAX == UINT8_MAX >> TYPE_SHIFT, "the type fills the rest of the kind byte");
-enum { HEADER = 6, VARINT_MAX = 10, OFFSET_SIZE = 2 };
+enum { HEADER = 6, OFFSET_SIZE = 2 };
 
 /* ---- places and numbers ---- */
 
@@ -41,14 +42,6 @@ struct row_place place_decode(struct slice bytes) {
 }
 
 /* These functions return the position after the bytes that they wrote. */
-static uint8_t *put_varint(uint8_t *at, uint64_t value) {
-    for (; value >= 128; value >>= 7) {
-        *at++ = (uint8_t)(value | 128);
-    }
-    *at = (uint8_t)value;
-    return at + 1;
-}
-
 static uint8_t *put_u64(uint8_t *at, uint64_t value) {
     bytes_put_u64(at, value);
     return at + sizeof value;
@@ -65,19 +58,6 @@ static size_t varint_size(uint64_t value) {
     return value == 0 ? 1 : (size_t)(70 - __builtin_clzll(value)) / 7;
 }
 
-static inline uint64_t get_varint(struct reader *reader) {
-    uint64_t value = 0;
-    for (size_t i = 0; i < VARINT_MAX && i < reader->rest.size; i++) {
-        value |= (uint64_t)(reader->rest.data[i] & 127) << 7 * i;
-        if (reader->rest.data[i] < 128) {
-            (void)reader_take(reader, i + 1);
-            return value;
-        }
-    }
-    reader->failed = true;
-    return 0;
-}
-
 static uint64_t mix_epoch(uint64_t salt, struct slice key) {
     struct row_place place = place_decode(key);
     return digest_mix(digest_mix(salt + place.project) + place.epoch);
@@ -92,11 +72,11 @@ static uint64_t mix_hash(uint64_t hash, uint64_t mixed_epoch, uint64_t version) 
 
 static uint8_t *put_body(uint8_t *at, const struct packed_row *packed, uint64_t mixed_epoch) {
     const struct row *row = &packed->row;
-    at = put_u64(put_varint(at, row->version), mix_hash(row->hash, mixed_epoch, row->version));
+    at = put_u64(varint_put(at, row->version), mix_hash(row->hash, mixed_epoch, row->version));
     if (row->expires_at_ms != 0) {
         at = put_u64(at, row->expires_at_ms);
     }
-    return row->large != 0 ? put_varint(put_varint(at, row->size), row->large)
+    return row->large != 0 ? varint_put(varint_put(at, row->size), row->large)
                            : put_slice(at, packed->value);
 }
 
@@ -170,7 +150,7 @@ static uint8_t *put_rows(const struct block_writer *block, uint8_t *first, uint8
         size_t rest_at = block->key_at[i] + block->common;
         bytes_put_u16(offsets + (size_t)i * OFFSET_SIZE, (uint16_t)(at - first));
         *at = block->rows.data[block->key_at[i] - 1];
-        at = put_varint(at + 1, block->key_sizes[i] - block->common);
+        at = varint_put(at + 1, block->key_sizes[i] - block->common);
         at = put_slice(at, slice_make(block->rows.data + rest_at, block->ends[i] - rest_at));
     }
     return at;
@@ -181,7 +161,7 @@ void block_finish(struct block_writer *block, uint64_t number, struct buffer *ou
     uint8_t *start = out->data + out->size;
     bytes_put_u16(start + 4, (uint16_t)block->n);
     uint8_t *offsets = put_slice(start + HEADER, slice_make(block->tags, block->n));
-    uint8_t *at = put_varint(offsets + (size_t)block->n * OFFSET_SIZE, block->common);
+    uint8_t *at = varint_put(offsets + (size_t)block->n * OFFSET_SIZE, block->common);
     at = put_slice(at, slice_make(block_first(block).data, block->common));
     size_t size = (size_t)(put_rows(block, at, offsets) - start);
     bytes_put_u32(start, crc32c_salted(block->salt, number, slice_make(start + 4, size - 4)));
@@ -207,7 +187,7 @@ static bool lay_out(struct block *block, uint64_t salt, struct slice bytes) {
     block->salt = salt;
     block->tags = reader_take(&reader, n).data;
     block->offsets = reader_take(&reader, (size_t)n * OFFSET_SIZE).data;
-    block->common = reader_take(&reader, get_varint(&reader));
+    block->common = reader_take(&reader, reader_varint(&reader));
     block->rows = reader.rest;
     block->n = reader.failed || block->tags == NULL || block->offsets == NULL ? 0 : n;
     return block->n > 0;
@@ -240,7 +220,7 @@ static inline struct slice bytes_of_row(const struct block *block, unsigned at) 
 /* Reads a row's kind and key suffix, and leaves the reader at its body. */
 static inline unsigned read_head(struct reader *reader, struct slice *rest) {
     unsigned kind = reader_u8(reader);
-    *rest = reader_take(reader, get_varint(reader));
+    *rest = reader_take(reader, reader_varint(reader));
     return kind;
 }
 
@@ -252,12 +232,12 @@ static inline bool read_body(struct reader *reader, unsigned kind, uint64_t mixe
     }
     row->exists = true;
     row->type = (uint8_t)(kind >> TYPE_SHIFT);
-    row->version = get_varint(reader);
+    row->version = reader_varint(reader);
     row->hash = mix_hash(reader_u64(reader), mixed_epoch, row->version);
     row->expires_at_ms = (kind & EXPIRES) != 0 ? reader_u64(reader) : 0;
     if ((kind & IS_IN_BLOB) != 0) {
-        row->size = get_varint(reader);
-        row->large = get_varint(reader);
+        row->size = reader_varint(reader);
+        row->large = reader_varint(reader);
         return reader_done(reader);
     }
     packed->value = reader->rest;
@@ -288,8 +268,8 @@ unsigned block_find_expiring(const struct block *block, unsigned at, uint64_t ex
         if ((read_head(&reader, &rest) & EXPIRES) == 0) {
             continue;
         }
-        (void)get_varint(&reader); /* the version */
-        (void)reader_u64(&reader); /* the hash */
+        (void)reader_varint(&reader); /* the version */
+        (void)reader_u64(&reader);    /* the hash */
         if (reader_u64(&reader) == expires_at_ms || reader.failed) {
             break;
         }
