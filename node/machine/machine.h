@@ -257,7 +257,7 @@ enum error_code machine_check(struct machine *machine, struct error *error);
 struct machine_disk_usage {
     uint64_t file_bytes; /* total size of all files */
     uint64_t wal_bytes;  /* size of the metadata database's write-ahead log */
-    uint64_t data_bytes; /* size of the keys and values */
+    uint64_t data_bytes; /* size of the keys and values, or of the pages if they are larger */
     bool is_behind;      /* flushes should wait for compactions: see lsm_compaction_is_behind() */
 };
 struct machine_disk_usage machine_disk_usage(const struct machine *machine);

@@ -263,21 +263,26 @@ static void run_pin(struct job *job, struct machine *machine) {
     }
 }
 
-static uint64_t legacy_snapshot_bytes(const struct machine_state *state) {
+/* The quota counts neither the index of a sorted set nor pages that await the purge. Adding the
+ * pages counts other elements twice, so the size of the files caps that addition. */
+static uint64_t legacy_snapshot_bytes(const struct job *job) {
     enum { ROW_BYTES = 40 }; /* file overhead per row */
-    return state->used_bytes + state->keys * ROW_BYTES;
+    const struct machine_state *state = &job->flushed;
+    uint64_t charged = state->used_bytes + state->keys * ROW_BYTES;
+    uint64_t rest = job->room.file_bytes > charged ? job->room.file_bytes - charged : 0;
+    return charged + (state->page_bytes < rest ? state->page_bytes : rest);
 }
 
 /* Returns true if writing only the live rows is much smaller than linking the files. Files contain
  * deleted data until they are compacted, and hard links would keep a full disk from reclaiming
  * it. */
 static bool is_mostly_deleted(const struct job *job) {
-    uint64_t live = legacy_snapshot_bytes(&job->flushed);
+    uint64_t live = legacy_snapshot_bytes(job);
     return job->room.file_bytes > 3 * live + MIB && live <= job->room_bytes;
 }
 
 static enum error_code write_legacy_snapshot(struct job *job, const char *path) {
-    uint64_t wanted = legacy_snapshot_bytes(&job->flushed);
+    uint64_t wanted = legacy_snapshot_bytes(job);
     if (wanted > job->room_bytes) {
         return error_set(
             &job->error, ERROR_NOSPACE,

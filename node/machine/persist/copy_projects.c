@@ -25,13 +25,17 @@ static void merge_state(struct machine *machine, const struct machine_state *oth
     }
 }
 
+/* An expired collection is copied and then purged, which turns its pages into garbage. */
 static enum error_code copy_row(struct machine *machine, struct project *project, struct slice key,
-                                const struct row *row, struct slice value, struct error *error) {
-    enum error_code code = ERROR_NONE;
+                                const struct row *row, struct slice value, bool is_expired,
+                                struct error *error) {
     if (!row_import(&machine->keyspace, project, key, row, value)) {
         return row_collection_is_corrupt(project, error);
     }
-    if (machine_state(machine).has_many_rows) {
+    enum error_code code =
+        is_expired ? row_purge(&machine->keyspace, project, key, row->expires_at_ms, error)
+                   : ERROR_NONE;
+    if (code == ERROR_NONE && machine_state(machine).has_many_rows) {
         code = machine_force_flush(machine, error);
         machine_enforce_memory_limit(machine);
     }
@@ -40,7 +44,9 @@ static enum error_code copy_row(struct machine *machine, struct project *project
 
 static enum error_code copy_rows(struct machine *machine, struct project *project,
                                  struct machine *from, const struct project *original,
-                                 uint64_t *expired_digest, struct error *error) {
+                                 struct error *error) {
+    uint64_t expired_digest = 0;
+    project->epoch = original->epoch;
     struct lsm_iterator *walk = lsm_iterator_begin(
         from->keyspace.lsm, (struct row_place){.project = original->id, .epoch = original->epoch});
     struct buffer value = {0};
@@ -53,18 +59,26 @@ static enum error_code copy_rows(struct machine *machine, struct project *projec
         if (code != ERROR_NONE || !found || row_key.project != original->id) {
             break;
         }
-        if (expiry_has_passed(&from->catalog, row.expires_at_ms)) {
-            *expired_digest += row.hash;
+        /* The expiry of a garbage row only schedules the purge of its pages. */
+        bool is_expired =
+            !original->holds_pages && expiry_has_passed(&from->catalog, row.expires_at_ms);
+        expired_digest += is_expired ? row.hash : 0;
+        if (is_expired && row.type == KEY_STRING) {
             continue;
         }
         value.size = 0;
         code = lsm_iterator_value(walk, &value, error);
-        code = code == ERROR_NONE
-                   ? copy_row(machine, project, row_key.key, &row, buffer_slice(&value), error)
-                   : code;
+        code = code == ERROR_NONE ? copy_row(machine, project, row_key.key, &row,
+                                             buffer_slice(&value), is_expired, error)
+                                  : code;
     }
     buffer_free(&value);
     lsm_iterator_end(walk);
+    if (code == ERROR_NONE && project->digest + expired_digest != original->digest) {
+        return error_set(error, ERROR_CORRUPT,
+                         "%s is corrupt: the rows of project %s do not match its totals",
+                         from->tables.database.path, project_label(project_name(project)).text);
+    }
     return code;
 }
 
@@ -75,20 +89,20 @@ static enum error_code copy_project(struct machine *machine, struct machine *fro
     if (project == NULL) {
         return error_set(error, ERROR_TOOBIG, "a shard holds at most %d projects", LIMIT_PROJECTS);
     }
-    project->epoch = original->epoch;
     for (unsigned i = 0; i < original->n_tokens; i++) {
         if (!expiry_has_passed(&from->catalog, original->tokens[i].expires_at_ms)) {
             token_add(&machine->catalog, project, &original->tokens[i]);
         }
     }
-    uint64_t expired_digest = 0;
-    enum error_code code = copy_rows(machine, project, from, original, &expired_digest, error);
-    if (code == ERROR_NONE && project->digest + expired_digest != original->digest) {
-        return error_set(error, ERROR_CORRUPT,
-                         "%s is corrupt: the rows of project %s do not match its totals",
-                         from->tables.database.path, project_label(name).text);
+    /* The companion comes first, because expired collections add rows to it. */
+    enum error_code code = ERROR_NONE;
+    const struct project *pages = original->pages;
+    if (pages != NULL) {
+        struct project *companion =
+            catalog_add_project(&machine->catalog, project_name(pages), pages->quota);
+        code = copy_rows(machine, companion, from, pages, error);
     }
-    return code;
+    return code == ERROR_NONE ? copy_rows(machine, project, from, original, error) : code;
 }
 
 enum error_code machine_copy_projects(struct machine *machine, struct machine *from, unsigned shard,
@@ -101,7 +115,7 @@ enum error_code machine_copy_projects(struct machine *machine, struct machine *f
         struct slice name = project_name(project);
         unsigned owner =
             project_is_of_credentials(name) ? 0 : slot_shard(project_slot(name), n_shards);
-        if (owner == shard) {
+        if (owner == shard && !project->holds_pages) {
             code = copy_project(machine, from, project, error);
         }
     }

@@ -162,10 +162,11 @@ bool machine_maintain(struct machine *machine) {
 
 struct machine_disk_usage machine_disk_usage(const struct machine *machine) {
     struct lsm_stats stats;
+    const struct machine_state *state = &machine->catalog.state;
     lsm_stats(machine->keyspace.lsm, &stats);
     return (struct machine_disk_usage){
         .file_bytes = stats.file_bytes + database_file_bytes(&machine->tables.database),
         .wal_bytes = machine->is_in_memory ? 0 : tables_wal_bytes(&machine->tables),
-        .data_bytes = machine->catalog.state.used_bytes,
+        .data_bytes = state->used_bytes > state->page_bytes ? state->used_bytes : state->page_bytes,
         .is_behind = !machine->is_in_memory && lsm_compaction_is_behind(machine->keyspace.lsm)};
 }

@@ -5,15 +5,18 @@
 #include "base/mem.h"
 #include "node/lsm/expiry_index.h"
 #include "node/lsm/row/digest.h"
+#include "node/machine/codec/project_name.h"
 #include "node/machine/keyspace/pages.h"
 #include "node/machine/persist/load.h"
 #include "node/machine/persist/once_rows.h"
+#include "node/machine/persist/page_check.h"
 
 /* Sums over the live rows of a project. */
 struct sums {
     uint64_t keys;
     uint64_t used_bytes;
     uint64_t digest;
+    struct page_check pages; /* A companion's check also covers the heads of its database. */
 };
 
 struct recount {
@@ -54,6 +57,38 @@ static enum error_code compare_cached(const struct recount *recount, struct row_
                          row->hash, kept->row.hash);
 }
 
+static struct sums *sums_of(const struct recount *recount, const struct project *project) {
+    return &recount->projects[projects_index_after(&recount->machine->catalog.projects,
+                                                   project->id - 1)];
+}
+
+static enum error_code corrupt_collection(const struct recount *recount,
+                                          const struct project *project, const char *problem,
+                                          struct error *error) {
+    return error_set(error, ERROR_CORRUPT,
+                     "%s is corrupt: project %s, database %u: %s; see docs/corruption.md",
+                     recount->machine->tables.database.path,
+                     project_label(project_name(project)).text, project->database, problem);
+}
+
+/* Sets *size to what the quota counts for the value. Returns false if the row is malformed. */
+static bool count_value(struct recount *recount, const struct project *project, struct slice key,
+                        const struct row *row, struct slice value, uint64_t *size) {
+    *size = value.size;
+    if (row->type == KEY_STRING && !project->holds_pages) {
+        return true;
+    }
+    struct page_check *check =
+        &sums_of(recount, project->pages != NULL ? project->pages : project)->pages;
+    if (project->holds_pages) {
+        return page_check_add_companion_row(check, project, key, row, value);
+    }
+    struct head head;
+    bool is_valid = head_decode(row->type, value, &head);
+    *size = head.size;
+    return is_valid && page_check_add_head(check, project, value);
+}
+
 static enum error_code count_row(struct recount *recount, struct row_place row_key,
                                  const struct row *row, struct slice value, struct error *error) {
     const struct projects *projects = &recount->machine->catalog.projects;
@@ -72,13 +107,13 @@ static enum error_code count_row(struct recount *recount, struct row_place row_k
     if (value.size != row->size) {
         return differs(recount, error, "size of a value", value.size, row->size);
     }
-    struct head head = {.size = value.size};
-    if (row->type != KEY_STRING && !head_decode(row->type, value, &head)) {
-        return row_collection_is_corrupt(project, error);
+    uint64_t size;
+    if (!count_value(recount, project, row_key.key, row, value, &size)) {
+        return corrupt_collection(recount, project, "a row of a collection is malformed", error);
     }
-    struct sums *sums = &recount->projects[projects_index_after(projects, project->id - 1)];
+    struct sums *sums = sums_of(recount, project);
     sums->keys++;
-    sums->used_bytes += row_key.key.size + head.size;
+    sums->used_bytes += row_key.key.size + size;
     sums->digest += hash;
     enum error_code code = compare_cached(recount, row_key, row, error);
     return code == ERROR_NONE ? count_expiry(recount, row, error) : code;
@@ -113,6 +148,10 @@ static enum error_code compare_projects(const struct recount *recount, struct er
     for (size_t i = 0; i < machine->catalog.projects.count; i++) {
         const struct project *project = machine->catalog.projects.by_id[i];
         const struct sums *sums = &recount->projects[i];
+        const char *problem = page_check_problem(&sums->pages);
+        if (problem != NULL) {
+            return corrupt_collection(recount, project, problem, error);
+        }
         if (sums->keys != project->keys) {
             return differs(recount, error, "number of keys of a project", sums->keys,
                            project->keys);

@@ -4,6 +4,7 @@
 #include "node/machine/codec/project_name.h"
 #include "node/machine/persist/flush.h"
 #include "os/files.h"
+#include "tests/unit/node/machine/list_fixture.h"
 #include "tests/unit/node/machine/once_fixture.h"
 
 enum { FOUNDED = 4, PARENT = 3, CHILD = 4, KEYS = 300 };
@@ -102,6 +103,33 @@ static void expect_elsewhere(const struct result *result, uint64_t index) {
     assert_true(result_is_elsewhere(result, &told_child, &told_index));
     assert_int_equal(told_child, CHILD);
     assert_int_equal(told_index, index);
+}
+
+TEST_WITH(databases_pages_and_garbage_follow_their_project, setup_parent, teardown_both) {
+    const struct slice deleted = slice_of("deleted");
+    char database[32];
+    snprintf(database, sizeof database, "%c%c%s", PROJECT_OF_DATABASE, 3, goes);
+    begin();
+    batch_push(&f.batch, goes, "list", 100);
+    batch_push(&f.batch, database, "list", 200);
+    batch_push(&f.batch, database, "deleted", 100);
+    batch_delete(&f.batch, database, &deleted, 1);
+    fixture_apply(&f);
+    uint64_t page_bytes = machine_state(f.machine).page_bytes;
+    split();
+    assert_int_equal(machine_state(f.machine).page_bytes, 0);
+    assert_int_equal(machine_state(child.machine).page_bytes, page_bytes);
+    assert_int_equal(fixture_number(&child, COMMAND_LLEN, 0, database, "list"), 200);
+    fixture_recount(&f);
+    fixture_recount(&child);
+
+    f.batch.size = child.batch.size = 0;
+    assert_int_equal(machine_plan_purge(f.machine, now_ms + 1, true, &f.batch, NULL), ERROR_NONE);
+    assert_int_equal(f.batch.size, 0);
+    assert_int_equal(machine_plan_purge(child.machine, now_ms + 1, true, &child.batch, NULL),
+                     ERROR_NONE);
+    fixture_apply(&child);
+    assert_true(machine_state(child.machine).page_bytes < page_bytes);
 }
 
 TEST_WITH(each_has_its_own_and_refuses_the_rest, setup_parent, teardown_both) {
