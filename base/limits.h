@@ -74,6 +74,14 @@ enum {
 #define LIMIT_SCAN_KEYS 10000
 #define LIMIT_SCAN_BYTES (1 * MIB)
 
+/* Streams. Replicas must agree on these limits, so a change needs a feature level. A batch is what
+ * XREAD, XREADGROUP or XAUTOCLAIM returns at a time. A full one and one more entry fit in a reply.
+ */
+#define LIMIT_STREAM_NAME 1024 /* of a group or a consumer */
+#define LIMIT_STREAM_ENTRY (30 * MIB)
+#define LIMIT_STREAM_BATCH 100000
+#define LIMIT_STREAM_BATCH_BYTES (16 * MIB)
+
 /* Per-shard limits on idempotency sessions; see docs/guarantees.md. The size of a stored result
  * includes its overhead. Limits are checked before each write, so one result can exceed them. */
 #define LIMIT_ONCE_SESSIONS 65536         /* divided among projects; see base/fair_share.h */

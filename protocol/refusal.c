@@ -14,15 +14,23 @@ enum error_code refusal_code(int64_t id) {
     return id > 0 && id < N_REFUSALS ? refusals[id].code : ERROR_NONE;
 }
 
+static struct slice part_of_name(const struct refusal *refusal, bool is_first) {
+    struct reader reader = reader_make(refusal->name);
+    struct slice first = reader_take(&reader, refusal->numbers[0]);
+    return is_first ? first : reader.rest;
+}
+
 static void expand(struct buffer *out, const char *format, const struct refusal *refusal) {
     if (refusal->part != 0) {
         buffer_printf(out, "part %u: ", refusal->part);
     }
     for (; *format != '\0'; format++) {
-        if (*format != '$') {
+        if (*format != '$' || *++format == '$') {
             buffer_put_u8(out, (uint8_t)*format);
-        } else if (*++format == 's') {
+        } else if (*format == 's') {
             buffer_append_slice(out, refusal->name);
+        } else if (*format == 'a' || *format == 'b') {
+            buffer_append_slice(out, part_of_name(refusal, *format == 'a'));
         } else {
             buffer_put_decimal(out, refusal->numbers[*format == '2']);
         }

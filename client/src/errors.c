@@ -29,6 +29,8 @@ static const struct prefix_class prefixes[] = {
     {"TOOBIG", {IKV_ERR_TOO_BIG, ERROR_FINAL, false}},
     {"NOSPACE", {IKV_ERR_NO_SPACE, ERROR_FINAL, false}},
     {"ERR", {IKV_ERR_REFUSED, ERROR_FINAL, true}},
+    {"NOGROUP", {IKV_ERR_REFUSED, ERROR_FINAL, true}},
+    {"BUSYGROUP", {IKV_ERR_REFUSED, ERROR_FINAL, true}},
     {"WRONGTYPE", {IKV_ERR_REFUSED, ERROR_FINAL, true}},
 };
 

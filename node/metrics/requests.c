@@ -33,6 +33,8 @@ static const char *const result_names[] = {
     "NOPROTO",
     "BADTOKEN",
     "WRONGTYPE",
+    "NOGROUP",
+    "BUSYGROUP",
 };
 
 enum { RESULT_NAMES = sizeof result_names / sizeof result_names[0] };

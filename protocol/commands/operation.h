@@ -3,6 +3,7 @@
 
 #include "protocol/commands/bits.h"
 #include "protocol/commands/collections.h"
+#include "protocol/commands/stream.h"
 
 enum command_kind {
 #define WRITE(name, number, ...) COMMAND_##name = (number),

@@ -30,6 +30,15 @@ EXAMPLES = {
     "bitfield": ("s", "SET", "u8", "0", "1"), "bitop": ("NOT", "t", "s"),
     "command getkeys": ("GET", "s"),
 }  # fmt: skip
+# `x` is a stream with the group `g`.
+EXAMPLES.update({name: tuple(words.split()) for name, words in {
+    "xack": "x g 1", "xadd": "x * a 1", "xautoclaim": "x g c 0 0", "xclaim": "x g c 0 1", "xdel": "x 1",
+    "xgroup create": "x h 0", "xgroup createconsumer": "x g c", "xgroup delconsumer": "x g c",
+    "xgroup destroy": "x g", "xgroup setid": "x g 0", "xinfo consumers": "x g", "xinfo groups": "x",
+    "xinfo stream": "x", "xlen": "x", "xpending": "x g", "xrange": "x - +", "xread": "STREAMS x 0",
+    "xreadgroup": "GROUP g c STREAMS x >", "xrestore": "x 4 entry 1 a 1", "xrevrange": "x + -",
+    "xsetid": "x 1", "xtrim": "x MAXLEN 0",
+}.items()})  # fmt: skip
 
 # Commands on collections get a missing key, because `s` is a string.
 COLLECTIONS = (b"list", b"hash", b"set", b"sorted-set")
@@ -135,10 +144,12 @@ class AclTest(ClusterTest):
             client.call("PROJECT", "USE", PROJECT)
         return client
 
-    def prepare(self, role, number):
+    def prepare(self, role, number, has_stream=False):
         """The keys that the examples need, and a project to spare."""
         helper = self.anybody if role == "open" else self.admin
         helper.pipeline([("PROJECT", "CREATE", "spare"), ("FLUSHDB",), ("SET", "s", "5")])
+        if has_stream:
+            helper.call("XGROUP", "CREATE", "x", "g", "0", "MKSTREAM")
         self.words = {"@user": self.users[role][0], "@secret": self.users[role][1], "@new": f"new-{role}-{number}"}
 
     def outcome(self, role, name, example):
@@ -165,7 +176,7 @@ class AclTest(ClusterTest):
         different = []
         for role in ROLES + RESTRICTED:
             for number, name in enumerate(sorted(matrix)):
-                self.prepare(role, number)
+                self.prepare(role, number, has_stream=name.startswith("x"))
                 found = self.outcome(role, name, known[name])
                 if found != matrix[name][role]:
                     different.append(f"{name} as {role}: {found}, documented is {matrix[name][role]}")
