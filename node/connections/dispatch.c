@@ -1,8 +1,8 @@
 #include "node/connections/dispatch.h"
 
 #include "base/assert.h"
-#include "node/commands/admin/config.h"
 #include "node/commands/dispatch/run.h"
+#include "node/connections/level_wait.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
@@ -165,7 +165,7 @@ static bool session_may_dispatch(const struct session *session) {
         session->unsent + session->queued >= limits->max_output) {
         return false;
     }
-    if (session->op_bytes >= SESSION_OP_BYTES) {
+    if (session->op_bytes >= SESSION_OP_BYTES || level_wait_is_needed(session)) {
         return false;
     }
     if (!keeps_script_order(session, flags)) {
@@ -178,7 +178,7 @@ static bool session_may_dispatch(const struct session *session) {
         return false;
     }
     if ((flags & VERB_READONLY) == 0) {
-        return (flags & VERB_WRITE) != 0 || !config_command_must_wait(session);
+        return true;
     }
     /* The index that the read has to see is known when the writes before it are done. */
     bool sees_writes = session->consistency != READ_SESSION || session->writes == 0;

@@ -2,7 +2,7 @@
 #include <inttypes.h>
 
 #include "node/cluster/relay/census.h"
-#include "node/commands/admin/config.h"
+#include "node/connections/level_wait.h"
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/auth/keyring.h"
@@ -87,7 +87,7 @@ static void run_period(struct server *server, uint64_t now_ms) {
     disk_update_reserve(server->disk);
     subscriptions_tick(&server->sessions, now_ms);
     if (!server->has_config_level) {
-        server->has_config_level = config_command_wake_all(&server->sessions);
+        server->has_config_level = level_wait_wake_all(&server->sessions);
     }
     if (!server->local.is_started) {
         join_retry(server->join); /* a write may have failed the last time */

@@ -1,6 +1,5 @@
 /* CONFIG: settings under their Redis names. notify-keyspace-events belongs to the project. The
  * others are fixed or come from the configuration file. */
-#include "node/commands/admin/config.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -19,8 +18,6 @@
 #define EVENTS "notify-keyspace-events"
 #define HTTP_URL "http-url"
 #define SLOWER_THAN "slowlog-log-slower-than"
-
-enum { LEVEL_WAIT_US = 5000000 };
 
 static const struct {
     const char *name;
@@ -112,30 +109,6 @@ static unsigned settings_matching(struct slice pattern) {
         found |= (unsigned)glob_match(pattern, slice_of(settings[i].name), true) << i;
     }
     return found;
-}
-
-static bool pending_needs_level(const struct session *session) {
-    const struct verb *verb = session->pending_leaf;
-    return session->has_pending && verb != NULL && session->access.role != ROLE_NONE &&
-           (verb->operation == COMMAND_SET_NOTIFICATIONS ||
-            verb->operation == COMMAND_NOTIFICATIONS) &&
-           session->pending.argc > 2 && slice_equal_nocase(session->pending.argv[2], EVENTS);
-}
-
-bool config_command_must_wait(const struct session *session) {
-    struct error error;
-    return pending_needs_level(session) && check_level(session->host, &error) == ERROR_NOLEADER &&
-           session_host_now_us(session->host) < session->pending_us + LEVEL_WAIT_US;
-}
-
-bool config_command_wake_all(struct session_host *host) {
-    struct error error;
-    LIST_EACH(struct session, session, &host->sessions, link) {
-        if (pending_needs_level(session)) {
-            session_notify(session);
-        }
-    }
-    return check_level(host, &error) == ERROR_NONE;
 }
 
 static void write_settings(const struct session *session, unsigned wanted, unsigned flags,

@@ -47,6 +47,17 @@ static bool may_leave_database(struct call *call) {
            REJECT(call, "a script cannot use another database");
 }
 
+/* Some clients ignore an error from SELECT, and would go on to use the wrong database. If the error
+ * is temporary, closing the connection makes them try again. */
+static bool check_select_level(struct call *call) {
+    bool has_level;
+    if (!check_level_5(call, &has_level)) {
+        call->session->closing = true;
+        return false;
+    }
+    return has_level || call_check_level(call, MACHINE_LEVEL_5);
+}
+
 void verb_select(struct call *call) {
     int64_t database;
     if (!parse_database(call, call->argv[1], &database)) {
@@ -54,7 +65,7 @@ void verb_select(struct call *call) {
     }
     if (database == call->session->access.database) {
         call_ok(call);
-    } else if (!may_leave_database(call) || !call_check_level(call, MACHINE_LEVEL_5)) {
+    } else if (!may_leave_database(call) || !check_select_level(call)) {
         return;
     } else if (call->queueing != NULL) {
         /* EXEC must fail, or the following commands would change the wrong database. */
