@@ -4,9 +4,7 @@
 
 const { errorOf } = require('./errors.js');
 const rich = require('./rich.js');
-
-// Captured before tests can install fake timers.
-const now = performance.now.bind(performance);
+const { now } = require('./runtime.js');
 
 /**
  * @param {string[][]} parts the words of each part of ATOMIC

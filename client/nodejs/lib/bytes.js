@@ -1,8 +1,10 @@
 // Operations on bytes for every runtime. Where Buffer exists, results are Buffers and its faster code is used.
 'use strict';
 
+const bare = require('./bare-codecs.js');
+
 const Native = /** @type {BufferConstructor | undefined} */ (globalThis.Buffer);
-const ARGUMENTS_MAX = 8192; // of one call of String.fromCharCode
+const hasTextCodecs = typeof TextEncoder === 'function' && typeof TextDecoder === 'function';
 
 /**
  * Shares the memory of `bytes`.
@@ -15,10 +17,18 @@ const view = (bytes) => Native?.from(bytes.buffer, bytes.byteOffset, bytes.lengt
 const copy = (bytes) => Native?.from(bytes) ?? new Uint8Array(bytes);
 
 /** @type {(text: string) => Uint8Array} */
-const fromText = (text) => Native?.from(text) ?? new TextEncoder().encode(text);
+const fromText = (text) => Native?.from(text) ?? (hasTextCodecs ? new TextEncoder().encode(text) : bare.encodeUtf8(text));
+
+/** @type {(text: string) => number} */
+const byteLength = (text) => Native?.byteLength(text) ?? bare.utf8Length(text);
 
 /** @type {(bytes: Uint8Array) => string} */
-const toText = (bytes) => (Native ? view(bytes).toString() : new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes));
+function toText(bytes) {
+  if (Native) {
+    return view(bytes).toString();
+  }
+  return hasTextCodecs ? new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes) : bare.decodeUtf8(bytes);
+}
 
 /** @type {(value: unknown) => boolean} */
 const isBuffer = (value) => Native?.isBuffer(value) ?? false;
@@ -38,16 +48,7 @@ function concat(parts) {
 }
 
 /** @param {Uint8Array} bytes */
-function toBase64(bytes) {
-  if (Native) {
-    return /** @type {Buffer} */ (view(bytes)).toString('base64');
-  }
-  let binary = '';
-  for (let at = 0; at < bytes.length; at += ARGUMENTS_MAX) {
-    binary += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + ARGUMENTS_MAX));
-  }
-  return btoa(binary);
-}
+const toBase64 = (bytes) => (Native ? /** @type {Buffer} */ (view(bytes)).toString('base64') : bare.encodeBase64(bytes));
 
 /** @param {Uint8Array} bytes */
 const toBase64Url = (bytes) => toBase64(bytes).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
@@ -56,12 +57,6 @@ const toBase64Url = (bytes) => toBase64(bytes).replaceAll('+', '-').replaceAll('
  * @param {string} text in the standard or the URL-safe alphabet
  * @returns {Uint8Array}
  */
-function fromBase64(text) {
-  if (Native) {
-    return Native.from(text, 'base64');
-  }
-  const binary = atob(text.replaceAll('-', '+').replaceAll('_', '/'));
-  return new Uint8Array(binary.length).map((_, i) => binary.charCodeAt(i));
-}
+const fromBase64 = (text) => Native?.from(text, 'base64') ?? bare.decodeBase64(text);
 
-module.exports = { concat, copy, equal, fromBase64, fromText, isBuffer, toBase64, toBase64Url, toText };
+module.exports = { byteLength, concat, copy, equal, fromBase64, fromText, isBuffer, toBase64, toBase64Url, toText };

@@ -2,6 +2,7 @@
 // docs/sandboxes.md specifies the format.
 'use strict';
 
+const { byteLength } = require('./bytes.js');
 const { KvError } = require('./errors.js');
 
 const VERSION = 1;
@@ -102,7 +103,7 @@ function overPort(port, { maxBytes, accepts, onMessage, onEnd }) {
     if (typeof text !== 'string' || !accepts(text, session)) {
       return;
     }
-    if (Buffer.byteLength(text) > maxBytes) {
+    if (byteLength(text) > maxBytes) {
       onEnd(tooLong(maxBytes));
     } else {
       onMessage(text, session);

@@ -13,12 +13,9 @@ const { Sessions } = require('./fetch-sessions.js');
 const { ChangeStream } = require('./fetch-watch.js');
 const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
 const { toResult } = require('./resp.js');
+const { clearTimeout, now, setTimeout } = require('./runtime.js');
 const trace = require('./trace.js');
 const { WatchGate } = require('./watch-gate.js');
-
-// Captured before tests can install fake timers.
-const now = performance.now.bind(performance);
-const { clearTimeout, setTimeout } = globalThis;
 
 /** @typedef {{ pipeline: Pipeline, firstUse?: import('./first-use.js').FirstUse }} Project */
 

@@ -5,13 +5,11 @@
 const { concat, toText } = require('./bytes.js');
 const { Failure } = require('./fetch-failure.js');
 const { StoreEvent } = require('./protocol.js');
+const { clearTimeout, setTimeout } = require('./runtime.js');
 
 const ERROR_BYTES_MAX = 64 * 1024;
 const BACKOFF_FIRST_MS = 10;
 const BACKOFF_MAX_MS = 500;
-
-// Captured before tests can install fake timers.
-const { clearTimeout, setTimeout } = globalThis;
 
 const REQUEST_PREFIX = Math.random().toString(36).slice(2);
 let requestCount = 0;

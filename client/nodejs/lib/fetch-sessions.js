@@ -8,14 +8,12 @@ const { fromText } = require('./bytes.js');
 const { KvError } = require('./errors.js');
 const { Call } = require('./fetch-call.js');
 const { toResult } = require('./resp.js');
+const { now } = require('./runtime.js');
 
 const TTL_MIN_MS = 20000;
 const TTL_MAX_MS = 600000;
 const WINDOW = 60000; // of sequence numbers; the server's is 65,536
 const CLOSE_MS = 250;
-
-// Captured before tests can install fake timers.
-const now = performance.now.bind(performance);
 
 /** @typedef {import('./fetch-pipeline.js').Pipeline} Pipeline */
 

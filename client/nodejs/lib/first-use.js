@@ -6,14 +6,11 @@
 
 const { KvError } = require('./errors.js');
 const { Op } = require('./protocol.js');
+const { clearTimeout, now, setTimeout } = require('./runtime.js');
 
 /** @type {Set<number>} */
 const READS = new Set([Op.GET, Op.GET_BYTES, Op.GET_MANY, Op.GET_VERSION, Op.HAS, Op.TTL, Op.LIST, Op.USAGE]);
 const REPLICA_PAUSE_MS = 50;
-
-// Captured before tests can install fake timers.
-const now = performance.now.bind(performance);
-const { clearTimeout, setTimeout } = globalThis;
 
 const timedOut = () => new KvError('TIMEOUT', 'timed out waiting for the project to be created (create: true); try again', true);
 

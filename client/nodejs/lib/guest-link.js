@@ -1,23 +1,23 @@
 // The transport of a guest's kv: it sends requests to the host as commands. Calls beyond the host's limits wait here.
 'use strict';
 
+const bareTimers = require('./bare-timers.js');
+const { byteLength } = require('./bytes.js');
 const { closed, NO_GUEST, openChannel, peekType, tooLong, VERSION } = require('./channel.js');
 const { CommandLink } = require('./command-link.js');
 const { errorOf, KvError } = require('./errors.js');
 const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
+const { clearTimeout, hasTimers, now, seedIds, setTimeout } = require('./runtime.js');
 const { fromWire, toWire } = require('./wire.js');
 
 const LINEARIZABLE = 1; // the project number of the kv that reads at the leader
 const QUEUED_MAX = 100000;
 const QUEUED_BYTES_MAX = 256 * 1024 * 1024;
+const TIMER_MAX_MS = 86400000;
 const ENVELOPE_BYTES = 64; // for the ID and the timeout
 const GRACE_MS = 5000; // the host reports timeouts itself, so the guest gives up only on a host that stays silent
 const READS = new Set(/** @type {number[]} */ ([Op.GET, Op.GET_BYTES, Op.GET_MANY, Op.GET_VERSION, Op.HAS, Op.LIST, Op.TTL, Op.USAGE]));
 const EVENT_TYPES = new Map(Object.entries(EventType).map(([name, number]) => [name.toLowerCase(), number]));
-
-// Captured before tests can install fake timers.
-const now = performance.now.bind(performance);
-const { clearTimeout, setTimeout } = globalThis;
 
 let sessionCount = 0;
 
@@ -54,6 +54,7 @@ class GuestLink extends CommandLink {
   /** @type {{ resolve: (welcome: any) => void, reject: (error: KvError) => void } | undefined} */
   #greeting;
   #isHostListening = false;
+  #stopTicks = () => {};
   closed = false;
   timeout = 0;
   /** @type {Map<number, { told: (type: number, event: unknown[]) => void }>} */
@@ -110,6 +111,21 @@ class GuestLink extends CommandLink {
     this.#sent.forEach((call, id) => this.#remove(id)?.reject(unanswered(call, reason)));
     this.watches.forEach((_, id) => this.#endWatch(id, reason));
     this.#locks.forEach((onLost) => onLost());
+    this.#stopTicks();
+  }
+
+  /** @param {Record<string, any>} message */
+  #welcome(message) {
+    this.#isHostListening = true;
+    this.#limits = message.limits;
+    this.timeout = message.timeout;
+    seedIds(message.seed ?? '');
+    if (!hasTimers && message.seed === undefined) {
+      this.close(new KvError('UNSUPPORTED', 'this sandbox has no timers, and its host cannot provide them; upgrade invoke-kv in the host'));
+    } else if (!hasTimers) {
+      this.#stopTicks = bareTimers.addHost((delay) => this.#post({ type: 'timer', delay: Math.min(delay, TIMER_MAX_MS) }));
+    }
+    this.#greeting?.resolve(message);
   }
 
   /** @param {object} message */
@@ -125,10 +141,9 @@ class GuestLink extends CommandLink {
       const message = JSON.parse(text);
       const { type, id } = message;
       if (type === 'welcome') {
-        this.#isHostListening = true;
-        this.#limits = message.limits;
-        this.timeout = message.timeout;
-        this.#greeting?.resolve(message);
+        this.#welcome(message);
+      } else if (type === 'tick') {
+        bareTimers.tick();
       } else if (type === 'result') {
         this.#remove(id)?.resolve(message.value);
       } else if (type === 'error') {
@@ -200,7 +215,7 @@ class GuestLink extends CommandLink {
   #call(id, request, timeout, isRead) {
     return new Promise((resolve, reject) => {
       const text = JSON.stringify(request);
-      const bytes = Buffer.byteLength(text) + ENVELOPE_BYTES;
+      const bytes = byteLength(text) + ENVELOPE_BYTES;
       if (this.closed) {
         throw closed();
       }
@@ -285,7 +300,7 @@ class GuestLink extends CommandLink {
    */
   openWatch(_project, prefix, from, barrier) {
     const message = { type: 'watch', id: ++this.#lastId, prefix, from, barrier };
-    if (Buffer.byteLength(prefix) > WATCH_PREFIX_MAX || Buffer.byteLength(JSON.stringify(message)) > this.#limits.maxMessageBytes) {
+    if (byteLength(prefix) > WATCH_PREFIX_MAX || byteLength(JSON.stringify(message)) > this.#limits.maxMessageBytes) {
       throw errorOf(1);
     }
     if (this.watches.size >= this.#limits.maxWatches) {

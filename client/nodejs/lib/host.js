@@ -8,6 +8,7 @@ const { parseCommand, parseMessage, parseTransaction } = require('./host-input.j
 const { ForwardedWatch } = require('./host-watch.js');
 const { Kv } = require('./kv.js');
 const { refuseUnknown } = require('./options.js');
+const { clearTimeout, setTimeout, uniqueId } = require('./runtime.js');
 const { toWire } = require('./wire.js');
 
 const DEFAULT_LIMITS = { maxMessageBytes: 32 * 1024 * 1024, maxCalls: 32, maxWatches: 32, maxLocks: 256 };
@@ -46,6 +47,8 @@ class Session {
   /** @type {Map<number, { key: string, value: string }>} */
   #locks = new Map();
   #unsent = 0;
+  /** @type {NodeJS.Timeout | undefined} */
+  #timer;
   /** @type {(reason: KvError) => void} */
   #resolveClosed = () => {};
 
@@ -83,6 +86,7 @@ class Session {
       return;
     }
     this.#isClosed = true;
+    clearTimeout(this.#timer);
     // On a reusable channel, an answer to the guest's bye would reach the next guest.
     if (!hasGuestLeft || !this.#channel.isReusable) {
       this.#channel.send(bye(reason));
@@ -128,6 +132,9 @@ class Session {
         void this.#end(closed(), true);
       } else if (!this.#isGreeted || session !== this.#channel.session) {
         this.#greet(message, session);
+      } else if (type === 'timer') {
+        clearTimeout(this.#timer);
+        this.#timer = setTimeout(() => this.#send('{"type":"tick"}'), check.timeout(message.delay));
       } else if (type === 'ack') {
         this.#watches.get(id)?.flush();
       } else if (type === 'cancel') {
@@ -163,7 +170,7 @@ class Session {
     }
     this.#isGreeted = true;
     const { name, timeout, values } = this.#project;
-    this.#send(JSON.stringify({ type: 'welcome', project: name, timeout, values, limits: this.#limits }));
+    this.#send(JSON.stringify({ type: 'welcome', project: name, timeout, values, limits: this.#limits, seed: uniqueId() }));
   }
 
   /**

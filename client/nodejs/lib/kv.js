@@ -13,6 +13,7 @@ const { CALL, optionsBehindKey, optionsOf, SET, WRITE } = require('./options.js'
 const { Ordered } = require('./ordered.js');
 const { Op, SetFlag } = require('./protocol.js');
 const rich = require('./rich.js');
+const { now } = require('./runtime.js');
 const { getStream, setStream } = require('./streams.js');
 const { commonPrefix, EntryWatch, ValuedWatch } = require('./watch-values.js');
 const { Watch } = require('./watch.js');
@@ -23,9 +24,6 @@ const RANGE = ['start', 'end', 'reverse'];
 const LIST = [...CALL, 'cursor', 'limit', 'values', ...RANGE];
 const WATCH = ['from', 'signal', 'values'];
 const WATCH_KEYS = ['signal'];
-
-// Taken before tests can put fakes in their places.
-const now = performance.now.bind(performance);
 
 // --- answers as results ------------------------------------------------------------------------
 

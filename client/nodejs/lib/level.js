@@ -3,13 +3,10 @@
 'use strict';
 
 const { KvError } = require('./errors.js');
+const { now, setTimeout } = require('./runtime.js');
 
 const WAIT_MS = 5000;
 const PAUSE_MS = 50;
-
-// As they were before tests put others in their places.
-const now = performance.now.bind(performance);
-const { setTimeout } = globalThis;
 
 /** @type {WeakMap<object, number>} since when the cluster behind a connection has refused them */
 const refusedSince = new WeakMap();

@@ -9,6 +9,7 @@ const { fromText } = require('./bytes.js');
 const { digest } = require('./digest.js');
 const { KvError } = require('./errors.js');
 const { INTERNAL_PREFIX } = require('./internal-keys.js');
+const { clearTimeout, now, setTimeout, uniqueId } = require('./runtime.js');
 
 const TICKET_TTL_MS = 3000; // a dead waiter delays the others this long, which is less than the default wait
 const REFRESH_MS = 1000;
@@ -16,10 +17,6 @@ const POLL_MS = 100; // used while no watch reports releases
 const WATCHES_MAX = 16; // per kv, because each watch takes a connection
 const NAME_MAX = 200; // longer lock names are hashed
 const DIGITS = 16;
-
-// Captured before tests can install fake timers.
-const now = performance.now.bind(performance);
-const { clearTimeout, setTimeout } = globalThis;
 
 /** @typedef {import('./index.js').Watch} Watch */
 
@@ -40,7 +37,7 @@ class LockQueues {
   #queues = new Map();
   #watches = 0;
   #joined = 0;
-  id = crypto.randomUUID();
+  id = uniqueId();
 
   /** @param {Link} link */
   constructor(link) {

@@ -5,14 +5,11 @@ const { abortable, onAbort } = require('./abort.js');
 const check = require('./check.js');
 const { KvError } = require('./errors.js');
 const { optionsOf } = require('./options.js');
+const { AbortController, clearTimeout, now, setTimeout, uniqueId } = require('./runtime.js');
 
 const TTL = 30000;
 const TTL_MIN = 100;
 const DAY = 86400000; // no request waits longer, and timers not much
-
-// As they were before tests put others in their places.
-const now = performance.now.bind(performance);
-const { clearTimeout, setTimeout } = globalThis;
 
 /** @typedef {import('./index.js').Kv} Kv */
 /** @typedef {import('./lock-queue.js').LockQueues} LockQueues */
@@ -228,7 +225,7 @@ async function takeLock({ kv, queues, track }, name, options, patience) {
   check.signal(signal);
   const stop = new AbortController();
   const forgetSignal = signal && onAbort(signal, () => stop.abort(signal.reason));
-  const lock = new Lock(kv, name, JSON.stringify(crypto.randomUUID()), ttlMs);
+  const lock = new Lock(kv, name, JSON.stringify(uniqueId()), ttlMs);
   const waiter = queues.join(name);
   const take = (limits = {}) => !stop.signal.aborted && lock.take(track, limits, waiter.ticket);
   const takeIfFree = async () => !(await kv.has(name)) && (await waiter.isNext()) && take();

@@ -5,13 +5,10 @@ const check = require('./check.js');
 const { KvError } = require('./errors.js');
 const { toUsage } = require('./kv.js');
 const { CALL, optionsOf } = require('./options.js');
+const { now, setTimeout } = require('./runtime.js');
 
 const PAGE = 1000;
 const RETRY_PAUSE_MS = 50;
-
-// Captured before tests can install fake timers.
-const now = performance.now.bind(performance);
-const { setTimeout } = globalThis;
 
 /** @typedef {import('./index.js').CallOptions} CallOptions */
 

@@ -11,14 +11,13 @@ const { digest } = require('./digest.js');
 const { KvError } = require('./errors.js');
 const { INTERNAL_PREFIX } = require('./internal-keys.js');
 const { KEY_MAX } = require('./protocol.js');
+const { clearTimeout, pullStream, setTimeout, uniqueId } = require('./runtime.js');
 
 const READ = 1024 * 1024; // bytes of a piece
 const WRITTEN = 4 * READ; // the server writes all that is there anew for each
 const UNFINISHED_MS = '600000'; // that a source may take for a piece
 const VERIFICATIONS_MAX = 3; // version changes after which a download reads the value in one request
 const CLEANUP_MS = 1000; // how long an aborted upload waits for the removal of its temporary key
-
-const { clearTimeout, setTimeout } = globalThis; // captured before tests can install fake timers
 
 /**
  * What streams need of a kv. Strings in answers are bytes.
@@ -146,7 +145,7 @@ async function getStream(link, key, signal) {
   }
   let forgetSignal = () => {};
   // Without a queue in the stream, no buffered piece can be delivered after an abort.
-  return new ReadableStream({
+  return pullStream({
     start(controller) {
       forgetSignal = signal ? onAbort(signal, () => controller.error(signal.reason)) : forgetSignal;
     },
@@ -170,7 +169,7 @@ async function getStream(link, key, signal) {
       }
     },
     cancel: () => forgetSignal(),
-  }, { highWaterMark: 0 });
+  });
 }
 
 // --- writing -----------------------------------------------------------------------------------------------------
@@ -206,7 +205,7 @@ async function* piecesOf(source, signal) {
  * No shorter than the key, so that the quota has room for the new name where it had it for this one.
  * @param {string} key
  */
-const unfinishedKey = (key) => fromText(`${INTERNAL_PREFIX}${crypto.randomUUID()}:${key}`).subarray(0, KEY_MAX);
+const unfinishedKey = (key) => fromText(`${INTERNAL_PREFIX}${uniqueId()}:${key}`).subarray(0, KEY_MAX);
 
 /** @param {string} key */
 const gone = (key) =>

@@ -4,14 +4,14 @@
 
 const { toText } = require('./bytes.js');
 const { Op } = require('./protocol.js');
+const { now } = require('./runtime.js');
 
 const NAME = 'invoke-kv';
 const KEY_SHOWN = 100; // characters of a long key
 const PORT = 7101;
 const HTTP_PORTS = new Map([['http:', 80], ['https:', 443]]);
 
-// As they were when this file was loaded: tests put others in their places.
-const now = performance.now.bind(performance);
+// Captured before tests can install fake timers.
 const { Date: RealDate } = globalThis;
 
 // Where copies of @opentelemetry/api of the same major version find each other, and what it registers.

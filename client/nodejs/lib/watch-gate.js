@@ -5,9 +5,7 @@
 // are waiting, the requests are sent and the watch reports a gap.
 'use strict';
 
-// Captured before tests can install fake timers.
-const now = performance.now.bind(performance);
-const { clearTimeout, setTimeout } = globalThis;
+const { clearTimeout, now, setTimeout } = require('./runtime.js');
 
 /** @typedef {{ project: string, order: number, send: () => void }} Delayed */
 

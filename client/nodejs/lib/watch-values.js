@@ -4,6 +4,7 @@
 const { abortable } = require('./abort.js');
 const check = require('./check.js');
 const { KvError } = require('./errors.js');
+const { setTimeout } = require('./runtime.js');
 
 const AHEAD = 64; // events whose values are on their way
 const KEYS_MAX = 1000;
@@ -11,8 +12,6 @@ const PREFIX_MAX = 100; // characters: what is common to keys bounds what is tol
 const PAUSE_MS = 100; // before a value is asked for again
 const MISSING = /** @type {const} */ ({ value: null, version: 0 });
 const GONE = new Set(['del', 'expired', 'clear']);
-
-const { setTimeout } = globalThis; // as it was before tests put another one in its place
 
 /** @typedef {{ value: any, version: number }} Versioned */
 /** @typedef {{ getVersioned: (key: string) => Promise<Versioned | null> }} Reader reads at the shard's leader */
