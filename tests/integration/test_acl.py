@@ -41,11 +41,12 @@ EXAMPLES.update({name: tuple(words.split()) for name, words in {
 }.items()})  # fmt: skip
 
 # Commands on collections get a missing key, because `s` is a string.
-COLLECTIONS = (b"list", b"hash", b"set", b"sorted-set")
+COLLECTIONS = (b"list", b"hash", b"set", b"sorted-set", b"queue")
 COLLECTION_WORDS = WORDS | {
     "key": "c", "source": "c", "numkeys": "1", "count": "1", "stop": "1", "score": "1", "min": "(0", "max": "(1",
 }  # fmt: skip
 EXAMPLES |= {"linsert": ("c", "AFTER", "x", "y"), "lmove": ("c", "t", "LEFT", "LEFT")}
+EXAMPLES |= {"bqtake": ("c", "1"), "qextend": ("c", "a", "1", "100"), "qrestore": tuple("c a x due 0 0 1 0 0 e".split())}
 
 
 def example(name, syntax, words):

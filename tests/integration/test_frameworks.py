@@ -1,5 +1,6 @@
 """invoke-kv/fetch in production builds of Next.js, which caches fetch(), and in the runtime of
-Cloudflare Workers, which restricts its options. Only the soak installs these large packages."""
+Cloudflare Workers, which restricts its options, and the guest in isolated-vm. Only the soak
+installs these large packages."""
 
 import os
 import re
@@ -140,6 +141,15 @@ class FrameworksTest(ClusterTest):
             self.start(workerd, "serve", "config.capnp")
             self.check_visits(port, date)
 
+    @big
+    def test_the_guest_in_isolated_vm(self):
+        self.prepare("isolated-vm")
+        self.node.cluster.wait_newest_level()
+        bundle = ("invoke-kv/guest", "--bundle", "--global-name=guest", "--outfile=guest.js")
+        self.build(".bin/esbuild", *bundle)
+        host = FRAMEWORKS / "isolated-vm/host.mjs"
+        self.build("node22/bin/node", "--no-node-snapshot", host, f"http://{self.address}")
+
     def test_the_lock_files_name_no_registry(self):
-        for name in ("next-14", "next-current", "workerd"):
+        for name in ("next-14", "next-current", "workerd", "isolated-vm"):
             Package(str(FRAMEWORKS / name), node_minimum=20).check_lock(self)

@@ -83,6 +83,8 @@ class DescriptionTest(ClusterTest):
 
     def ask(self, api, method, path, operation, examples):
         """(status, type, body) of a request as it is described, with no more than it needs."""
+        if path.startswith("/queue"):
+            examples = {**examples, "key": "kv:queue:q", "id": "a"}
         query = {
             parameter["name"]: examples[parameter["name"]]
             for parameter in operation["parameters"]
@@ -112,6 +114,10 @@ class DescriptionTest(ClusterTest):
         admin = test_api.Api(node, login=login)
         self.assertEqual(admin("POST", "projects", {"name": "shop"})[0], 201)
         self.assertEqual(admin("PUT", "key", {"value": "v"}, project="shop", key="k")[0], 200)
+        cluster.wait_newest_level()
+        with node.client() as client:
+            client.call("PROJECT", "USE", "shop")
+            client.call("QADD", "kv:queue:q", "1", "ID", "a")
         logins = {"service": ("service", cluster.service_secret), "admin": login}
         for role, access in (("reader", "readonly"), ("writer", "readwrite")):
             token = admin("POST", "tokens", {"access": access}, project="shop")[1]["token"]
@@ -132,6 +138,7 @@ class DescriptionTest(ClusterTest):
         ]
         # What others need goes last.
         last = ["/slowlog", "/keys", "/key", "/keys/delete", "/tokens", "/project", "/session"]
+        last.insert(0, "/queue/job")
         operations.sort(
             key=lambda each: (
                 last.index(each[1]) + 1 if "DELETE" in each[0] or "delete" in each[1] else 0

@@ -5,6 +5,8 @@ const { commitWithBigInts } = require('./atomic-bigint.js');
 const check = require('./check.js');
 const { holderOf } = require('./lock.js');
 const { CALL, optionsOf } = require('./options.js');
+const { ADD, addCommand, keyOfQueue } = require('./queue-input.js');
+const { Job } = require('./queue-job.js');
 
 const PARTS_MAX = 1000;
 const SET = ['expiresAt', 'keepTtl'];
@@ -21,7 +23,7 @@ const SET = ['expiresAt', 'keepTtl'];
  * @property {number} timeout the default of calls
  */
 
-/** @typedef {{ key: string, kind: 'check' | 'read' | 'write', words: string[] }} Part */
+/** @typedef {{ key: string, kind: 'check' | 'read' | 'write', words: string[], lease?: import('./queue-job.js').Lease }} Part */
 
 class Atomic {
   #link;
@@ -115,6 +117,29 @@ class Atomic {
   }
 
   /**
+   * @param {string} queue
+   * @param {unknown} data
+   * @param {import('./index.js').JobOptions} [options]
+   */
+  enqueue(queue, data, options) {
+    const key = keyOfQueue(queue);
+    return this.#add('write', 'QADD', key, ...addCommand(key, this.#link.encode(data, key), optionsOf(options, ADD) ?? {}).slice(2));
+  }
+
+  /**
+   * Acknowledges a job. This fails like a check if its lease was lost.
+   * @param {unknown} job
+   */
+  ack(job) {
+    const lease = Job.leaseOf(job);
+    if (!this.#parts.some((part) => part.lease === lease)) {
+      this.#add('write', 'QACK', lease.claim.key, lease.id, lease.claim.receipt);
+      this.#parts[this.#parts.length - 1].lease = lease;
+    }
+    return this;
+  }
+
+  /**
    * @param {{ timeout?: number, signal?: AbortSignal }} [options]
    * @returns {Promise<CommitResult>}
    */
@@ -125,7 +150,7 @@ class Atomic {
     const versions = new Map();
     /** @type {Map<string, any>} */
     const entries = new Map();
-    const answer = this.#parts.length === 0 ? [] : await this.#send(given);
+    const answer = this.#parts.length === 0 ? [] : await this.#settleJobs(this.#send(given));
     if (!Array.isArray(answer)) {
       return { ok: false, failed: this.#parts[answer - 1].key, versions, entries };
     }
@@ -138,6 +163,13 @@ class Atomic {
       }
     });
     return { ok: true, versions, entries };
+  }
+
+  /** @param {Promise<any>} reply */
+  async #settleJobs(reply) {
+    const settled = this.#parts.flatMap(({ lease }, i) =>
+      lease?.settle(reply.then((answer) => (Array.isArray(answer) ? 1 : answer === i + 1 ? 0 : undefined))) ?? []);
+    return (await Promise.all([reply, ...settled]))[0];
   }
 
   /** @param {{ timeout?: number, signal?: AbortSignal }} [options] */

@@ -35,6 +35,22 @@ function kindOf(words) {
  */
 const isOfConnection = (word) => nameOf(word) !== 'client' && kindOf([word]) === 'connection';
 
+/**
+ * Such a command would delay the other calls that share its connection. See call_would_block() in the C client.
+ * @param {Uint8Array[]} words
+ */
+function wouldBlock(words) {
+  const name = nameOf(words[0]);
+  if (name !== 'xread' && name !== 'xreadgroup') {
+    return Object.hasOwn(TABLE, name) && TABLE[name].includes('blocks');
+  }
+  let at = 1;
+  while (at < words.length && !['block', 'streams'].includes(nameOf(words[at]))) {
+    at += nameOf(words[at]) === 'group' ? 3 : 1;
+  }
+  return nameOf(words[at]) === 'block';
+}
+
 /** @param {(string | number | Uint8Array)[]} words */
 const wordsOf = (...words) => words.map((word) => (typeof word === 'object' ? word : fromText(String(word))));
 
@@ -193,7 +209,7 @@ class CommandLink {
     if (words.length > ARGUMENTS_MAX) {
       throw errorOf(23);
     }
-    if (words[0].length === 0 || isOfConnection(words[0])) {
+    if (words[0].length === 0 || isOfConnection(words[0]) || wouldBlock(words)) {
       throw errorOf(1);
     }
     return words;

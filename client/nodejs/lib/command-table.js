@@ -1,10 +1,11 @@
-// Generated from protocol/commands/. Each row has a command's arity (negative for a minimum), its kind, and whether guests
-// may run it. A write is retried only with ONCE, an action is never retried, and a connection command is refused.
+// Generated from protocol/commands/. Each row has a command's arity (negative for a minimum), its kind, whether guests
+// may run it, and whether it can block. A write is retried only with ONCE, an action is never retried, and a
+// connection command is refused.
 //
 //   UPDATE_DOCS=1 build/tests/unit/test_client_command_table      rewrites the list
 'use strict';
 
-/** @type {Record<string, [arity: number, kind: 'read' | 'write' | 'action' | 'connection', guest?: 'guest']>} */
+/** @type {Record<string, [arity: number, kind: 'read' | 'write' | 'action' | 'connection', ...flags: ('guest' | 'blocks')[]]>} */
 module.exports = {
   // By name.
   append: [3, 'write', 'guest'],
@@ -16,6 +17,7 @@ module.exports = {
   bitfield_ro: [-2, 'read', 'guest'],
   bitop: [-4, 'write', 'guest'],
   bitpos: [-3, 'read', 'guest'],
+  bqtake: [-3, 'write', 'blocks'],
   browse: [-2, 'read', 'guest'],
   client: [-2, 'connection'],
   'client|getname': [2, 'connection'],
@@ -177,6 +179,17 @@ module.exports = {
   'pubsub|shardchannels': [-2, 'read'],
   'pubsub|shardnumsub': [-2, 'read'],
   punsubscribe: [-1, 'connection'],
+  qack: [-4, 'write', 'guest'],
+  qadd: [-3, 'write', 'guest'],
+  qcancel: [-3, 'write', 'guest'],
+  qextend: [5, 'write', 'guest'],
+  qfail: [-4, 'write', 'guest'],
+  qget: [3, 'read', 'guest'],
+  qinfo: [2, 'read', 'guest'],
+  qlist: [-2, 'read', 'guest'],
+  qrestore: [-11, 'write', 'guest'],
+  qretry: [-2, 'write', 'guest'],
+  qtake: [-2, 'write', 'guest'],
   quit: [-1, 'connection'],
   randomkey: [1, 'read', 'guest'],
   readonly: [1, 'connection'],

@@ -14,7 +14,7 @@ class KvError extends Error {
    */
   constructor(code, message, retryable = false) {
     super(message);
-    this.code = code;
+    this.code = code === 'REFUSED' && this.message.startsWith('WRONGTYPE ') ? 'WRONG_TYPE' : code;
     this.reason = reasonOf(message);
     this.retryable = retryable;
     this.outcome = code === 'UNKNOWN_OUTCOME' ? 'unknown' : 'not-done';

@@ -111,6 +111,10 @@ export interface Atomic {
   expire(key: string, ttl: number): this;
   /** Removes the key's expiry. */
   persist(key: string): this;
+  /** Adds a job to the queue with this name. If its `id` exists, only this part has no effect. */
+  enqueue(queue: string, data: unknown, options?: JobOptions): this;
+  /** Acknowledges the job. This fails like a check if its lease was lost, so the other parts apply exactly once. */
+  ack(job: Job): this;
   /** Sends the operation. A failed check resolves with `ok: false`; other failures reject. */
   commit(options?: CallOptions): Promise<CommitResult>;
 }
@@ -137,6 +141,96 @@ export interface Lock {
   /** Releases the lock, and resolves to whether it was still held. */
   unlock(): Promise<boolean>;
   [Symbol.asyncDispose](): Promise<void>;
+}
+
+export interface JobOptions {
+  /** Adding has no effect while a job with this ID exists, even as a dead letter. By default, an ID is generated. */
+  id?: string;
+  /** The job becomes due after this many milliseconds. The default is 0. */
+  delay?: number;
+  /** The job becomes a dead letter after this many failed attempts. The default is 5. */
+  attempts?: number;
+  /** The first retry waits this many milliseconds, and the wait then doubles up to an hour. The default is 1000. */
+  backoff?: number;
+}
+
+export interface TakeOptions extends CallOptions {
+  /** Claims up to this many jobs, from 1 (the default) to 1000. */
+  count?: number;
+  /** Waits this many milliseconds for a due job. The default is 0. The timeout applies to each request, not to the wait. */
+  wait?: number;
+  /** A job that is not settled or extended within this many milliseconds is due again. The default is 30,000. */
+  lease?: number;
+}
+
+export interface ProcessOptions {
+  /** Runs up to this many handlers at once, from 1 (the default) to 1000. */
+  concurrency?: number;
+  /** If this process dies, its jobs are due again within this many milliseconds. The default is 30,000. */
+  lease?: number;
+  /** Receives the errors of the worker's own requests, after which it continues. By default, they are logged. */
+  onError?: (error: KvError) => void;
+}
+
+export type JobState = 'due' | 'delayed' | 'active' | 'dead';
+
+interface JobFields<T> {
+  readonly id: string;
+  /** Reading this throws NOT_JSON if another client has added a payload that is not JSON. */
+  readonly data: T;
+  /** Counts the claims so far, so it is 1 during the first attempt. */
+  readonly attempt: number;
+  readonly attempts: number;
+  /** The job was added at this Unix time in milliseconds. */
+  readonly createdAt: number;
+  /** Holds the message of the last failure. */
+  readonly error: string | null;
+}
+
+export interface JobInfo<T = any> extends JobFields<T> {
+  readonly state: JobState;
+  /** At this Unix time in milliseconds, the job is due, its lease ends, or it became a dead letter. */
+  readonly time: number;
+}
+
+/** The methods of a claimed job resolve to false, and change nothing, if its lease has ended. */
+export interface Job<T = any> extends JobFields<T> {
+  /** Aborts with LEASE_LOST when another worker may have the job. */
+  readonly signal: AbortSignal;
+  /** Removes the finished job. */
+  ack(options?: CallOptions): Promise<boolean>;
+  /** Ends this attempt. The job is due after `delay` or its backoff, or becomes a dead letter if no attempt is left. */
+  retry(options?: CallOptions & { delay?: number; error?: unknown }): Promise<boolean>;
+  /** Makes the lease end this many milliseconds from now. The default is its previous length. */
+  extend(lease?: number, options?: CallOptions): Promise<boolean>;
+}
+
+export interface QueueWorker {
+  /** Stops claiming jobs, and resolves when the running ones are settled. */
+  close(): Promise<void>;
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+/** Delivers each job at least once, in order of due time. */
+export interface Queue<T = any> {
+  readonly name: string;
+  /** Resolves to the job's ID, or to null if that ID exists. The data is encoded like a value, and limited to 1 MiB. */
+  add(data: T, options?: JobOptions & CallOptions): Promise<string | null>;
+  /** Runs the handler for each job and renews its lease. Returning acknowledges the job, and throwing retries it. */
+  process(handler: (job: Job<T>) => unknown, options?: ProcessOptions): QueueWorker;
+  /** Claims due jobs, which the caller must settle or extend. */
+  take(options?: TakeOptions): Promise<Job<T>[]>;
+  /** Counts the jobs in each state. `oldestDueAge` is in milliseconds, or null if no job is due. */
+  count(options?: CallOptions): Promise<Record<JobState, number> & { oldestDueAge: number | null }>;
+  get(id: string, options?: CallOptions): Promise<JobInfo<T> | null>;
+  /** A job that changes during the iteration may be skipped or repeated. */
+  list(options?: CallOptions & { state?: JobState; limit?: number }): AsyncIterableIterator<JobInfo<T>>;
+  /** Removes a job in any state, and resolves to whether it existed. */
+  cancel(id: string, options?: CallOptions): Promise<boolean>;
+  /** Makes a delayed job or a dead letter due now. A dead letter gets all its attempts back. */
+  retry(id: string, options?: CallOptions): Promise<boolean>;
+  /** Retries the oldest 1000 dead letters, and resolves to their number. */
+  retryDead(options?: CallOptions): Promise<number>;
 }
 
 export interface Usage {
@@ -174,7 +268,8 @@ export type WatchEvent =
   | {
       type: 'change';
       /**
-       * Names the change, such as 'set', 'del', 'expired', 'expire', 'persist' or 'clear' (all keys; `key` is empty).
+       * Names the change, such as 'set', 'del', 'expired', 'expire', 'persist', 'change' (of a collection or a queue) or
+       * 'clear' (all keys; `key` is empty).
        */
       kind: string;
       key: string;
@@ -299,6 +394,8 @@ export interface Kv {
    * or the timeout runs out. The lock is stored as the key `name`, with a time to live.
    */
   lock(name: string, options?: LockOptions): Promise<Lock>;
+  /** Returns the job queue with this name, which is stored in the key `kv:queue:NAME` while it has jobs. */
+  queue<T = any>(name: string): Queue<T>;
 
   /** Increments an integer and resolves to the result, a bigint from 2^53 on. A missing key counts as 0. */
   incr(key: string, by?: number | bigint, options?: CallOptions): Promise<number | bigint>;
@@ -330,7 +427,7 @@ export interface Kv {
   watch<T = any>(prefix: string | undefined, options: { from?: number; signal?: AbortSignal; values: true }): ValuedWatch<T>;
   /** Watches the keys with a prefix, starting now or after the index `from`. */
   watch(prefix?: string, options?: { from?: number; signal?: AbortSignal }): Watch;
-  /** Runs any key command, and resolves to the server's reply. */
+  /** Runs any key command that does not block, and resolves to the server's reply. */
   command(args: readonly (string | number)[], options?: CallOptions): Promise<any>;
 }
 
@@ -360,7 +457,7 @@ export interface TokenInfo {
   expiresAt: number | null;
 }
 
-/** Administers projects, which needs the `platform` role; `service` can call only create(), list() and usage(). */
+/** Administers projects, which needs the `platform` role; `service` can call only create(), list(), dueQueues() and usage(). */
 export interface Projects {
   /**
    * Creates the project unless it exists. An existing project keeps its quota. Resolves to false if the project existed,
@@ -371,6 +468,11 @@ export interface Projects {
   delete(name: string, options?: CallOptions): Promise<boolean>;
   /** Yields the project names in no particular order. The timeout applies to each page. */
   list(options?: CallOptions): AsyncIterableIterator<string>;
+  /**
+   * Yields the queues of all projects that have due jobs, and skips shards without a leader. `queue` is null for a
+   * project that has more queues than the 1000 that are examined.
+   */
+  dueQueues(options?: CallOptions): AsyncIterableIterator<{ project: string; queue: string | null }>;
   usage(name: string, options?: CallOptions): Promise<Usage>;
   /** A quota below the current usage deletes nothing, but prevents the project from growing. */
   setQuota(name: string, bytes: number, options?: CallOptions): Promise<void>;
@@ -494,6 +596,8 @@ export type ErrorCode =
   | 'CHANGED'
   | 'LOCKED'
   | 'LOCK_LOST'
+  | 'LEASE_LOST'
+  | 'WRONG_TYPE'
   | 'UNSUPPORTED'
   | 'UNKNOWN_OUTCOME';
 

@@ -5,6 +5,7 @@ const { abortable, onAbort } = require('./abort.js');
 const { Atomic } = require('./atomic.js');
 const check = require('./check.js');
 const { errorOf, KvError, notJson } = require('./errors.js');
+const { KeyChanges } = require('./key-changes.js');
 const { whenKnown } = require('./level.js');
 const { List } = require('./list.js');
 const { LockQueues } = require('./lock-queue.js');
@@ -12,6 +13,7 @@ const { takeLock } = require('./lock.js');
 const { CALL, optionsBehindKey, optionsOf, SET, WRITE } = require('./options.js');
 const { Ordered } = require('./ordered.js');
 const { Op, SetFlag } = require('./protocol.js');
+const { Queue } = require('./queue.js');
 const rich = require('./rich.js');
 const { now } = require('./runtime.js');
 const { getStream, setStream } = require('./streams.js');
@@ -61,6 +63,14 @@ const toBoolean = (integer) => integer === 1;
 const toStored = (status) => status !== null;
 const toSame = (value) => value;
 const toVersioned = (pair, key) => (pair === null ? null : { value: toJson(pair[0], key), version: pair[1] });
+
+// GETVER reports a collection as a version without a value, which watches pass on.
+function toVersionedString(pair, key) {
+  if (pair?.[0] === null) {
+    throw new KvError('WRONG_TYPE', `the key ${JSON.stringify(key)} holds a collection or a queue, not a value`);
+  }
+  return toVersioned(pair, key);
+}
 
 function toTtl(ms) {
   if (ms === -2) {
@@ -125,6 +135,7 @@ class Kv {
   #encode;
   #leading; // gives the same keys, read at the shard's leader
   #lockQueues;
+  #changes;
 
   constructor(batch, project, name, timeout, { values = 'json', leading = () => this } = {}) {
     this.#batch = batch;
@@ -418,10 +429,25 @@ class Kv {
     const kv = this.#leading();
     kv.#lockQueues ??= new LockQueues({
       ask: (words, limits) => kv.#askNewer(Op.COMMAND, words, limits),
-      watch: (key) => kv.#watch(commonPrefix([key]), 0),
+      changes: kv.#keyChanges(),
     });
     const track = (...lock) => this.#batch.trackLock?.(...lock);
     return takeLock({ kv, queues: kv.#lockQueues, track }, name, options, this.#timeout || this.#batch.timeout);
+  }
+
+  queue(name) {
+    const kv = this.#leading();
+    return new Queue({
+      ask: (words, limits) => kv.#askNewer(Op.COMMAND, words, limits),
+      encode: this.#encode,
+      decode: toJson,
+      changes: kv.#keyChanges(),
+      setAlarm: (ms, run) => this.#batch.setAlarm?.(ms, run),
+    }, name);
+  }
+
+  #keyChanges() {
+    return (this.#changes ??= new KeyChanges((key) => this.#watch(commonPrefix([key]), 0)));
   }
 
   incr(key, by = 1, options = undefined) {
@@ -458,8 +484,12 @@ class Kv {
   }
 
   getVersioned(key, options) {
+    return this.#getVersioned(key, options, toVersionedString);
+  }
+
+  #getVersioned(key, options, convert = toVersioned) {
     return new Promise((resolve, reject) => {
-      const decode = (pair) => toVersioned(pair, key);
+      const decode = (pair) => convert(pair, key);
       this.#request(Op.GET_VERSION, check.key(key), '', 0, 0, options, resolve, reject, decode);
     });
   }
@@ -533,7 +563,11 @@ class Kv {
     }
     const { from = 0, signal, values = false } = optionsBehindKey(options, WATCH) ?? {};
     const watch = this.#watch(check.prefix(prefix), check.version(from), signal, from === 0);
-    return values ? new ValuedWatch(watch, this.#leading(), signal) : watch;
+    if (!values) {
+      return watch;
+    }
+    const leading = this.#leading();
+    return new ValuedWatch(watch, { getVersioned: (key) => leading.#getVersioned(key) }, signal);
   }
 
   #watch(prefix, from, signal, isBarrier = false) {
@@ -555,7 +589,7 @@ class Kv {
       }
     }
     // The values do not fit in one reply: read them separately, then verify all versions together.
-    const entries = await Promise.all(keys.map((key) => this.getVersioned(key)));
+    const entries = await Promise.all(keys.map((key) => this.#getVersioned(key)));
     const checks = keys.map((key, i) => ['WATCHVER', key, String(entries[i]?.version ?? 0)]);
     return (await transact([...checks, ['EXISTS', keys[0]]])) === null ? null : entries;
   }

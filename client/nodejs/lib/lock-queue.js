@@ -14,19 +14,16 @@ const { clearTimeout, now, setTimeout, uniqueId } = require('./runtime.js');
 const TICKET_TTL_MS = 3000; // a dead waiter delays the others this long, which is less than the default wait
 const REFRESH_MS = 1000;
 const POLL_MS = 100; // used while no watch reports releases
-const WATCHES_MAX = 16; // per kv, because each watch takes a connection
 const NAME_MAX = 200; // longer lock names are hashed
 const DIGITS = 16;
-
-/** @typedef {import('./index.js').Watch} Watch */
 
 /**
  * @typedef {object} Link
  * @property {(words: string[], options?: object) => Promise<any>} ask runs a command at the leader
- * @property {(key: string) => Watch} watch reports at least the changes of this key
+ * @property {import('./key-changes.js').KeyChanges} changes
  */
 
-/** @typedef {{ waiters: Set<Waiter>, watch?: Watch, isWatching: boolean }} LocalQueue */
+/** @typedef {{ waiters: Set<Waiter>, wakeHead: () => void }} LocalQueue */
 
 /** @param {LocalQueue} queue */
 const headOf = (queue) => queue.waiters.values().next().value;
@@ -35,7 +32,6 @@ const headOf = (queue) => queue.waiters.values().next().value;
 class LockQueues {
   /** @type {Map<string, LocalQueue>} */
   #queues = new Map();
-  #watches = 0;
   #joined = 0;
   id = uniqueId();
 
@@ -46,7 +42,8 @@ class LockQueues {
 
   /** @param {string} name */
   join(name) {
-    const queue = this.#queues.get(name) ?? { waiters: new Set(), isWatching: false };
+    /** @type {LocalQueue} */
+    const queue = this.#queues.get(name) ?? { waiters: new Set(), wakeHead: () => headOf(queue)?.wake() };
     const waiter = new Waiter(this, queue, name, ++this.#joined);
     this.#queues.set(name, queue);
     queue.waiters.add(waiter);
@@ -61,10 +58,10 @@ class LockQueues {
     const queue = /** @type {LocalQueue} */ (this.#queues.get(name));
     queue.waiters.delete(waiter);
     waiter.wake();
-    headOf(queue)?.wake();
+    queue.wakeHead();
     if (queue.waiters.size === 0) {
       this.#queues.delete(name);
-      queue.watch?.close();
+      this.link.changes.off(name, queue.wakeHead);
     }
   }
 
@@ -72,26 +69,11 @@ class LockQueues {
    * Wakes the first waiter whenever the lock may have become free, until the queue is empty.
    * @param {string} name
    */
-  async watch(name) {
+  watch(name) {
     const queue = this.#queues.get(name);
-    if (queue === undefined || queue.watch !== undefined || this.#watches >= WATCHES_MAX) {
-      return;
+    if (queue !== undefined) {
+      this.link.changes.on(name, queue.wakeHead);
     }
-    this.#watches++;
-    try {
-      queue.watch = this.link.watch(name);
-      for await (const event of queue.watch) {
-        queue.isWatching = event.type !== 'gap';
-        if (event.type === 'change' ? event.key === name || event.kind === 'clear' : event.type !== 'progress') {
-          headOf(queue)?.wake();
-        }
-      }
-    } catch {
-      // The change feed may be disabled or at its limit. Polling takes over, and reports any other error.
-    }
-    this.#watches--;
-    queue.isWatching = false;
-    headOf(queue)?.wake();
   }
 }
 
@@ -192,7 +174,7 @@ class Waiter {
    */
   async sleep(deadline) {
     if (!this.#isWoken) {
-      const pollAt = this.isLocalHead && !this.#queue.isWatching ? now() + POLL_MS : Infinity;
+      const pollAt = this.isLocalHead && !this.#queues.link.changes.isWatching(this.#name) ? now() + POLL_MS : Infinity;
       await new Promise((resolve) => {
         const timer = setTimeout(resolve, Math.max(1, Math.min(deadline, pollAt, this.#refreshAt) - now()));
         this.#resume = () => resolve(clearTimeout(timer));

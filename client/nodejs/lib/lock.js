@@ -237,7 +237,7 @@ async function takeLock({ kv, queues, track }, name, options, patience) {
     }
     if (wait > 0) {
       timer = deadline === Infinity ? undefined : setTimeout(() => stop.abort(locked(name)), Math.max(1, deadline - now()));
-      void queues.watch(name);
+      queues.watch(name);
       attempt = waitInQueue(waiter, takeIfFree, began + wait, stop.signal);
       if (await abortable(attempt, stop.signal)) {
         return lock;
@@ -255,4 +255,4 @@ async function takeLock({ kv, queues, track }, name, options, patience) {
   }
 }
 
-module.exports = { holderOf, takeLock };
+module.exports = { earliestExpiry, holderOf, takeLock };

@@ -2,7 +2,9 @@
 // with what the parts so far made of it.
 'use strict';
 
-const { Refusal } = require('./memory-rows.js');
+const { allOrNothing } = require('./memory-jobs.js');
+const { OPTIONS, PARSERS, runStep } = require('./memory-queue.js');
+const { Refusal, stringOf, stringOrNull } = require('./memory-rows.js');
 const {
   checkSize, EXPIRIES, expiryOf, integer, integerOf, INTEGER_MAX, keyOf, notInteger, refuse, upper,
 } = require('./memory-words.js');
@@ -10,17 +12,18 @@ const {
 /** @typedef {import('./memory-rows.js').Rows} Rows */
 /** @typedef {import('./memory-rows.js').Row} Row */
 /** @typedef {import('./memory-commands.js').Answer} Answer */
+/** @typedef {import('./memory-queue.js').Step} Step */
 
 const PARTS_MAX = 1000;
 const READ_MAX = 60 * 1024 * 1024;
 
 /**
  * A key on its way through the parts. `value` is that of a part; without one, the row's.
- * @typedef {{ before: Row | undefined, exists: boolean, expiresAt: number, value?: Uint8Array }} Planned
- * @typedef {{ kind: string, key: string, word: Buffer, expiry?: [string, Buffer], keepTtl?: boolean }} Part
+ * @typedef {{ before: Row | undefined, exists: boolean, expiresAt: number, value?: Row['value'] }} Planned
+ * @typedef {{ kind: string, key: string, word: Buffer, expiry?: [string, Buffer], keepTtl?: boolean, step?: Step }} Part
  */
 
-/** @type {ReadonlyMap<string, { syntax: string, words: number }>} */
+/** @type {ReadonlyMap<string, { syntax: string, words: number, options?: string[] }>} */
 const RULES = new Map([
   ['CHECK', { syntax: 'key version', words: 3 }],
   ['EQUAL', { syntax: 'key value', words: 3 }],
@@ -30,7 +33,19 @@ const RULES = new Map([
   ['DEL', { syntax: 'key', words: 2 }],
   ['EXPIRE', { syntax: 'key EX | PX | EXAT | PXAT time', words: 4 }],
   ['PERSIST', { syntax: 'key', words: 2 }],
+  ['QADD', { syntax: 'key payload [option value ...]', words: 3, options: OPTIONS.QADD }],
+  ['QACK', { syntax: 'key id receipt', words: 4, options: [] }],
+  ['QFAIL', { syntax: 'key id receipt [option value ...]', words: 4, options: OPTIONS.QFAIL }],
+  ['QEXTEND', { syntax: 'key id receipt milliseconds', words: 5, options: [] }],
 ]);
+
+class LostLease extends Error {
+  /** @param {Part} part */
+  constructor(part) {
+    super();
+    this.part = part;
+  }
+}
 
 /**
  * Runs with the part's number in what it refuses.
@@ -70,7 +85,7 @@ function partAt(words, at) {
   const kind = upper(words[at]);
   const rule = RULES.get(kind);
   if (rule === undefined) {
-    throw refuse(`'${words[at].toString('utf8', 0, 64)}' is not an ATOMIC operation; expected CHECK, EQUAL, GET, SET, SUM, DEL, EXPIRE or PERSIST`);
+    throw refuse(`'${words[at].toString('utf8', 0, 64)}' is not an ATOMIC operation; expected CHECK, EQUAL, GET, SET, SUM, DEL, EXPIRE, PERSIST, QADD, QACK, QFAIL or QEXTEND`);
   }
   const wrong = () => refuse(`${kind} takes ${rule.syntax}`);
   if (words.length - at < rule.words) {
@@ -78,6 +93,13 @@ function partAt(words, at) {
   }
   /** @type {Part} */
   const part = { kind, key: keyOf(words[at + 1]), word: words[at + 2] };
+  if (rule.options !== undefined) {
+    let end = at + rule.words;
+    while (end < words.length && rule.options.includes(upper(words[end]))) {
+      end += 2;
+    }
+    return [{ ...part, step: PARSERS[kind.toLowerCase()](words.slice(at + 2, end)) }, end];
+  }
   let next = at + Math.min(rule.words, 3) - (kind === 'EXPIRE' ? 1 : 0);
   checkWord(part);
   if (kind === 'SET' || kind === 'EXPIRE') {
@@ -130,7 +152,7 @@ function partsOf(rows, words) {
  */
 function holds(rows, { kind, key, word }) {
   const row = rows.find(key);
-  return kind === 'CHECK' ? BigInt(row?.version ?? 0) === integer(word) : row !== undefined && word.equals(row.value);
+  return kind === 'CHECK' ? BigInt(row?.version ?? 0) === integer(word) : row !== undefined && word.equals(stringOf(row.value));
 }
 
 /** @param {Planned} planned */
@@ -166,7 +188,7 @@ function remove(planned) {
  * @param {Buffer} word
  */
 function add(planned, word) {
-  const old = planned.exists ? integerOf(valueOf(planned)) : 0n;
+  const old = planned.exists ? integerOf(stringOf(valueOf(planned))) : 0n;
   if (old === null) {
     throw notInteger();
   }
@@ -199,18 +221,33 @@ function time(rows, planned, { kind, word, expiry, keepTtl }) {
   }
 }
 
+/** @type {(rows: Rows, planned: Planned, part: Part, undo: (() => void)[]) => void} */
+function changeQueue(rows, planned, part, undo) {
+  const old = planned.exists ? valueOf(planned) : undefined;
+  const { value } = runStep(/** @type {Step} */ (part.step), rows, old, undo);
+  if (value === old && part.kind !== 'QADD') {
+    throw new LostLease(part);
+  }
+  if (value !== old) {
+    Object.assign(planned, { value, exists: value !== undefined, expiresAt: planned.exists ? planned.expiresAt : 0 });
+  }
+}
+
 /**
  * The answer of a part.
  * @param {Rows} rows
  * @param {Planned} planned
  * @param {Part} part
+ * @param {(() => void)[]} undo
  * @returns {Answer}
  */
-function plan(rows, planned, part) {
+function plan(rows, planned, part, undo) {
   if (part.kind === 'GET') {
-    return planned.exists ? [valueOf(planned), versionOf(rows, planned)] : null;
+    return planned.exists ? [stringOrNull(valueOf(planned)), versionOf(rows, planned)] : null;
   }
-  if (part.kind === 'DEL') {
+  if (part.step !== undefined) {
+    changeQueue(rows, planned, part, undo);
+  } else if (part.kind === 'DEL') {
     remove(planned);
   } else if (part.kind === 'SUM') {
     add(planned, part.word);
@@ -224,8 +261,9 @@ function plan(rows, planned, part) {
  * The quota has to allow what all parts together leave.
  * @param {Rows} rows
  * @param {Part[]} parts
+ * @param {(() => void)[]} undo
  */
-function planAll(rows, parts) {
+function planAll(rows, parts, undo) {
   /** @type {Map<string, Planned>} */
   const keys = new Map();
   for (const { key } of parts) {
@@ -250,7 +288,7 @@ function planAll(rows, parts) {
         const text = `the values that are read have more than ${READ_MAX} bytes in total; read fewer keys at a time`;
         throw new Refusal('TOOBIG', text);
       }
-      answers.push(plan(rows, planned, part));
+      answers.push(plan(rows, planned, part, undo));
     });
     added += bytesOf(part.key, planned) - bytes;
     try {
@@ -277,7 +315,18 @@ function atomic(rows, words) {
   if (failed >= 0) {
     return BigInt(failed + 1);
   }
-  const { keys, answers } = planAll(rows, parts);
+  try {
+    return commit(rows, allOrNothing((undo) => planAll(rows, parts, undo)));
+  } catch (error) {
+    if (error instanceof LostLease) {
+      return BigInt(parts.indexOf(error.part) + 1);
+    }
+    throw error;
+  }
+}
+
+/** @type {(rows: Rows, planned: ReturnType<typeof planAll>) => Answer} */
+function commit(rows, { keys, answers }) {
   const changed = [...keys].filter(([, planned]) => differs(planned)).sort(([a], [b]) => (a < b ? -1 : 1));
   for (const [key, { before, exists, expiresAt, value }] of changed) {
     if (!exists) {

@@ -176,7 +176,11 @@ function browse(rows, words) {
     size += name.length + row.value.length;
     const left = row.expiresAt === 0 ? -1 : row.expiresAt - rows.now;
     const about = [bytesOfKey(name), BigInt(row.value.length), BigInt(left), BigInt(row.version)];
-    entries.push(range.hasValues ? [...about, row.value] : about);
+    if ('jobs' in row.value) {
+      entries.push([...about, null, Buffer.from('queue'), BigInt(row.value.jobs.sorted.length)]);
+    } else {
+      entries.push(range.hasValues ? [...about, row.value] : about);
+    }
   }
   return [page.place === null ? null : bytesOfKey(page.place), entries];
 }

@@ -9,7 +9,8 @@ const { atomic } = require('./memory-atomic.js');
 const { browse } = require('./memory-browse.js');
 const { addFloats } = require('./memory-floats.js');
 const { matches } = require('./memory-glob.js');
-const { Refusal } = require('./memory-rows.js');
+const { QUEUE_HANDLERS } = require('./memory-queue.js');
+const { Refusal, stringOf, stringOrNull } = require('./memory-rows.js');
 const {
   bytesOfKey, checkSize, EXPIRIES, expiryOf, integer, integerOf, INTEGER_MAX, keyOf, keysOf, notInteger, patternOf, refuse,
   syntaxError, upper,
@@ -28,7 +29,7 @@ const SCAN_MAX = 10000;
 /**
  * @param {Rows} rows
  * @param {string} key
- * @param {Uint8Array} value
+ * @param {Row['value']} value
  * @param {number} expiresAt
  */
 function store(rows, key, value, expiresAt) {
@@ -179,7 +180,7 @@ function conditionOf(condition) {
   const [option, word] = condition;
   if (option === 'IFEQ') {
     checkSize(word.length);
-    return (row) => row !== undefined && word.equals(row.value);
+    return (row) => row !== undefined && word.equals(stringOf(row.value));
   }
   const version = integer(word);
   if (version < 0n) {
@@ -197,13 +198,14 @@ function set(rows, words) {
   checkSize(value.length);
   const holds = conditionOf(condition);
   const old = rows.find(key);
+  const oldValue = flags.has('GET') ? rows.string(key) : undefined;
   const blocked =
     !holds(old) || (flags.has('NX') && old !== undefined) || (flags.has('XX') && old === undefined);
   if (!blocked) {
     setValue(rows, key, value, flags.has('KEEPTTL') ? old?.expiresAt ?? 0 : expiresAt);
   }
   if (flags.has('GET')) {
-    return old?.value ?? null;
+    return oldValue ?? null;
   }
   return blocked ? null : true;
 }
@@ -286,10 +288,11 @@ function getAndExpire(rows, words) {
   const expiresAt = words.length === 4 ? expiryOf(rows, option, words[3], 'getex') : 0;
   const key = keyOf(words[1]);
   const row = rows.find(key);
+  const value = rows.string(key);
   if (row !== undefined && words.length > 2) {
     rows.touch(key, row, expiresAt);
   }
-  return row?.value ?? null;
+  return value ?? null;
 }
 
 // --- numbers -----------------------------------------------------------------------------------
@@ -302,7 +305,7 @@ function getAndExpire(rows, words) {
 function increment(rows, word, by) {
   const key = keyOf(word);
   const row = rows.find(key);
-  const old = row === undefined ? 0n : integerOf(row.value);
+  const old = row === undefined ? 0n : integerOf(stringOf(row.value));
   if (old === null) {
     throw notInteger();
   }
@@ -327,7 +330,7 @@ function decrementBy(rows, words) {
 function incrementFloat(rows, words) {
   const added = addFloats(words[2].toString(), '0') === null ? null : words[2].toString();
   const key = keyOf(words[1]);
-  const old = Buffer.from(rows.find(key)?.value ?? '0').toString();
+  const old = Buffer.from(rows.string(key) ?? '0').toString();
   const sum = added === null ? null : addFloats(old, added);
   if (sum === null) {
     throw refuse('value is not a valid float');
@@ -345,7 +348,7 @@ function incrementFloat(rows, words) {
 function append(rows, words) {
   const key = keyOf(words[1]);
   checkSize(words[2].length);
-  const value = Buffer.concat([rows.find(key)?.value ?? Buffer.alloc(0), words[2]]);
+  const value = Buffer.concat([rows.string(key) ?? Buffer.alloc(0), words[2]]);
   checkSize(value.length);
   change(rows, key, value);
   return BigInt(value.length);
@@ -360,7 +363,7 @@ function setRange(rows, words) {
   const key = keyOf(words[1]);
   const patch = words[3];
   checkSize(patch.length);
-  const old = rows.find(key)?.value ?? Buffer.alloc(0);
+  const old = rows.string(key) ?? Buffer.alloc(0);
   if (patch.length === 0) {
     return BigInt(old.length);
   }
@@ -376,7 +379,7 @@ function setRange(rows, words) {
 /** @type {Handler} */
 function getRange(rows, words) {
   const [first, last] = [integer(words[2]), integer(words[3])];
-  const value = rows.find(keyOf(words[1]))?.value ?? Buffer.alloc(0);
+  const value = rows.string(keyOf(words[1])) ?? Buffer.alloc(0);
   const size = BigInt(value.length);
   /** @param {bigint} index */
   const place = (index) => (index < 0n ? (index < -size ? 0n : index + size) : index);
@@ -428,7 +431,7 @@ function copy(rows, words) {
   if (row === undefined || (rows.find(to) !== undefined && !replaces)) {
     return 0n;
   }
-  store(rows, to, row.value, row.expiresAt);
+  store(rows, to, 'jobs' in row.value ? { ...row.value, jobs: row.value.jobs.clone() } : row.value, row.expiresAt);
   return 1n;
 }
 
@@ -449,20 +452,23 @@ function cursorOf(rows, last) {
   return found > 0 ? found : known.push(last) - 1;
 }
 
+/** @param {Row | undefined} row */
+const typeOf = (row) => (row === undefined ? 'none' : 'jobs' in row.value ? 'queue' : 'string');
+
 /** @type {Handler} */
 function scan(rows, words) {
   const cursor = integerOf(words[1]);
   if (cursor === null || cursor < 0n) {
     throw refuse('invalid cursor');
   }
-  let [count, pattern, type] = [10n, '*', 'STRING'];
+  let [count, pattern, type] = [10n, '*', ''];
   for (let i = 2; i < words.length; i += 2) {
     const option = upper(words[i]);
     if (i + 1 === words.length || !['MATCH', 'COUNT', 'TYPE'].includes(option)) {
       throw syntaxError();
     }
     pattern = option === 'MATCH' ? patternOf(words[i + 1]) : pattern;
-    type = option === 'TYPE' ? upper(words[i + 1]) : type;
+    type = option === 'TYPE' ? words[i + 1].toString().toLowerCase() : type;
     count = option === 'COUNT' ? integer(words[i + 1]) : count;
     if (count < 1n) {
       throw syntaxError();
@@ -471,10 +477,11 @@ function scan(rows, words) {
   const last = cursors.get(rows)?.[Number(cursor)] ?? '';
   const keys = rows.sorted();
   const from = last === '' ? 0 : keys.findIndex((key) => key > last);
-  const page = type !== 'STRING' || from < 0 ? [] : keys.slice(from, from + Number(count < SCAN_MAX ? count : SCAN_MAX));
+  const page = !['', 'string', 'queue'].includes(type) || from < 0 ? [] : keys.slice(from, from + Number(count < SCAN_MAX ? count : SCAN_MAX));
   const ends = page.length === 0 || from + page.length === keys.length;
   const next = ends ? 0 : cursorOf(rows, page[page.length - 1]);
-  return [Buffer.from(String(next)), page.filter((key) => matches(pattern, key)).map(bytesOfKey)];
+  const found = page.filter((key) => matches(pattern, key) && (type === '' || typeOf(rows.find(key)) === type));
+  return [Buffer.from(String(next)), found.map(bytesOfKey)];
 }
 
 // --- the rest ----------------------------------------------------------------------------------
@@ -483,7 +490,7 @@ function scan(rows, words) {
 function getMany(rows, words) {
   let size = 0;
   return keysOf(words).map((key) => {
-    const value = rows.find(key)?.value ?? null;
+    const value = stringOrNull(rows.find(key)?.value);
     size += 5 + (value?.length ?? 0);
     if (size > ANSWER_MAX) {
       const text = `the values of these keys have more than ${ANSWER_MAX} bytes together; ask for fewer keys at a time`;
@@ -496,7 +503,7 @@ function getMany(rows, words) {
 /** @type {Handler} */
 function getVersion(rows, words) {
   const row = rows.find(keyOf(words[1]));
-  return row === undefined ? null : [row.value, BigInt(row.version)];
+  return row === undefined ? null : [stringOrNull(row.value), BigInt(row.version)];
 }
 
 /** @type {Handler} */
@@ -544,7 +551,7 @@ function encodingOf(value) {
 
 /** @type {Record<string, (row: Row) => Answer>} */
 const ASPECTS = {
-  encoding: ({ value }) => Buffer.from(encodingOf(value)),
+  encoding: ({ value }) => Buffer.from('jobs' in value ? 'queue' : encodingOf(value)),
   freq() {
     throw refuse('An LFU maxmemory policy is not selected, access frequency not tracked.');
   },
@@ -593,6 +600,7 @@ function memory(rows, words) {
 
 /** @type {ReadonlyMap<string, Handler>} */
 const HANDLERS = new Map([
+  ...QUEUE_HANDLERS,
   ['append', append],
   ['atomic', atomic],
   ['browse', browse],
@@ -609,9 +617,9 @@ const HANDLERS = new Map([
   ['expiretime', time(() => 0, true)],
   ['flushall', flush],
   ['flushdb', flush],
-  ['get', (rows, words) => rows.find(keyOf(words[1]))?.value ?? null],
+  ['get', (rows, words) => rows.string(keyOf(words[1])) ?? null],
   ['getdel', (rows, words) => {
-    const value = rows.find(keyOf(words[1]))?.value ?? null;
+    const value = rows.string(keyOf(words[1])) ?? null;
     removeAll(rows, keysOf(words));
     return value;
   }],
@@ -650,11 +658,11 @@ const HANDLERS = new Map([
   ['setex', setExpiring('EX', 'setex')],
   ['setnx', (rows, words) => BigInt(set(rows, [...words, Buffer.from('NX')]) === true)],
   ['setrange', setRange],
-  ['strlen', (rows, words) => BigInt(rows.find(keyOf(words[1]))?.value.length ?? 0)],
+  ['strlen', (rows, words) => BigInt(rows.string(keyOf(words[1]))?.length ?? 0)],
   ['substr', getRange],
   ['touch', (rows, words) => BigInt(keysOf(words).filter((key) => rows.find(key) !== undefined).length)],
   ['ttl', time((rows) => rows.now, true)],
-  ['type', (rows, words) => (rows.find(keyOf(words[1])) === undefined ? 'none' : 'string')],
+  ['type', (rows, words) => typeOf(rows.find(keyOf(words[1])))],
   ['unlink', (rows, words) => removeAll(rows, keysOf(words))],
 ]);
 
@@ -689,7 +697,7 @@ function run(rows, words) {
     throw unknownCommand(words);
   }
   if (handler === undefined) {
-    throw refuse(`the in-memory kv does not support ${name}`);
+    throw refuse(`the in-memory kv does not support ${name}; for Redis collections, bit commands and scripts, use startLocal()`);
   }
   const [count] = TABLE[name];
   if (words.length !== count && (count > 0 || words.length < -count)) {

@@ -7,7 +7,7 @@
 const { CommandLink } = require('./command-link.js');
 const { errorOf } = require('./errors.js');
 const { run } = require('./memory-commands.js');
-const { Refusal, Rows } = require('./memory-rows.js');
+const { Refusal, Rows, stringOrNull } = require('./memory-rows.js');
 const { checkWords } = require('./memory-words.js');
 const { EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
 
@@ -59,6 +59,8 @@ class MemoryLink extends CommandLink {
   #prefixes = new Map(); // of the watches
   /** @type {Set<{key: string, value: Buffer, isHeld: boolean, onLost: () => void}>} */
   #locks = new Set();
+  /** @type {Set<{ at: number, run: () => void }>} */
+  #alarms = new Set();
   #isTold = true; // watches know that there is nothing more
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
@@ -269,8 +271,8 @@ class MemoryLink extends CommandLink {
 
   #checkLocks() {
     for (const lock of this.#locks) {
-      const row = this.#rows.find(lock.key);
-      if (row !== undefined && lock.value.equals(row.value)) {
+      const value = stringOrNull(this.#rows.find(lock.key)?.value);
+      if (value !== null && lock.value.equals(value)) {
         lock.isHeld = true;
       } else if (lock.isHeld) {
         lock.onLost();
@@ -280,12 +282,25 @@ class MemoryLink extends CommandLink {
 
   // --- the clock -----------------------------------------------------------------------------------------
 
+  /**
+   * Calls `run` when this clock has advanced by `ms`. The result cancels the alarm.
+   * @type {(ms: number, run: () => void) => () => void}
+   */
+  setAlarm(ms, run) {
+    const alarm = { at: this.#clock() + ms, run };
+    this.#alarms.add(alarm);
+    this.#watchClock();
+    return () => void this.#alarms.delete(alarm);
+  }
+
   // Those who watch are told of a key that expires while nothing else happens.
   #watchClock() {
     clearTimeout(this.#timer);
     this.#timer = undefined;
-    if (this.#prefixes.size > 0 && this.#rows.nextExpiry < Infinity) {
-      const left = Math.min(Math.max(this.#rows.nextExpiry - this.#clock(), 1), TIMER_MAX);
+    let next = this.#prefixes.size > 0 ? this.#rows.nextExpiry : Infinity;
+    this.#alarms.forEach(({ at }) => (next = Math.min(next, at)));
+    if (next < Infinity) {
+      const left = Math.min(Math.max(next - this.#clock(), 1), TIMER_MAX);
       this.#timer = setTimeout(() => this.expire(), left);
       this.#timer.unref?.();
     }
@@ -294,6 +309,11 @@ class MemoryLink extends CommandLink {
   // Takes note of the time.
   expire() {
     this.#rows.begin();
+    for (const alarm of [...this.#alarms]) {
+      if (alarm.at <= this.#rows.now && this.#alarms.delete(alarm)) {
+        alarm.run();
+      }
+    }
     this.#settleWatches();
     this.#checkLocks();
   }

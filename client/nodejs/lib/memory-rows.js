@@ -1,10 +1,12 @@
 // The keys of the in-memory kv: what a shard's state machine does with a project's rows, in a Map.
 'use strict';
 
+/** @typedef {Uint8Array | { jobs: import('./memory-jobs.js').Jobs, length: number }} Value a string or a queue */
+
 /**
  * Keys are the bytes of their UTF-8, one character each: their order is that of the bytes.
  * @typedef {object} Row
- * @property {Uint8Array} value
+ * @property {Value} value
  * @property {number} expiresAt - 0: never
  * @property {number} version
  */
@@ -22,6 +24,19 @@ class Refusal extends Error {
     this.prefix = prefix;
   }
 }
+
+const wrongType = () => new Refusal('WRONGTYPE', 'Operation against a key holding the wrong kind of value');
+
+/** @param {Value} value */
+function stringOf(value) {
+  if ('jobs' in value) {
+    throw wrongType();
+  }
+  return value;
+}
+
+/** @param {Value | undefined} value */
+const stringOrNull = (value) => (value === undefined || 'jobs' in value ? null : value);
 
 class Rows {
   #project;
@@ -93,6 +108,15 @@ class Rows {
   }
 
   /**
+   * Refuses a key that holds a queue.
+   * @param {string} key
+   */
+  string(key) {
+    const row = this.#rows.get(key);
+    return row && stringOf(row.value);
+  }
+
+  /**
    * @param {number} added
    * @param {number} removed
    */
@@ -113,7 +137,7 @@ class Rows {
   /**
    * Stores a value that the quota has room for.
    * @param {string} key
-   * @param {Uint8Array} value
+   * @param {Value} value
    * @param {number} expiresAt
    */
   put(key, value, expiresAt) {
@@ -124,7 +148,7 @@ class Rows {
     this.exists = true;
     this.#rows.set(key, { value, expiresAt, version: this.index });
     this.#noteExpiry(expiresAt);
-    this.#tell(this.index, 'set', key);
+    this.#tell(this.index, 'jobs' in value ? 'change' : 'set', key);
   }
 
   /**
@@ -172,4 +196,4 @@ class Rows {
   }
 }
 
-module.exports = { Refusal, Rows };
+module.exports = { Refusal, Rows, stringOf, stringOrNull, wrongType };

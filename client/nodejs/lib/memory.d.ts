@@ -14,7 +14,7 @@ export interface MemoryKvOptions {
 }
 
 export interface MemoryKv extends Kv {
-  /** Advances the clock that determines when keys expire. */
+  /** Advances the clock that determines when keys and leases expire, and when jobs are due. */
   advance(ms: number): void;
 }
 

@@ -5,6 +5,7 @@ const check = require('./check.js');
 const { KvError } = require('./errors.js');
 const { toUsage } = require('./kv.js');
 const { CALL, optionsOf } = require('./options.js');
+const { PREFIX } = require('./queue-input.js');
 const { now, setTimeout } = require('./runtime.js');
 
 const PAGE = 1000;
@@ -92,10 +93,28 @@ class Projects {
   }
 
   /** @param {CallOptions} [options] */
-  async *list(options) {
+  list(options) {
+    return this.#scan([], options);
+  }
+
+  /**
+   * A shard without a leader is skipped, so that it does not delay the jobs of other shards.
+   * @param {CallOptions} [options]
+   */
+  async *dueQueues(options) {
+    for await (const [project, keys] of this.#scan(['DUE', 'PARTIAL'], options)) {
+      yield* keys.map((/** @type {string | null} */ key) => ({ project, queue: key?.slice(PREFIX.length) ?? null }));
+    }
+  }
+
+  /**
+   * @param {string[]} flags
+   * @param {CallOptions} [options]
+   */
+  async *#scan(flags, options) {
     let cursor = '0';
     do {
-      const [next, names] = await this.#run(['LIST', 'CURSOR', cursor, 'COUNT', PAGE], options);
+      const [next, names] = await this.#run(['LIST', 'CURSOR', cursor, 'COUNT', PAGE, ...flags], options);
       for (const name of names) {
         check.signal(options?.signal);
         yield name;

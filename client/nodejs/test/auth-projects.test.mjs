@@ -76,13 +76,17 @@ test('the steps of the platform guide run in order', async () => {
   sandbox.on('kv_to_guest', (message) => setImmediate(() => ipc.emit('kv_to_guest', message)));
   ipc.on('kv_to_host', (message) => setImmediate(() => sandbox.emit('kv_to_host', message)));
   const worker = /** @type {any} */ ({});
+  const busy = store.project(projectName(), { create: true });
+  await busy.atomic().enqueue('now', 1).enqueue('later', 1, { delay: 3600000 }).commit();
+  const started = [];
   const scope = {
-    store, sandbox, ipc, projectId: projectName(), globalThis: worker,
+    store, sandbox, ipc, projectId: projectName(), globalThis: worker, startUnlessRunning: (...due) => started.push(due),
     require: (name) => (name === 'invoke-kv' ? { connect: () => store } : createRequire(import.meta.url)(name)),
   };
   for (const code of examplesOf('../../../docs/platforms.md')) {
     await new AsyncFunction(...Object.keys(scope), `{\n${code}}`)(...Object.values(scope));
   }
+  assert.deepEqual(started, [[busy.name, 'now']]);
   assert.equal(await worker.kv.incr('visits'), 1);
   sandbox.emit('ready');
   await assert.rejects(worker.kv.get('visits'), { code: 'CLOSED' });

@@ -17,6 +17,7 @@ const require = createRequire(import.meta.url);
 const examples = examplesOf('../../../docs/nodejs.md');
 const sandboxExamples = examplesOf('../../../docs/sandboxes.md');
 const platformExamples = examplesOf('../../../docs/platforms.md');
+const queueExamples = examplesOf('../../../docs/queues.md');
 const fetchExamples = examplesOf('../../../docs/fetch.md');
 
 // The names that examples use without defining them.
@@ -30,13 +31,14 @@ const CONTEXT = `
     const Keyv: typeof import('keyv').Keyv;
     const KeyvInvoke: typeof import('invoke-kv/keyv').KeyvInvoke, createKeyv: typeof import('invoke-kv/keyv').createKeyv;
     const sandbox: import('node:events').EventEmitter, ipc: typeof sandbox;
+    const context: any, guestBundle: string, to: string, order: object, send: typeof log, startUnlessRunning: typeof log;
     const token: string, projectId: string, item: string, tokens: (project: string) => string;
     const log: (...values: unknown[]) => void, show: typeof log, use: typeof log, refresh: typeof log, refreshAll: typeof log;
   }`;
 
 test('the examples compile as strict TypeScript', () => {
   assert.ok(examples.length > 10);
-  const sources = new Map([CONTEXT, ...examples, ...sandboxExamples, ...platformExamples, ...fetchExamples, ...examplesOf('../README.md')].map((code, i) => [
+  const sources = new Map([CONTEXT, ...examples, ...sandboxExamples, ...platformExamples, ...fetchExamples, ...queueExamples, ...examplesOf('../README.md')].map((code, i) => [
     path.join(import.meta.dirname, `example-${i}.mts`),
     code.replace(/const (.*) = require\((.*)\);/g, 'import $1 from $2;').replace('module.exports', 'handler'),
   ]));

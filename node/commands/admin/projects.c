@@ -228,6 +228,7 @@ static const char split_is_unknown[] =
 
 struct list_step {
     struct call_step base;
+    enum command_kind kind;
     unsigned shard;
     uint64_t after;  /* the project ID at which the latest read started */
     unsigned tries;  /* retries while this node is unaware of a split */
@@ -247,7 +248,7 @@ static void release_list(struct call_step *base) {
 static void prepare_list(struct list_step *step, const struct session *session, uint64_t after) {
     step->after = after;
     const struct slice args[] = {SLICE_U64(after), SLICE_U64(step->wanted)};
-    const struct command command = {.kind = COMMAND_PROJECT_LIST,
+    const struct command command = {.kind = step->kind,
                                     .token = session_access_token(&session->access)};
     call_step_prepare(&step->base, session, &command, args, 2);
     step->base.shard = step->shard;
@@ -318,6 +319,22 @@ static void list_next_shard(struct list_step *step, const struct session *sessio
     }
 }
 
+/* An entry is a name, or nested arrays of names. */
+static void copy_entry(struct reader *reader, struct buffer *out, int version) {
+    for (uint64_t left = 1; left > 0 && !reader->failed; left--) {
+        uint8_t tag = reader_u8(reader);
+        if (tag == RESULT_TAG_ARRAY) {
+            uint32_t count = reader_u32(reader);
+            resp_write_array(out, count);
+            left += count;
+        } else if (tag == RESULT_TAG_BULK) {
+            resp_write_bulk(out, reader_bytes(reader));
+        } else {
+            resp_write_null(out, version);
+        }
+    }
+}
+
 /* Adds the names from one shard, and continues with the next until the page is full. */
 static bool collect_names(struct call_step *base, struct session *session,
                           const struct result *result, struct buffer *out) {
@@ -341,8 +358,7 @@ static bool collect_names(struct call_step *base, struct session *session,
     (void)reader_u8(&reader);
     uint32_t count = reader_u32(&reader);
     for (uint32_t i = 0; i < count && !reader.failed; i++) {
-        (void)reader_u8(&reader);
-        resp_write_bulk(&step->names, reader_bytes(&reader));
+        copy_entry(&reader, &step->names, session->version);
     }
     ASSERT(!reader.failed && count <= step->wanted);
     step->found += count;
@@ -359,6 +375,7 @@ struct list_options {
     int64_t cursor;
     int64_t count;
     int64_t shard; /* -1: all shards */
+    enum command_kind kind;
     bool is_partial;
 };
 
@@ -380,14 +397,16 @@ static bool parse_list(struct call *call, struct list_options *options) {
     *options = (struct list_options){.count = LIST_COUNT_DEFAULT, .shard = -1};
     const struct arg_option *syntax =
         OPTIONS({"CURSOR", .integer = &options->cursor}, {"COUNT", .integer = &options->count},
-                {"SHARD", .integer = &options->shard});
+                {"SHARD", .integer = &options->shard}, {"DUE", .flag = 1});
     /* PARTIAL is valid only as the last argument. */
     options->is_partial = slice_equal_nocase(call->argv[call->argc - 1], "PARTIAL");
     struct call without_partial = *call;
     without_partial.argc -= options->is_partial;
-    if (!args_options(&without_partial, 2, NULL, syntax)) {
+    unsigned is_due = 0;
+    if (!args_options(&without_partial, 2, &is_due, syntax)) {
         return false;
     }
+    options->kind = is_due ? COMMAND_DUE_QUEUES : COMMAND_PROJECT_LIST;
     uint64_t tag = (uint64_t)options->cursor >> CURSOR_TAG_SHIFT & CURSOR_TAG_MAX;
     if (options->cursor != 0 && tag != cursor_tag(call->session)) {
         return REJECT(call, "invalid cursor");
@@ -403,7 +422,7 @@ static bool parse_list(struct call *call, struct list_options *options) {
     if (options->count < 1 || options->count > LIMIT_PROJECTS_LISTED) {
         return REJECT(call, "COUNT must be from 1 to %d", LIMIT_PROJECTS_LISTED);
     }
-    return true;
+    return call_check_level(call, command_rules[options->kind].level);
 }
 
 void verb_project_list(struct call *call) {
@@ -413,6 +432,7 @@ void verb_project_list(struct call *call) {
     }
     struct list_step *step = mem_zalloc(1, sizeof *step);
     uint64_t cursor = (uint64_t)options.cursor;
+    step->kind = options.kind;
     step->base.done = collect_names;
     step->base.release = release_list;
     step->base.blocks = true;

@@ -1,6 +1,7 @@
 /* ATOMIC: all-or-nothing reads, checks and writes of several keys. */
 #include "node/commands/data/atomic.h"
 #include "base/mem.h"
+#include "node/commands/data/queue.h"
 #include "node/commands/handlers.h"
 
 /* The encoded parts, concatenated. */
@@ -26,6 +27,10 @@ static const struct part_rule {
     {"DEL", "key", 2, COMMAND_DELETE, 0},
     {"EXPIRE", "key EX | PX | EXAT | PXAT time", 4, COMMAND_EXPIRE, 0},
     {"PERSIST", "key", 2, COMMAND_PERSIST, 0},
+    {"QADD", "key payload [option value ...]", 3, COMMAND_QADD, 0},
+    {"QACK", "key id receipt", 4, COMMAND_QACK, 0},
+    {"QFAIL", "key id receipt [option value ...]", 4, COMMAND_QFAIL, 0},
+    {"QEXTEND", "key id receipt milliseconds", 5, COMMAND_QEXTEND, 0},
 };
 
 static int find_expiry_option(struct slice word) {
@@ -43,6 +48,9 @@ unsigned atomic_part_size(const struct slice *words, unsigned n_words) {
             size += find_expiry_option(words[size]) >= 0
                         ? 2
                         : slice_equal_nocase(words[size], "KEEPTTL");
+        }
+        while (size < n_words && queue_is_option(rule->kind, words[size])) {
+            size += 2;
         }
         return size <= n_words ? size : 0;
     }
@@ -65,7 +73,7 @@ static const struct part_rule *find_rule(struct call *call, unsigned at) {
     }
     call_error(call, "ERR",
                "'%.*s' is not an ATOMIC operation; expected CHECK, EQUAL, GET, SET, SUM, DEL, "
-               "EXPIRE or PERSIST",
+               "EXPIRE, PERSIST, QADD, QACK, QFAIL or QEXTEND",
                EXCERPT(word, 64));
     return NULL;
 }
@@ -89,11 +97,25 @@ static bool parse_expiry(struct call *call, const struct part_rule *rule, unsign
     return args_expiry(call, (unsigned)OPTION_EX << option, call->argv[*at - 1], 1, command);
 }
 
+static bool add_queue_part(struct call *call, enum command_kind kind, unsigned *at,
+                           struct buffer *out) {
+    struct call whole = *call, part = *call;
+    whole.part = 0; /* Clients recognize the error for the feature level by its beginning. */
+    part.argv += *at;
+    part.argc = atomic_part_size(part.argv, call->argc - *at);
+    *at += part.argc;
+    return call_check_level(&whole, command_rules[kind].level) &&
+           args_require(call, part.argc > 0) && queue_encode(&part, kind, out);
+}
+
 /* Encodes the part that starts at argv[*at]. Returns false after an error reply. */
 static bool add_part(struct call *call, unsigned *at, struct atomic_parts *parts) {
     const struct part_rule *rule = find_rule(call, *at);
     if (rule == NULL) {
         return false;
+    }
+    if (command_rules[rule->kind].type == KEY_QUEUE) {
+        return add_queue_part(call, rule->kind, at, &parts->bytes);
     }
     struct command command = {.kind = rule->kind, .flags = rule->flags};
     const struct slice *words = call->argv + *at + 1;
@@ -108,7 +130,6 @@ static bool add_part(struct call *call, unsigned *at, struct atomic_parts *parts
     }
     command = call_complete(call->session, &command);
     command_encode(&parts->bytes, &command, args, n_args);
-    parts->ends[parts->count++] = parts->bytes.size;
     return true;
 }
 
@@ -123,6 +144,7 @@ static bool add_parts(struct call *call, struct atomic_parts *parts) {
         if (!add_part(call, &at, parts)) {
             return false;
         }
+        parts->ends[parts->count++] = parts->bytes.size;
         if (parts->bytes.size + parts->count * sizeof(uint32_t) > limit) {
             call_error(call, "TOOBIG",
                        "the total size of the ATOMIC parts exceeds the limit of %llu bytes",

@@ -72,6 +72,7 @@ struct project {
     uint64_t events_from;
     size_t events_bytes;
     struct request_rate rate;
+    uint64_t no_jobs_until_ms; /* a local cache; see exec/due_queues.c */
     size_t name_size;
     uint8_t name[];
 };

@@ -78,8 +78,8 @@ static void move_result(struct result *to, struct result *from) {
 }
 
 /* Only the final total must fit the quota. The error names the part from which the total stayed
- * above it. */
-static void run_parts(struct operation *op) {
+ * above it. Returns false if a part has settled a job whose lease was lost. */
+static bool run_parts(struct operation *op) {
     struct result over_quota = {0};
     for (uint32_t i = 0; i < op->command->n_args && operation_may_continue(op); i++) {
         const struct command command = command_view(next_arg(op));
@@ -94,6 +94,12 @@ static void run_parts(struct operation *op) {
         if (result.kind == RESULT_ERROR) {
             move_result(op->result, &result);
             result_free(&over_quota);
+        } else if (part.is_unmet) {
+            result_free(&result);
+            result_free(&over_quota);
+            result_free(op->result);
+            result_set_integer(op->result, part.part);
+            return false;
         } else if (keyspace_check_quota(&part)) {
             result_free(&over_quota);
         } else if (over_quota.kind != RESULT_ERROR && result.kind == RESULT_ERROR) {
@@ -104,13 +110,17 @@ static void run_parts(struct operation *op) {
     if (over_quota.kind == RESULT_ERROR) {
         move_result(op->result, &over_quota);
     }
+    return true;
 }
 
 void apply_atomic(struct operation *op) {
     if (run_checks(op)) {
         keyspace_begin(op, BATCH_EXPIRES_AT_ONCE);
         find_keys(op);
-        run_parts(op);
-        (void)keyspace_commit(op);
+        if (run_parts(op)) {
+            (void)keyspace_commit(op);
+        } else {
+            keyspace_abort(op);
+        }
     }
 }

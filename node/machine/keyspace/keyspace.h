@@ -14,6 +14,7 @@ struct operation {
     const struct command *command;
     struct result *result; /* initially OK */
     struct reader args;    /* the arguments that have not been read yet */
+    bool is_unmet; /* A write sets this to make an enclosing ATOMIC end like a failed check. */
 
     /* Types do not use the remaining fields. */
     struct operation_context *context;
@@ -51,6 +52,8 @@ bool keyspace_check_size(struct operation *op, uint64_t size, uint64_t max_value
 /* Returns the maximum size of the result's data, which is lower within a transaction. A write that
  * returns elements must check this before it changes anything, or they would be lost. */
 uint64_t keyspace_reply_room(const struct operation *op);
+/* Returns whether the project exists, and has this much of its quota left. */
+bool keyspace_has_room(const struct operation *op, uint64_t bytes);
 /* Computes the expiry time that the command requests, or 0 for none. If it is out of range, refuses
  * the command under the given name. */
 bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t *expires_at_ms);

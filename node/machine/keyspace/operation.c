@@ -93,6 +93,11 @@ static bool may_grow(struct operation *op, uint64_t growth) {
     return fits && context->code == ERROR_NONE;
 }
 
+bool keyspace_has_room(const struct operation *op, uint64_t bytes) {
+    const struct project *project = operation_owner(op);
+    return project != NULL && project_total_bytes(project) + bytes <= project->quota;
+}
+
 /* A project above its quota can still make writes that do not increase its usage. */
 static inline bool fits_quota(struct operation *op, int64_t growth) {
     return op->context->code == ERROR_NONE && op->failure == 0 &&

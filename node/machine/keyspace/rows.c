@@ -170,6 +170,9 @@ static inline void record_change(struct keyspace *keyspace, struct project *proj
     const struct key key = {.name = old->name, .exists = row->exists, .size = size};
     add_totals(keyspace->catalog, project, (uint64_t)row->exists - old->exists,
                key_usage(&key) - key_usage(old), row->hash - old->hash);
+    if (row->type == KEY_QUEUE) {
+        project->no_jobs_until_ms = 0;
+    }
     keyspace->expiry.n_written += row->expires_at_ms != 0;
     if (keyspace->on_change != NULL) {
         keyspace->on_change(keyspace->on_change_data, project, old, row);

@@ -21,9 +21,10 @@ TEST(the_nodejs_package_has_every_command) {
         bool is_subcommand = name[size] != '\0';
         const ikv_bytes argv[] = {{name, size}, ikv_text(name + size + is_subcommand)};
         const char *quote = is_subcommand ? "'" : "";
-        buffer_printf(&rows, "  %s%s%s: [%d, '%s'%s],\n", quote, name, quote, commands[i].arity,
+        buffer_printf(&rows, "  %s%s%s: [%d, '%s'%s%s],\n", quote, name, quote, commands[i].arity,
                       kinds[call_kind_of(is_subcommand ? 2 : 1, argv)],
-                      (commands[i].flags & VERB_GUEST) != 0 ? ", 'guest'" : "");
+                      (commands[i].flags & VERB_GUEST) != 0 ? ", 'guest'" : "",
+                      (commands[i].flags & VERB_BLOCKS) != 0 ? ", 'blocks'" : "");
     }
     docs_check_table("../client/nodejs/lib/command-table.js", "\n  // By name.\n",
                      buffer_slice(&rows));

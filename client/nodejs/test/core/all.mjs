@@ -9,13 +9,14 @@ import { expiry } from './expiry.mjs';
 import { keys } from './keys.mjs';
 import { locks } from './locks.mjs';
 import { options } from './options.mjs';
+import { queues } from './queues.mjs';
 import { rich } from './rich.mjs';
 import { streams } from './streams.mjs';
 import { values } from './values.mjs';
 import { watches } from './watches.mjs';
 
 export function suite(target, { withLargeValues = true } = {}) {
-  for (const part of [keys, ...(withLargeValues ? [values, streams] : []), rich, expiry, changes, atomic, locks, watches, commands, options]) {
+  for (const part of [keys, ...(withLargeValues ? [values, streams] : []), rich, expiry, changes, atomic, locks, queues, watches, commands, options]) {
     part(target);
   }
 }

@@ -8,3 +8,11 @@ export async function eventually(condition) {
     await sleep(10);
   }
 }
+
+export async function collect(iterable) {
+  const items = [];
+  for await (const item of iterable) {
+    items.push(item);
+  }
+  return items;
+}

@@ -1,0 +1,68 @@
+// Wakes the callers that wait for a lock or a job when their key may have changed. They share one watch per key.
+'use strict';
+
+const WATCHES_MAX = 16; // per kv, because each watch takes a connection
+
+/** @typedef {import('./index.js').Watch} Watch */
+/** @typedef {{ listeners: Set<() => void>, watch?: Watch, isWatching: boolean }} Topic */
+
+class KeyChanges {
+  /** @type {Map<string, Topic>} */
+  #topics = new Map();
+  #watches = 0;
+  #open;
+
+  /** @param {(key: string) => Watch} open reports at least the changes of this key */
+  constructor(open) {
+    this.#open = open;
+  }
+
+  /**
+   * Listeners must poll while this is false.
+   * @param {string} key
+   */
+  isWatching(key) {
+    return this.#topics.get(key)?.isWatching ?? false;
+  }
+
+  /** @type {(key: string, listener: () => void) => void} */
+  on(key, listener) {
+    const topic = this.#topics.get(key) ?? { listeners: new Set(), isWatching: false };
+    this.#topics.set(key, topic);
+    topic.listeners.add(listener);
+    if (topic.watch === undefined && this.#watches < WATCHES_MAX) {
+      void this.#follow(key, topic);
+    }
+  }
+
+  /** @type {(key: string, listener: () => void) => void} */
+  off(key, listener) {
+    const topic = this.#topics.get(key);
+    if (topic?.listeners.delete(listener) && topic.listeners.size === 0) {
+      this.#topics.delete(key);
+      topic.watch?.close();
+    }
+  }
+
+  /** @type {(key: string, topic: Topic) => Promise<void>} */
+  async #follow(key, topic) {
+    const wake = () => topic.listeners.forEach((listener) => listener());
+    this.#watches++;
+    try {
+      topic.watch = this.#open(key);
+      for await (const event of topic.watch) {
+        topic.isWatching = event.type !== 'gap';
+        if (event.type === 'change' ? event.key === key || event.kind === 'clear' : event.type !== 'progress') {
+          wake();
+        }
+      }
+    } catch {
+      // The change feed may be disabled or at its limit. Polling takes over, and reports any other error.
+    }
+    this.#watches--;
+    topic.isWatching = false;
+    wake();
+  }
+}
+
+module.exports = { KeyChanges };
