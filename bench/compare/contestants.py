@@ -152,6 +152,20 @@ def valkey(directory: str) -> Iterator[Contestant]:
         processes.stop()
 
 
+@contextlib.contextmanager
+def kvrocks(directory: str) -> Iterator[Contestant]:
+    """One Apache Kvrocks process that syncs its write-ahead log before it replies."""
+    (port,) = free_ports(1)
+    processes = Processes(directory)
+    command = ["kvrocks", "--port", str(port), "--bind", "127.0.0.1", "--dir", directory]
+    try:
+        processes.start("kvrocks", [*command, "--rocksdb.write_options.sync", "yes"])
+        wait_until(lambda: _redis_cli(port, "PING") == "PONG", "Kvrocks to serve")
+        yield Contestant("Kvrocks", _pids(processes), "--port", str(port))
+    finally:
+        processes.stop()
+
+
 def _replicas_sync(port: int) -> bool:
     _redis_cli(port, "SET", "ready", "1")
     return _redis_cli(port, "INFO", "replication").count("state=online") == 2

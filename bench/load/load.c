@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "bench/load/channel.h"
+#include "bench/load/template.h"
 
 enum { EVENTS = 256 };
 
@@ -20,6 +21,7 @@ struct connection {
     uint64_t n_outstanding; /* outstanding replies */
     uint32_t n_sent;        /* requests since the connection was made */
     uint64_t started_ns;    /* start of the batch in flight */
+    struct template_values values;
 };
 
 struct load {
@@ -33,6 +35,7 @@ struct load {
     uint8_t *value;
     uint64_t n_started; /* batches */
     uint64_t n_keys_used;
+    uint64_t serial; /* starts at the time, so that it also grows from one run to the next */
     uint64_t started_ns;
     uint64_t last_reply_ns; /* time of the last reply */
     int epoll;
@@ -99,20 +102,42 @@ static bool has_filled(const struct load_options *options, const struct connecti
            connection->n_sent == options->n_keys;
 }
 
+static void put_request(struct load *load, struct connection *connection, bool is_get) {
+    const struct load_options *options = load->options;
+    char key[KEY_SIZE];
+    write_key(load, connection, key);
+    struct request request = {.token = options->token,
+                              .is_get = is_get,
+                              .key = key,
+                              .value = slice_make(load->value, options->value_size),
+                              .ttl_s = is_get ? 0 : options->ttl_s,
+                              .number = connection->n_sent++};
+    options->dialect->ask(&connection->out, &request);
+}
+
+static void put_command(struct load *load, struct connection *connection) {
+    const struct load_options *options = load->options;
+    unsigned turn = connection->n_sent % options->n_commands;
+    if (turn == 0) {
+        connection->values.key = next_number(load, connection);
+        connection->values.member = prng_below(&load->prng, options->n_members);
+        connection->values.random = prng_below(&load->prng, 1000000);
+    }
+    template_encode(&connection->out, options->commands[turn], &connection->values, &load->serial);
+    connection->n_sent++;
+    load->n_keys_used++;
+}
+
 static void put_batch(struct load *load, struct connection *connection) {
     const struct load_options *options = load->options;
     bool is_get = prng_below(&load->prng, 100) < options->read_percent;
     for (uint32_t i = 0;
          i < options->pipeline && has_keys_left(load) && !has_filled(options, connection); i++) {
-        char key[KEY_SIZE];
-        write_key(load, connection, key);
-        struct request request = {.token = options->token,
-                                  .is_get = is_get,
-                                  .key = key,
-                                  .value = slice_make(load->value, options->value_size),
-                                  .ttl_s = is_get ? 0 : options->ttl_s,
-                                  .number = connection->n_sent++};
-        options->dialect->ask(&connection->out, &request);
+        if (options->n_commands > 0) {
+            put_command(load, connection);
+        } else {
+            put_request(load, connection, is_get);
+        }
         load->figures->requests++;
         connection->n_outstanding++;
     }
@@ -265,6 +290,7 @@ enum error_code load_run(const struct load_options *options, struct load_figures
                          struct error *error) {
     struct load load = {.options = options,
                         .figures = figures,
+                        .serial = now_ns(),
                         .connections = mem_zalloc(options->connections, sizeof *load.connections),
                         .idle = mem_zalloc(options->connections, sizeof *load.idle),
                         .value = mem_alloc(options->value_size + 1),

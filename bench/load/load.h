@@ -12,7 +12,7 @@ enum keys {
     KEYS_NEW   /* keys that do not exist yet */
 };
 
-enum { LOAD_PORTS_MAX = 16, LOAD_LOGINS_MAX = 1024 };
+enum { LOAD_PORTS_MAX = 16, LOAD_LOGINS_MAX = 1024, LOAD_COMMANDS_MAX = 8 };
 
 struct load_options {
     const struct dialect *dialect;
@@ -26,6 +26,9 @@ struct load_options {
     uint32_t pipeline; /* requests in a batch */
     enum keys keys;
     uint64_t n_keys;
+    const char *commands[LOAD_COMMANDS_MAX]; /* templates that replace SET and GET */
+    unsigned n_commands;
+    uint64_t n_members;
     const char *token;
     bool has_own_keys;     /* Each connection has `n_keys` of its own. */
     unsigned read_percent; /* share of the batches that read */

@@ -27,6 +27,10 @@ static const char usage[] =
     "  --get             GETs; else SETs\n"
     "  --reads PERCENT   makes this share of the batches GETs\n"
     "  --keys N          how many there are (100000)\n"
+    "  --command TEXT    sends this instead; if repeated, each connection cycles through them.\n"
+    "                    Each cycle draws numbers for @ (below --keys), # (below --members)\n"
+    "                    and ? (below a million). ^ is # plus 9, and ! grows with each use.\n"
+    "  --members N       (1)\n"
     "  --own-keys        gives each connection that many keys of its own\n"
     "  --fill            each key once, in no order\n"
     "  --new             keys that nobody has used\n"
@@ -131,6 +135,13 @@ static bool set_connection_option(struct load_options *options, int option) {
     return true;
 }
 
+static void add_command(struct load_options *options, const char *text) {
+    if (options->n_commands == LOAD_COMMANDS_MAX) {
+        complain("the limit of 8 commands is exceeded by", text);
+    }
+    options->commands[options->n_commands++] = text;
+}
+
 static void set_option(struct load_options *options, struct buffer *behind, int option) {
     switch (option) {
     case 'P':
@@ -141,6 +152,12 @@ static void set_option(struct load_options *options, struct buffer *behind, int 
         break;
     case 'G':
         options->read_percent = (unsigned)parse_number("--reads", optarg, 100);
+        break;
+    case 'C':
+        add_command(options, optarg);
+        break;
+    case 'M':
+        options->n_members = (uint64_t)parse_number("--members", optarg, INT64_MAX);
         break;
     case 'o':
         options->has_own_keys = true;
@@ -199,6 +216,8 @@ static const struct option options_known[] = {
     {"reads", required_argument, NULL, 'G'},
     {"own-keys", no_argument, NULL, 'o'},
     {"keys", required_argument, NULL, 'k'},
+    {"command", required_argument, NULL, 'C'},
+    {"members", required_argument, NULL, 'M'},
     {"fill", no_argument, NULL, 'f'},
     {"new", no_argument, NULL, 'n'},
     {"value", required_argument, NULL, 'v'},
@@ -239,6 +258,7 @@ int main(int argc, char **argv) {
                                           .connections = 50,
                                           .pipeline = 1,
                                           .n_keys = 100000,
+                                          .n_members = 1,
                                           .value_size = 100,
                                           .n_requests = UINT64_MAX,
                                           .duration_ns = 1000000000};
@@ -250,8 +270,9 @@ int main(int argc, char **argv) {
     if (optind < argc || options.n_ports == 0) {
         complain("without --port, or with more than options:", optind < argc ? argv[optind] : "");
     }
-    if (options.n_logins > 0 && options.dialect != &dialect_redis) {
-        complain("only the Redis protocol supports", "--logins");
+    if (options.n_logins + options.n_commands > 0 && options.dialect != &dialect_redis) {
+        complain("only the Redis protocol supports",
+                 options.n_logins > 0 ? "--logins" : "--command");
     }
     if (getrandom(&options.seed, sizeof options.seed, 0) != (ssize_t)sizeof options.seed) {
         complain("there are no random numbers for", "keys");
