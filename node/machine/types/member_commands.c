@@ -106,7 +106,9 @@ void read_scan_members(struct operation *op) {
     }
     /* Redis returns a small collection in one step, and some applications rely on that. */
     enum { SMALL_MEMBERS = 128 };
-    if (count > LIMIT_SCAN_KEYS || tree_count(members.tree) <= SMALL_MEMBERS) {
+    bool is_small =
+        tree_count(members.tree) <= SMALL_MEMBERS && tree_bytes(members.tree) <= LIMIT_SCAN_BYTES;
+    if (count > LIMIT_SCAN_KEYS || is_small) {
         count = LIMIT_SCAN_KEYS;
     }
     const struct tree_scan step =
