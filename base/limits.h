@@ -100,9 +100,13 @@ enum {
 #define LIMIT_SCRIPT_WALL_MS 2000
 #define LIMIT_SCRIPT_START_MS 10000
 #define LIMIT_SCRIPT_PROCESS (1 * GIB)
+/* The scripts that a node runs at once, and the maximum of script_processes. */
+#define LIMIT_SCRIPTS_RUNNING 4
+#define LIMIT_SCRIPT_PROCESSES 4096
 /* The source size of one script, and of all stored scripts of a project. */
 #define LIMIT_SCRIPT_TEXT (512 * KIB)
 #define LIMIT_SCRIPT_TEXTS (1 * MIB)
+#define LIMIT_SCRIPT_TEXTS_LEVEL_5 (4 * MIB)
 
 /* The combined size of a channel name and a message, and the messages that one script may
  * publish. */

@@ -30,7 +30,7 @@
 #include "node/process/release.h"
 #include "node/process/short_turns.h"
 #include "node/sandbox/sandbox.h"
-#include "node/scripts/sandboxes_uv.h"
+#include "node/scripts/fork_server_uv.h"
 #include "node/server/server.h"
 #include "node/sessions/auth/credentials.h"
 #include "protocol/slot.h"
@@ -550,7 +550,7 @@ int main(int argc, char **argv) {
     if (argc == 2 && strcmp(argv[1], SANDBOX_ARGUMENT) == 0) {
         return sandbox_main();
     }
-    sandboxes_note_program(argc, argv);
+    fork_server_note_program(argc, argv);
     struct config *config = mem_zalloc(1, sizeof *config);
     struct error error = {0};
     private_files_begin();

@@ -146,7 +146,7 @@ foreach(pair "server;invoke-kv" "library;libinvokekv${PROJECT_VERSION_MAJOR}" "c
 endforeach()
 
 # One file of each library that is compiled into the programs. tidy.cmake derives Built-Using from them.
-set(CPACK_IKV_EMBEDDED ${LUA_ARCHIVE} ${LUA_CJSON_ARCHIVE} ${LUA_BITOP_ARCHIVE} ${HIREDIS_ARCHIVE}
+set(CPACK_IKV_EMBEDDED ${LUA_ARCHIVE} ${LUA_CJSON_ARCHIVE} ${LUA_BITOP_ARCHIVE} ${MSGPACK_ARCHIVE} ${HIREDIS_ARCHIVE}
                        ${XXHASH_INCLUDEDIR}/xxhash.h)
 if(LLHTTP_SOURCE_DIR)
   list(APPEND CPACK_IKV_EMBEDDED ${LLHTTP_SOURCE_DIR}/llhttp.c)

@@ -96,7 +96,8 @@ function missingLibraries(platform, system) {
  * @param {string} system
  */
 function archivesOf({ triplet }, system) {
-  const names = ['libssl.a', 'libhiredis.a', 'liblua5.1.a', 'liblua5.1-cjson.a', 'liblua5.1-bitop.a', 'libxxhash.a'];
+  const names = ['libssl.a', 'libhiredis.a', 'liblua5.1.a', 'liblua5.1-cjson.a', 'liblua5.1-bitop.a', 'libxxhash.a',
+    'libmsgpackc.a'];
   const llhttp = path.join(system, 'usr/share/llhttp/llhttp.c');
   return [...names.map((name) => path.join(system, 'usr/lib', triplet, name)), llhttp];
 }

@@ -229,7 +229,7 @@ static bool results_are_valid(struct slice data) {
     for (uint32_t i = 0; i < count && !reader.failed; i++) {
         struct result_view element;
         if (!read_result(reader_bytes(&reader), &element) || element.kind == RESULT_RESULTS ||
-            !result_is_valid(&element)) {
+            element.kind == RESULT_LOST || !result_is_valid(&element)) {
             return false;
         }
     }

@@ -144,10 +144,22 @@ static bool session_parse(struct session *session) {
     }
 }
 
+/* Whether the pending ONCE wraps a script, or the EXEC of a transaction with one. */
+static bool once_runs_script(const struct session *session) {
+    const struct resp_command *once = &session->pending;
+    if (session->transaction.is_open) {
+        return session->transaction.has_script;
+    }
+    unsigned at = once->argc > 3 && slice_equal_nocase(once->argv[3], "DONE") ? 5 : 3;
+    return at < once->argc && (slice_equal_nocase(once->argv[at], "EVAL") ||
+                               slice_equal_nocase(once->argv[at], "EVALSHA"));
+}
+
 /* Scripts use a separate route to the leader, so the session has to order them relative to other
  * operations. */
 static bool keeps_script_order(const struct session *session, unsigned flags) {
-    if ((flags & VERB_SCRIPT) == 0) {
+    bool is_once = (flags & VERB_CONTROL) != 0 && session->pending_leaf->operation == COMMAND_ONCE;
+    if ((flags & VERB_SCRIPT) == 0 && !(is_once && once_runs_script(session))) {
         return (flags & (VERB_WRITE | VERB_READONLY)) == 0 || session->scripts == 0;
     }
     return session->writes == ((flags & VERB_WRITE) != 0 ? session->scripts : 0);

@@ -37,7 +37,8 @@ static uint64_t reserve_of_shards(const struct config *config) {
 /* Rejected and closed connections keep their descriptors until the end of the loop iteration. */
 uint64_t descriptors_reserve(const struct config *config) {
     return OF_PROCESS + OF_HTTP + OF_SEGMENTS + reserve_of_shards(config) +
-           (uint64_t)OF_NODE * config->n_nodes + ACCEPTOR_PER_ITERATION + 64;
+           config->script_processes + (uint64_t)OF_NODE * config->n_nodes + ACCEPTOR_PER_ITERATION +
+           64;
 }
 
 unsigned descriptors_for_file_cache(unsigned n_replicas) {

@@ -124,11 +124,6 @@ void machine_count_work(struct machine *machine, struct machine_work *work);
  * clock does not advance while nothing is written and nothing expires, but it still decides whether
  * a key exists. With 0, TTLs also use the shard's clock. */
 void machine_set_read_time(struct machine *machine, uint64_t now_ms);
-/* Runs a write without a log entry or a quota, and gives the keys that it changes this version.
- * Only for an in-memory machine that mirrors another one. */
-enum error_code machine_execute(struct machine *machine, const struct command *command,
-                                uint64_t now_ms, uint64_t version, struct result *result,
-                                struct error *error);
 
 /* Sets the cluster time minus the node's wall clock, which is stored with the entries applied from
  * now on. The offset is not replicated, and no command sees it. */

@@ -11,13 +11,6 @@ enum error_code machine_read(struct machine *machine, const struct command *comm
     return code;
 }
 
-enum error_code machine_execute(struct machine *machine, const struct command *command,
-                                uint64_t now_ms, uint64_t version, struct result *result,
-                                struct error *error) {
-    ASSERT(machine->is_in_memory);
-    return executor_execute(&machine->executor, command, now_ms, version, result, error);
-}
-
 bool machine_reads_memory_only(const struct machine *machine, const struct slice *commands,
                                unsigned n) {
     return executor_reads_memory_only(&machine->executor, commands, n);

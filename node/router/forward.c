@@ -79,7 +79,7 @@ bool forward_decode(const struct peer_message *message, struct forward *forward)
     const unsigned known = FORWARD_WRITE | FORWARD_AFTER_WRITES | FORWARD_FENCE | FORWARD_SCRIPT;
     return command_is_write(command.kind) == is_write && !(is_write && after_writes) &&
            (command.kind == COMMAND_FENCE) == is_fence &&
-           (command.kind == COMMAND_EVAL) == (is_script && !is_fence) &&
+           command_runs_script(forward->command) == (is_script && !is_fence) &&
            ((forward->flags & ~known) == 0 || forward->flags == FORWARD_SESSION ||
             forward->flags == FORWARD_EVENTUAL);
 }
@@ -152,6 +152,7 @@ bool forward_reply_decode(const struct peer_message *message, struct forward_rep
         buffer_append_slice(&reply->result.data, body);
         return true;
     case FORWARD_REPLY_REFUSED:
+    case FORWARD_REPLY_HELD:
         return body.size == 0;
     case FORWARD_REPLY_FAILED:
         return result_decode(body, &reply->result, NULL) == ERROR_NONE &&

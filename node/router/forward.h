@@ -51,7 +51,7 @@ enum forward_flags {
     FORWARD_WRITE = 1,
     FORWARD_AFTER_WRITES = 2, /* a read that must see the writes forwarded before it */
     FORWARD_FENCE = 4,        /* a write without effect; `sequence` numbers the sender's fences */
-    FORWARD_SCRIPT = 8,       /* an EVAL, or a fence for scripts; needs feature level 2 */
+    FORWARD_SCRIPT = 8,       /* runs an EVAL, or fences scripts; needs feature level 2 */
     /* Reads from a gateway without a replica, which any replica can serve. */
     FORWARD_SESSION = 16, /* `bound` is the index that the replica must have applied. */
     FORWARD_EVENTUAL = 32 /* `bound` is the maximum age of the state, or 0 for no limit. */
@@ -74,7 +74,9 @@ enum forward_reply_kind {
     FORWARD_REPLY_BULK = 1,
     /* The attempt that `stream` identifies had no effect. */
     FORWARD_REPLY_REFUSED = 2, /* The gateway resends it when a leader is ready. */
-    FORWARD_REPLY_FAILED = 3   /* The result is final: an error, or the reply of a script. */
+    FORWARD_REPLY_FAILED = 3,  /* The result is final: an error, or the reply of a script. */
+    /* The attempt was accepted and waits: see router_holds.c. Needs feature level 5. */
+    FORWARD_REPLY_HELD = 4
 };
 
 struct forward_reply {

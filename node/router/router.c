@@ -190,6 +190,7 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
         return false;
     }
     op->state = OP_FORWARDED;
+    op->is_held = false;
     op->term = forward.term;
     op->stream = route->stream;
     op->link_epoch = epoch;
@@ -235,7 +236,9 @@ static bool dispatch(struct route *route, struct op *op) {
         return may_send(route, op, leader, 0) && lead_submit(route, op) != LEAD_LATER;
     }
     uint64_t epoch = port->link_epoch(port->data, leader);
-    return epoch != 0 && may_send(route, op, leader, epoch) && forward_op(route, op, leader, epoch);
+    /* Writes that this node held as the leader must be parked first, to keep their order. */
+    return epoch != 0 && list_empty(&route->holds) && may_send(route, op, leader, epoch) &&
+           forward_op(route, op, leader, epoch);
 }
 
 /* Sends an operation for the first time. The sequence number defines the order of this node's
@@ -330,7 +333,7 @@ void router_resubmit(struct router *router, struct op *op) {
 
 void router_submit(struct router *router, struct op *op) {
     ASSERT(op->shard < router->options.n_shards);
-    op->is_script = command_is(buffer_slice(&op->command), COMMAND_EVAL);
+    op->is_script = command_runs_script(buffer_slice(&op->command));
     op->is_forwarded = false;
     reset_routing(op);
     uint64_t now_ms = router_now(router);
@@ -358,6 +361,7 @@ void router_submit(struct router *router, struct op *op) {
 
 static void tick_route(struct route *route, uint64_t now_ms) {
     local_note_fresh(route);
+    holds_release_due(route, now_ms);
     router_expire(route, now_ms);
     fence_if_needed(route, now_ms);
     recall_if_needed(route, now_ms);
@@ -435,6 +439,7 @@ static void init_route(struct router *router, unsigned shard, bool is_scripts) {
     route->number = shard;
     route->shard = &router->options.shards[shard];
     list_init(&route->scripts);
+    list_init(&route->holds);
     fair_queue_init(&route->queue);
     list_init(&route->parked);
     list_init(&route->inflight);

@@ -129,6 +129,8 @@ bool router_replica_is_readable(const struct router *router, unsigned shard);
  * sandbox. It proposes their effects under the IDs of the original operations, so their outcome is
  * determined like that of any write. */
 bool router_has_scripts(const struct router *router, unsigned shard);
+/* Returns the feature level of the shard, or that of shard 0 if the shard is remote. */
+unsigned router_level(const struct router *router, unsigned shard);
 /* Returns the cluster time of the shard, or that of shard 0 if the shard is remote. */
 uint64_t router_time_ms(const struct router *router, unsigned shard);
 struct router_script {
@@ -143,18 +145,33 @@ bool router_take_script(struct router *router, struct router_script *script);
 /* Returns false if the script must no longer be proposed, because this node has lost the leadership
  * or the gateway will resend it. Such a script needs no reply. */
 bool router_wants_script(const struct router *router, const struct router_script *script);
-/* Disk space may run out while scripts run. This function then returns true, and stores the error
- * for their clients in `result`. */
-bool router_refuses_scripts(const struct router *router, unsigned shard, struct result *result);
+/* Returns true, and stores the error in `result`, if there is no disk space for a script's effects.
+ * A nearly full disk refuses only those that enlarge the state. */
+bool router_refuses_script(const struct router *router, unsigned shard, bool grows,
+                           struct result *result);
 /* Proposes a batch of SCRIPT commands and sets *index. Returns false if that is not possible
  * now. */
 bool router_propose_scripts(struct router *router, unsigned shard, struct payload *batch,
                             uint64_t *index);
-/* Delays the shard's other writes until `until_ms`, so that scripts that keep conflicting with them
- * can finish. A value of 0 ends the delay. */
-void router_hold(struct router *router, unsigned shard, uint64_t until_ms);
-/* Whether the local replica has applied its whole log. */
-bool router_is_quiet(const struct router *router, unsigned shard);
+/* The caller allocates a hold with zeros, and only reads its first two fields. */
+struct router_hold {
+    struct route *route; /* NULL unless the hold is in force */
+    uint64_t index;      /* No later entry has a write that the hold covers. */
+
+    struct list_node link;
+    struct slice project;
+    bool covers_shard;
+    uint64_t until_ms;
+    uint64_t bytes;
+    struct list_node ops;
+    struct list_node forwards;
+};
+/* Queues the project's writes at this leader, so that its scripts cannot conflict with them. The
+ * name must outlive the hold. The router may refuse the hold, or end it at any time. */
+void router_hold(struct router *router, unsigned shard, struct slice project,
+                 struct router_hold *hold);
+/* Ends the hold if it is in force, and proposes the queued writes. */
+void router_release(struct router_hold *hold);
 /* Takes the next script whose entry was applied without effect (RESULT_LOST), or returns false. */
 bool router_take_lost(struct router *router, struct command_origin *origin);
 /* The last entry that this node knows to be committed. */

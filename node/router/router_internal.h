@@ -126,7 +126,7 @@ struct route {
     struct buffer batch;
     unsigned batch_commands;
     uint64_t gather_until_ms; /* the deadline for proposing `batch` */
-    uint64_t hold_until_ms;   /* see router_hold() */
+    struct list_node holds;   /* see router_hold() */
     struct route_batches gathered;
     uint64_t uncommitted_bytes;
     struct list_node reading;   /* OP_READING: wait for their round and index */
@@ -337,9 +337,27 @@ void lead_reply(struct route *route, const struct job_result *result);
 void lead_reply_without_effect(struct route *route, uint64_t node, const struct forward *forward,
                                const struct result *result);
 /* Sets an error and returns true if there is no disk space for the effects of scripts. */
-bool lead_refuses_script(const struct route *route, struct result *result);
+bool lead_refuses_script(const struct route *route, bool grows, struct result *result);
 /* Proposes a complete batch, independently of the pending ones. */
 bool lead_propose(struct route *route, struct payload *batch, uint64_t *index);
+
+/* These batch a write or begin a read that has passed all checks. The first returns false if the
+ * read cannot begin. */
+bool lead_accept(struct route *route, struct op *op);
+void lead_accept_forward(struct route *route, uint64_t from, const struct forward *forward);
+/* Ensures that one more write can be batched. Otherwise cancels all batches and returns false. */
+bool lead_make_slots(struct route *route);
+/* Makes the gateway resend this operation and the rest of its stream. */
+void lead_refuse(struct route *route, uint64_t node, const struct forward *forward);
+void lead_reply_held(struct route *route, uint64_t node, const struct forward *forward);
+
+/* router_holds.c */
+/* These return true if a hold has taken the operation. */
+bool holds_take(struct route *route, struct op *op);
+bool holds_take_forward(struct route *route, uint64_t node, const struct forward *forward);
+void holds_release_due(struct route *route, uint64_t now_ms);
+/* Ends all holds, and returns their operations to the gateways. */
+void holds_cancel(struct route *route);
 
 /* router_scripts.c */
 /* Queues a local or forwarded script for router_take_script(). */

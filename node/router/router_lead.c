@@ -61,7 +61,7 @@ static bool is_refused(const struct route *route, uint64_t node, const struct fo
     return forward->boot == route->refused[i].boot && forward->stream <= route->refused[i].stream;
 }
 
-static void refuse(struct route *route, uint64_t node, const struct forward *forward) {
+void lead_refuse(struct route *route, uint64_t node, const struct forward *forward) {
     unsigned i = find_refused(route, node);
     if (i < LIMIT_NODES && !is_fence(forward) && !is_refused(route, node, forward)) {
         route->n_refused = i == route->n_refused ? i + 1 : route->n_refused;
@@ -70,6 +70,11 @@ static void refuse(struct route *route, uint64_t node, const struct forward *for
         route->refused[i].stream = forward->stream;
     }
     struct forward_reply reply = reply_to(forward, FORWARD_REPLY_REFUSED);
+    send_reply(route, node, &reply);
+}
+
+void lead_reply_held(struct route *route, uint64_t node, const struct forward *forward) {
+    const struct forward_reply reply = reply_to(forward, FORWARD_REPLY_HELD);
     send_reply(route, node, &reply);
 }
 
@@ -96,8 +101,8 @@ static void set_no_space(struct result *result) {
                      "nearly full; nothing was written");
 }
 
-bool lead_refuses_script(const struct route *route, struct result *result) {
-    if (!refuses_growth(route, true)) {
+bool lead_refuses_script(const struct route *route, bool grows, struct result *result) {
+    if (!refuses_growth(route, grows)) {
         return false;
     }
     set_no_space(result);
@@ -181,7 +186,7 @@ static void refuse_remotes(struct route *route, struct route_batches *gathered) 
                                   .boot = reply->boot,
                                   .sequence = reply->sequence};
         forward.flags = (reply->sequence & ROUTER_FENCE_BIT) ? FORWARD_FENCE : 0;
-        refuse(route, gathered->remotes[i].node, &forward);
+        lead_refuse(route, gathered->remotes[i].node, &forward);
     }
     gathered->n_remotes = 0;
 }
@@ -195,6 +200,7 @@ static void cancel_batches(struct route *route) {
         }
     }
     refuse_remotes(route, &route->gathered);
+    holds_cancel(route);
     release_closed(&route->gathered);
     route->batch.size = 0;
     route->batch_commands = 0;
@@ -220,17 +226,13 @@ static void mark_proposed(struct route *route) {
 uint64_t lead_gathers_until_ms(const struct route *route, uint64_t delay_until_ms) {
     const struct group *group = route->shard->group;
     if (route->batch_commands == 0 || route->gathered.n_closed > 0 ||
-        !shard_is_ready(route->shard)) {
+        !shard_is_ready(route->shard) || route->batch.size >= THRESHOLD(ROUTER_ALONE)) {
         return 0;
-    }
-    if (route->batch.size >= THRESHOLD(ROUTER_ALONE)) {
-        return route->hold_until_ms;
     }
     bool follows_larger =
         route->batch.size < route->uncommitted_bytes && group_commit(group) < group_last(group);
     uint64_t until_ms = follows_larger ? route->gather_until_ms : delay_until_ms;
-    until_ms = until_ms < route->gather_until_ms ? until_ms : route->gather_until_ms;
-    return until_ms > route->hold_until_ms ? until_ms : route->hold_until_ms;
+    return until_ms < route->gather_until_ms ? until_ms : route->gather_until_ms;
 }
 
 bool lead_flush(struct route *route) {
@@ -250,6 +252,14 @@ bool lead_flush(struct route *route) {
     gathered->n_remotes = 0;
     release_closed(gathered);
     return true;
+}
+
+bool lead_make_slots(struct route *route) {
+    if (!shard_is_ready(route->shard) || !router_leads(route)) {
+        cancel_batches(route);
+        return false;
+    }
+    return has_slots(route) || lead_flush(route);
 }
 
 bool lead_propose(struct route *route, struct payload *batch, uint64_t *index) {
@@ -287,26 +297,14 @@ static void begin_read(struct route *route, struct op *op) {
     list_move(&route->reading, &op->link);
 }
 
-enum lead_answer lead_submit(struct route *route, struct op *op) {
-    struct router *router = route->router;
-    if (!shard_is_ready(route->shard)) {
-        return LEAD_LATER;
-    }
+bool lead_accept(struct route *route, struct op *op) {
+    const struct router *router = route->router;
     if (!op->is_write) {
         if (!note_read_index(route, op)) {
-            return LEAD_LATER;
+            return false;
         }
         begin_read(route, op);
-        return LEAD_TAKEN;
-    }
-    if (refuses_for_space(route, buffer_slice(&op->command))) {
-        struct result result = {0};
-        set_no_space(&result);
-        router_finish(router, op, &result);
-        return LEAD_ANSWERED;
-    }
-    if (group_is_transferring(route->shard->group) || !has_room(route)) {
-        return LEAD_LATER;
+        return true;
     }
     struct command_origin origin = {.node = (uint32_t)router->options.self,
                                     .boot = router->options.boot,
@@ -324,7 +322,24 @@ enum lead_answer lead_submit(struct route *route, struct op *op) {
         op->state = OP_BATCHED;
         router_enter_window(route, op);
     }
-    return LEAD_TAKEN;
+    return true;
+}
+
+enum lead_answer lead_submit(struct route *route, struct op *op) {
+    if (!shard_is_ready(route->shard)) {
+        return LEAD_LATER;
+    }
+    if (op->is_write && refuses_for_space(route, buffer_slice(&op->command))) {
+        struct result result = {0};
+        set_no_space(&result);
+        router_finish(route->router, op, &result);
+        return LEAD_ANSWERED;
+    }
+    if (op->is_write && (group_is_transferring(route->shard->group) || !has_room(route))) {
+        return LEAD_LATER;
+    }
+    bool is_held = !list_empty(&route->holds) && holds_take(route, op);
+    return is_held || lead_accept(route, op) ? LEAD_TAKEN : LEAD_LATER;
 }
 
 struct forwarded_read {
@@ -352,7 +367,7 @@ static void refuse_forwarded_read(struct op *op) {
                               .boot = read->reply.boot,
                               .sequence = read->reply.sequence};
     list_remove(&op->link);
-    refuse(read->route, read->node, &forward);
+    lead_refuse(read->route, read->node, &forward);
     read->route->router->forwarded_reads--;
     buffer_free(&op->command);
     mem_free(read);
@@ -440,6 +455,33 @@ struct op *lead_take_read(struct route *route, uint64_t from, const struct forwa
     return new_forwarded_read(route, from, forward);
 }
 
+void lead_accept_forward(struct route *route, uint64_t from, const struct forward *forward) {
+    const struct command_origin origin = {
+        .node = (uint32_t)from, .boot = forward->boot, .sequence = forward->sequence};
+    if ((forward->flags & FORWARD_WRITE) == 0) {
+        begin_forwarded_read(route, from, forward);
+    } else if (route->is_scripts) {
+        lead_take_script(route, origin, forward);
+    } else {
+        note_remote(route, from, forward);
+        add_to_batch(route, origin, forward->command, forward->holder);
+    }
+}
+
+/* Nothing that was sent before a fence may follow it in the log. Scripts that were not proposed yet
+ * are therefore dropped, and held writes are released. */
+static void accept_fence(struct route *route, uint64_t from, const struct forward *forward) {
+    if (route->is_scripts) {
+        lead_fence_scripts(route, from);
+        route = router_route(route->router, route->number, false);
+    } else {
+        holds_release_due(route, UINT64_MAX);
+    }
+    if (has_slots(route)) { /* Otherwise the gateway will send another fence. */
+        lead_accept_forward(route, from, forward);
+    }
+}
+
 void lead_receive(struct route *route, uint64_t from, const struct forward *forward) {
     struct router *router = route->router;
     uint64_t now_ms = router_now(router);
@@ -456,40 +498,22 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
                                !group_is_transferring(route->shard->group)
                          : router->forwarded_reads < ROUTER_FORWARDED_READS;
     if (!can_take || !room) {
-        refuse(route, from, forward);
+        lead_refuse(route, from, forward);
         return;
     }
     if (lacks_memory(route, forward)) {
         fail_for_memory(route, from, forward, "the leader");
         return;
     }
-    if (!is_write) {
-        begin_forwarded_read(route, from, forward);
-        return;
-    }
-    if (refuses_for_space(route, forward->command)) {
+    if (is_write && refuses_for_space(route, forward->command)) {
         struct result refusal = {0};
         set_no_space(&refusal);
         fail_forwarded(route, from, forward, &refusal);
-        return;
+    } else if (is_fence(forward)) {
+        accept_fence(route, from, forward);
+    } else if (list_empty(&route->holds) || !holds_take_forward(route, from, forward)) {
+        lead_accept_forward(route, from, forward);
     }
-    struct command_origin origin = {
-        .node = (uint32_t)from, .boot = forward->boot, .sequence = forward->sequence};
-    if (route->is_scripts && !is_fence(forward)) {
-        lead_take_script(route, origin, forward);
-        return;
-    }
-    if (route->is_scripts) {
-        /* Scripts that were already proposed precede the fence in the log. The others must not
-         * follow it. */
-        lead_fence_scripts(route, from);
-        route = router_route(router, route->number, false);
-        if (!has_slots(route)) {
-            return; /* The gateway will send another fence. */
-        }
-    }
-    note_remote(route, from, forward);
-    add_to_batch(route, origin, forward->command, forward->holder);
 }
 
 void lead_return_read(struct route *route, struct op *op) {

@@ -82,21 +82,14 @@ bool router_wants_script(const struct router *router, const struct router_script
     return wanted;
 }
 
-bool router_refuses_scripts(const struct router *router, unsigned shard, struct result *result) {
-    return lead_refuses_script(&router->routes[shard], result);
+bool router_refuses_script(const struct router *router, unsigned shard, bool grows,
+                           struct result *result) {
+    return lead_refuses_script(&router->routes[shard], grows, result);
 }
 
 bool router_propose_scripts(struct router *router, unsigned shard, struct payload *batch,
                             uint64_t *index) {
     return lead_propose(&router->routes[shard], batch, index);
-}
-
-void router_hold(struct router *router, unsigned shard, uint64_t until_ms) {
-    router->routes[shard].hold_until_ms = until_ms;
-}
-
-bool router_is_quiet(const struct router *router, unsigned shard) {
-    return router_applied(router, shard) >= group_last(router->routes[shard].shard->group);
 }
 
 void lead_note_lost(struct route *route, struct command_origin origin) {
@@ -122,9 +115,16 @@ bool router_has_scripts(const struct router *router, unsigned shard) {
     return route_supports_scripts(&router->routes[shard]);
 }
 
+static struct shard *nearest_shard(const struct router *router, unsigned shard) {
+    return router->routes[router->routes[shard].location.is_remote ? 0 : shard].shard;
+}
+
+unsigned router_level(const struct router *router, unsigned shard) {
+    return nearest_shard(router, shard)->state.level;
+}
+
 uint64_t router_time_ms(const struct router *router, unsigned shard) {
-    return shard_time_ms(
-        router->routes[router->routes[shard].location.is_remote ? 0 : shard].shard);
+    return shard_time_ms(nearest_shard(router, shard));
 }
 
 uint64_t router_committed(const struct router *router, unsigned shard) {

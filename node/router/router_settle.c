@@ -17,9 +17,9 @@ static void note_answered(struct route *route, const struct op *op) {
 /* Whether resending the write would apply it after later ones. The write has then reached the
  * leader, and was not refused, because the rest of its stream would have been refused too. So it
  * failed for lack of space or memory, and that reply was lost. This does not hold for scripts,
- * which overtake each other at the leader. */
+ * which overtake each other at the leader, or for writes that the leader has held. */
 static bool had_failed(const struct route *route, const struct op *op) {
-    return op->is_write && !op->is_script && op->state == OP_FORWARDED &&
+    return op->is_write && !op->is_script && !op->is_held && op->state == OP_FORWARDED &&
            op->sequence < route->answered;
 }
 
@@ -244,7 +244,8 @@ void router_on_replica_removed(struct router *router, unsigned shard) {
  * reply is overdue, for example because a refusal was lost. */
 static bool wants_fence(const struct route *route, const struct op *op, uint64_t epoch,
                         uint64_t now_ms) {
-    uint64_t silence_ms = route->is_scripts ? ROUTER_SCRIPT_SILENCE_MS : ROUTER_SILENCE_MS;
+    uint64_t silence_ms =
+        route->is_scripts || op->is_held ? ROUTER_SCRIPT_SILENCE_MS : ROUTER_SILENCE_MS;
     bool silent = op->link_epoch != epoch || now_ms >= op->sent_ms + silence_ms;
     return op->state == OP_FORWARDED && epoch != 0 && silent && op->term == route_term(route) &&
            now_ms >= route->fence_sent_ms + ROUTER_FENCE_MS;
@@ -334,6 +335,12 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
     /* The failure of an earlier attempt says nothing about the current one. */
     if (!is_result &&
         (op->state != OP_FORWARDED || op->term != reply->term || op->stream != reply->stream)) {
+        return;
+    }
+    if (reply->kind == FORWARD_REPLY_HELD) {
+        op->is_held = true;
+        router_leave_window(route, op); /* Other projects must not wait for it. */
+        router_drain(route);
         return;
     }
     if (reply->kind == FORWARD_REPLY_REFUSED) {

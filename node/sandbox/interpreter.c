@@ -3,11 +3,13 @@
 #include "base/mem.h"
 #include "node/sandbox/interpreter_internal.h"
 #include "node/scripts/shebang.h"
+#include "protocol/resp.h"
 
 enum {
     FUNCTIONS_MAX = 1000,
     ERROR_TEXT = 1024,
-    GLOBALS = 10 /* size hint for a script's globals table */
+    IDLE_MEMORY = 8 << 20, /* see interpreter_trim() */
+    GLOBALS = 2            /* size hint for a script's globals table */
 };
 
 static const char chunk_name[] = "@user_script";
@@ -96,8 +98,9 @@ static void write_error(struct buffer *reply, const char *text) {
 /* ---- running ---- */
 
 struct work {
-    const struct interpreter_call *call;
+    const struct script_call *call;
     struct buffer *reply;
+    bool has_compiled;
 };
 
 /* Parses and strips the shebang. Its newline stays, so that line numbers do not change. */
@@ -137,24 +140,23 @@ static bool push_function(lua_State *lua, struct slice sha, struct slice text,
     return true;
 }
 
-static void push_words(lua_State *lua, const char *name, const struct slice *words, uint32_t n) {
+static void push_words(lua_State *lua, const char *name, struct slice encoded, uint32_t n) {
+    struct reader words = reader_make(encoded);
     lua_pushstring(lua, name);
     lua_createtable(lua, (int)n, 0);
     for (uint32_t i = 0; i < n; i++) {
-        lua_pushlstring(lua, (const char *)words[i].data, words[i].size);
+        struct slice word = reader_bytes(&words);
+        lua_pushlstring(lua, (const char *)word.data, word.size);
         lua_rawseti(lua, -2, (int)i + 1);
     }
     lua_rawset(lua, -3);
 }
 
 /* Creates fresh globals for the function on top of the stack and for any code that it loads. */
-static void set_fresh_globals(lua_State *lua, const struct interpreter_call *call) {
+static void set_fresh_globals(lua_State *lua, const struct script_call *call) {
     lua_createtable(lua, 0, GLOBALS);
     push_words(lua, "KEYS", call->keys, call->n_keys);
     push_words(lua, "ARGV", call->args, call->n_args);
-    lua_pushliteral(lua, "_G");
-    lua_pushvalue(lua, -2);
-    lua_rawset(lua, -3);
     library_install(lua);
     lua_pushvalue(lua, -1);
     lua_replace(lua, LUA_GLOBALSINDEX);
@@ -162,8 +164,8 @@ static void set_fresh_globals(lua_State *lua, const struct interpreter_call *cal
 }
 
 static int run(lua_State *lua) {
-    const struct work *work = lua_touserdata(lua, 1);
-    const struct interpreter_call *call = work->call;
+    struct work *work = lua_touserdata(lua, 1);
+    const struct script_call *call = work->call;
     struct stage *stage = interpreter_of(lua)->stage;
     struct slice text = call->text;
     struct shebang shebang;
@@ -171,6 +173,11 @@ static int run(lua_State *lua) {
         return 0;
     }
     if (!push_function(lua, call->sha, text, work->reply)) {
+        return 0;
+    }
+    work->has_compiled = true;
+    if ((call->flags & SCRIPT_CALL_LOAD) != 0) {
+        resp_write_bulk(work->reply, call->sha);
         return 0;
     }
     if (shebang.size > 0 && !shebang.no_writes && stage_is_read_only(stage)) {
@@ -185,12 +192,15 @@ static int run(lua_State *lua) {
     lua_pushcfunction(lua, describe_error);
     lua_insert(lua, -2);
     int status = lua_pcall(lua, 0, 1, -2);
+    if (status == LUA_ERRMEM || library_is_modified(lua)) {
+        interpreter_of(lua)->needs_reset = true;
+    }
     if (status == LUA_ERRMEM) {
         write_error(work->reply, "ERR this script needs too much memory");
     } else if (status != 0) {
         write_error(work->reply, lua_tostring(lua, -1));
     } else {
-        values_write(lua, work->reply, call->version);
+        values_write(lua, work->reply, (call->flags & SCRIPT_CALL_RESP3) != 0 ? 3 : 2);
     }
     return 0;
 }
@@ -199,10 +209,6 @@ static void begin(struct interpreter *interpreter, struct slice sha) {
     if (interpreter->needs_reset || interpreter->n_functions >= FUNCTIONS_MAX) {
         open_state(interpreter);
     }
-    /* Undo any collectgarbage() settings of the previous script. */
-    (void)lua_gc(interpreter->lua, LUA_GCRESTART, 0);
-    (void)lua_gc(interpreter->lua, LUA_GCSETPAUSE, 200);
-    (void)lua_gc(interpreter->lua, LUA_GCSETSTEPMUL, 200);
     interpreter->sha = sha;
     interpreter->version = 2;
     interpreter->seed = interpreter->seed * 6364136223846793005ULL + 1442695040888963407ULL;
@@ -225,38 +231,30 @@ static void run_protected(struct interpreter *interpreter, lua_CFunction functio
     lua_settop(lua, 0);
 }
 
-void interpreter_run(struct interpreter *interpreter, const struct interpreter_call *call,
+bool interpreter_run(struct interpreter *interpreter, const struct script_call *call,
                      struct buffer *reply) {
     struct work work = {.call = call, .reply = reply};
     begin(interpreter, call->sha);
     run_protected(interpreter, run, &work);
+    return work.has_compiled;
 }
 
-static int compile(lua_State *lua) {
-    const struct work *work = lua_touserdata(lua, 1);
-    struct slice text = work->call->text;
-    struct shebang shebang;
-    if (take_shebang(&text, &shebang, work->reply)) {
-        (void)push_function(lua, work->call->sha, text, work->reply);
+void interpreter_seed(struct interpreter *interpreter, uint64_t seed) {
+    interpreter->seed = seed;
+}
+
+bool interpreter_trim(struct interpreter *interpreter) {
+    bool is_large = interpreter->memory > IDLE_MEMORY;
+    if (is_large) {
+        open_state(interpreter);
     }
-    return 0;
-}
-
-bool interpreter_compiles(struct interpreter *interpreter, struct slice sha, struct slice text,
-                          struct buffer *reply) {
-    const struct interpreter_call call = {.text = text, .sha = sha};
-    struct work work = {.call = &call, .reply = reply};
-    size_t before = reply->size;
-    begin(interpreter, call.sha);
-    run_protected(interpreter, compile, &work);
-    return reply->size == before;
+    return is_large;
 }
 
 struct interpreter *interpreter_new(struct stage *stage, size_t memory_max) {
     struct interpreter *interpreter = mem_zalloc(1, sizeof *interpreter);
     interpreter->stage = stage;
     interpreter->memory_max = memory_max;
-    interpreter->seed = (uint64_t)(uintptr_t)interpreter;
     open_state(interpreter);
     return interpreter;
 }

@@ -6,21 +6,12 @@
 
 struct interpreter;
 
-/* A call of a script. */
-struct interpreter_call {
-    struct slice text;
-    struct slice sha; /* SHA-1 of the text in hexadecimal digits */
-    const struct slice *keys;
-    uint32_t n_keys;
-    const struct slice *args;
-    uint32_t n_args;
-    int version; /* RESP version of the reply */
-};
-
 struct interpreter *interpreter_new(struct stage *stage, size_t memory_max);
-/* Runs the script and appends its RESP reply. */
-void interpreter_run(struct interpreter *interpreter, const struct interpreter_call *call,
+/* Seeds math.random(), which would otherwise be the same in all sandboxes. */
+void interpreter_seed(struct interpreter *interpreter, uint64_t seed);
+/* Discards the Lua state and returns true if it is too large for an idle process. */
+bool interpreter_trim(struct interpreter *interpreter);
+/* Runs or loads the script, whose source the call must have, and appends its RESP reply. Returns
+ * false if the source does not compile. */
+bool interpreter_run(struct interpreter *interpreter, const struct script_call *call,
                      struct buffer *reply);
-/* Returns true if `text` compiles. Otherwise appends the error to `reply`. */
-bool interpreter_compiles(struct interpreter *interpreter, struct slice sha, struct slice text,
-                          struct buffer *reply);

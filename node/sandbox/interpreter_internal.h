@@ -43,9 +43,16 @@ void values_push_field(lua_State *lua, const char *field, struct slice text);
 void library_open(lua_State *lua);
 /* Installs the libraries in a script's globals table, which is on top of the stack. */
 void library_install(lua_State *lua);
+/* Whether a script has stored something in a library, which table.insert() allows. */
+bool library_is_modified(lua_State *lua);
 /* Compiles `text` and pushes the function. On failure, pushes the error message and returns
  * false. */
 bool library_load(lua_State *lua, struct slice text, const char *name);
+
+/* library_msgpack.c */
+
+/* Pushes the table `cmsgpack`. */
+void library_push_msgpack(lua_State *lua);
 
 /* library_redis.c */
 

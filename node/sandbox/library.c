@@ -1,5 +1,5 @@
-/* The globals available to scripts: the Redis API and the subset of Lua that Redis allows. Each
- * script gets its own proxy tables for the globals and libraries. A proxy reads from a shared
+/* The globals available to scripts: the Redis API and the subset of Lua that Redis allows. Scripts
+ * see the globals and libraries only through proxy tables. A proxy reads from a shared
  * backing table that scripts cannot modify, so no change outlives a script. */
 #include <math.h>
 
@@ -102,6 +102,20 @@ static int base_rawset(lua_State *lua) {
         return library_error(lua, "Attempt to modify a readonly table", true);
     }
     lua_rawset(lua, 1);
+    return 1;
+}
+
+static int base_setmetatable(lua_State *lua) {
+    luaL_checktype(lua, 1, LUA_TTABLE);
+    luaL_argcheck(lua, lua_isnil(lua, 2) || lua_istable(lua, 2), 2, "nil or table expected");
+    lua_settop(lua, 2);
+    if (push_backing_table(lua, 1)) {
+        return library_error(lua, "Attempt to modify a readonly table", true);
+    }
+    if (luaL_getmetafield(lua, 1, "__metatable")) {
+        return luaL_error(lua, "cannot change a protected metatable");
+    }
+    lua_setmetatable(lua, 1);
     return 1;
 }
 
@@ -248,14 +262,24 @@ static int bit_tohex(lua_State *lua) {
     return 1;
 }
 
-/* Wraps a function that changes library settings, so that the next script gets a new Lua state. */
-static int call_and_require_reset(lua_State *lua) {
-    interpreter_of(lua)->needs_reset = true;
+static int call_wrapped(lua_State *lua) {
     int given = lua_gettop(lua);
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_insert(lua, 1);
     lua_call(lua, given, LUA_MULTRET);
     return lua_gettop(lua);
+}
+
+/* Wraps a function that changes library settings, so that the next script gets a new Lua state. */
+static int call_and_require_reset(lua_State *lua) {
+    interpreter_of(lua)->needs_reset = true;
+    return call_wrapped(lua);
+}
+
+static int base_collectgarbage(lua_State *lua) {
+    const char *option = luaL_optstring(lua, 1, "");
+    bool is_setting = strcmp(option, "stop") == 0 || strncmp(option, "set", 3) == 0;
+    return is_setting ? call_and_require_reset(lua) : call_wrapped(lua);
 }
 
 /* ---- libraries ---- */
@@ -265,6 +289,19 @@ static int refuse_read(lua_State *lua) {
                       lua_isstring(lua, 2) ? lua_tostring(lua, 2) : luaL_typename(lua, 2));
 }
 
+/* Makes getmetatable() return an object that refuses assignments, instead of the metatable on top
+ * of the stack. */
+static void hide_metatable(lua_State *lua) {
+    (void)lua_newuserdata(lua, 0);
+    lua_createtable(lua, 0, 2);
+    lua_pushcfunction(lua, refuse_write);
+    lua_setfield(lua, -2, "__newindex");
+    lua_pushboolean(lua, 0);
+    lua_setfield(lua, -2, "__metatable");
+    lua_setmetatable(lua, -2);
+    lua_setfield(lua, -2, "__metatable");
+}
+
 /* Replaces the table on top of the stack with a metatable for read-only proxies of that table. */
 static void make_metatable(lua_State *lua) {
     lua_createtable(lua, 0, 3);
@@ -272,8 +309,7 @@ static void make_metatable(lua_State *lua) {
     lua_setfield(lua, -2, "__index");
     lua_pushcfunction(lua, refuse_write);
     lua_setfield(lua, -2, "__newindex");
-    lua_pushboolean(lua, 0);
-    lua_setfield(lua, -2, "__metatable");
+    hide_metatable(lua);
 }
 
 static void open_library(lua_State *lua, const char *name, lua_CFunction open) {
@@ -282,9 +318,14 @@ static void open_library(lua_State *lua, const char *name, lua_CFunction open) {
     lua_call(lua, 1, 0);
 }
 
-/* Pops a library and registers its proxy metatable in the table below it on the stack. */
+/* Pops a library, and stores its proxy in both tables below it on the stack. */
 static void add_library(lua_State *lua, const char *name) {
     make_metatable(lua);
+    lua_newtable(lua);
+    lua_insert(lua, -2);
+    lua_setmetatable(lua, -2);
+    lua_pushvalue(lua, -1);
+    lua_setfield(lua, -4, name);
     lua_setfield(lua, -2, name);
 }
 
@@ -326,8 +367,7 @@ static void push_cjson(lua_State *lua) {
 static void protect_strings(lua_State *lua) {
     lua_pushliteral(lua, "");
     (void)lua_getmetatable(lua, -1);
-    lua_pushboolean(lua, 0);
-    lua_setfield(lua, -2, "__metatable");
+    hide_metatable(lua);
     lua_pop(lua, 2);
 }
 
@@ -344,7 +384,8 @@ static void open_libraries(lua_State *lua) {
     guard_bit(lua);
 }
 
-/* Pushes a table that maps library names to their proxy metatables. */
+/* Adds the libraries to the globals on top of the stack, and pushes a table of only the libraries.
+ */
 static void push_libraries(lua_State *lua) {
     static const char *const names[] = {LUA_TABLIBNAME, LUA_STRLIBNAME, LUA_MATHLIBNAME,
                                         LUA_COLIBNAME, "bit"};
@@ -355,19 +396,25 @@ static void push_libraries(lua_State *lua) {
     }
     push_cjson(lua);
     add_library(lua, "cjson");
+    library_push_msgpack(lua);
+    add_library(lua, "cmsgpack");
     library_push_redis(lua);
     add_library(lua, "redis");
 }
 
 static void push_functions(lua_State *lua) {
-    static const char *const functions[] = {"assert",       "collectgarbage", "error",    "gcinfo",
-                                            "getmetatable", "ipairs",         "rawequal", "select",
-                                            "tonumber",     "tostring",       "type",     "xpcall",
-                                            "setmetatable", "_VERSION"};
-    static const luaL_Reg own[] = {{"pcall", base_pcall},   {"unpack", base_unpack},
-                                   {"rawset", base_rawset}, {"rawget", base_rawget},
-                                   {"next", base_next},     {"loadstring", base_loadstring},
-                                   {"load", base_load},     {NULL, NULL}};
+    static const char *const functions[] = {
+        "assert", "collectgarbage", "error",    "gcinfo", "getmetatable", "ipairs",  "rawequal",
+        "select", "tonumber",       "tostring", "type",   "xpcall",       "_VERSION"};
+    static const luaL_Reg own[] = {{"pcall", base_pcall},
+                                   {"unpack", base_unpack},
+                                   {"rawset", base_rawset},
+                                   {"rawget", base_rawget},
+                                   {"next", base_next},
+                                   {"loadstring", base_loadstring},
+                                   {"load", base_load},
+                                   {"setmetatable", base_setmetatable},
+                                   {NULL, NULL}};
     lua_newtable(lua);
     for (size_t i = 0; i < sizeof functions / sizeof functions[0]; i++) {
         lua_getglobal(lua, functions[i]);
@@ -377,13 +424,16 @@ static void push_functions(lua_State *lua) {
     lua_getfield(lua, -1, "next");
     lua_pushcclosure(lua, base_pairs, 1);
     lua_setfield(lua, -2, "pairs");
+    lua_getfield(lua, -1, "collectgarbage");
+    lua_pushcclosure(lua, base_collectgarbage, 1);
+    lua_setfield(lua, -2, "collectgarbage");
 }
 
 void library_open(lua_State *lua) {
     open_libraries(lua);
+    push_functions(lua);
     push_libraries(lua);
     lua_setfield(lua, LUA_REGISTRYINDEX, "libraries");
-    push_functions(lua);
     /* Reading an undefined global raises an error instead of returning nil. */
     lua_createtable(lua, 0, 1);
     lua_pushcfunction(lua, refuse_read);
@@ -394,18 +444,22 @@ void library_open(lua_State *lua) {
 }
 
 void library_install(lua_State *lua) {
-    int globals = lua_gettop(lua);
-    lua_getfield(lua, LUA_REGISTRYINDEX, "libraries");
-    lua_pushnil(lua);
-    while (lua_next(lua, -2) != 0) {
-        lua_pushvalue(lua, -2); /* copy the name, because lua_next() needs the original */
-        lua_newtable(lua);
-        lua_pushvalue(lua, -3);
-        lua_setmetatable(lua, -2);
-        lua_rawset(lua, globals);
-        lua_pop(lua, 1);
-    }
-    lua_pop(lua, 1);
     lua_getfield(lua, LUA_REGISTRYINDEX, "globals");
-    lua_setmetatable(lua, globals);
+    lua_getfield(lua, -1, "__index");
+    lua_pushvalue(lua, -3);
+    lua_setfield(lua, -2, "_G");
+    lua_pop(lua, 1);
+    lua_setmetatable(lua, -2);
+}
+
+bool library_is_modified(lua_State *lua) {
+    int top = lua_gettop(lua);
+    bool is_modified = false;
+    lua_getfield(lua, LUA_REGISTRYINDEX, "libraries");
+    for (lua_pushnil(lua); !is_modified && lua_next(lua, -2) != 0; lua_pop(lua, 1)) {
+        lua_pushnil(lua);
+        is_modified = lua_next(lua, -2) != 0;
+    }
+    lua_settop(lua, top);
+    return is_modified;
 }

@@ -4,7 +4,7 @@
 
 #include "node/sandbox/interpreter_internal.h"
 
-enum { NUMBER_TEXT = 32 };
+enum { NUMBER_TEXT = 32, FEW_ARGS = 32 };
 
 /* ---- redis.call() and redis.pcall() ---- */
 
@@ -15,13 +15,33 @@ int library_error(lua_State *lua, const char *text, bool raises) {
     return raises ? lua_error(lua) : 1;
 }
 
+/* Most numbers are counts and timestamps, for which printf() would dominate the cost of a call. */
+static void push_number_text(lua_State *lua, lua_Number number) {
+    char text[NUMBER_TEXT];
+    if (number >= 1 && number < 1e17 && number == (lua_Number)(int64_t)number) {
+        size_t at = sizeof text;
+        for (int64_t rest = (int64_t)number; rest > 0; rest /= 10) {
+            text[--at] = (char)('0' + rest % 10);
+        }
+        lua_pushlstring(lua, text + at, sizeof text - at);
+    } else {
+        snprintf(text, sizeof text, "%.17g", number);
+        lua_pushstring(lua, text);
+    }
+}
+
+static int calling_line(lua_State *lua) {
+    lua_Debug place;
+    return lua_getstack(lua, 1, &place) != 0 && lua_getinfo(lua, "l", &place) != 0
+               ? place.currentline
+               : 0;
+}
+
 /* Converts the arguments to strings in place, so that the Lua stack keeps the slices alive. */
 static bool take_args(lua_State *lua, struct slice *argv, int argc) {
     for (int i = 0; i < argc; i++) {
         if (lua_type(lua, i + 1) == LUA_TNUMBER) {
-            char text[NUMBER_TEXT];
-            snprintf(text, sizeof text, "%.17g", lua_tonumber(lua, i + 1));
-            lua_pushstring(lua, text);
+            push_number_text(lua, lua_tonumber(lua, i + 1));
             lua_replace(lua, i + 1);
         }
         if (lua_type(lua, i + 1) != LUA_TSTRING) {
@@ -42,13 +62,15 @@ static int call(lua_State *lua, bool raises) {
                              raises);
     }
     /* Use garbage-collected memory, so that a Lua error cannot leak it. */
-    struct slice *argv = lua_newuserdata(lua, (size_t)argc * sizeof argv[0]);
+    struct slice few[FEW_ARGS];
+    struct slice *argv =
+        argc <= FEW_ARGS ? few : lua_newuserdata(lua, (size_t)argc * sizeof argv[0]);
     if (!take_args(lua, argv, argc)) {
         return library_error(lua, "Lua redis lib command arguments must be strings or integers",
                              raises);
     }
-    struct reader reply =
-        reader_make(stage_call(interpreter->stage, argv, (unsigned)argc, interpreter->version));
+    struct reader reply = reader_make(stage_call(interpreter->stage, argv, (unsigned)argc,
+                                                 interpreter->version, calling_line(lua)));
     bool failed = reply.rest.data[0] == '-';
     values_push(lua, &reply, interpreter->version);
     return failed && raises ? lua_error(lua) : 1;

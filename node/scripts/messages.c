@@ -60,42 +60,11 @@ bool script_call_decode(struct slice bytes, struct script_call *call) {
 void script_call_copy(struct buffer *out, const struct script_call *call) {
     buffer_put_u8(out, call->flags);
     buffer_append_slice(out, call->sha);
-    buffer_put_bytes(out, (struct slice){0});
+    buffer_put_bytes(out, call->text);
     buffer_put_u32(out, call->n_keys);
     buffer_append_slice(out, call->keys);
     buffer_put_u32(out, call->n_args);
     buffer_append_slice(out, call->args);
-}
-
-void script_row_encode(struct buffer *out, const struct script_row *row) {
-    buffer_put_u8(out, row->exists);
-    buffer_put_bytes(out, row->value);
-    buffer_put_u64(out, row->version);
-    buffer_put_u64(out, row->expires_at_ms);
-}
-
-struct script_row script_row_read(struct reader *reader) {
-    struct script_row row;
-    row.exists = reader_u8(reader) != 0;
-    row.value = reader_bytes(reader);
-    row.version = reader_u64(reader);
-    row.expires_at_ms = reader_u64(reader);
-    return row;
-}
-
-struct script_row script_row_next(struct reader *rows) {
-    struct script_row row = {0};
-    if (reader_u8(rows) == RESULT_TAG_ARRAY) {
-        (void)reader_u32(rows);
-        (void)reader_u8(rows);
-        row.exists = true;
-        row.value = reader_bytes(rows);
-        (void)reader_u8(rows);
-        row.version = reader_u64(rows);
-        (void)reader_u8(rows);
-        row.expires_at_ms = reader_u64(rows);
-    }
-    return row;
 }
 
 void script_frame_begin(struct buffer *out) {

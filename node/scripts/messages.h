@@ -8,26 +8,42 @@
  *
  * Each frame of the sandbox protocol starts with its u32 size. The node sends:
  *
- *   BATCH    u64 cluster time, u64 max_value, u32+ project,
- *            u32 row count, each with u32+ key and a ROW,
- *            u32 source count, each with 40 bytes SHA-1 and u32+ source,
- *            u32 script count, each with u64 token, u32 source index and u32+ CALL without source
- *   ROW      u8 whether it exists, u32+ value, u64 version, u64 expiry
+ *   BATCH    u64 cluster time, u64 max_value, u8 enum script_batch_flags, u32+ database,
+ *            u32+ NAMEs, u32+ their ROWS,
+ *            u32 source count, each with 40 bytes SHA-1, u8 whether it is known and u32+ source,
+ *                in order of their SHA-1,
+ *            u32 run count, each with u8 whether it is in ONCE, and u32+ a command, which is an
+ *                EVAL or a TRANSACTION that contains one
+ *   ROWS     u64 the index at which they were read, then a ROW for each of the first NAMEs
  *
- * The sandbox sends:
+ * NAME and ROW are described in node/machine/codec/script_rows.h. The sandbox sends:
  *
  *   u8 'r'                             ready for batches; sent once
- *   u8 'a', u32+ key                   requests a ROW
+ *   u8 'a', NAMEs                      requests ROWS, and gets at least one
+ *   u8 's', a command                  requests the result of a command of script_is_scan()
  *   u8 'p', u8 operation, u32+ name,   asks whether the script may use an operation; see
  *           u64 size                   scripts_options.admit
- *   u8 'd', u32 count, u32+ each       the effects of the first `count` scripts, as SCRIPT commands
- *   u8 'k', u32 index                  this script timed out or was killed, and the process exits
+ *   u8 'd', u32 count, each with       the effects of the first `count` runs, as SCRIPT or
+ *           u8 grows, u32+ effects,    SCRIPT_REPLAY commands, and whether each source compiled;
+ *           u8 for each source         the other runs must be repeated
+ *   u8 'k', u32 index, u8 doubt        this run timed out or was killed, and the process exits;
+ *                                      `doubt` means that it may have seen wrong rows
  */
 #pragma once
 
-#include "base/bytes.h"
+#include "node/machine/codec/command.h"
+#include "node/machine/codec/script_rows.h"
 
-enum { SCRIPT_SHA_SIZE = 40 };
+enum {
+    SCRIPT_SHA_SIZE = 40,
+    SCRIPT_NAMES_BYTES = 1 << 20 /* A list of names ends once it has reached this size. */
+};
+
+enum script_batch_flags {
+    SCRIPT_BATCH_LEVEL_5 = 1,  /* the cluster has feature level 5 */
+    SCRIPT_BATCH_UNLOGGED = 2, /* a read-only script, whose reads no log entry validates */
+    SCRIPT_BATCH_RETRY = 4     /* the sandbox may hold writes that did not take effect */
+};
 
 enum script_call_flags {
     SCRIPT_CALL_READS = 1, /* the script is read-only */
@@ -56,20 +72,13 @@ void script_call_encode(struct buffer *out, uint8_t flags, struct slice sha, str
                         uint32_t n_args);
 /* Returns false if the call is malformed. The decoded slices point into `bytes`. */
 bool script_call_decode(struct slice bytes, struct script_call *call);
-/* Appends the encoded call without its source. */
+/* Encodes a decoded call. */
 void script_call_copy(struct buffer *out, const struct script_call *call);
 
-struct script_row {
-    bool exists;
-    struct slice value;
-    uint64_t version;
-    uint64_t expires_at_ms;
-};
-
-void script_row_encode(struct buffer *out, const struct script_row *row);
-struct script_row script_row_read(struct reader *reader);
-/* Reads the next row from a COMMAND_ROWS result. */
-struct script_row script_row_next(struct reader *rows);
+/* Whether the operation reads the whole keyspace, of which a sandbox has only a part. */
+static inline bool script_is_scan(enum command_kind kind) {
+    return command_has(kind, TRAIT_WALKS) || kind == COMMAND_DBSIZE;
+}
 
 /* Begin a frame in the empty buffer `out`, and fill in its size after the body has been
  * appended. */
@@ -79,7 +88,15 @@ void script_frame_end(struct buffer *out);
 enum script_answer {
     SCRIPT_READY = 'r',
     SCRIPT_ASKS = 'a',
+    SCRIPT_SCANS = 's',
     SCRIPT_ADMITS = 'p',
     SCRIPT_DONE = 'd',
     SCRIPT_KILLED = 'k'
+};
+
+/* A message to the fork server. If a socket is attached, it starts a sandbox in the slot. Otherwise
+ * it signals the slot's sandbox. */
+struct fork_request {
+    unsigned slot;
+    int signal;
 };

@@ -1,35 +1,34 @@
 #include "node/scripts/sandboxes_uv.h"
 
 #include <signal.h>
-#include <stdio.h>
-#include <string.h>
+#include <unistd.h>
 #include <uv.h>
 
+#include "base/limits.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "node/process/logging.h"
+#include "node/scripts/fork_server_uv.h"
 #include "node/scripts/messages.h"
 
 enum {
-    SANDBOXES = 4,
-    AFFINITY_NONE = UINT32_MAX,
-    READ_SIZE = 64 * 1024,
-    KEPT_SIZE = 1024 * 1024, /* an empty input buffer above this size is freed */
-    FRAME_MAX = 256 << 20,   /* larger than any valid result */
-    WORDS_MAX = 8,           /* arguments in the sandbox's command line */
-    CMDLINE_MAX = 16 * 1024
+    READ_SIZE = 16 * 1024,
+    KEPT_SIZE = 128 * 1024, /* an empty input buffer above this size is freed */
+    FRAME_MAX = 256 << 20,  /* larger than any valid result */
+    IDLE_MS = 60 * 1000,    /* after which a sandbox is stopped */
+    SWEEP_MS = 5 * 1000,
+    SWEEP_SANDBOXES = 32 /* stopped at once, so that the requests fit the fork server's socket */
 };
 
 struct sandbox {
+    struct list_node link; /* in `busy` or `idle` */
     struct sandboxes *all;
-    uv_process_t process;
+    unsigned slot;
     uv_pipe_t pipe;
-    unsigned open_handles; /* counts `process` and `pipe`; 0 if not running */
-    bool is_closing;
     bool is_ready;
-    bool is_ending; /* SIGKILL was sent */
-    void *work;     /* the current batch, or NULL if idle */
-    unsigned affinity;
+    bool is_signaled; /* The signal may arrive late, so the process gets no further batch. */
+    void *work;       /* the current batch, or NULL if idle */
+    uint64_t idle_since_ms;
+    struct buffer tenant;
     struct buffer input;
 };
 
@@ -39,41 +38,14 @@ struct event {
 };
 
 struct sandboxes {
-    uv_loop_t *loop;
-    struct sandbox sandboxes[SANDBOXES];
+    struct fork_server server;
+    uv_timer_t sweep;
+    struct list_node busy;
+    struct list_node idle; /* the least recently used one first */
     struct list_node events;
-    bool is_closing;
+    unsigned n_slots;
+    bool is_taken[LIMIT_SCRIPT_PROCESSES];
 };
-
-/* ---- the program ---- */
-
-static char *program[WORDS_MAX + 1];
-
-/* The binary in the Node.js package is started through its own dynamic loader. The loader's
- * arguments precede argv in /proc/self/cmdline, and are reused to start sandboxes. */
-void sandboxes_note_program(int argc, char **argv) {
-    static char words[CMDLINE_MAX];
-    static char self[] = "/proc/self/exe";
-    static char argument[] = SANDBOX_ARGUMENT;
-    unsigned n = 0;
-    unsigned n_words = 0;
-    FILE *file = fopen("/proc/self/cmdline", "re");
-    size_t size = file != NULL ? fread(words, 1, sizeof words - 1, file) : 0;
-    if (file != NULL) {
-        (void)fclose(file);
-    }
-    for (size_t i = 0; i < size; i++) {
-        n_words += words[i] == '\0';
-    }
-    char *word = words;
-    for (unsigned left = n_words; left > (unsigned)argc && n + 2 < WORDS_MAX; left--) {
-        program[n++] = word;
-        word += strlen(word) + 1;
-    }
-    program[n] = n > 0 ? argv[0] : self;
-    program[n + 1] = argument;
-    program[n + 2] = NULL;
-}
 
 /* ---- events ---- */
 
@@ -99,55 +71,35 @@ bool sandboxes_take(struct sandboxes *all, struct sandbox_event *event) {
 
 /* ---- process lifecycle ---- */
 
-static void free_when_closed(struct sandboxes *all) {
-    for (unsigned i = 0; i < SANDBOXES; i++) {
-        if (all->sandboxes[i].open_handles > 0) {
-            return;
-        }
-    }
-    struct sandbox_event event;
-    while (sandboxes_take(all, &event)) {
-        buffer_free(&event.frame);
-    }
-    mem_free(all);
-}
-
-static void on_handle_closed(uv_handle_t *handle) {
+static void on_pipe_closed(uv_handle_t *handle) {
     struct sandbox *sandbox = handle->data;
-    sandbox->open_handles--;
-    if (sandbox->open_handles == 0) {
-        buffer_free(&sandbox->input);
-        sandbox->is_closing = false;
-        sandbox->is_ending = false;
-        if (sandbox->all->is_closing) {
-            free_when_closed(sandbox->all);
-        }
-    }
+    buffer_free(&sandbox->tenant);
+    buffer_free(&sandbox->input);
+    mem_free(sandbox);
 }
 
-static void close_sandbox(struct sandbox *sandbox) {
-    if (sandbox->open_handles > 0 && !sandbox->is_closing) {
-        sandbox->is_closing = true;
-        uv_close((uv_handle_t *)&sandbox->pipe, on_handle_closed);
-        uv_close((uv_handle_t *)&sandbox->process, on_handle_closed);
-    }
-}
-
-/* The exit event is queued after the frames already received from the process. */
-static void on_process_exit(uv_process_t *process, int64_t status, int number) {
-    (void)status;
-    (void)number;
-    struct sandbox *sandbox = process->data;
+/* The event for an unfinished batch follows the frames already received from the process. */
+static void stop(struct sandbox *sandbox) {
+    struct sandboxes *all = sandbox->all;
     if (sandbox->work != NULL) {
-        push_event(sandbox->all, sandbox->is_ready ? SANDBOX_DIED : SANDBOX_MISSING, sandbox->work,
+        push_event(all, sandbox->is_ready ? SANDBOX_DIED : SANDBOX_MISSING, sandbox->work,
                    (struct slice){0});
     }
-    close_sandbox(sandbox);
+    fork_server_signal(&all->server, sandbox->slot, SIGKILL);
+    all->is_taken[sandbox->slot] = false;
+    list_remove(&sandbox->link);
+    uv_close((uv_handle_t *)&sandbox->pipe, on_pipe_closed);
 }
 
-static void end_process(struct sandbox *sandbox, int signal) {
-    (void)uv_process_kill(&sandbox->process, signal);
-    sandbox->is_ending = sandbox->is_ending || signal == SIGKILL;
+static void on_sweep(uv_timer_t *timer) {
+    struct sandboxes *all = timer->data;
+    unsigned n = 0;
+    LIST_DRAIN(struct sandbox, sandbox, &all->idle, link) {
+        if (sandbox->idle_since_ms + IDLE_MS > uv_now(timer->loop) || n++ == SWEEP_SANDBOXES) {
+            return;
+        }
+        stop(sandbox);
+    }
 }
 
 static void take_frames(struct sandbox *sandbox) {
@@ -155,10 +107,9 @@ static void take_frames(struct sandbox *sandbox) {
     size_t at = 0;
     while (input->size - at >= sizeof(uint32_t)) {
         size_t size = bytes_get_u32(input->data + at);
-        if (size > FRAME_MAX) {
-            (void)uv_read_stop((uv_stream_t *)&sandbox->pipe);
-            end_process(sandbox, SIGKILL);
-            break;
+        if (size > FRAME_MAX || sandbox->work == NULL) {
+            stop(sandbox);
+            return;
         }
         if (input->size - at - sizeof(uint32_t) < size) {
             break;
@@ -166,7 +117,7 @@ static void take_frames(struct sandbox *sandbox) {
         const uint8_t *frame = input->data + at + sizeof(uint32_t);
         if (size == 1 && frame[0] == SCRIPT_READY) {
             sandbox->is_ready = true;
-        } else if (sandbox->work != NULL) {
+        } else {
             push_event(sandbox->all, SANDBOX_SAYS, sandbox->work, slice_make(frame, size));
         }
         at += sizeof(uint32_t) + size;
@@ -192,53 +143,52 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *space) {
         sandbox->input.size += (size_t)n;
         take_frames(sandbox);
     } else if (n < 0) {
-        (void)uv_read_stop(stream); /* on_process_exit() reports the failure */
+        stop(sandbox);
     }
 }
 
-static bool start(struct sandboxes *all, struct sandbox *sandbox) {
-    char *environment[] = {NULL};
-    uv_stdio_container_t stdio[3] = {{.flags = UV_CREATE_PIPE | UV_READABLE_PIPE | UV_WRITABLE_PIPE,
-                                      .data.stream = (uv_stream_t *)&sandbox->pipe},
-                                     {.flags = UV_IGNORE},
-                                     {.flags = UV_INHERIT_FD, .data.fd = 2}};
-    const uv_process_options_t options = {.exit_cb = on_process_exit,
-                                          .file = program[0],
-                                          .args = program,
-                                          .env = environment,
-                                          .cwd = "/",
-                                          .stdio_count = 3,
-                                          .stdio = stdio};
-    *sandbox = (struct sandbox){.all = all, .affinity = AFFINITY_NONE, .open_handles = 2};
-    (void)uv_pipe_init(all->loop, &sandbox->pipe, 0);
+/* Evicts the least recently used sandbox if the pool is full. */
+static unsigned free_slot(struct sandboxes *all) {
+    for (unsigned slot = 0; slot < all->n_slots; slot++) {
+        if (!all->is_taken[slot]) {
+            return slot;
+        }
+    }
+    ASSERT(!list_empty(&all->idle));
+    struct sandbox *oldest = LIST_ENTRY(all->idle.next, struct sandbox, link);
+    stop(oldest);
+    return oldest->slot;
+}
+
+static struct sandbox *start(struct sandboxes *all, struct slice tenant) {
+    unsigned slot = free_slot(all);
+    int connection = fork_server_fork(&all->server, slot);
+    if (connection < 0) {
+        return NULL;
+    }
+    struct sandbox *sandbox = mem_zalloc(1, sizeof *sandbox);
+    sandbox->all = all;
+    sandbox->slot = slot;
+    all->is_taken[slot] = true;
+    buffer_append_slice(&sandbox->tenant, tenant);
+    list_init(&sandbox->link);
+    (void)uv_pipe_init(all->server.loop, &sandbox->pipe, 0);
     sandbox->pipe.data = sandbox;
-    sandbox->process.data = sandbox;
-    int rc = uv_spawn(all->loop, &sandbox->process, &options);
-    if (rc != 0) {
-        say_error("cannot start a script process", "program=%s reason=%s", program[0],
-                  uv_strerror(rc));
-        close_sandbox(sandbox);
-        return false;
+    if (uv_pipe_open(&sandbox->pipe, connection) != 0) {
+        (void)close(connection);
+        stop(sandbox);
+        return NULL;
     }
     (void)uv_read_start((uv_stream_t *)&sandbox->pipe, on_alloc, on_read);
     /* Sandboxes must not keep the event loop alive at shutdown. */
-    uv_unref((uv_handle_t *)&sandbox->process);
     uv_unref((uv_handle_t *)&sandbox->pipe);
-    return true;
+    return sandbox;
 }
 
 /* ---- work ---- */
 
-static bool is_free(const struct sandbox *sandbox) {
-    return sandbox->work == NULL && !sandbox->is_closing && !sandbox->is_ending;
-}
-
 unsigned sandboxes_free(const struct sandboxes *all) {
-    unsigned n = 0;
-    for (unsigned i = 0; i < SANDBOXES; i++) {
-        n += is_free(&all->sandboxes[i]);
-    }
-    return n;
+    return LIMIT_SCRIPTS_RUNNING - list_count(&all->busy);
 }
 
 struct message {
@@ -248,7 +198,7 @@ struct message {
 
 static void on_written(uv_write_t *request, int status) {
     struct message *message = request->data;
-    (void)status; /* on_process_exit() reports a failure */
+    (void)status; /* on_read() reports a failure */
     buffer_free(&message->frame);
     mem_free(message);
 }
@@ -264,39 +214,32 @@ static void send_frame(struct sandbox *sandbox, struct buffer *frame) {
     }
 }
 
-/* Prefers the sandbox that last served this shard. Each shard has its own clock, and a sandbox must
- * rebuild its state machine when time goes backwards. */
-static struct sandbox *choose(struct sandboxes *all, unsigned affinity) {
-    struct sandbox *best = NULL;
-    unsigned best_rank = 0;
-    for (unsigned i = 0; i < SANDBOXES; i++) {
-        struct sandbox *sandbox = &all->sandboxes[i];
-        unsigned rank = sandbox->open_handles == 0 ? 2 : sandbox->affinity == affinity ? 3 : 1;
-        if (is_free(sandbox) && rank > best_rank) {
-            best = sandbox;
-            best_rank = rank;
+static struct sandbox *find_or_start(struct sandboxes *all, struct slice tenant) {
+    for (struct list_node *at = all->idle.prev; at != &all->idle; at = at->prev) {
+        struct sandbox *sandbox = LIST_ENTRY(at, struct sandbox, link);
+        if (slice_equal(buffer_slice(&sandbox->tenant), tenant)) {
+            return sandbox;
         }
     }
-    return best;
+    return start(all, tenant);
 }
 
-void sandboxes_begin(struct sandboxes *all, unsigned affinity, void *work, struct buffer *frame) {
-    struct sandbox *sandbox = choose(all, affinity);
-    ASSERT(sandbox != NULL);
-    if (sandbox->open_handles == 0 && !start(all, sandbox)) {
+void sandboxes_begin(struct sandboxes *all, struct slice tenant, void *work, struct buffer *frame) {
+    struct sandbox *sandbox = find_or_start(all, tenant);
+    if (sandbox == NULL) {
         push_event(all, SANDBOX_MISSING, work, (struct slice){0});
         buffer_free(frame);
         return;
     }
     sandbox->work = work;
-    sandbox->affinity = affinity;
+    list_move(&all->busy, &sandbox->link);
     send_frame(sandbox, frame);
 }
 
-static struct sandbox *find(struct sandboxes *all, const void *work) {
-    for (unsigned i = 0; i < SANDBOXES; i++) {
-        if (all->sandboxes[i].work == work) {
-            return &all->sandboxes[i];
+static struct sandbox *find(const struct sandboxes *all, const void *work) {
+    LIST_EACH(struct sandbox, sandbox, &all->busy, link) {
+        if (sandbox->work == work) {
+            return sandbox;
         }
     }
     return NULL;
@@ -304,7 +247,7 @@ static struct sandbox *find(struct sandboxes *all, const void *work) {
 
 void sandboxes_tell(struct sandboxes *all, void *work, struct buffer *frame) {
     struct sandbox *sandbox = find(all, work);
-    if (sandbox != NULL && !sandbox->is_closing) {
+    if (sandbox != NULL) {
         send_frame(sandbox, frame);
     }
     buffer_free(frame);
@@ -312,8 +255,12 @@ void sandboxes_tell(struct sandboxes *all, void *work, struct buffer *frame) {
 
 void sandboxes_end(struct sandboxes *all, void *work) {
     struct sandbox *sandbox = find(all, work);
-    if (sandbox != NULL) {
+    if (sandbox != NULL && sandbox->is_signaled) {
+        stop(sandbox);
+    } else if (sandbox != NULL) {
         sandbox->work = NULL;
+        sandbox->idle_since_ms = uv_now(all->server.loop);
+        list_move(&all->idle, &sandbox->link);
     }
     LIST_EACH_SAFE(struct event, event, &all->events, link) {
         if (event->event.work == work) {
@@ -325,33 +272,54 @@ void sandboxes_end(struct sandboxes *all, void *work) {
 }
 
 bool sandboxes_has_begun(const struct sandboxes *all, const void *work) {
-    const struct sandbox *sandbox = find((struct sandboxes *)all, work);
+    const struct sandbox *sandbox = find(all, work);
     return sandbox != NULL && sandbox->is_ready;
 }
 
 void sandboxes_kill(struct sandboxes *all, void *work, bool hard) {
     struct sandbox *sandbox = find(all, work);
-    if (sandbox != NULL && sandbox->open_handles > 0 && !sandbox->is_closing) {
-        end_process(sandbox, hard ? SIGKILL : SIGTERM);
+    if (sandbox == NULL) {
+        return;
+    }
+    if (!sandbox->is_ready) {
+        fork_server_kill(&all->server); /* It has failed to start the sandbox in time. */
+    }
+    if (hard) {
+        stop(sandbox);
+    } else if (!sandbox->is_signaled) {
+        sandbox->is_signaled = true;
+        fork_server_signal(&all->server, sandbox->slot, SIGTERM);
     }
 }
 
-struct sandboxes *sandboxes_new(struct uv_loop_s *loop) {
+struct sandboxes *sandboxes_new(struct uv_loop_s *loop, unsigned n_processes) {
+    ASSERT(n_processes >= LIMIT_SCRIPTS_RUNNING && n_processes <= LIMIT_SCRIPT_PROCESSES);
     struct sandboxes *all = mem_zalloc(1, sizeof *all);
-    all->loop = loop;
+    all->server.loop = loop;
+    all->n_slots = n_processes;
+    list_init(&all->busy);
+    list_init(&all->idle);
     list_init(&all->events);
+    (void)uv_timer_init(loop, &all->sweep);
+    all->sweep.data = all;
+    (void)uv_timer_start(&all->sweep, on_sweep, SWEEP_MS, SWEEP_MS);
+    uv_unref((uv_handle_t *)&all->sweep);
     return all;
 }
 
+static void on_sweep_closed(uv_handle_t *handle) {
+    mem_free(handle->data);
+}
+
 void sandboxes_close(struct sandboxes *all) {
-    all->is_closing = true;
-    for (unsigned i = 0; i < SANDBOXES; i++) {
-        struct sandbox *sandbox = &all->sandboxes[i];
-        sandbox->work = NULL;
-        if (sandbox->open_handles > 0 && !sandbox->is_closing) {
-            (void)uv_process_kill(&sandbox->process, SIGKILL);
-            close_sandbox(sandbox);
-        }
+    struct sandbox_event event;
+    fork_server_close(&all->server);
+    list_take(&all->idle, &all->busy);
+    LIST_DRAIN(struct sandbox, sandbox, &all->idle, link) {
+        stop(sandbox);
     }
-    free_when_closed(all);
+    while (sandboxes_take(all, &event)) {
+        buffer_free(&event.frame);
+    }
+    uv_close((uv_handle_t *)&all->sweep, on_sweep_closed);
 }

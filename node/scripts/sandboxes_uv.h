@@ -1,13 +1,10 @@
-/* The pool of child processes that run scripts. Each starts on demand and runs one batch at a time.
- * node/scripts/messages.h describes their protocol. */
+/* The pool of child processes that run scripts. Each starts on demand, runs one batch at a time,
+ * and serves one tenant for its whole life. node/scripts/messages.h describes their protocol. */
 #pragma once
 
 #include <stdbool.h>
 
 #include "base/bytes.h"
-
-/* The command-line argument that makes the server binary run as a sandbox. */
-#define SANDBOX_ARGUMENT "--run-scripts"
 
 struct uv_loop_s;
 struct sandboxes;
@@ -24,18 +21,15 @@ struct sandbox_event {
     struct buffer frame; /* the caller of sandboxes_take() frees it */
 };
 
-/* Records how to re-execute this program. Call it at the start of main(). */
-void sandboxes_note_program(int argc, char **argv);
-
-struct sandboxes *sandboxes_new(struct uv_loop_s *loop);
+struct sandboxes *sandboxes_new(struct uv_loop_s *loop, unsigned n_processes);
 /* Kills the processes. The pool frees itself when libuv has closed their handles. */
 void sandboxes_close(struct sandboxes *sandboxes);
 
-/* Returns the number of available sandboxes. */
+/* Returns how many more batches may run now. */
 unsigned sandboxes_free(const struct sandboxes *sandboxes);
-/* Sends a BATCH frame to an available sandbox, preferably one that last served `affinity`. Takes
+/* Sends a BATCH frame to an idle sandbox of this tenant, or to a new one. Takes
  * ownership of the frame. `work` identifies the batch in events and calls until sandboxes_end(). */
-void sandboxes_begin(struct sandboxes *sandboxes, unsigned affinity, void *work,
+void sandboxes_begin(struct sandboxes *sandboxes, struct slice tenant, void *work,
                      struct buffer *frame);
 /* Replies to a request from the batch's sandbox. Takes ownership of the frame. */
 void sandboxes_tell(struct sandboxes *sandboxes, void *work, struct buffer *frame);

@@ -7,6 +7,7 @@
 #include "base/fair_share.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "node/machine/codec/project_name.h"
 #include "node/scripts/scripts_internal.h"
 
 static uint64_t now(const struct scripts *scripts) {
@@ -55,7 +56,8 @@ static struct lane *get_lane(struct scripts *scripts, unsigned shard, struct sli
 static void release_run(struct run *run) {
     list_remove(&run->link);
     buffer_free(&run->script.command);
-    buffer_free(&run->undeclared_keys);
+    buffer_free(&run->requested);
+    mem_free(run->calls);
     mem_free(run);
 }
 
@@ -68,14 +70,14 @@ static void release_finished(struct lane *lane) {
 static void free_lane(struct lane *lane) {
     ASSERT(list_empty(&lane->waiting) && list_empty(&lane->batch) && lane->n_reads == 0);
     release_finished(lane);
+    router_release(&lane->hold);
     hash_table_remove(&lane->scripts->lanes, &lane->link);
     list_remove(&lane->queued);
     result_free(&lane->rows_read);
     result_free(&lane->texts_read);
-    result_free(&lane->row_read);
     payload_unref(lane->effects);
     mem_free(lane->batch_texts);
-    mem_free(lane->keys);
+    buffer_free(&lane->names);
     mem_free(lane);
 }
 
@@ -83,9 +85,8 @@ static void free_lane(struct lane *lane) {
  * it is empty. */
 static void set_state(struct lane *lane, enum lane_state state) {
     struct scripts *scripts = lane->scripts;
-    scripts->n_reading -=
-        lane->state == LANE_READING || lane->state == LANE_BLOCKING_WRITES ? 1 : 0;
-    scripts->n_reading += state == LANE_READING || state == LANE_BLOCKING_WRITES ? 1 : 0;
+    scripts->n_reading -= lane->state == LANE_READING;
+    scripts->n_reading += state == LANE_READING;
     lane->state = state;
     list_move(state == LANE_WAITING ? &scripts->queue : &scripts->busy, &lane->queued);
 }
@@ -93,7 +94,7 @@ static void set_state(struct lane *lane, enum lane_state state) {
 /* ---- scripts ---- */
 
 /* A run that belongs to a batch stays allocated until the batch ends, because the batch's shared
- * sources and keys point into it. */
+ * sources point into it. */
 static void free_run(struct lane *lane, struct run *run) {
     uint64_t bytes = SCRIPTS_CALL_BYTES + run->script.command.size;
     lane->bytes -= bytes;
@@ -107,8 +108,8 @@ static void free_run(struct lane *lane, struct run *run) {
 
 void run_answer(struct lane *lane, struct run *run, struct result *result) {
     if (run->op != NULL) {
-        run->op->seen_index = lane->rows.seen_index;
-        run->op->shard = lane->rows.seen_index > 0 ? lane->rows.shard : run->op->shard;
+        run->op->seen_index = lane->read_index;
+        run->op->shard = lane->read_index > 0 ? lane->read_shard : run->op->shard;
         run->op->done(run->op, result);
     } else {
         router_answer_script(lane->scripts->options.router, &run->script, result);
@@ -157,7 +158,7 @@ static void add_run(struct lane *lane, struct run *run) {
     lane->bytes += bytes;
     scripts->waiting_bytes += bytes;
     list_push(&lane->waiting, &run->link);
-    if ((run->call.flags & SCRIPT_CALL_KILL) != 0) {
+    if ((run->calls[0].flags & SCRIPT_CALL_KILL) != 0) {
         answer_kill(lane, run);
     } else if (!fits) {
         run_refuse(
@@ -166,13 +167,37 @@ static void add_run(struct lane *lane, struct run *run) {
     }
 }
 
+static bool add_call(struct run *run, const struct command *eval, uint32_t *capacity) {
+    struct reader args = reader_make(eval->args);
+    ARRAY_GROW(run->calls, run->n_calls, *capacity, 1);
+    return script_call_decode(command_next_arg(&args), &run->calls[run->n_calls++]);
+}
+
 /* The gateway node encodes the command, so decoding fails only if that node is faulty. */
-static bool decode_run(struct run *run, struct slice command) {
-    if (command_decode(command, &run->command, NULL) != ERROR_NONE) {
+static bool decode_run(struct run *run, struct slice bytes) {
+    uint32_t capacity = 0;
+    if (command_decode(bytes, &run->command, NULL) != ERROR_NONE) {
         return false;
     }
+    if (run->command.kind == COMMAND_ONCE) {
+        struct slice nested = command_in_once(&run->command);
+        run->once = slice_make(bytes.data, bytes.size - nested.size - sizeof(uint32_t));
+        run->command = command_view(nested);
+    }
+    if (run->command.kind != COMMAND_TRANSACTION) {
+        return add_call(run, &run->command, &capacity);
+    }
     struct reader args = reader_make(run->command.args);
-    return script_call_decode(command_next_arg(&args), &run->call);
+    for (uint64_t n = 2 * bytes_get_u64(command_next_arg(&args).data); n > 0; n--) {
+        (void)command_next_arg(&args);
+    }
+    while (args.rest.size > 0) {
+        const struct command nested = command_view(command_next_arg(&args));
+        if (nested.kind == COMMAND_EVAL && !add_call(run, &nested, &capacity)) {
+            return false;
+        }
+    }
+    return run->n_calls > 0;
 }
 
 static void take_calls(struct scripts *scripts) {
@@ -187,15 +212,14 @@ static void take_calls(struct scripts *scripts) {
                              "internal error: the shard's leader cannot decode the script request");
             router_answer_script(scripts->options.router, &run->script, &result);
             result_free(&result);
-            buffer_free(&run->script.command);
-            mem_free(run);
+            release_run(run);
             continue;
         }
-        add_run(get_lane(scripts, script.shard, run->command.project, false), run);
+        add_run(get_lane(scripts, script.shard, project_owner(run->command.project), false), run);
     }
     LIST_DRAIN(struct run, run, &scripts->submitted, link) {
         list_remove(&run->link);
-        add_run(get_lane(scripts, run->op->shard, run->command.project, true), run);
+        add_run(get_lane(scripts, run->op->shard, project_owner(run->command.project), true), run);
     }
 }
 
@@ -210,46 +234,56 @@ void scripts_submit(struct scripts *scripts, struct op *op) {
 
 /* ---- batches ---- */
 
-/* Briefly blocks the shard's other writes. Otherwise a script on frequently written keys could
- * conflict on every attempt. */
-static void block_other_writes(struct lane *lane, unsigned times) {
-    uint64_t ms = SCRIPTS_HOLD_MS * (uint64_t)(times + 1);
-    ms = ms < SCRIPTS_HOLD_MAX_MS ? ms : SCRIPTS_HOLD_MAX_MS;
-    lane->hold_until_ms = now(lane->scripts) + ms;
-    router_hold(lane->scripts->options.router, lane->shard, lane->hold_until_ms);
-}
-
-static void unblock_other_writes(struct lane *lane) {
-    if (lane->hold_until_ms != 0) {
-        lane->hold_until_ms = 0;
-        router_hold(lane->scripts->options.router, lane->shard, 0);
+/* Holds the project's other writes if the batch that starts with `first` is likely to conflict with
+ * them. Below feature level 5, a hold delays other projects too, so it is a last resort. */
+static void hold_if_contended(struct lane *lane, const struct run *first) {
+    struct router *router = lane->scripts->options.router;
+    bool is_contended = router_level(router, lane->shard) >= MACHINE_LEVEL_5
+                            ? first->tries > 0 || now(lane->scripts) < lane->contended_until_ms
+                            : first->tries > 1;
+    if (is_contended && !lane->is_read_only) {
+        router_hold(router, lane->shard, lane_project(lane), &lane->hold);
     }
 }
 
-static void begin_batch(struct lane *lane) {
+static void fill_batch(struct lane *lane, const struct run *first) {
     unsigned most = lane->n_unbatched > 0 || lane->is_read_only ? 1 : SCRIPTS_BATCH;
     size_t bytes = 0;
     for (unsigned n = 0; n < most && !list_empty(&lane->waiting); n++) {
         struct run *run = LIST_ENTRY(lane->waiting.next, struct run, link);
         bytes += run->script.command.size;
-        if (n > 0 && bytes > SCRIPTS_BATCH_BYTES) {
+        if (n > 0 && (bytes > SCRIPTS_BATCH_BYTES ||
+                      !slice_equal(run->command.project, first->command.project))) {
             break;
         }
+        /* Its gateway has checked the level, and may have learned of it before this replica. */
+        lane->has_level_5 = lane->has_level_5 || run_is_nested(run);
         run->has_conflict = false;
-        run->has_new_undeclared_key = false;
         run->was_batched = true;
         list_move(&lane->batch, &run->link);
     }
     lane->n_unbatched -= lane->n_unbatched > 0 ? 1 : 0;
+}
+
+static void begin_batch(struct lane *lane) {
+    const struct router *router = lane->scripts->options.router;
+    const struct run *first = LIST_ENTRY(lane->waiting.next, struct run, link);
+    lane->is_retry = first->was_batched;
     lane->is_killed = false;
-    const struct run *first = LIST_ENTRY(lane->batch.next, struct run, link);
-    if (first->op == NULL && first->tries >= SCRIPTS_CONFLICTS_BEFORE_HOLD) {
-        block_other_writes(lane, first->tries - SCRIPTS_CONFLICTS_BEFORE_HOLD);
-        set_state(lane, LANE_BLOCKING_WRITES);
-    } else {
-        set_state(lane, LANE_READING);
-        batch_read(lane);
+    fill_batch(lane, first);
+    if (lane->has_level_5 || lane->admitted_level >= MACHINE_LEVEL_5 ||
+        router_level(router, lane->shard) >= MACHINE_LEVEL_5) {
+        lane->has_level_5 = true;
+        lane->admitted_level = MACHINE_LEVEL_5;
     }
+    hold_if_contended(lane, first);
+    lane->min_index = router_committed(router, lane->shard);
+    if (lane->hold.route != NULL && lane->hold.index > lane->min_index) {
+        lane->min_index = lane->hold.index;
+    }
+    set_state(lane, LANE_READING);
+    reads_begin(lane);
+    texts_read(lane);
 }
 
 void requeue_runs(struct lane *lane, struct list_node *from) {
@@ -262,12 +296,10 @@ void requeue_runs(struct lane *lane, struct list_node *from) {
     }
 }
 
-void retry_individually(struct lane *lane) {
-    lane->n_unbatched += list_count(&lane->batch);
-}
-
 static void end_batch(struct lane *lane) {
-    unblock_other_writes(lane);
+    if (lane->state != LANE_PROPOSED) {
+        router_release(&lane->hold);
+    }
     payload_unref(lane->effects);
     lane->effects = NULL;
     requeue_runs(lane, lane->batch.next);
@@ -294,6 +326,20 @@ static void drop_unwanted(struct lane *lane, struct list_node *runs) {
     }
 }
 
+static void note_conflict(struct lane *lane, struct run *run) {
+    run->tries++;
+    lane->contended_until_ms = now(lane->scripts) + SCRIPTS_CONTENDED_MS;
+}
+
+/* The held writes directly follow the batch. Holding later ones right away lets the next batch
+ * begin as soon as these entries are applied. */
+static void let_writes_pass(struct lane *lane) {
+    router_release(&lane->hold);
+    if (!list_empty(&lane->waiting)) {
+        hold_if_contended(lane, LIST_ENTRY(lane->waiting.next, struct run, link));
+    }
+}
+
 static void propose(struct lane *lane) {
     struct scripts *scripts = lane->scripts;
     struct router *router = scripts->options.router;
@@ -302,8 +348,14 @@ static void propose(struct lane *lane) {
         end_batch(lane); /* the other effects may depend on the dropped scripts */
         return;
     }
+    /* No version reveals a key that was created after a scan, so there must not be any. */
+    if (lane->has_scanned && lane->hold.route == NULL) {
+        note_conflict(lane, lane_first(lane));
+        end_batch(lane);
+        return;
+    }
     struct result refusal = {0};
-    if (router_refuses_scripts(router, lane->shard, &refusal)) {
+    if (router_refuses_script(router, lane->shard, lane->grows, &refusal)) {
         batch_refuse(lane, &refusal);
         result_free(&refusal);
         end_batch(lane);
@@ -312,7 +364,7 @@ static void propose(struct lane *lane) {
     if (router_propose_scripts(router, lane->shard, lane->effects, &lane->index)) {
         payload_unref(lane->effects);
         lane->effects = NULL;
-        unblock_other_writes(lane);
+        let_writes_pass(lane);
         set_state(lane, LANE_PROPOSED);
     }
 }
@@ -325,19 +377,43 @@ static void finish_proposal(struct lane *lane) {
         if (!run->has_conflict || !is_wanted(lane, run)) {
             free_run(lane, run);
         } else {
-            run->tries++;
+            note_conflict(lane, run);
         }
     }
     end_batch(lane);
 }
 
+static void answer_delegated(struct lane *lane) {
+    lane->is_delegated = false;
+    if (lane->rows_read.code == ERROR_UNCERTAIN) {
+        result_set_error(&lane->rows_read, ERROR_NOLEADER,
+                         "the leader did not answer this read-only script in time; try again");
+    }
+    run_answer(lane, lane_first(lane), &lane->rows_read);
+}
+
 static void finish_batch(struct lane *lane) {
+    if (lane->is_delegated) {
+        answer_delegated(lane);
+    }
     if (lane->effects != NULL) {
         set_state(lane, LANE_READY_TO_PROPOSE);
         propose(lane);
     } else {
         end_batch(lane);
     }
+}
+
+/* The ID distinguishes a project from a deleted one of the same name. Read-only scripts have their
+ * own sandbox, so that they never take the one that remembers the project's latest writes. */
+static struct buffer tenant_of(const struct lane *lane) {
+    struct buffer tenant = {0};
+    if (!lane->scripts->options.shares_sandboxes) {
+        buffer_put_u64(&tenant, lane->project_id);
+        buffer_put_u8(&tenant, lane->is_read_only);
+        buffer_append_slice(&tenant, lane_project(lane));
+    }
+    return tenant;
 }
 
 static void start_sandbox(struct lane *lane) {
@@ -351,20 +427,33 @@ static void start_sandbox(struct lane *lane) {
     lane->is_signaled = false;
     lane->has_begun = false;
     lane->until_ms = now(lane->scripts) + LIMIT_SCRIPT_START_MS;
-    sandboxes_begin(lane->scripts->options.sandboxes, lane->shard, lane, &frame);
+    struct buffer tenant = tenant_of(lane);
+    sandboxes_begin(lane->scripts->options.sandboxes, buffer_slice(&tenant), lane, &frame);
+    buffer_free(&tenant);
 }
 
-static void send_requested_row(struct lane *lane) {
+/* A script gets the error of a scan that is too large. Any other error fails the batch. */
+static void answer_request(struct lane *lane) {
     struct sandboxes *sandboxes = lane->scripts->options.sandboxes;
+    const struct result *result = &lane->rows_read;
     struct buffer frame = {0};
-    lane->is_fetching_row = false;
-    if (batch_encode_row(lane, &frame)) {
-        sandboxes_tell(sandboxes, lane, &frame);
-    } else {
+    bool is_scan = lane->request == SCRIPT_SCANS;
+    lane->request = 0;
+    if (result->kind == RESULT_ERROR && !(is_scan && result->code == ERROR_TOOBIG)) {
+        batch_read_failed(lane, result);
         sandboxes_kill(sandboxes, lane, true);
         sandboxes_end(sandboxes, lane);
         finish_batch(lane);
+        return;
     }
+    script_frame_begin(&frame);
+    if (is_scan) {
+        result_encode(&frame, result);
+    } else {
+        reads_put_rows(lane, &frame);
+    }
+    script_frame_end(&frame);
+    sandboxes_tell(sandboxes, lane, &frame);
 }
 
 /* Sends SIGTERM at the first timeout. Sends SIGKILL at the second, or if the process never became
@@ -385,8 +474,8 @@ static void watch_running(struct lane *lane) {
     }
     if (now_ms > lane->until_ms) {
         kill_timed_out(lane); /* checked first, since a script can request keys forever */
-    } else if (lane->is_fetching_row) {
-        send_requested_row(lane);
+    } else if (lane->request != 0) {
+        answer_request(lane);
     }
 }
 
@@ -395,13 +484,7 @@ static void advance(struct lane *lane) {
     if (lane->n_reads > 0) {
         return;
     }
-    if (lane->state == LANE_BLOCKING_WRITES) {
-        if (router_is_quiet(scripts->options.router, lane->shard) ||
-            now(scripts) >= lane->hold_until_ms) {
-            set_state(lane, LANE_READING);
-            batch_read(lane);
-        }
-    } else if (lane->state == LANE_READING) {
+    if (lane->state == LANE_READING) {
         /* The reserved sandbox may since have been killed for a protocol error. */
         if (sandboxes_free(scripts->options.sandboxes) > 0) {
             start_sandbox(lane);
@@ -423,14 +506,16 @@ static void advance(struct lane *lane) {
 /* ---- sandbox events ---- */
 
 /* Fails the killed script at position `number`. The batch had no effect, and its other scripts are
- * retried. */
-static void fail_killed_script(struct lane *lane, uint32_t number) {
+ * retried. So is the script itself, once, if wrong rows may have caused its timeout. */
+static void fail_killed_script(struct lane *lane, struct reader *report) {
+    uint32_t number = reader_u32(report);
+    bool has_doubt = reader_u8(report) != 0;
     char text[ERROR_MESSAGE_SIZE];
     struct list_node *at = lane->batch.next;
     for (uint32_t i = 0; i < number && at != &lane->batch; i++) {
         at = at->next;
     }
-    if (at == &lane->batch) {
+    if (at == &lane->batch || (has_doubt && !lane->is_killed && lane_first(lane)->tries++ == 0)) {
         return;
     }
     if (lane->is_killed) {
@@ -453,24 +538,13 @@ static void on_died(struct lane *lane, const char *text) {
         lane->not_before_ms = now(lane->scripts) + LIMIT_SCRIPT_MS;
         run_refuse(lane, LIST_ENTRY(lane->batch.next, struct run, link), ERROR_GENERIC, text);
     }
-    retry_individually(lane);
+    lane->n_unbatched += list_count(&lane->batch);
 }
 
 static void refuse_batch(struct lane *lane, const char *text) {
     while (!list_empty(&lane->batch)) {
         run_refuse(lane, LIST_ENTRY(lane->batch.next, struct run, link), ERROR_GENERIC, text);
     }
-}
-
-/* Returns false if the key is invalid or another request is outstanding. The sandbox is
- * untrusted. */
-static bool handle_row_request(struct lane *lane, struct slice key) {
-    if (lane->is_fetching_row || key.size == 0 || key.size > LIMIT_KEY_SIZE) {
-        return false;
-    }
-    lane->is_fetching_row = true;
-    batch_fetch_row(lane, key);
-    return true;
 }
 
 /* Nothing is published yet: a message becomes one of the script's effects. Returns false if the
@@ -482,7 +556,7 @@ static bool answer_admission(struct lane *lane, struct reader *question) {
     uint64_t size_bytes = reader_u64(question);
     struct result result = {0};
     struct buffer frame = {0};
-    if (lane->is_fetching_row || rule == NULL || !reader_done(question)) {
+    if (rule == NULL || !reader_done(question)) {
         return false;
     }
     options->admit(options->data, rule->kind, lane_project(lane), name, size_bytes, &result);
@@ -501,7 +575,12 @@ static bool answer_admission(struct lane *lane, struct reader *question) {
 static bool take_frame(struct lane *lane, struct slice frame) {
     struct reader reader = reader_make(frame);
     uint8_t kind = reader_u8(&reader);
-    if (kind == SCRIPT_ASKS && handle_row_request(lane, reader_bytes(&reader))) {
+    if (lane->request != 0 && kind != SCRIPT_KILLED) {
+        kind = 0; /* A sandbox must wait for the answer to its request. */
+    }
+    if ((kind == SCRIPT_ASKS && reads_fetch(lane, reader.rest)) ||
+        (kind == SCRIPT_SCANS && reads_scan(lane, reader.rest))) {
+        lane->request = kind;
         return false;
     }
     if (kind == SCRIPT_ADMITS && answer_admission(lane, &reader)) {
@@ -509,7 +588,7 @@ static bool take_frame(struct lane *lane, struct slice frame) {
     }
     if (kind == SCRIPT_KILLED) {
         sandboxes_kill(lane->scripts->options.sandboxes, lane, true); /* it is about to end */
-        fail_killed_script(lane, reader_u32(&reader));
+        fail_killed_script(lane, &reader);
     } else if (kind != SCRIPT_DONE || !batch_handle_results(lane, reader.rest)) {
         sandboxes_kill(lane->scripts->options.sandboxes, lane, true);
         on_died(lane,
@@ -532,7 +611,7 @@ static void take_event(struct scripts *scripts, struct sandbox_event *event) {
     if (!ended) {
         return;
     }
-    lane->is_fetching_row = false;
+    lane->request = 0;
     sandboxes_end(scripts->options.sandboxes, lane);
     set_state(lane, LANE_FINISHING);
 }
@@ -570,11 +649,13 @@ static void start_lanes(struct scripts *scripts) {
     LIST_EACH_SAFE(struct lane, lane, &scripts->queue, queued) {
         drop_unwanted(lane, &lane->waiting);
         reject_timed_out(lane, now_ms);
-        if (list_empty(&lane->waiting)) {
+        if (list_empty(&lane->waiting) && lane->contended_until_ms <= now_ms) {
             free_lane(lane);
-        } else if (scripts->n_reading < free && lane->not_before_ms <= now_ms &&
-                   cluster_supports_scripts(lane)) {
+        } else if (!list_empty(&lane->waiting) && scripts->n_reading < free &&
+                   lane->not_before_ms <= now_ms && cluster_supports_scripts(lane)) {
             begin_batch(lane);
+        } else {
+            router_release(&lane->hold);
         }
     }
 }

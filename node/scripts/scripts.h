@@ -1,10 +1,11 @@
 /* Schedules client scripts (EVAL and related commands) between the router and the sandboxes.
  *
  * The shard's leader runs each project's scripts in order and in batches. It reads the declared
- * keys from its replica, runs the batch in a sandbox, and proposes the effects as one log entry of
- * SCRIPT commands. Each command checks the versions of the keys that its script read. If one has
- * changed, that script and the rest of the batch have no effect and are retried. A project runs one
- * batch at a time, so that each batch sees the writes of the previous one.
+ * keys from its replica, runs the batch in a sandbox, and proposes the effects as one log entry.
+ * Each script's command checks the versions of the keys that its script read. If one has changed,
+ * that script and the rest of the batch have no effect and are retried. A project runs one batch at
+ * a time, so that each batch sees the writes of the previous one. After a conflict, the project's
+ * other writes take turns with its batches: see router_hold().
  *
  * Read-only scripts (EVAL_RO) run on the gateway node, with the connection's read consistency.
  *
@@ -23,6 +24,7 @@ struct scripts;
 struct scripts_options {
     struct router *router;
     struct sandboxes *sandboxes; /* outlives the scripts */
+    bool shares_sandboxes;       /* between projects */
     uint64_t max_value;
     uint64_t default_quota;
     /* For a message, `name` is the channel; see publish_admit(). For any other operation, it is the

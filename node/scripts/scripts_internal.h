@@ -1,4 +1,4 @@
-/* Declarations shared by scripts.c (scheduling) and batch.c (a batch's input and results). */
+/* Declarations shared by scripts.c, batch.c, reads.c and texts.c. */
 #pragma once
 
 #include "base/hash_table.h"
@@ -10,11 +10,9 @@ enum {
     SCRIPTS_BATCH = 256, /* maximum scripts per batch */
     /* Limit on a batch's calls, and on its effects; a single script may exceed it. */
     SCRIPTS_BATCH_BYTES = 1 << 20,
-    SCRIPTS_WAIT_MS = 3000,            /* time for queuing and retries before a script fails */
-    SCRIPTS_CONFLICTS_BEFORE_HOLD = 2, /* conflicts after which a script blocks other writes */
-    SCRIPTS_HOLD_MS = 20,              /* blocking time, which grows by this much per retry */
-    SCRIPTS_HOLD_MAX_MS = 100,
-    SCRIPTS_READ_TRIES = 8 /* attempts to discover all keys of a read-only script */
+    SCRIPTS_WAIT_MS = 3000,      /* time for queuing and retries before a script fails */
+    SCRIPTS_CONTENDED_MS = 1000, /* after a conflict, batches hold other writes for this long */
+    SCRIPTS_READ_TRIES = 3       /* attempts of a read-only script before the leader runs it */
 };
 /* The memory limit for queued calls. Each project gets a fair share. */
 #define SCRIPTS_WAITING_BYTES ((uint64_t)64 << 20)
@@ -32,30 +30,31 @@ struct batch_text {
     bool is_valid;  /* compiled successfully */
 };
 
-/* One call of a script. */
+/* One request: a call of a script, or a transaction with such calls. */
 struct run {
     struct list_node link;
     struct router_script script; /* owns the command of a script that may write */
     struct op *op;               /* NULL unless the script is read-only */
     struct command command;      /* points into script.command or the op's */
-    struct script_call call;
+    struct slice once; /* the encoded ONCE around `command` up to its last argument, or empty */
+    struct script_call *calls;
+    uint32_t n_calls;
     uint64_t since_ms;
-    struct buffer undeclared_keys; /* undeclared keys that it accessed, each with a u32 length */
-    uint32_t n_undeclared_keys;
+    struct buffer requested; /* the NAMEs that batches starting with this run have fetched */
     unsigned tries;
-    bool has_new_undeclared_key; /* this attempt accessed a new undeclared key */
-    bool has_conflict;           /* a version check failed when its entry was applied */
-    bool was_batched;            /* has been part of a batch */
+    bool has_conflict; /* a version check failed when its entry was applied */
+    bool was_batched;  /* has been part of a batch */
 
     /* The sandbox's result, valid only during batch_handle_results(). */
-    struct slice effects; /* a SCRIPT command */
+    struct slice effects; /* a SCRIPT or SCRIPT_REPLAY command */
     struct slice reply;
     bool is_pure; /* the script accessed no key and published nothing */
+    bool grows;   /* a nearly full disk refuses it */
+    bool is_in_entry;
 };
 
 enum lane_state {
     LANE_WAITING,         /* waiting for scripts or a sandbox */
-    LANE_BLOCKING_WRITES, /* blocking new writes until earlier ones finish */
     LANE_READING,         /* reading the batch's keys and sources */
     LANE_RUNNING,         /* running in a sandbox */
     LANE_FINISHING,       /* the sandbox is done, but a read may be outstanding */
@@ -63,8 +62,8 @@ enum lane_state {
     LANE_READY_TO_PROPOSE /* waiting for the router to accept the proposal */
 };
 
-/* A lane is the ordered queue of one project's scripts, together with its current batch. Read-only
- * scripts have a separate lane and are not batched. */
+/* A lane is the ordered queue of one project's scripts, together with its current batch, whose
+ * scripts all use the same database. Read-only scripts have a separate lane and are not batched. */
 struct lane {
     struct hash_node link;   /* in scripts->lanes */
     struct list_node queued; /* in scripts.queue or scripts.busy */
@@ -76,28 +75,38 @@ struct lane {
     uint64_t bytes;           /* memory charged to the project's fair share */
     uint64_t not_before_ms;   /* delays the next batch after a script was killed */
     uint64_t until_ms;        /* deadline for the sandbox in LANE_RUNNING */
-    uint64_t hold_until_ms;   /* when other writes are unblocked, or 0 */
+    uint64_t contended_until_ms;
+    struct router_hold hold;
 
     /* The current batch. */
     struct list_node batch;
-    struct list_node finished; /* finished runs, which `keys` and `batch_texts` still point into */
-    struct slice *keys;        /* that `rows` reads, in its order */
-    uint32_t n_keys;
-    struct op rows;   /* reads the keys */
-    struct op texts;  /* reads the script sources and their total size */
-    struct op row;    /* reads an undeclared key */
-    unsigned n_reads; /* how many of these three reads are outstanding */
+    struct list_node finished; /* finished runs, which `batch_texts` still points into */
+    struct buffer names;       /* of the rows that are sent with the batch */
+    struct op rows;            /* reads those rows, and then what the sandbox requests */
+    struct op texts;           /* reads the script sources and their total size */
+    unsigned n_reads;          /* how many of these two reads are outstanding */
     struct result rows_read;
     struct result texts_read;
-    struct result row_read;
+    uint64_t min_index;  /* that the reads must see */
+    uint64_t project_id; /* 0 if it is unknown or the project does not exist */
+    bool has_read;       /* `rows` has finished at least once, most recently at this position: */
+    uint64_t read_index;
+    unsigned read_shard;
+    bool is_torn;     /* the reads saw different positions */
+    bool has_scanned; /* a script has read the whole keyspace */
+    bool has_level_5;
+    bool is_retry;
+    bool is_delegated;       /* `rows` runs the read-only script on the leader */
+    bool grows;              /* see struct run */
     unsigned n_unbatched;    /* scripts to run individually, to find the one that failed a batch */
     unsigned admitted_level; /* the highest feature level of an admitted operation */
-    bool is_fetching_row;    /* the sandbox waits for a key */
+    uint8_t request;         /* the enum script_answer for whose read the sandbox waits, or 0 */
     bool has_begun;          /* the sandbox process is ready */
     bool is_signaled;        /* the sandbox was signaled because the batch timed out */
     bool is_killed;          /* by SCRIPT KILL */
     struct batch_text *batch_texts; /* the batch's distinct sources */
     uint32_t n_texts;
+    uint32_t texts_capacity;
     uint64_t texts_used; /* total size of the project's stored sources */
     struct payload *effects;
     uint64_t index; /* log index of the proposed effects */
@@ -121,21 +130,49 @@ static inline struct slice lane_project(const struct lane *lane) {
     return slice_make(lane->name, lane->name_size);
 }
 
+static inline struct run *lane_first(const struct lane *lane) {
+    return LIST_ENTRY(lane->batch.next, struct run, link);
+}
+
+/* Whether the run's scripts are in MULTI or ONCE. */
+static inline bool run_is_nested(const struct run *run) {
+    return run->once.size > 0 || run->command.kind == COMMAND_TRANSACTION;
+}
+
+/* reads.c */
+
+/* Submits a command as lane->rows or lane->texts. */
+void reads_submit(struct lane *lane, struct op *op, const struct command *command);
+/* Starts reading the rows that the batch is known to need. */
+void reads_begin(struct lane *lane);
+/* These start a read that the sandbox has requested, or return false if the request is invalid. */
+bool reads_fetch(struct lane *lane, struct slice names);
+bool reads_scan(struct lane *lane, struct slice command);
+/* Appends the rows that were read, as ROWS. */
+void reads_put_rows(struct lane *lane, struct buffer *frame);
+
+/* texts.c */
+
+/* Starts reading the batch's sources. */
+void texts_read(struct lane *lane);
+/* Appends them to the BATCH frame. */
+void texts_put(struct lane *lane, struct buffer *frame);
+/* A call of the batch must have this SHA-1. */
+struct batch_text *texts_find(const struct lane *lane, struct slice sha);
+/* Whether the call brought a source that has compiled and is not stored yet. */
+bool texts_is_new(const struct lane *lane, const struct script_call *call);
+/* Adds commands to the log entry that store the run's new sources. */
+void texts_store(struct lane *lane, const struct run *run, struct buffer *entry);
+
 /* batch.c */
 
 /* Fails every script in the batch with the error `why`. */
 void batch_refuse(struct lane *lane, const struct result *why);
-/* Starts reading the batch's keys and sources. */
-void batch_read(struct lane *lane);
-/* Encodes the BATCH frame once the reads have finished. Returns false if there is nothing to run.
- * In that case, each script has been answered, must be requeued, or has a NOSCRIPT reply in
- * lane->effects. */
+/* Does the same, unless another attempt can avoid the error. */
+void batch_read_failed(struct lane *lane, const struct result *why);
+/* Encodes the BATCH frame once the reads have finished. If one has failed, fails the batch and
+ * returns false. */
 bool batch_encode(struct lane *lane, struct buffer *frame);
-/* Starts reading a key that the sandbox requested. */
-void batch_fetch_row(struct lane *lane, struct slice key);
-/* Encodes the requested row as a frame. If the read failed, fails the whole batch and returns
- * false. */
-bool batch_encode_row(struct lane *lane, struct buffer *frame);
 /* Handles the sandbox's results. Replies to scripts that need no log entry, collects the other
  * effects in lane->effects, and requeues scripts that did not run. Returns false if the results are
  * invalid. */
@@ -148,5 +185,3 @@ void run_answer(struct lane *lane, struct run *run, struct result *result);
 void run_refuse(struct lane *lane, struct run *run, enum error_code code, const char *text);
 /* Moves `from` and all later runs of the batch to the front of the queue. */
 void requeue_runs(struct lane *lane, struct list_node *from);
-/* Makes the batch's scripts run one at a time when they are retried. */
-void retry_individually(struct lane *lane);

@@ -95,10 +95,11 @@ static void admit_script_operation(void *data, enum command_kind operation, stru
 
 static void make_scripts(struct server *server) {
     const struct config *config = server->local.config;
-    server->sandboxes = sandboxes_new(server->local.loop);
+    server->sandboxes = sandboxes_new(server->local.loop, config->script_processes);
     const struct scripts_options options = {.router = server->router,
                                             .sandboxes = server->sandboxes,
                                             .admit = admit_script_operation,
+                                            .shares_sandboxes = !config->script_isolation,
                                             .max_value = config->max_value,
                                             .default_quota = config->default_quota,
                                             .now_ms = server_now,

@@ -419,7 +419,7 @@ static uint64_t slot_took_us(const struct reply_slot *slot, const struct result 
 }
 
 static unsigned is_script(const struct op *op) {
-    return command_is(buffer_slice(&op->command), COMMAND_EVAL);
+    return op->is_write && command_runs_script(buffer_slice(&op->command));
 }
 
 static bool is_error(const struct result *result) {

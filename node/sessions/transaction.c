@@ -18,6 +18,8 @@ static void drop_queue(struct transaction *transaction) {
     transaction->words = 0;
     transaction->writes = false;
     transaction->clears = false;
+    transaction->has_script = false;
+    transaction->excludes_scripts = false;
     transaction->read_only = false;
 }
 
@@ -80,6 +82,12 @@ static enum error_code check_compatible(const struct transaction *transaction,
         return error_set(error, ERROR_GENERIC,
                          "KEYS, SCAN and GETVER cannot be used in a transaction that writes");
     }
+    if (kind == COMMAND_EVAL ? transaction->excludes_scripts
+                             : transaction->has_script && !command_may_join_script(kind)) {
+        return error_set(error, ERROR_GENERIC,
+                         "FLUSHDB, FLUSHALL, RANDOMKEY and commands on other databases cannot be "
+                         "used in a transaction that runs a script");
+    }
     return ERROR_NONE;
 }
 
@@ -102,6 +110,8 @@ enum error_code transaction_add_command(struct transaction *transaction,
     buffer_put_u8(&transaction->plan.parts, PART_RESULT);
     transaction->plan.count++;
     transaction->plan.results++;
+    transaction->has_script |= command->kind == COMMAND_EVAL;
+    transaction->excludes_scripts |= !command_may_join_script(command->kind);
     if (command_is_write(command->kind)) {
         transaction->writes = true;
         transaction->clears = transaction->clears || command_has(command->kind, TRAIT_CLEARS);

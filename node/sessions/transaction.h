@@ -25,12 +25,14 @@ struct transaction_plan {
 
 /* A zero-initialized struct has no open transaction and no watched keys. */
 struct transaction {
-    bool is_open;     /* between MULTI and EXEC */
-    bool is_broken;   /* a command could not be queued, so EXEC will fail */
-    bool writes;      /* holds a write */
-    bool read_only;   /* holds a read that cannot be combined with writes */
-    bool has_dry_run; /* in this or an earlier transaction of the pipeline: see call_queue() */
-    bool clears;      /* holds a FLUSHDB */
+    bool is_open;          /* between MULTI and EXEC */
+    bool is_broken;        /* a command could not be queued, so EXEC will fail */
+    bool writes;           /* holds a write */
+    bool read_only;        /* holds a read that cannot be combined with writes */
+    bool has_dry_run;      /* in this or an earlier transaction of the pipeline: see call_queue() */
+    bool clears;           /* holds a FLUSHDB */
+    bool has_script;       /* holds an EVAL */
+    bool excludes_scripts; /* holds a command that a script's process cannot run */
     struct buffer commands; /* encoded: u32+ each */
     uint32_t words;         /* commands and arguments, watched keys and versions */
     struct transaction_plan plan;

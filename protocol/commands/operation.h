@@ -41,7 +41,8 @@ enum operation_trait {
     TRAIT_STANDALONE = 1 << 5, /* may be nested only where another trait allows it */
     TRAIT_IN_ONCE = 1 << 6,
     TRAIT_IN_ATOMIC = 1 << 7,
-    TRAIT_IN_SCRIPT = 1 << 8, /* may be among the logged effects of a script */
+    TRAIT_IN_SCRIPT = 1 << 8,    /* may be among the logged effects of a script */
+    TRAIT_RUNS_SCRIPT = 1 << 30, /* makes the leader run the whole request in a script process */
 
     /* Scope and effect. */
     TRAIT_PROJECTLESS = 1 << 9,  /* applies to the shard, not to a project */

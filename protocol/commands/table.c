@@ -107,7 +107,7 @@ bool verb_has_keys(const struct verb *verb) {
 }
 
 bool verb_may_be_queued(const struct verb *verb) {
-    return verb_has_keys(verb) || (verb->flags & VERB_QUEUED) != 0;
+    return verb_has_keys(verb) || (verb->flags & (VERB_QUEUED | VERB_SCRIPT)) != 0;
 }
 
 bool verb_keys_begin(struct verb_keys *keys, const struct verb *verb, unsigned argc,

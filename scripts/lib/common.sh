@@ -12,7 +12,7 @@ LOCAL_NODES="1 2 3"
 # shellcheck disable=SC2034
 BUILD_PACKAGES="build-essential pkg-config cmake ninja-build libuv1-dev libsqlite3-dev
     libssl-dev libhiredis-dev libcurl4-openssl-dev zlib1g-dev file
-    liblua5.1-0-dev lua-cjson-dev lua-bitop-dev libexpat1-dev libxxhash-dev"
+    liblua5.1-0-dev lua-cjson-dev lua-bitop-dev libmsgpack-dev libexpat1-dev libxxhash-dev"
 
 # Prints the package that provides llhttp in the Debian release with this code name.
 llhttp_package() {

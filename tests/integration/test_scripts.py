@@ -12,6 +12,7 @@ from harness.case import ClusterTest, asan, big, quick, sanitizer
 from harness.cluster import Options
 from harness.redis_server import Redis
 from harness.resp import ConnectionLost, ReplyError, encode
+from harness.sandboxes import sandboxes, times_waited
 from harness.wait import wait_for
 
 LIMITER = (
@@ -83,6 +84,21 @@ local a = nil return a.b
 return nothing
 x = 1
 string.x = 1
+redis = nil
+_G = {}
+cjson = 1
+setmetatable(_G, {})
+getmetatable(_G).__index = {}
+return cmsgpack.pack(1, -33, 2^40, 0.5, 0.1, 1/0, 'a', ('x'):rep(40), true, nil, {}, {1, {a=2}})
+return cmsgpack.pack({[2]=1}, {[1.5]=1}, type)
+local t = {} t[1] = t return cmsgpack.pack(t)
+return {cmsgpack.unpack(cmsgpack.pack(-2^40, {1, {'a'}}, 'b'))}
+return {cmsgpack.unpack_one(cmsgpack.pack(1, 2, 3), 1)}
+return {cmsgpack.unpack_limit(cmsgpack.pack(1, 2, 3), 5, 1)}
+return cmsgpack.unpack(string.char(0x92, 1))
+return cmsgpack.unpack(string.char(0xc1))
+return cmsgpack.unpack_one('a', 2)
+return cmsgpack.pack()
 redis.x = 1
 rawset(_G, 'x', 1) return 1
 rawset(string, 'x', 1) return 1
@@ -91,7 +107,7 @@ return {type(string), type(redis), type(cjson), type(_G)}
 local t = {} for name in pairs(math) do t[#t + 1] = name end table.sort(t) return t
 local t = {} for name, value in pairs(redis) do t[#t + 1] = name .. type(value) end \
 table.sort(t) return t
-local t, missing = {}, {struct = 1, cmsgpack = 1, __redis__err__handler = 1} \
+local t, missing = {}, {struct = 1, __redis__err__handler = 1} \
 for name in pairs(_G) do if not missing[name] then t[#t + 1] = name end end table.sort(t) return t
 local n = 0 for key, value in next, {5, 6, a = 7} do n = n + value end return n
 return {next({}), next({'a'}), next({'a'}, 1)}
@@ -185,17 +201,6 @@ def generate(rng):
         lines.append(f"r[#r+1] = {call}")
     lines.append("return r")
     return " ".join(lines)
-
-
-def children(node):
-    with open(f"/proc/{node.process.pid}/task/{node.process.pid}/children") as file:
-        return [int(word) for word in file.read().split()]
-
-
-def times_waited(pid):
-    """How often that process has waited for an answer, among other things."""
-    with open(f"/proc/{pid}/status") as file:
-        return next(int(line.split()[1]) for line in file if line.startswith("voluntary_ctxt"))
 
 
 class ScriptTest(ClusterTest):
@@ -384,7 +389,7 @@ class ScriptTest(ClusterTest):
             large = "return string.rep('a', 1e9)"
             self.assertRegex(answer(client, "EVAL", large, 0), "memory|processor time")
             self.assertIn("TOOBIG", answer(client, "EVAL", "--" + "x" * 600000, 0))
-            for command in ("'keys', '*'", "'flushdb'", "'atomic', 'del', 'a'"):
+            for command in ("'randomkey'", "'flushdb'", "'atomic', 'del', 'a'"):
                 text = answer(client, "EVAL", f"return redis.call({command})", 0)
                 self.assertIn("not allowed", text)
             # One text of 10 MB, thirty times.
@@ -402,12 +407,9 @@ class ScriptTest(ClusterTest):
             self.assertEqual(client.call("EVAL", digits, 0), b"000000FF")
             # Texts have a bound; when it is reached, the older ones are forgotten.
             first = client.call("SCRIPT", "LOAD", "return 1 --" + "a" * 400000)
-            for letter in "bcd":
+            for letter in "bcdefghijkl":
                 last = client.call("SCRIPT", "LOAD", "return 1 --" + letter * 400000)
             self.assertEqual(client.call("SCRIPT", "EXISTS", first, last), [0, 1])
-            client.call("MULTI")
-            self.assertIn("run the other commands", answer(client, "EVAL", "return 1", 0))
-            self.assertIn("EXECABORT", answer(client, "EXEC"))
             script = ("EVAL", "return redis.call('incr', 'p')", 0)
             commands = [("SET", "p", 1), script, ("INCR", "p"), script, ("GET", "p")]
             self.assertEqual(client.pipeline(commands), ["OK", 2, 3, 4, b"4"])
@@ -430,7 +432,7 @@ class ScriptTest(ClusterTest):
 
     @quick
     def test_what_a_script_wrote_stays_in_its_project(self):
-        cluster = self.start_cluster(n=1, shards=1)
+        cluster = self.start_cluster(n=1, shards=1, script_isolation="no")
         one, other = (cluster[1].client(project=name) for name in ("one", "other"))
         read = ("EVAL", "return redis.call('get', 'x')", 0)
         one.call("EVAL", "redis.call('set', 'x', 'of one')", 0)
@@ -457,8 +459,8 @@ class ScriptTest(ClusterTest):
 
     @quick
     def test_many_keys_and_shards_take_turns(self):
-        """A process starts anew when it has seen many keys, or finds a clock behind its own."""
-        cluster = self.start_cluster(n=1, shards=8)
+        """Shared processes serve shards whose clocks differ."""
+        cluster = self.start_cluster(n=1, shards=8, script_isolation="no")
         with cluster[1].client() as client:
             for at in range(0, 80000, 20000):
                 keys = range(at, at + 20000)
@@ -509,7 +511,7 @@ class ScriptTest(ClusterTest):
         cluster = self.start_cluster(n=1)
         with cluster[1].client() as client:
             self.assertEqual(client.call("EVAL", "return 1", 0), 1)
-            os.kill(children(cluster[1])[0], signal.SIGSTOP)
+            os.kill(sandboxes(cluster[1])[0], signal.SIGSTOP)
             self.assertIn("nothing was written", answer(client, "EVAL", "return 2", 0))
             self.assertEqual(client.call("EVAL", "return 3", 0), 3)
 
@@ -526,7 +528,7 @@ class ScriptTest(ClusterTest):
                 replies.append(answer(client, "EVAL_RO", read, 0))
 
         self.assertEqual(node.call("EVAL_RO", "return 1", 0), 1)
-        process = children(node)[0]
+        process = sandboxes(node)[0]
         before = times_waited(process)
         thread = threading.Thread(target=call)
         thread.start()

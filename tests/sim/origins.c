@@ -94,7 +94,7 @@ void origins_note_committed(unsigned shard, uint64_t index, struct slice entry) 
         }
         /* A script's effects are proposed again if they were not applied. */
         if (logged_write.origin.node != 0 && command.kind != COMMAND_FENCE &&
-            command.kind != COMMAND_SCRIPT) {
+            command.kind != COMMAND_SCRIPT && command.kind != COMMAND_SCRIPT_REPLAY) {
             note(&logged_write);
         }
     }

@@ -49,6 +49,8 @@ struct sandboxes {
 struct script {
     struct row *rows[KEYS_MAX];
     bool writes[KEYS_MAX];
+    int64_t added[KEYS_MAX];
+    uint64_t time_ms;
     struct buffer reply;
 };
 
@@ -80,12 +82,15 @@ static bool add_to(struct script *script, unsigned at, int64_t more, int64_t *su
     row->row.value = slice_make(row->value, (size_t)size);
     row->row.exists = true;
     script->writes[at] = true;
+    script->added[at] = more;
     return true;
 }
 
 static void run(struct script *script, struct slice text, int64_t number) {
     int64_t first = 0, second = 0, n = 0, own = 0;
-    if (slice_equal(text, slice_of("add"))) {
+    if (text.size == 0) {
+        buffer_printf(&script->reply, "-NOSCRIPT No matching script. Please use EVAL.\r\n");
+    } else if (slice_equal(text, slice_of("add"))) {
         if (add_to(script, 0, number, &first)) {
             buffer_printf(&script->reply, ":%lld\r\n", (long long)first);
         }
@@ -122,19 +127,45 @@ static void put_write(struct buffer *args, const struct command *script, const s
     buffer_free(&bytes);
 }
 
+static void put_increment(struct buffer *args, const struct command *script, const struct row *row,
+                          int64_t added) {
+    const struct command increment = {
+        .kind = COMMAND_INCREMENT, .project = script->project, .token = script->token};
+    const struct slice words[] = {slice_of(row->key), SLICE_U64((uint64_t)added)};
+    struct buffer bytes = {0};
+    command_encode(&bytes, &increment, words, 2);
+    buffer_put_bytes(args, buffer_slice(&bytes));
+    buffer_free(&bytes);
+}
+
+static void put_summary(struct buffer *args, const struct script *script) {
+    struct buffer summary = {0};
+    buffer_put_u64(&summary, script->time_ms);
+    buffer_put_u64(&summary, 0);
+    result_encode(&summary, &(struct result){.kind = RESULT_REPLY, .data = script->reply});
+    buffer_put_bytes(args, buffer_slice(&summary));
+    buffer_free(&summary);
+}
+
 static void put_effects(struct buffer *out, struct script *script, const struct command *command) {
     struct buffer args = {0};
     uint64_t n_watched = 0;
     uint32_t n_args = 2;
-    buffer_put_bytes(&args, buffer_slice(&script->reply));
+    bool is_replay = command->kind == COMMAND_SCRIPT_REPLAY;
+    if (is_replay) {
+        put_summary(&args, script);
+    } else {
+        buffer_put_bytes(&args, buffer_slice(&script->reply));
+    }
     size_t count_at = args.size + sizeof(uint32_t);
     buffer_put_u32(&args, sizeof n_watched);
     buffer_put_u64(&args, 0);
     for (unsigned i = 0; i < KEYS_MAX; i++) {
-        if (script->rows[i] != NULL && !script->rows[i]->is_written) {
+        if (script->rows[i] != NULL && (!script->rows[i]->is_written || is_replay)) {
             buffer_put_bytes(&args, slice_of(script->rows[i]->key));
             buffer_put_u32(&args, sizeof(uint64_t));
-            buffer_put_u64(&args, script->rows[i]->row.version);
+            buffer_put_u64(&args, script->rows[i]->is_written ? VERSION_PENDING
+                                                              : script->rows[i]->row.version);
             n_watched++;
             n_args += 2;
         }
@@ -143,11 +174,16 @@ static void put_effects(struct buffer *out, struct script *script, const struct 
     for (unsigned i = 0; i < KEYS_MAX; i++) {
         if (script->writes[i]) {
             ASSERT(script->rows[i] != NULL);
-            put_write(&args, command, script->rows[i]);
+            if (is_replay) {
+                put_increment(&args, command, script->rows[i], script->added[i]);
+            } else {
+                put_write(&args, command, script->rows[i]);
+            }
             script->rows[i]->is_written = true;
             n_args++;
         }
     }
+    buffer_put_u8(out, n_args > 2 + 2 * n_watched);
     size_t size_at = out->size;
     buffer_put_u32(out, 0);
     command_encode(out, command, NULL, 0);
@@ -164,7 +200,10 @@ struct batch {
     struct slice project;
     struct row rows[ROWS_MAX];
     unsigned n_rows;
-    struct slice texts[ROWS_MAX];
+    struct slice shas[ROWS_MAX];
+    struct slice texts[ROWS_MAX]; /* empty if unknown */
+    uint32_t n_texts;
+    uint8_t flags;
     uint32_t n_scripts;
     struct reader scripts;
 };
@@ -174,18 +213,24 @@ static void read_batch(struct slice frame, struct batch *batch) {
     batch->n_rows = 0;
     batch->time_ms = reader_u64(&reader);
     (void)reader_u64(&reader);
+    batch->flags = reader_u8(&reader);
     batch->project = reader_bytes(&reader);
-    for (uint32_t left = reader_u32(&reader); left > 0; left--) {
-        struct row *row = find_row(batch->rows, &batch->n_rows, reader_bytes(&reader));
-        row->row = script_row_read(&reader);
-        if (row->row.expires_at_ms > 0 && row->row.expires_at_ms <= batch->time_ms) {
+    struct reader names = reader_make(reader_bytes(&reader));
+    struct reader rows = reader_make(reader_bytes(&reader));
+    (void)reader_u64(&rows);
+    for (struct row_name name; row_name_next(&names, &name);) {
+        struct row *row = find_row(batch->rows, &batch->n_rows, name.key);
+        row->row = script_row_read(&rows);
+        if (row->row.expires_at_ms > 0 && row->row.expires_at_ms <= batch->time_ms &&
+            (batch->flags & SCRIPT_BATCH_UNLOGGED) == 0) {
             row->row = (struct script_row){0};
         }
     }
-    uint32_t n_texts = reader_u32(&reader);
-    for (uint32_t i = 0; i < n_texts; i++) {
+    batch->n_texts = reader_u32(&reader);
+    for (uint32_t i = 0; i < batch->n_texts; i++) {
         ASSERT(i < ROWS_MAX);
-        (void)reader_take(&reader, SCRIPT_SHA_SIZE);
+        batch->shas[i] = reader_take(&reader, SCRIPT_SHA_SIZE);
+        (void)reader_u8(&reader);
         batch->texts[i] = reader_bytes(&reader);
     }
     batch->n_scripts = reader_u32(&reader);
@@ -197,10 +242,21 @@ static void run_next(struct batch *batch, struct buffer *out) {
     struct script script = {0};
     struct script_call call;
     int64_t number = 0;
-    command.token = reader_u64(&batch->scripts);
-    struct slice text = batch->texts[reader_u32(&batch->scripts)];
-    bool is_sound = script_call_decode(reader_bytes(&batch->scripts), &call);
+    (void)reader_u8(&batch->scripts);
+    const struct command eval = command_view(reader_bytes(&batch->scripts));
+    struct reader encoded = reader_make(eval.args);
+    struct slice text = {0};
+    bool is_sound = script_call_decode(command_next_arg(&encoded), &call);
     ASSERT(is_sound && call.n_keys <= KEYS_MAX);
+    for (uint32_t i = 0; i < batch->n_texts; i++) {
+        text = slice_equal(batch->shas[i], call.sha) ? batch->texts[i] : text;
+    }
+    command.token = eval.token;
+    if ((batch->flags & (SCRIPT_BATCH_LEVEL_5 | SCRIPT_BATCH_UNLOGGED)) == SCRIPT_BATCH_LEVEL_5 &&
+        kernel_random(2) == 0) {
+        command.kind = COMMAND_SCRIPT_REPLAY;
+    }
+    script.time_ms = batch->time_ms;
     struct reader keys = reader_make(call.keys);
     struct reader args = reader_make(call.args);
     for (uint32_t i = 0; i < call.n_keys; i++) {
@@ -229,6 +285,9 @@ static void run_batch(const struct sandbox *sandbox, struct buffer *out) {
     for (uint32_t i = 0; i < n; i++) {
         run_next(batch, out);
     }
+    for (uint32_t i = 0; i < batch->n_texts; i++) {
+        buffer_put_u8(out, batch->texts[i].size > 0);
+    }
     mem_free(batch);
 }
 
@@ -248,7 +307,8 @@ static void schedule(struct sandboxes *all, struct sandbox *sandbox) {
     uv_timer_start(&all->timer, on_timer, delay_ns / SIM_MS + 1, 0);
 }
 
-struct sandboxes *sandboxes_new(struct uv_loop_s *loop) {
+struct sandboxes *sandboxes_new(struct uv_loop_s *loop, unsigned n_processes) {
+    (void)n_processes;
     struct sandboxes *all = mem_zalloc(1, sizeof *all);
     all->is_slow = kernel_random(2) == 0;
     uv_timer_init(loop, &all->timer);
@@ -284,9 +344,9 @@ static struct sandbox *find(struct sandboxes *all, const void *work) {
     return NULL;
 }
 
-void sandboxes_begin(struct sandboxes *all, unsigned affinity, void *work, struct buffer *frame) {
+void sandboxes_begin(struct sandboxes *all, struct slice tenant, void *work, struct buffer *frame) {
     struct sandbox *sandbox = find(all, NULL);
-    (void)affinity;
+    (void)tenant;
     ASSERT(sandbox != NULL);
     buffer_consume(frame, sizeof(uint32_t));
     *sandbox = (struct sandbox){.work = work, .frame = *frame, .asks = kernel_random(8) == 0};
@@ -328,7 +388,7 @@ static void produce_reply(struct sandbox *sandbox, struct sandbox_event *event) 
     read_batch(buffer_slice(&sandbox->frame), batch);
     if (sandbox->asks && batch->n_rows > 0) {
         buffer_put_u8(&event->frame, SCRIPT_ASKS);
-        buffer_put_bytes(&event->frame, slice_of(batch->rows[0].key));
+        row_name_encode(&event->frame, (struct row_name){ROW_OF_KEY, slice_of(batch->rows[0].key)});
     } else if (batch->n_scripts > 1 && kernel_random(50) == 0) {
         event->kind = SANDBOX_DIED;
         cover("a sandbox dies with its scripts");

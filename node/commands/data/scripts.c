@@ -20,8 +20,29 @@ static bool parse_sha(struct slice text, char sha[SCRIPT_SHA_SIZE]) {
     return text.size == SCRIPT_SHA_SIZE;
 }
 
+/* Older leaders cannot run a script in MULTI or ONCE. The refusal makes EXEC fail. */
+static bool check_nesting(struct call *call) {
+    struct queueing *queueing = call->queueing;
+    struct error error;
+    if ((queueing == NULL && call->once == NULL) ||
+        session_host_require_level(call->session->host, MACHINE_LEVEL_5,
+                                   "a script in MULTI or ONCE", &error) == ERROR_NONE) {
+        return true;
+    }
+    if (queueing != NULL) {
+        *queueing = (struct queueing){
+            .answered = true, .is_command = true, .code = error.code, .error = error};
+    } else {
+        call_error(call, error_prefix(error.code), "%s", error.message);
+    }
+    return false;
+}
+
 static void submit_call(struct call *call, unsigned flags, const char sha[SCRIPT_SHA_SIZE],
                         struct slice text, uint32_t n_keys) {
+    if (!check_nesting(call)) {
+        return;
+    }
     bool has_words = call->argc > 3;
     const struct slice *words = has_words ? call->argv + 3 : NULL;
     uint32_t n_words = has_words ? call->argc - 3 : 0;
@@ -30,7 +51,9 @@ static void submit_call(struct call *call, unsigned flags, const char sha[SCRIPT
     flags |= call_version(call) == 3 ? SCRIPT_CALL_RESP3 : 0;
     script_call_encode(&bytes, (uint8_t)flags, slice_make(sha, SCRIPT_SHA_SIZE), text, words,
                        n_keys, has_words ? words + n_keys : NULL, n_words - n_keys);
-    struct command command = {.kind = call->verb->operation};
+    /* A transaction with any script runs on the leader. */
+    struct command command = {.kind =
+                                  call->queueing != NULL ? COMMAND_EVAL : call->verb->operation};
     struct slice arg = buffer_slice(&bytes);
     call_submit(call, &command, &arg, 1);
     buffer_free(&bytes);

@@ -137,13 +137,6 @@ static void queue(struct call *call, const struct verb *leaf) {
     }
 }
 
-static void refuse_to_queue(struct call *call, const struct verb *verb) {
-    call_error(call, "ERR", "Command not allowed inside a transaction%s",
-               (verb->flags & VERB_SCRIPT) != 0 ? ": a script is already atomic; run the other "
-                                                  "commands inside it instead of using MULTI"
-                                                : "");
-}
-
 /* As in Redis, a transaction is redirected while its commands are queued. If the leader
  * changes after that, EXEC is forwarded. */
 static bool redirect(struct call *call, const struct verb *verb) {
@@ -171,7 +164,7 @@ void transaction_run(struct call *call, const struct verb *verb) {
         }
     } else if (!verb_may_be_queued(verb)) {
         transaction_break(transaction);
-        refuse_to_queue(call, leaf);
+        call_error(call, "ERR", "Command not allowed inside a transaction");
     } else if (transaction->is_broken) {
         /* Redis replies in the same way, although EXEC will fail. */
         resp_write_simple(call_reply(call), "QUEUED");
@@ -200,7 +193,10 @@ unsigned transaction_flags(const struct transaction *transaction, const struct v
         return verb->flags | settled;
     }
     bool submits = transaction->plan.results > 0 || transaction->n_watched > 0;
-    return settled | (transaction->writes ? VERB_WRITE : submits ? VERB_READONLY : 0);
+    return settled | (transaction->has_script ? VERB_SCRIPT : 0) |
+           (transaction->writes ? VERB_WRITE
+            : submits           ? VERB_READONLY
+                                : 0);
 }
 
 /* ---- ONCE ---- */

@@ -71,10 +71,14 @@ static bool read_watch_count(struct reader *args, uint32_t n_args, uint32_t *n_w
     return true;
 }
 
+static bool is_script_effects(unsigned kind) {
+    return kind == COMMAND_SCRIPT || kind == COMMAND_SCRIPT_REPLAY;
+}
+
 /* Skips the reply that precedes a SCRIPT's transaction arguments. Returns how many arguments
  * remain. */
 static uint32_t skip_reply(struct reader *args, unsigned kind, uint32_t n_args) {
-    if (kind != COMMAND_SCRIPT || n_args == 0) {
+    if (!is_script_effects(kind) || n_args == 0) {
         return n_args;
     }
     (void)reader_bytes(args);
@@ -131,6 +135,16 @@ struct slice command_project(struct slice bytes) {
     return project_owner(command.project);
 }
 
+struct slice command_in_once(const struct command *once) {
+    enum { BEFORE = 4 * sizeof(uint32_t) + COMMAND_SESSION_SIZE + 2 * sizeof(uint64_t) };
+    return slice_make(once->args.data + BEFORE, once->args.size - BEFORE);
+}
+
+bool command_may_join_script(enum command_kind kind) {
+    return !command_has(kind, TRAIT_PROJECTLESS | TRAIT_ADMINISTERS | TRAIT_CLEARS | TRAIT_SEEKS) &&
+           kind != COMMAND_COPY_TO_DATABASE && kind != COMMAND_USAGE && kind != COMMAND_DATABASES;
+}
+
 bool command_may_nest(enum command_kind outer, enum command_kind kind) {
     bool is_plain = command_rule_of(kind) != NULL && !command_has(kind, TRAIT_STANDALONE);
     switch (outer) {
@@ -138,10 +152,13 @@ bool command_may_nest(enum command_kind outer, enum command_kind kind) {
         return command_has(kind, TRAIT_IN_ATOMIC);
     case COMMAND_SCRIPT:
         return command_has(kind, TRAIT_IN_SCRIPT);
+    case COMMAND_SCRIPT_REPLAY:
+        return is_plain && command_is_write(kind) && command_may_join_script(kind);
     case COMMAND_ONCE:
         return command_has(kind, TRAIT_IN_ONCE) || (is_plain && command_is_write(kind));
     case COMMAND_TRANSACTION:
-        return is_plain && !command_has(kind, TRAIT_WALKS | TRAIT_RETURNS_VERSIONS);
+        return kind == COMMAND_EVAL ||
+               (is_plain && !command_has(kind, TRAIT_WALKS | TRAIT_RETURNS_VERSIONS));
     default:
         return outer == COMMAND_READ_TRANSACTION && is_plain && !command_is_write(kind);
     }
@@ -159,6 +176,19 @@ void command_encode(struct buffer *out, const struct command *command, const str
     for (uint32_t i = 0; i < n_args; i++) {
         buffer_put_bytes(out, args[i]);
     }
+}
+
+void command_copy(struct buffer *out, const struct command *command) {
+    command_encode(out, command, NULL, 0);
+    bytes_put_u32(out->data + out->size - sizeof(uint32_t), command->n_args);
+    buffer_append_slice(out, command->args);
+}
+
+void command_put_nested(struct buffer *out, const struct command *command) {
+    size_t size_at = out->size;
+    buffer_put_u32(out, 0);
+    command_copy(out, command);
+    bytes_put_u32(out->data + size_at, (uint32_t)(out->size - size_at - sizeof(uint32_t)));
 }
 
 static bool has_flags(const struct command *command, unsigned flags) {
@@ -383,7 +413,7 @@ static enum error_code check_transaction(const struct command *command, struct e
                          command->n_args);
     }
     uint32_t n_nested = n_args - 1 - 2 * n_watched;
-    bool may_be_empty = command->kind == COMMAND_SCRIPT;
+    bool may_be_empty = is_script_effects(command->kind);
     /* A read-only transaction may consist only of watched keys. */
     if (n_nested == 0 && !may_be_empty &&
         (n_watched == 0 || command->kind == COMMAND_TRANSACTION)) {
@@ -403,7 +433,7 @@ static enum error_code check_transaction(const struct command *command, struct e
         return error_set(error, ERROR_INVALID,
                          "malformed transaction: its size does not match its arguments");
     }
-    if (words > LIMIT_RESP_ARGS) {
+    if (words > LIMIT_RESP_ARGS && command->kind != COMMAND_SCRIPT_REPLAY) {
         return error_set(
             error, ERROR_TOOBIG,
             "transaction of %llu commands, arguments and watched keys exceeds the limit of %d",

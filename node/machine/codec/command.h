@@ -60,6 +60,10 @@
  * all-or-nothing. It has no effect if a watched key has another version, or if an earlier SCRIPT in
  * the same entry had none, because it may depend on that script's writes. */
 
+/* SCRIPT_REPLAY is like SCRIPT, but its commands are the script's own writes, in order. Its first
+ * argument is the u64 time at which the script ran, the signed u64 change in quota usage, and the
+ * encoded result. Only the size of an entry limits its arguments. */
+
 /* Arguments of ATOMIC: its parts, which are nested commands: GET_VERSION, CHECK, DELETE of one key,
  * SET, INCREMENT, EXPIRE and PERSIST. The only flags allowed are SET's KEEPTTL and CHECK's
  * condition. ATOMIC returns versions, so it must be the last command of its entry: a later write in
@@ -159,6 +163,13 @@ unsigned command_level(struct slice bytes);
 static inline bool command_is(struct slice bytes, enum command_kind kind) {
     return bytes.size > 0 && bytes.data[0] == (uint8_t)kind;
 }
+/* Whether an encoded write is or contains an EVAL. */
+static inline bool command_runs_script(struct slice bytes) {
+    return bytes.size > 0 && command_has(bytes.data[0], TRAIT_RUNS_SCRIPT | TRAIT_NESTS) &&
+           command_includes(bytes, TRAIT_RUNS_SCRIPT);
+}
+/* Returns the encoded write of a decoded ONCE. */
+struct slice command_in_once(const struct command *once);
 /* Returns the project_owner() of an encoded command, or an empty slice if it has none or is
  * malformed. */
 struct slice command_project(struct slice bytes);
@@ -166,6 +177,10 @@ struct slice command_project(struct slice bytes);
 /* Appends the encoded command with the given arguments. */
 void command_encode(struct buffer *out, const struct command *command, const struct slice *args,
                     uint32_t n_args);
+/* Appends the encoded command with its own arguments. */
+void command_copy(struct buffer *out, const struct command *command);
+/* Does the same with a u32 size before it, which makes it an argument of another command. */
+void command_put_nested(struct buffer *out, const struct command *command);
 /* command_encode_numbers() encodes a command with up to this many numeric arguments. */
 enum { COMMAND_NUMBERS_MAX = 8 };
 void command_encode_numbers(struct buffer *out, const struct command *command,
@@ -179,6 +194,8 @@ struct command command_view(struct slice bytes);
 uint64_t command_words(enum command_kind kind, uint32_t n_args);
 /* Whether a command of `kind` may be nested in an `outer` one. */
 bool command_may_nest(enum command_kind outer, enum command_kind kind);
+/* Whether a script's process can run the operation, as a part of a transaction with scripts. */
+bool command_may_join_script(enum command_kind kind);
 /* Decodes and checks a nested command: an argument of `outer`. */
 enum error_code command_decode_nested(const struct command *outer, struct slice bytes,
                                       struct command *nested, struct error *error);

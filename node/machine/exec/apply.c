@@ -23,10 +23,6 @@ static struct operation_context context_of(struct executor *executor, struct err
                                       .error = error};
 }
 
-static void renew_budget(struct keyspace *keyspace) {
-    keyspace->budget = keyspace->is_mirror ? keyspace->budget : LIMIT_COMMAND_WORK;
-}
-
 /* ---- writes ---- */
 
 static void advance_clock(struct operation_context *context, uint64_t time_ms) {
@@ -35,6 +31,12 @@ static void advance_clock(struct operation_context *context, uint64_t time_ms) {
     uint64_t session_left_ms = once_purge(context->executor, context->now_ms);
     context->code =
         expiry_advance(context->keyspace, context->now_ms, session_left_ms, context->error);
+}
+
+static bool has_script_effects(const struct command *command) {
+    return command->kind == COMMAND_SCRIPT || command->kind == COMMAND_SCRIPT_REPLAY ||
+           (command->kind == COMMAND_ONCE &&
+            command_is(command_in_once(command), COMMAND_SCRIPT_REPLAY));
 }
 
 static void apply_next(struct operation_context *context, struct command_origin origin,
@@ -58,8 +60,9 @@ static void apply_next(struct operation_context *context, struct command_origin 
     }
     context->keyspace->budget = LIMIT_COMMAND_WORK;
     operation_run(context, command, &result);
-    if (command->kind == COMMAND_SCRIPT && result.kind != RESULT_REPLY) {
-        context->script_lost = true;
+    if (has_script_effects(command)) {
+        context->script_lost = !context->script_applied;
+        context->script_applied = false;
     }
     if (context->code == ERROR_NONE && options->on_result != NULL) {
         options->on_result(options->data, context->index, origin, &result);
@@ -144,18 +147,14 @@ enum error_code executor_apply(struct executor *executor, const struct machine_e
 }
 
 enum error_code executor_execute(struct executor *executor, const struct command *command,
-                                 uint64_t now_ms, uint64_t version, struct result *result,
-                                 struct error *error) {
+                                 uint64_t version, struct result *result, struct error *error) {
     struct operation_context context = context_of(executor, error);
     context.index = version;
-    context.default_quota = INT64_MAX;
-    if (executor->keyspace->events != NULL) {
-        executor->keyspace->events->index = ++executor->catalog->state.applied_index;
-    }
+    context.now_ms = executor->catalog->state.clock_ms;
+    context.ignores_quota = true;
+    struct operation op = operation_make(&context, command, result);
     executor->keyspace->is_applying = true;
-    advance_clock(&context, now_ms);
-    renew_budget(context.keyspace);
-    operation_run(&context, command, result);
+    operation_call(&op);
     executor->keyspace->is_applying = false;
     return context.code;
 }
@@ -177,7 +176,7 @@ static bool fits_step(struct keyspace *keyspace, const struct command *command) 
 static void read_next(struct operation_context *context, const struct command *command,
                       struct result *result) {
     context->keyspace->walks.is_admitted = false;
-    renew_budget(context->keyspace);
+    context->keyspace->budget = LIMIT_COMMAND_WORK;
     if (command_is_write(command->kind)) {
         result_set_error(result, ERROR_INVALID,
                          "internal error: command %u of a read batch is not read-only",

@@ -20,13 +20,12 @@ struct apply_options {
     uint64_t rows_limit;
 };
 
-/* These implement the functions of machine.h with the corresponding names. */
+/* These implement the functions of machine.h and mirror.h with the corresponding names. */
 enum error_code executor_apply(struct executor *executor, const struct machine_entry *entries,
                                unsigned n, const struct apply_options *options,
                                struct error *error);
 enum error_code executor_execute(struct executor *executor, const struct command *command,
-                                 uint64_t now_ms, uint64_t version, struct result *result,
-                                 struct error *error);
+                                 uint64_t version, struct result *result, struct error *error);
 enum error_code executor_read(struct executor *executor, const struct command *commands, unsigned n,
                               struct result *results, unsigned *n_done, struct error *error);
 bool executor_reads_memory_only(const struct executor *executor, const struct slice *commands,

@@ -1,5 +1,6 @@
 /* Determines which commands can run without file access. */
 #include "base/threshold.h"
+#include "node/machine/codec/script_rows.h"
 #include "node/machine/exec/executor.h"
 #include "node/machine/exec/prefetch.h"
 #include "node/machine/keyspace/pages.h"
@@ -40,10 +41,31 @@ static bool rows_are_in_memory(const struct executor *executor, const struct pro
     return true;
 }
 
+static bool script_rows_are_in_memory(const struct executor *executor,
+                                      const struct project *database, const struct command *command,
+                                      uint64_t *budget) {
+    struct reader args = reader_make(command->args);
+    struct reader names = reader_make(command_next_arg(&args));
+    for (struct row_name name; row_name_next(&names, &name);) {
+        const struct project *project = name.space == ROW_OF_PAGE ? database->pages : database;
+        struct kept_row *cached;
+        if (project == NULL ||
+            !lsm_try_get(executor->keyspace->lsm, row_key_of(project, name.key), &cached) ||
+            cached->row.size > *budget) {
+            return false;
+        }
+        *budget -= cached->row.size;
+    }
+    return true;
+}
+
 static bool command_reads_memory_only(const struct executor *executor,
                                       const struct command *command, uint64_t *budget) {
     const struct project *project = projects_find(&executor->catalog->projects, command->project);
     const struct command_rule *rule = &command_rules[command->kind];
+    if (command->kind == COMMAND_SCRIPT_ROWS) {
+        return project == NULL || script_rows_are_in_memory(executor, project, command, budget);
+    }
     return command_has(command->kind, TRAIT_IN_MEMORY) && !rule->is_write &&
            (project == NULL || rows_are_in_memory(executor, project, command, budget));
 }

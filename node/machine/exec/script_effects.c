@@ -47,6 +47,7 @@ void apply_script(struct operation *op) {
         }
         run_effects(op, true);
     }
+    op->context->script_applied = true;
     op->result->kind = RESULT_REPLY;
     buffer_append_slice(&op->result->data, reply);
 }

@@ -23,7 +23,8 @@ struct operation_context {
     struct scans *scans;
     struct executor *executor;
     const operation_handler *handlers; /* by kind */
-    bool script_lost;                  /* a SCRIPT of this entry had no effect */
+    bool script_lost;                  /* a script of this entry had no effect */
+    bool script_applied;               /* the current command's script has taken effect */
 };
 
 static inline bool operation_may_continue(const struct operation *op) {
@@ -49,3 +50,5 @@ void keyspace_finish(struct operation *op);
 struct project *keyspace_open_project(struct operation *op, struct slice name);
 /* Does the same for the command's own project. */
 bool keyspace_ensure_project(struct operation *op);
+/* Also refuses the command unless the quota allows this change in usage. */
+bool keyspace_admit(struct operation *op, int64_t growth);

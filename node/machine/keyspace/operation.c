@@ -81,6 +81,11 @@ static bool may_grow(struct operation *op, uint64_t growth) {
     uint64_t used = project != NULL ? project_total_bytes(project) : 0;
     uint64_t quota = project != NULL ? project->quota : initial_quota(op, op->command->project);
     bool fits = used + growth <= quota || context->ignores_quota;
+    if (!fits && project_is_of_scripts(op->command->project) &&
+        context->catalog->state.level >= MACHINE_LEVEL_5) {
+        fits =
+            used + growth <= LIMIT_SCRIPT_TEXTS_LEVEL_5; /* The stored quota is the older limit. */
+    }
     if (!fits && project != NULL) {
         context->code = expiry_reclaim(context->keyspace, project, growth, &fits, context->error);
         used = project_total_bytes(project);
@@ -112,6 +117,10 @@ static int64_t growth_of(const struct key *key, bool exists, uint64_t size) {
 /* A batch is admitted as a whole when it commits. */
 static inline bool admit(struct operation *op, int64_t growth) {
     return op->batch != NULL || (fits_quota(op, growth) && keyspace_ensure_project(op));
+}
+
+bool keyspace_admit(struct operation *op, int64_t growth) {
+    return admit(op, growth);
 }
 
 /* ---- reading ---- */

@@ -169,6 +169,8 @@ static void reply_values(struct operation *op, bool with_metadata) {
         const struct key key = keyspace_get_any(op, next_arg(op), &value);
         if (result->data.size + value.size > LIMIT_ANSWER_SIZE) {
             OP_REFUSE(op, REFUSAL_MGET_SIZE, .numbers = {LIMIT_ANSWER_SIZE});
+        } else if (with_metadata && key.type != KEY_STRING) {
+            OP_REFUSE(op, REFUSAL_WRONG_TYPE);
         } else if (!key.exists || key.type != KEY_STRING) {
             result_add_nil(result);
         } else if (with_metadata) {

@@ -26,7 +26,7 @@ static void write_command(struct command command, const char *key, const char *v
     const struct slice args[] = {slice_of(key), slice_of(value)};
     struct buffer bytes = {0};
     command.project = slice_of("p");
-    command_encode(&bytes, &command, args, command.kind == COMMAND_SET ? 2 : 1);
+    command_encode(&bytes, &command, args, *value != '\0' ? 2 : 1);
     buffer_put_bytes(&script.writes, buffer_slice(&bytes));
     buffer_free(&bytes);
     script.n_writes++;
@@ -37,25 +37,38 @@ static void write_value(const char *key, const char *value) {
 }
 
 /* Puts the script into the batch. */
-static void done(const char *reply) {
+static void add_script(enum command_kind kind, struct slice first) {
     uint32_t n_args = 2 + 2 * script.n_watched + script.n_writes;
     struct slice *args = mem_zalloc(n_args, sizeof args[0]);
     struct reader watches = reader_make(buffer_slice(&script.watches));
     struct reader writes = reader_make(buffer_slice(&script.writes));
     uint8_t number[sizeof(uint64_t)];
     bytes_put_u64(number, script.n_watched);
-    args[0] = slice_of(reply);
+    args[0] = first;
     args[1] = slice_make(number, sizeof number);
     for (uint32_t i = 2; i < n_args; i++) {
         args[i] = reader_bytes(i < 2 + 2 * script.n_watched ? &watches : &writes);
     }
-    const struct command command = {.kind = COMMAND_SCRIPT, .project = slice_of("p")};
+    const struct command command = {.kind = kind, .project = slice_of("p")};
     batch_add(&f.batch, &command, args, n_args);
     mem_free(args);
     buffer_free(&script.watches);
     buffer_free(&script.writes);
     script.n_watched = 0;
     script.n_writes = 0;
+}
+
+static void done(const char *reply) {
+    add_script(COMMAND_SCRIPT, slice_of(reply));
+}
+
+static void done_for_replay(uint64_t time_ms, int64_t growth) {
+    struct buffer summary = {0};
+    buffer_put_u64(&summary, time_ms);
+    buffer_put_u64(&summary, (uint64_t)growth);
+    result_encode(&summary, &(struct result){.kind = RESULT_NIL});
+    add_script(COMMAND_SCRIPT_REPLAY, buffer_slice(&summary));
+    buffer_free(&summary);
 }
 
 static void expect_reply(size_t i, const char *reply) {
@@ -198,6 +211,71 @@ TEST_WITH(effects_that_name_a_key_twice_are_refused, setup, teardown) {
     expect_stored("a", "value");
 }
 
+static void begin_at_level_5(uint64_t time_ms, uint64_t quota) {
+    batch_begin(&f.batch, time_ms, quota);
+    batch_add(&f.batch, &(struct command){.kind = COMMAND_RAISE_LEVEL},
+              (struct slice[]){SLICE_U64(MACHINE_LEVEL_5)}, 1);
+    fixture_apply(&f);
+    batch_begin(&f.batch, time_ms, quota);
+}
+
+static void write_expiring(const char *key, uint64_t ttl_ms) {
+    write_command((struct command){.kind = COMMAND_SET,
+                                   .expiry_mode = COMMAND_EXPIRY_AFTER,
+                                   .expiry_ms = ttl_ms},
+                  key, "1");
+}
+
+TEST_WITH(a_replay_runs_at_the_time_of_its_script, setup, teardown) {
+    const struct command update = {.kind = COMMAND_SET, .flags = COMMAND_FLAG_KEEPTTL};
+    begin_at_level_5(1000, QUOTA);
+    write_expiring("long", 500);
+    write_expiring("short", 50);
+    write_command(update, "short", "2");
+    write_expiring("saved", 50);
+    write_command((struct command){.kind = COMMAND_PERSIST}, "saved", "");
+    done_for_replay(900, 0);
+    watch("long", VERSION_PENDING);
+    done_for_replay(900, 0);
+    watch("short", VERSION_PENDING);
+    write_command(update, "short", "3");
+    done_for_replay(900, 0);
+    fixture_apply(&f);
+    expect_result(0, RESULT_NIL);
+    expect_result(1, RESULT_NIL);
+    expect_result(2, RESULT_LOST);
+    assert_int_equal(pttl("long"), 400);
+    expect_stored("saved", "1");
+    assert_int_equal(machine_state(f.machine).keys, 2);
+}
+
+TEST_WITH(a_replay_checks_the_quota_once, setup, teardown) {
+    begin_at_level_5(1000, 5);
+    write_value("a", "far above the quota");
+    write_value("b", "1");
+    write_command((struct command){.kind = COMMAND_DELETE}, "a", "");
+    done_for_replay(1000, 2);
+    write_value("c", "1");
+    write_value("d", "1");
+    done_for_replay(1000, 4);
+    done_for_replay(1000, 0);
+    fixture_apply(&f);
+    expect_result(0, RESULT_NIL);
+    assert_int_equal(f.results[1].code, ERROR_QUOTA);
+    expect_result(2, RESULT_LOST);
+    expect_stored("b", "1");
+    expect_stored("c", NULL);
+}
+
+TEST_WITH(a_replay_with_an_invalid_result_has_no_effect, setup, teardown) {
+    begin_at_level_5(1000, QUOTA);
+    write_value("a", "1");
+    add_script(COMMAND_SCRIPT_REPLAY, slice_of("This is longer than two numbers."));
+    fixture_apply(&f);
+    assert_int_equal(f.results[0].code, ERROR_INVALID);
+    expect_stored("a", NULL);
+}
+
 static void keep_text(const char *text) {
     batch_set(&f.batch, "\x01p", slice_of("sha"), slice_of(text), 0, COMMAND_EXPIRY_NONE, 0);
 }
@@ -255,7 +333,7 @@ TEST(calls_travel) {
     assert_true(slice_equal(call.text, slice_of("return 1")));
     script_call_copy(&copy, &call);
     assert_true(script_call_decode(buffer_slice(&copy), &call));
-    assert_int_equal(call.text.size, 0);
+    assert_true(slice_equal(buffer_slice(&copy), buffer_slice(&bytes)));
     assert_true(slice_equal(call.sha, slice_of(sha)));
     /* Cut short anywhere, or with something behind it, it is none. */
     for (size_t size = 0; size < bytes.size; size++) {

@@ -52,13 +52,14 @@ bool router_wants_script(const struct router *router, const struct router_script
     return script->origin.node != w.fenced;
 }
 
-bool router_refuses_scripts(const struct router *router, unsigned shard, struct result *result) {
+bool router_refuses_script(const struct router *router, unsigned shard, bool grows,
+                           struct result *result) {
     (void)router;
     (void)shard;
-    if (w.is_full) {
+    if (w.is_full && grows) {
         result_set_error(result, ERROR_NOSPACE, "full");
     }
-    return w.is_full;
+    return w.is_full && grows;
 }
 
 bool router_propose_scripts(struct router *router, unsigned shard, struct payload *batch,
@@ -99,16 +100,22 @@ void router_answer_script(struct router *router, const struct router_script *scr
     w.answer = NULL;
 }
 
-void router_hold(struct router *router, unsigned shard, uint64_t until_ms) {
+void router_hold(struct router *router, unsigned shard, struct slice project,
+                 struct router_hold *hold) {
     (void)router;
     (void)shard;
-    (void)until_ms;
+    (void)project;
+    (void)hold;
 }
 
-bool router_is_quiet(const struct router *router, unsigned shard) {
+void router_release(struct router_hold *hold) {
+    (void)hold;
+}
+
+unsigned router_level(const struct router *router, unsigned shard) {
     (void)router;
     (void)shard;
-    return true;
+    return MACHINE_LEVEL_4;
 }
 
 /* Nothing has been written but texts. */
@@ -154,9 +161,9 @@ unsigned sandboxes_free(const struct sandboxes *all) {
     return w.free;
 }
 
-void sandboxes_begin(struct sandboxes *all, unsigned affinity, void *work, struct buffer *frame) {
+void sandboxes_begin(struct sandboxes *all, struct slice tenant, void *work, struct buffer *frame) {
     (void)all;
-    (void)affinity;
+    (void)tenant;
     assert_true(w.free > 0);
     w.free--;
     w.begun++;
@@ -190,6 +197,9 @@ void sandboxes_kill(struct sandboxes *all, void *work, bool hard) {
 
 bool sandboxes_take(struct sandboxes *all, struct sandbox_event *event) {
     (void)all;
+    if (w.says.size > 0) {
+        buffer_put_u8(&w.says, true); /* The batch's only source has compiled. */
+    }
     *event = (struct sandbox_event){.kind = SANDBOX_SAYS, .work = w.work, .frame = w.says};
     w.says = (struct buffer){0};
     return event->frame.size > 0;
@@ -221,6 +231,7 @@ static void say_next(struct buffer *all, bool is_pure) {
     const struct command command = {.kind = COMMAND_SCRIPT, .project = slice_of("p")};
     struct buffer effects = {0};
     command_encode(&effects, &command, args, is_pure ? 2 : 4);
+    buffer_put_u8(all, !is_pure); /* whether it grows */
     buffer_put_bytes(all, buffer_slice(&effects));
     buffer_free(&effects);
 }

@@ -1,0 +1,39 @@
+/* Reads the heads and pages that a script's process needs. */
+#include "node/machine/codec/script_rows.h"
+#include "node/machine/keyspace/context.h"
+
+/* The result ends before the row that would exceed this size, unless that is the first one. */
+enum { ROWS_BYTES = 16 << 20 };
+
+static struct script_row find(struct operation *op, struct row_name name, struct buffer *value) {
+    struct operation_context *context = op->context;
+    struct project *project =
+        op->project != NULL && name.space == ROW_OF_PAGE ? op->project->pages : op->project;
+    struct key key = {.name = name.key};
+    value->size = 0;
+    if (project != NULL) {
+        context->code = row_find(context->keyspace, project, &key, value, context->error);
+    }
+    return (struct script_row){.exists = key.exists,
+                               .type = key.type,
+                               .value = buffer_slice(value),
+                               .version = key.version,
+                               .expires_at_ms = key.expires_at_ms};
+}
+
+void read_script_rows(struct operation *op) {
+    const struct project *owner = operation_owner(op);
+    struct reader names = reader_make(next_arg(op));
+    struct buffer *out = &op->result->data;
+    struct buffer value = {0};
+    op->result->kind = RESULT_BULK;
+    buffer_put_u64(out, owner != NULL ? owner->id : 0);
+    for (struct row_name name; operation_may_continue(op) && row_name_next(&names, &name);) {
+        const struct script_row row = find(op, name, &value);
+        if (out->size > sizeof(uint64_t) && out->size + value.size > ROWS_BYTES) {
+            break;
+        }
+        script_row_encode(out, &row);
+    }
+    buffer_free(&value);
+}

@@ -1,0 +1,122 @@
+#include "node/machine/mirror.h"
+
+#include "node/machine/codec/project_name.h"
+#include "node/machine/keyspace/pages.h"
+#include "node/machine/persist/instance.h"
+
+/* A mirror does not know its projects' totals. They start at a value that no deletions exhaust. */
+#define TOTAL_BASE (INT64_C(1) << 56)
+
+struct mirror {
+    struct mirror_port port;
+    struct machine *machine;
+    struct project *database;
+};
+
+static struct row_name name_of(const struct project *project, struct slice key) {
+    return (struct row_name){project->holds_pages ? ROW_OF_PAGE : ROW_OF_KEY, key};
+}
+
+static enum error_code before_lookup(void *data, const struct project *project, struct slice key) {
+    const struct mirror_port *port = data;
+    return port->before_lookup(port->data, name_of(project, key)) ? ERROR_NONE : ERROR_STALE;
+}
+
+static void on_change(void *data, const struct project *project, const struct key *old,
+                      const struct row *row) {
+    const struct mirror_port *port = data;
+    port->on_change(port->data, name_of(project, old->name),
+                    !project->holds_pages && old->type == KEY_STRING && row->type == KEY_STRING);
+}
+
+struct mirror *mirror_new(const struct mirror_port *port) {
+    const struct machine_options options = {
+        .path = "/scripts", .cluster = "scripts", .is_in_memory = true, .rows_bytes = GIB};
+    struct mirror *mirror = mem_zalloc(1, sizeof *mirror);
+    struct error error;
+    if (machine_open(&mirror->machine, &options, &error) != ERROR_NONE) {
+        assert_fatal("cannot create the state machine for scripts: %s", error.message);
+    }
+    struct keyspace *keyspace = &mirror->machine->keyspace;
+    mirror->port = *port;
+    mirror->machine->catalog.state.level = MACHINE_LEVEL_MAX;
+    keyspace->is_mirror = true;
+    keyspace->keeps_expired = true;
+    keyspace->before_lookup = before_lookup;
+    keyspace->on_change = on_change;
+    keyspace->on_change_data = &mirror->port;
+    return mirror;
+}
+
+void mirror_free(struct mirror *mirror) {
+    machine_abandon(mirror->machine);
+    mem_free(mirror);
+}
+
+static struct project *open_project(struct catalog *catalog, struct slice name) {
+    struct project *project = projects_find(&catalog->projects, name);
+    return project != NULL ? project : catalog_add_project(catalog, name, 0);
+}
+
+void mirror_select(struct mirror *mirror, struct slice database, uint64_t time_ms) {
+    struct catalog *catalog = &mirror->machine->catalog;
+    (void)open_project(catalog, project_owner(database));
+    mirror->database = open_project(catalog, database);
+    mirror->database->keys = TOTAL_BASE;
+    keyspace_companion(&mirror->machine->keyspace, mirror->database)->keys = TOTAL_BASE;
+    catalog->state.clock_ms = time_ms;
+}
+
+static struct row_place place_of(const struct mirror *mirror, struct row_name name) {
+    return row_key_of(name.space == ROW_OF_PAGE ? mirror->database->pages : mirror->database,
+                      name.key);
+}
+
+struct script_row mirror_get(const struct mirror *mirror, struct row_name name) {
+    const struct kept_row *kept =
+        lsm_get_cached(mirror->machine->keyspace.lsm, place_of(mirror, name));
+    if (kept == NULL || !kept->row.exists) {
+        return (struct script_row){0};
+    }
+    return (struct script_row){.exists = true,
+                               .type = kept->row.type,
+                               .value = kept_row_value(kept),
+                               .version = kept->row.version,
+                               .expires_at_ms = kept->row.expires_at_ms};
+}
+
+void mirror_put(struct mirror *mirror, struct row_name name, const struct script_row *row) {
+    struct lsm *lsm = mirror->machine->keyspace.lsm;
+    const struct row stored = {
+        .type = row->type, .version = row->version, .expires_at_ms = row->expires_at_ms};
+    if (row->exists) {
+        lsm_put(lsm, place_of(mirror, name), false, &stored, row->value);
+    } else if (mirror_get(mirror, name).exists) {
+        lsm_delete(lsm, place_of(mirror, name), false);
+    }
+}
+
+bool mirror_has_pages(const struct script_row *row) {
+    struct head head;
+    return row->type != KEY_STRING && head_decode(row->type, row->value, &head) && head.has_pages;
+}
+
+void mirror_begin_script(struct mirror *mirror) {
+    mirror->machine->keyspace.budget = LIMIT_COMMAND_WORK;
+    mirror->database->used_bytes = TOTAL_BASE;
+}
+
+bool mirror_execute(struct mirror *mirror, const struct command *command, struct result *result) {
+    struct error error;
+    return executor_execute(&mirror->machine->executor, command, VERSION_PENDING, result, &error) ==
+           ERROR_NONE;
+}
+
+int64_t mirror_growth(const struct mirror *mirror) {
+    return (int64_t)mirror->database->used_bytes - TOTAL_BASE;
+}
+
+uint64_t mirror_memory(const struct mirror *mirror) {
+    return lsm_memory(mirror->machine->keyspace.lsm).bytes +
+           mirror->machine->catalog.projects.count * (sizeof(struct project) + PROJECT_NAME_MAX);
+}

@@ -1,0 +1,36 @@
+/* An in-memory state machine that holds copies of some rows of a shard, and runs commands on them
+ * without a log or a quota. Its user supplies each row before a command looks it up. */
+#pragma once
+
+#include "node/machine/codec/command.h"
+#include "node/machine/codec/script_rows.h"
+
+struct mirror;
+
+struct mirror_port {
+    void *data;
+    /* May call mirror_put(). Returns false to abort the command. */
+    bool (*before_lookup)(void *data, struct row_name name);
+    /* `is_string` is false if the row was or has become a part of a collection. */
+    void (*on_change)(void *data, struct row_name name, bool is_string);
+};
+
+struct mirror *mirror_new(const struct mirror_port *port);
+void mirror_free(struct mirror *mirror);
+
+/* Sets the database and the time for the following calls. Rows never expire by themselves. */
+void mirror_select(struct mirror *mirror, struct slice database, uint64_t time_ms);
+void mirror_put(struct mirror *mirror, struct row_name name, const struct script_row *row);
+/* The value is valid until the next change. */
+struct script_row mirror_get(const struct mirror *mirror, struct row_name name);
+/* Whether the row is the head of a collection that has pages. */
+bool mirror_has_pages(const struct script_row *row);
+
+/* Renews the limit on work, and restarts mirror_growth(). */
+void mirror_begin_script(struct mirror *mirror);
+/* Changed keys get VERSION_PENDING. Returns false if the command was aborted or lacked a page. The
+ * rows that it has used are then invalid. */
+bool mirror_execute(struct mirror *mirror, const struct command *command, struct result *result);
+/* Returns by how much the commands have changed the database's quota usage. */
+int64_t mirror_growth(const struct mirror *mirror);
+uint64_t mirror_memory(const struct mirror *mirror);

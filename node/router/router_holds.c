@@ -1,0 +1,143 @@
+/* Queues a project's writes at the leader while its scripts run, so that they cannot conflict.
+ *
+ * A held operation has been accepted, and only its place in the log is still open. Operations of
+ * other projects overtake it. Its gateway is told so, because the gateway would otherwise conclude
+ * from their results that the operation has failed. Gateways below feature level 5 do not know that
+ * message, so a hold then covers the whole shard, and is short. */
+#include "base/mem.h"
+#include "node/machine/codec/project_name.h"
+#include "node/router/router_internal.h"
+
+enum {
+    HOLD_MS = 2500,
+    HOLD_SHARD_MS = 100,
+    HOLD_BYTES = 16 << 20 /* A hold ends early if its operations exceed this size. */
+};
+static_assert((int)HOLD_MS < (int)ROUTER_SCRIPT_SILENCE_MS, "a hold causes no fence");
+
+struct held_forward {
+    struct list_node link;
+    uint64_t node;
+    struct forward forward;
+    uint8_t command[];
+};
+
+void router_hold(struct router *router, unsigned shard, struct slice project,
+                 struct router_hold *hold) {
+    struct route *route = &router->routes[shard];
+    if (hold->route != NULL || !shard_is_ready(route->shard) || !lead_flush(route)) {
+        return;
+    }
+    bool covers_shard = route->shard->state.level < MACHINE_LEVEL_5;
+    uint64_t limit_ms = covers_shard ? HOLD_SHARD_MS : HOLD_MS;
+    uint64_t patience_ms = router->options.request_timeout_ms / 2;
+    *hold = (struct router_hold){.route = route,
+                                 .index = group_last(route->shard->group),
+                                 .project = project,
+                                 .covers_shard = covers_shard,
+                                 .until_ms = router_now(router) +
+                                             (limit_ms < patience_ms ? limit_ms : patience_ms)};
+    list_init(&hold->ops);
+    list_init(&hold->forwards);
+    list_push(&route->holds, &hold->link);
+}
+
+/* A failed proposal calls holds_cancel(), which empties the lists and ends the hold. */
+void router_release(struct router_hold *hold) {
+    struct route *route = hold->route;
+    if (route == NULL) {
+        return;
+    }
+    while (!list_empty(&hold->ops) && lead_make_slots(route)) {
+        struct op *op = LIST_ENTRY(hold->ops.next, struct op, link);
+        route->expire_at_ms = 0;
+        if (!lead_accept(route, op)) {
+            router_park(route, op);
+        }
+    }
+    while (!list_empty(&hold->forwards) && lead_make_slots(route)) {
+        struct held_forward *held = LIST_ENTRY(hold->forwards.next, struct held_forward, link);
+        list_remove(&held->link);
+        lead_accept_forward(route, held->node, &held->forward);
+        mem_free(held);
+    }
+    list_remove(&hold->link);
+    hold->route = NULL;
+    if (hold->bytes > 0) {
+        (void)lead_flush(route);
+    }
+}
+
+void holds_cancel(struct route *route) {
+    LIST_DRAIN(struct router_hold, hold, &route->holds, link) {
+        LIST_DRAIN(struct op, op, &hold->ops, link) {
+            router_park(route, op);
+        }
+        LIST_DRAIN(struct held_forward, held, &hold->forwards, link) {
+            list_remove(&held->link);
+            lead_refuse(route, held->node, &held->forward);
+            mem_free(held);
+        }
+        list_remove(&hold->link);
+        hold->route = NULL;
+    }
+}
+
+/* Holds are in the order of their deadlines. */
+void holds_release_due(struct route *route, uint64_t now_ms) {
+    LIST_DRAIN(struct router_hold, hold, &route->holds, link) {
+        if (hold->until_ms > now_ms) {
+            return;
+        }
+        router_release(hold);
+    }
+}
+
+/* A read waits only if it may have to see a held write. */
+static struct router_hold *find_hold(struct route *route, struct slice command, bool is_write) {
+    struct slice project = project_owner(command_project(command));
+    LIST_EACH(struct router_hold, hold, &route->holds, link) {
+        if (hold->covers_shard || slice_equal(hold->project, project)) {
+            return is_write || hold->bytes > 0 ? hold : NULL;
+        }
+    }
+    return NULL;
+}
+
+static void charge(struct router_hold *hold, size_t size) {
+    hold->bytes += sizeof(struct held_forward) + size;
+    if (hold->bytes > HOLD_BYTES) {
+        router_release(hold);
+    }
+}
+
+bool holds_take(struct route *route, struct op *op) {
+    struct router_hold *hold = find_hold(route, buffer_slice(&op->command), op->is_write);
+    if (hold == NULL || !(op->is_write || op->after_writes)) {
+        return false;
+    }
+    op->state = OP_PARKED;
+    list_move(&hold->ops, &op->link);
+    charge(hold, op->command.size);
+    return true;
+}
+
+bool holds_take_forward(struct route *route, uint64_t node, const struct forward *forward) {
+    struct slice command = forward->command;
+    struct router_hold *hold = find_hold(route, command, (forward->flags & FORWARD_WRITE) != 0);
+    if (hold == NULL || (forward->flags & (FORWARD_WRITE | FORWARD_AFTER_WRITES)) == 0) {
+        return false;
+    }
+    struct held_forward *held = mem_alloc(sizeof *held + command.size);
+    memcpy(held->command, command.data, command.size);
+    held->node = node;
+    held->forward = *forward;
+    held->forward.command = slice_make(held->command, command.size);
+    held->forward.holder = NULL;
+    list_push(&hold->forwards, &held->link);
+    if (!hold->covers_shard) {
+        lead_reply_held(route, node, forward);
+    }
+    charge(hold, command.size);
+    return true;
+}

@@ -1,0 +1,97 @@
+#include "node/sandbox/key_scan.h"
+
+#include "base/glob.h"
+#include "node/sandbox/node_link.h"
+
+struct filter {
+    struct slice pattern;
+    uint64_t type;
+};
+
+static struct filter filter_of(const struct command *command) {
+    struct reader args = reader_make(command->args);
+    if (command->kind != COMMAND_KEYS) {
+        (void)command_next_arg(&args); /* the cursor and the count */
+        (void)command_next_arg(&args);
+    }
+    struct filter filter = {command_next_arg(&args), KEY_ANY};
+    if (command->kind == COMMAND_SCAN_TYPE) {
+        filter.type = bytes_get_u64(command_next_arg(&args).data);
+    }
+    return filter;
+}
+
+static bool is_changed_key(const struct batch_row *row) {
+    return row != NULL && row->is_changed && row->name.space == ROW_OF_KEY;
+}
+
+static bool was_listed(const struct batch_row *row, const struct filter *filter) {
+    return row->existed && (filter->type == KEY_ANY || filter->type == row->type);
+}
+
+static bool is_listed(const struct working_set *set, const struct batch_row *row,
+                      const struct filter *filter) {
+    const struct script_row now = mirror_get(set->mirror, row->name);
+    return now.exists && (filter->type == KEY_ANY || filter->type == now.type);
+}
+
+/* Copies an array of keys. New keys are added to the last page of a scan. */
+static void merge_keys(const struct working_set *set, const struct filter *filter,
+                       struct reader *stored, bool is_last, struct result *result) {
+    size_t count_at = result->data.size - sizeof(uint32_t);
+    uint32_t count = 0;
+    for (uint32_t left = reader_u32(stored); left > 0; left--) {
+        (void)reader_u8(stored);
+        struct slice key = reader_bytes(stored);
+        const struct batch_row *row = working_set_find(set, key);
+        if (!is_changed_key(row) || (was_listed(row, filter) && is_listed(set, row, filter))) {
+            result_add_bulk(result, key);
+            count++;
+        }
+    }
+    for (const struct batch_row *row = set->all; row != NULL && is_last; row = row->next) {
+        if (is_changed_key(row) && !was_listed(row, filter) && is_listed(set, row, filter) &&
+            glob_match(filter->pattern, row->name.key, false)) {
+            result_add_bulk(result, row->name.key);
+            count++;
+        }
+    }
+    bytes_put_u32(result->data.data + count_at, count);
+}
+
+static void merge(const struct working_set *set, const struct command *command,
+                  struct result *result) {
+    const struct filter filter = filter_of(command);
+    struct result original = *result;
+    struct reader stored = reader_make(buffer_slice(&original.data));
+    struct slice cursor = slice_of("0");
+    *result = (struct result){0};
+    result_begin_array(result, 2);
+    if (command->kind != COMMAND_KEYS) {
+        (void)reader_u32(&stored);
+        (void)reader_u8(&stored);
+        cursor = reader_bytes(&stored);
+        (void)reader_u8(&stored);
+        result_add_bulk(result, cursor);
+        result_add_array(result, 0);
+    }
+    merge_keys(set, &filter, &stored, slice_equal(cursor, slice_of("0")), result);
+    result_free(&original);
+}
+
+void key_scan_run(struct working_set *set, const struct command *command, struct result *result) {
+    struct buffer request = {0};
+    working_set_verify(set);
+    command_copy(&request, command);
+    node_link_call(SCRIPT_SCANS, buffer_slice(&request), result);
+    buffer_free(&request);
+    if (result->kind == RESULT_ARRAY) {
+        merge(set, command, result);
+    } else if (result->kind == RESULT_INTEGER) {
+        for (const struct batch_row *row = set->all; row != NULL; row = row->next) {
+            if (is_changed_key(row)) {
+                result->integer += mirror_get(set->mirror, row->name).exists - row->existed;
+            }
+        }
+    }
+}

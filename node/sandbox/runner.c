@@ -1,0 +1,149 @@
+#include "node/sandbox/runner.h"
+
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "node/sandbox/node_link.h"
+#include "protocol/resp.h"
+
+enum { LUA_MEMORY = 64 << 20 };
+
+struct source {
+    struct slice sha;
+    struct slice text;
+    bool is_known;
+    bool has_compiled;
+};
+
+void runner_init(struct runner *runner) {
+    working_set_init(&runner->set);
+    runner->stage = stage_new(&runner->set, &runner->effects);
+    runner->interpreter = interpreter_new(runner->stage, LUA_MEMORY);
+}
+
+void runner_seed(struct runner *runner, uint64_t seed) {
+    stage_seed(runner->stage, seed);
+    interpreter_seed(runner->interpreter, seed);
+}
+
+/* ---- scripts ---- */
+
+static int compare_sha(const void *sha, const void *source) {
+    return memcmp(sha, ((const struct source *)source)->sha.data, SCRIPT_SHA_SIZE);
+}
+
+static void run_script(struct runner *runner, const struct command *eval, struct result *result) {
+    struct reader args = reader_make(eval->args);
+    struct script_call call;
+    bool is_decoded = script_call_decode(command_next_arg(&args), &call);
+    ASSERT(is_decoded);
+    struct source *source =
+        bsearch(call.sha.data, runner->sources, runner->n_sources, sizeof *source, compare_sha);
+    ASSERT(source != NULL);
+    result->kind = RESULT_REPLY;
+    if (!source->is_known) {
+        resp_write_error(&result->data, "NOSCRIPT", "No matching script. Please use EVAL.");
+        return;
+    }
+    call.text = source->text;
+    runner->effects.needs_space = (call.flags & SCRIPT_CALL_LOAD) != 0;
+    stage_begin_script(runner->stage, &call);
+    source->has_compiled = interpreter_run(runner->interpreter, &call, &result->data);
+}
+
+/* ---- transactions ---- */
+
+/* Reading the versions also makes the effects conditional on them. */
+static bool check_watches(struct runner *runner, const struct command *transaction,
+                          struct reader *args) {
+    struct command read = {.kind = COMMAND_VERSIONS, .project = transaction->project};
+    struct buffer keys = {0}, expected = {0};
+    struct result versions = {0};
+    read.n_args = (uint32_t)bytes_get_u64(command_next_arg(args).data);
+    for (uint32_t i = 0; i < read.n_args; i++) {
+        buffer_put_bytes(&keys, command_next_arg(args));
+        buffer_append_slice(&expected, command_next_arg(args));
+    }
+    read.args = buffer_slice(&keys);
+    if (read.n_args > 0) {
+        stage_execute(runner->stage, read, &versions);
+    }
+    bool are_equal = slice_equal(buffer_slice(&versions.data), buffer_slice(&expected));
+    buffer_free(&keys);
+    buffer_free(&expected);
+    result_free(&versions);
+    return are_equal;
+}
+
+static void run_transaction(struct runner *runner, const struct command *transaction,
+                            struct result *result) {
+    struct reader args = reader_make(transaction->args);
+    if (!check_watches(runner, transaction, &args)) {
+        result->kind = RESULT_NIL;
+        return;
+    }
+    uint32_t n = 0;
+    result_begin_results(result, 0);
+    /* The node refuses a transaction whose results do not fit in a log entry. */
+    for (; args.rest.size > 0 && result->data.size <= LIMIT_ENTRY_SIZE; n++) {
+        const struct command command = command_view(command_next_arg(&args));
+        struct result reply = {0};
+        if (command.kind == COMMAND_EVAL) {
+            run_script(runner, &command, &reply);
+        } else {
+            stage_execute(runner->stage, command, &reply);
+        }
+        result_add_result(result, &reply);
+        result_free(&reply);
+    }
+    bytes_put_u32(result->data.data, n);
+}
+
+/* ---- batches ---- */
+
+uint32_t runner_begin_batch(struct runner *runner, struct reader *batch) {
+    uint64_t time_ms = reader_u64(batch);
+    uint64_t max_value = reader_u64(batch);
+    uint8_t flags = reader_u8(batch);
+    struct slice database = reader_bytes(batch);
+    struct slice names = reader_bytes(batch);
+    working_set_begin_batch(&runner->set, database, time_ms, flags, names, reader_bytes(batch));
+    stage_begin_batch(runner->stage, database, max_value);
+    effects_begin_batch(&runner->effects);
+    runner->n_sources = reader_u32(batch);
+    runner->sources = mem_zalloc(runner->n_sources, sizeof runner->sources[0]);
+    for (uint32_t i = 0; i < runner->n_sources; i++) {
+        runner->sources[i].sha = reader_take(batch, SCRIPT_SHA_SIZE);
+        runner->sources[i].is_known = reader_u8(batch) != 0;
+        runner->sources[i].text = reader_bytes(batch);
+    }
+    return reader_u32(batch);
+}
+
+void runner_run(struct runner *runner, struct reader *batch, uint32_t position) {
+    bool is_in_once = reader_u8(batch) != 0;
+    const struct command command = command_view(reader_bytes(batch));
+    bool is_transaction = command.kind == COMMAND_TRANSACTION;
+    struct result result = {0};
+    working_set_begin_script(&runner->set, position);
+    effects_begin_script(&runner->effects, &command);
+    (is_transaction ? run_transaction : run_script)(runner, &command, &result);
+    if (working_set_is_valid(&runner->set)) {
+        effects_end_script(&runner->effects, &runner->set, &result, is_in_once || is_transaction);
+    }
+    result_free(&result);
+}
+
+bool runner_end_batch(struct runner *runner) {
+    struct buffer *frame = &runner->effects.frame;
+    effects_end_batch(&runner->effects, &runner->set);
+    for (uint32_t i = 0; i < runner->n_sources; i++) {
+        buffer_put_u8(frame, runner->sources[i].has_compiled);
+    }
+    script_frame_end(frame);
+    node_link_write(buffer_slice(frame));
+    effects_free(&runner->effects);
+    mem_free(runner->sources);
+    bool has_freed_rows = working_set_end_batch(&runner->set);
+    return interpreter_trim(runner->interpreter) || has_freed_rows;
+}

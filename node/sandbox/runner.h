@@ -1,0 +1,24 @@
+/* Runs the scripts and transactions of a BATCH frame in order. Each sees the writes of the earlier
+ * ones. */
+#pragma once
+
+#include "node/sandbox/interpreter.h"
+
+struct runner {
+    struct working_set set;
+    struct effects effects;
+    struct stage *stage;
+    struct interpreter *interpreter;
+    struct source *sources; /* of the batch, in order of their SHA-1 */
+    uint32_t n_sources;
+};
+
+/* The runner must be zeroed, and must not move afterward. */
+void runner_init(struct runner *runner);
+void runner_seed(struct runner *runner, uint64_t seed);
+
+/* Reads the frame up to its runs, and returns their number. */
+uint32_t runner_begin_batch(struct runner *runner, struct reader *batch);
+void runner_run(struct runner *runner, struct reader *batch, uint32_t position);
+/* Sends the results to the node. Returns true if it has freed much memory. */
+bool runner_end_batch(struct runner *runner);

@@ -1,0 +1,339 @@
+#include "node/sandbox/working_set.h"
+
+#include "base/crc32c.h"
+#include "base/mem.h"
+#include "node/machine/keyspace/pages.h"
+#include "node/sandbox/node_link.h"
+
+enum {
+    KEPT_BYTES = 16 << 20, /* of the mirror between batches */
+    GUESS_BYTES = 16 << 10,
+    /* A wrong guess wastes a batch, so a site guesses only if it errs less than once in 64 times.
+     */
+    TRUST_NEEDED = 8,
+    TRUST_MAX = 64,
+    TRUST_MIN = -256,
+    RECENT_PAGES = 32,
+    READ_AHEAD_AFTER = 4, /* page misses of one command, which a single descent does not exceed */
+    READ_AHEAD_BITS = 8
+};
+
+/* ---- the table ---- */
+
+static uint32_t hash_of(struct row_name name) {
+    return crc32c(name.space, name.key.data, name.key.size);
+}
+
+static struct batch_row *find(const struct working_set *set, struct row_name name, uint32_t hash) {
+    HASH_EACH_MATCH(struct batch_row, row, &set->rows, node, hash) {
+        if (row->name.space == name.space && slice_equal(row->name.key, name.key)) {
+            return row;
+        }
+    }
+    return NULL;
+}
+
+static struct batch_row *find_or_add(struct working_set *set, struct row_name name) {
+    uint32_t hash = hash_of(name);
+    struct batch_row *row = find(set, name, hash);
+    if (row == NULL) {
+        row = mem_alloc(sizeof *row + name.key.size);
+        *row = (struct batch_row){.next = set->all,
+                                  .name = {name.space, slice_make(row->key, name.key.size)}};
+        memcpy(row->key, name.key.data, name.key.size);
+        hash_table_insert(&set->rows, &row->node, hash);
+        set->all = row;
+    }
+    return row;
+}
+
+struct batch_row *working_set_find(const struct working_set *set, struct slice key) {
+    const struct row_name name = {ROW_OF_KEY, key};
+    return find(set, name, hash_of(name));
+}
+
+static void discard_from(struct working_set *set, uint32_t script) {
+    set->n_valid = script < set->n_valid ? script : set->n_valid;
+}
+
+void working_set_discard(struct working_set *set) {
+    discard_from(set, set->script);
+}
+
+/* The batch's entry will advance the shard's clock. A script without an entry sees a key for as
+ * long as other reads do. */
+static bool has_expired(const struct working_set *set, const struct script_row *row) {
+    return row->expires_at_ms != 0 && row->expires_at_ms <= set->time_ms &&
+           (set->flags & SCRIPT_BATCH_UNLOGGED) == 0;
+}
+
+/* ---- guesses ---- */
+
+/* Records what the mirror has for a wanted key, and uses that if the site is trusted. The head of a
+ * paged collection does not reveal every change, so it is never guessed. */
+static void guess(struct working_set *set, struct batch_row *row, uint32_t argument) {
+    struct script_row kept = mirror_get(set->mirror, row->name);
+    if (has_expired(set, &kept)) {
+        kept = (struct script_row){0};
+        mirror_put(set->mirror, row->name, &kept);
+    }
+    if (kept.value.size > GUESS_BYTES || mirror_has_pages(&kept)) {
+        return;
+    }
+    enum { ARGUMENTS = 8 };
+    const uint64_t parts[] = {set->site, argument < ARGUMENTS ? argument : ARGUMENTS, kept.exists};
+    row->site = crc32c(0, parts, sizeof parts) % WORKING_SET_SITES;
+    script_row_encode(&row->guess, &kept);
+    if (set->trust[row->site] >= TRUST_NEEDED) {
+        row->state = ROW_GUESSED;
+        row->guessed_by = set->script;
+        set->n_guesses++;
+    }
+}
+
+static void judge_guess(struct working_set *set, struct batch_row *row,
+                        const struct script_row *actual) {
+    struct reader reader = reader_make(buffer_slice(&row->guess));
+    const struct script_row kept = script_row_read(&reader);
+    bool is_right = kept.exists == actual->exists && kept.type == actual->type &&
+                    kept.expires_at_ms == actual->expires_at_ms &&
+                    slice_equal(kept.value, actual->value);
+    int trust = set->trust[row->site] + (is_right ? 1 : -TRUST_MAX);
+    set->trust[row->site] = (int16_t)(trust < TRUST_MIN   ? TRUST_MIN
+                                      : trust > TRUST_MAX ? TRUST_MAX
+                                                          : trust);
+    if (row->state == ROW_GUESSED && !is_right) {
+        discard_from(set, row->guessed_by);
+    }
+    set->n_guesses -= row->state == ROW_GUESSED;
+}
+
+/* ---- fetching ---- */
+
+static void load(struct working_set *set, struct batch_row *row, struct reader *rows,
+                 uint64_t index) {
+    struct script_row actual = script_row_read(rows);
+    if (row->state == ROW_LOADED) {
+        return;
+    }
+    if (has_expired(set, &actual)) {
+        actual = (struct script_row){0};
+    }
+    if (row->guess.size > 0) {
+        judge_guess(set, row, &actual);
+    }
+    if (!row->is_changed) {
+        mirror_put(set->mirror, row->name, &actual);
+    }
+    row->state = ROW_LOADED;
+    row->version = actual.version;
+    row->existed = actual.exists;
+    row->type = actual.type;
+    row->is_too_new = index != set->index && actual.version > set->index &&
+                      (row->name.space == ROW_OF_PAGE || mirror_has_pages(&actual));
+}
+
+/* Makes one round trip, which loads at least the most recently wanted row. */
+static void fetch(struct working_set *set) {
+    struct buffer names = {0}, answer = {0};
+    bool takes_many = (set->flags & SCRIPT_BATCH_LEVEL_5) != 0;
+    for (const struct batch_row *row = set->wanted; row != NULL && names.size < SCRIPT_NAMES_BYTES;
+         row = takes_many ? row->next_wanted : NULL) {
+        row_name_encode(&names, row->name);
+    }
+    struct reader rows = reader_make(node_link_ask(SCRIPT_ASKS, buffer_slice(&names), &answer));
+    uint64_t index = reader_u64(&rows);
+    ASSERT(rows.rest.size > 0);
+    for (; rows.rest.size > 0 && set->wanted != NULL; set->wanted = set->wanted->next_wanted) {
+        load(set, set->wanted, &rows, index);
+    }
+    buffer_free(&names);
+    buffer_free(&answer);
+}
+
+void working_set_verify(struct working_set *set) {
+    while (set->n_guesses > 0) {
+        fetch(set);
+    }
+}
+
+/* Returns false if the row is already wanted or loaded. */
+static bool want(struct working_set *set, struct batch_row *row) {
+    if (row->state != ROW_UNKNOWN) {
+        return false;
+    }
+    row->state = ROW_WANTED;
+    row->next_wanted = set->wanted;
+    set->wanted = row;
+    return true;
+}
+
+static void want_key(struct working_set *set, struct batch_row *row, uint32_t argument) {
+    if (want(set, row) && set->site != 0) {
+        guess(set, row, argument);
+    }
+}
+
+/* A queue uses the same pages as in the previous batch. A command that keeps missing pages reads a
+ * large part of its collection, so it gets ever larger blocks of page numbers. */
+static void want_page(struct working_set *set, struct batch_row *row) {
+    struct reader recent = reader_make(buffer_slice(&set->recent_pages));
+    for (struct row_name name; row_name_next(&recent, &name);) {
+        (void)want(set, find_or_add(set, name));
+    }
+    set->recent_pages.size = 0;
+    uint64_t id, number;
+    if (++set->page_misses > READ_AHEAD_AFTER && page_key_decode(row->name.key, &id, &number)) {
+        unsigned bits = set->page_misses - READ_AHEAD_AFTER;
+        uint64_t size = UINT64_C(1) << (bits < READ_AHEAD_BITS ? bits : READ_AHEAD_BITS);
+        for (uint64_t i = 1; i < size; i++) {
+            uint8_t bytes[PAGE_KEY_SIZE];
+            const struct row_name name = {ROW_OF_PAGE, page_key(id, number ^ i, bytes)};
+            (void)want(set, find_or_add(set, name));
+        }
+    }
+    (void)want(set, row);
+}
+
+/* ---- commands ---- */
+
+static void touch(struct working_set *set, struct batch_row *row) {
+    const struct script_row kept = row->is_changed || row->state == ROW_GUESSED
+                                       ? mirror_get(set->mirror, row->name)
+                                       : (struct script_row){.exists = row->existed};
+    row->is_touched = true;
+    row->was_present = kept.exists;
+    row->may_expire = row->is_changed && kept.expires_at_ms != 0;
+    row->next_touched = NULL;
+    *set->last_touched = row;
+    set->last_touched = &row->next_touched;
+    set->n_touched++;
+}
+
+static bool before_lookup(void *data, struct row_name name) {
+    struct working_set *set = data;
+    struct batch_row *row = find_or_add(set, name);
+    if (name.space == ROW_OF_KEY) {
+        want_key(set, row, 0);
+    } else if (row->state == ROW_UNKNOWN) {
+        want_page(set, row);
+    }
+    while (row->state == ROW_WANTED) {
+        fetch(set);
+    }
+    row->is_used = name.space == ROW_OF_PAGE;
+    if (name.space == ROW_OF_KEY && !row->is_touched) {
+        touch(set, row);
+    }
+    return !row->is_too_new && working_set_is_valid(set);
+}
+
+static void on_change(void *data, struct row_name name, bool is_string) {
+    struct working_set *set = data;
+    struct batch_row *row = find_or_add(set, name);
+    row->is_changed = true;
+    set->has_changed = true;
+    set->changes_collections = set->changes_collections || !is_string;
+    if (name.space == ROW_OF_PAGE) { /* A new page is written without a lookup. */
+        row->state = ROW_LOADED;
+        row->is_too_new = false;
+        row->is_used = true;
+    } else if (set->changes_only_expiry) {
+        row->is_expiry_changed = true;
+    } else {
+        row->is_set = true;
+    }
+}
+
+/* The keys of one command share a round trip. */
+static void want_later_keys(struct working_set *set, const struct command *command) {
+    const struct command_rule *rule = &command_rules[command->kind];
+    struct reader args = reader_make(command->args);
+    (void)command_next_arg(&args);
+    for (uint32_t i = 1; i < command->n_args; i++) {
+        const struct row_name name = {ROW_OF_KEY, command_next_arg(&args)};
+        if (command_arg_letter(rule, i) == 'k') {
+            want_key(set, find_or_add(set, name), i);
+        }
+    }
+}
+
+void working_set_execute(struct working_set *set, const struct command *command, uint64_t site,
+                         struct result *result) {
+    if (site == 0) {
+        working_set_verify(set);
+    }
+    set->site = set->flags == SCRIPT_BATCH_LEVEL_5 ? site : 0;
+    set->page_misses = 0;
+    set->has_changed = false;
+    set->changes_only_expiry = command->kind == COMMAND_EXPIRE ||
+                               command->kind == COMMAND_PERSIST || command->kind == COMMAND_GETEX;
+    want_later_keys(set, command);
+    if (!working_set_is_valid(set) || !mirror_execute(set->mirror, command, result)) {
+        working_set_discard(set);
+        result_set_error(result, ERROR_BUSY, "the script has to run again");
+    }
+}
+
+/* ---- lifecycle ---- */
+
+void working_set_init(struct working_set *set) {
+    const struct mirror_port port = {set, before_lookup, on_change};
+    set->mirror = mirror_new(&port);
+}
+
+void working_set_begin_batch(struct working_set *set, struct slice database, uint64_t time_ms,
+                             unsigned flags, struct slice names, struct slice rows) {
+    struct reader name_list = reader_make(names);
+    struct reader row_list = reader_make(rows);
+    mirror_select(set->mirror, database, time_ms);
+    set->time_ms = time_ms;
+    set->flags = flags;
+    set->index = reader_u64(&row_list);
+    set->n_valid = UINT32_MAX;
+    for (struct row_name name; row_list.rest.size > 0 && row_name_next(&name_list, &name);) {
+        load(set, find_or_add(set, name), &row_list, set->index);
+    }
+}
+
+void working_set_begin_script(struct working_set *set, uint32_t position) {
+    for (struct batch_row *row = set->touched; row != NULL; row = row->next_touched) {
+        row->is_touched = false;
+        row->is_set = false;
+        row->is_expiry_changed = false;
+    }
+    set->script = position;
+    set->touched = NULL;
+    set->last_touched = &set->touched;
+    set->n_touched = 0;
+    set->changes_collections = false;
+    mirror_begin_script(set->mirror);
+}
+
+bool working_set_end_batch(struct working_set *set) {
+    unsigned n_recent = 0;
+    set->recent_pages.size = 0;
+    while (set->all != NULL) {
+        struct batch_row *row = set->all;
+        if (row->is_used && n_recent < RECENT_PAGES) {
+            const struct script_row page = mirror_get(set->mirror, row->name);
+            if (page.exists && page.value.size <= GUESS_BYTES) {
+                row_name_encode(&set->recent_pages, row->name);
+                n_recent++;
+            }
+        }
+        set->all = row->next;
+        buffer_free(&row->guess);
+        mem_free(row);
+    }
+    hash_table_free(&set->rows);
+    set->rows = (struct hash_table){0};
+    set->wanted = NULL;
+    set->touched = NULL;
+    bool is_large = mirror_memory(set->mirror) > KEPT_BYTES;
+    if (is_large) {
+        mirror_free(set->mirror);
+        working_set_init(set);
+    }
+    return is_large;
+}

@@ -1,0 +1,106 @@
+/* The rows that a batch uses. They are kept in a mirror, and fetched from the node when a command
+ * looks them up.
+ *
+ * A round trip costs as much as a whole script, and job queues use several undeclared keys per
+ * script. Almost all of those are either missing or were last written by this process. A lookup may
+ * therefore *guess* that the shard has what the mirror still has from earlier batches. Each call
+ * site in a script guesses only while that has been reliable. The next round trip compares all
+ * guesses with the shard's rows, and one is made before the batch ends. A wrong guess discards the
+ * script that made it and all later ones, which the node sends again. */
+#pragma once
+
+#include "base/hash_table.h"
+#include "node/machine/mirror.h"
+
+enum { WORKING_SET_SITES = 4096 };
+
+enum row_state {
+    ROW_UNKNOWN,
+    ROW_WANTED,  /* The next round trip fetches it. */
+    ROW_GUESSED, /* The same, but scripts already use it. */
+    ROW_LOADED
+};
+
+struct batch_row {
+    struct hash_node node;
+    struct batch_row *next; /* in working_set.all */
+    struct batch_row *next_wanted;
+    struct batch_row *next_touched;
+    struct row_name name;
+    enum row_state state;
+
+    /* The shard's row. */
+    uint64_t version;
+    bool existed;
+    uint8_t type;
+    bool is_too_new; /* It may not match the collection's other rows, which were read earlier. */
+
+    struct buffer guess; /* the encoded row that a guess uses or would have used */
+    unsigned site;
+    uint32_t guessed_by; /* the script's position in the batch */
+
+    bool is_used;    /* a page that a command has looked up or written */
+    bool is_changed; /* by any script of the batch */
+    size_t watch_at; /* where its version is in the batch's results, or 0 if it is not watched */
+
+    /* Its state within the current script. */
+    bool is_touched;
+    bool is_set; /* Its value was written, or it was removed. */
+    bool is_expiry_changed;
+    bool was_present; /* when the script first used it */
+    bool may_expire;  /* An earlier script had left it with an expiry time. */
+
+    uint8_t key[];
+};
+
+struct working_set {
+    struct mirror *mirror;
+    int16_t trust[WORKING_SET_SITES];
+    struct buffer recent_pages; /* NAMEs of pages that the previous batch used */
+
+    /* The batch. */
+    uint64_t time_ms;
+    unsigned flags; /* enum script_batch_flags */
+    uint64_t index; /* of its first read */
+    struct hash_table rows;
+    struct batch_row *all;
+    struct batch_row *wanted;
+    unsigned n_guesses; /* that are not verified yet */
+    uint32_t n_valid;   /* Scripts from this position on have seen wrong rows. */
+
+    /* The script. */
+    uint32_t script;
+    struct batch_row *touched; /* its keys, in order of first use */
+    struct batch_row **last_touched;
+    unsigned n_touched;
+    bool changes_collections;
+
+    /* The command. */
+    uint64_t site; /* 0 if it must not guess */
+    bool changes_only_expiry;
+    bool has_changed;
+    unsigned page_misses;
+};
+
+void working_set_init(struct working_set *set);
+/* `names` and `rows` are those of the BATCH frame. */
+void working_set_begin_batch(struct working_set *set, struct slice database, uint64_t time_ms,
+                             unsigned flags, struct slice names, struct slice rows);
+/* Forgets the batch. Returns true if it has also emptied the mirror to free memory. */
+bool working_set_end_batch(struct working_set *set);
+void working_set_begin_script(struct working_set *set, uint32_t position);
+
+/* Runs a command. `site` identifies its place in the script. A command that needs the true versions
+ * of keys must have the site 0. */
+void working_set_execute(struct working_set *set, const struct command *command, uint64_t site,
+                         struct result *result);
+/* Returns NULL if the batch has not used the key. */
+struct batch_row *working_set_find(const struct working_set *set, struct slice key);
+/* Compares the remaining guesses with the shard's rows. */
+void working_set_verify(struct working_set *set);
+/* Discards the current script, so that it runs again in another batch. */
+void working_set_discard(struct working_set *set);
+
+static inline bool working_set_is_valid(const struct working_set *set) {
+    return set->script < set->n_valid;
+}

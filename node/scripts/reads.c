@@ -1,0 +1,195 @@
+/* Reads the rows that a batch needs, before it runs and when its sandbox asks for more. The sandbox
+ * is untrusted, so the project and token of every read are set here. */
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "node/scripts/scripts_internal.h"
+
+static void on_read(struct op *op, struct result *result) {
+    struct lane *lane = op->data;
+    struct result *read = op == &lane->rows ? &lane->rows_read : &lane->texts_read;
+    buffer_free(&op->command);
+    result_free(read);
+    *read = *result;
+    *result = (struct result){0};
+    lane->n_reads--;
+    if (op == &lane->rows) {
+        lane->is_torn = lane->is_torn || (lane->has_read && (op->seen_index != lane->read_index ||
+                                                             op->shard != lane->read_shard));
+        lane->has_read = true;
+        lane->read_index = op->seen_index;
+        lane->read_shard = op->shard;
+    }
+}
+
+/* On the leader, a read must see every source whose storage was acknowledged, and every write that
+ * precedes the hold. A read-only script uses its client's read consistency. */
+void reads_submit(struct lane *lane, struct op *op, const struct command *command) {
+    const struct run *run = lane_first(lane);
+    *op = (struct op){.shard = lane->shard,
+                      .stays = run->op == NULL, /* after a split, the gateway reroutes the script */
+                      .is_write = command_is_write(command->kind),
+                      .level = READ_SESSION,
+                      .min_index = lane->min_index,
+                      .client = (uintptr_t)op,
+                      .done = on_read,
+                      .data = lane};
+    if (run->op != NULL) {
+        op->level = run->op->level;
+        op->min_index = run->op->min_index;
+        op->max_stale_ms = run->op->max_stale_ms;
+    }
+    command_copy(&op->command, command);
+    lane->n_reads++;
+    router_submit(lane->scripts->options.router, op);
+}
+
+static void read_database(struct lane *lane, struct command *command) {
+    const struct run *run = lane_first(lane);
+    command->project = run->command.project;
+    command->token = run->op != NULL ? run->command.token : COMMAND_TOKEN_OPEN;
+    reads_submit(lane, &lane->rows, command);
+}
+
+/* Below feature level 5 there are only strings, and the node that answers may know only ROWS. That
+ * operation fails if its result is too large, so it gets at most `most` keys. */
+static void read_rows(struct lane *lane, struct slice names, uint32_t most) {
+    struct command command = {.kind = lane->has_level_5 ? COMMAND_SCRIPT_ROWS : COMMAND_ROWS};
+    struct reader reader = reader_make(names);
+    struct buffer args = {0};
+    if (lane->has_level_5) {
+        buffer_put_bytes(&args, names);
+        command.n_args = 1;
+    } else {
+        for (struct row_name name; command.n_args < most && row_name_next(&reader, &name);
+             command.n_args++) {
+            buffer_put_bytes(&args, name.key);
+        }
+    }
+    command.args = buffer_slice(&args);
+    if (command.n_args > 0) {
+        read_database(lane, &command);
+    }
+    buffer_free(&args);
+}
+
+/* ---- declared keys ---- */
+
+struct key_list {
+    struct slice *keys;
+    uint32_t n;
+    uint32_t capacity;
+};
+
+static int compare_keys(const void *a, const void *b) {
+    return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
+}
+
+/* Consecutive calls often name the same keys in the same positions, which need no sorting. */
+static void add_keys(struct key_list *list, struct slice encoded, struct slice previous) {
+    struct reader keys = reader_make(encoded);
+    struct reader known = reader_make(previous);
+    while (keys.rest.size > 0 && list->n < LIMIT_RESP_ARGS) {
+        struct slice key = reader_bytes(&keys);
+        if (!slice_equal(key, reader_bytes(&known)) && key.size > 0 && key.size <= LIMIT_KEY_SIZE) {
+            ARRAY_GROW(list->keys, list->n, list->capacity, 64);
+            list->keys[list->n++] = key;
+        }
+    }
+}
+
+/* Keys beyond the limits are fetched on demand. */
+static void gather_names(struct lane *lane) {
+    struct key_list list = {0};
+    struct slice previous = {0};
+    LIST_EACH(const struct run, run, &lane->batch, link) {
+        for (uint32_t i = 0; i < run->n_calls; i++) {
+            add_keys(&list, run->calls[i].keys, previous);
+            previous = run->calls[i].keys;
+        }
+    }
+    if (list.n > 0) {
+        qsort(list.keys, list.n, sizeof list.keys[0], compare_keys);
+    }
+    lane->names.size = 0;
+    for (uint32_t i = 0; i < list.n && lane->names.size < SCRIPT_NAMES_BYTES; i++) {
+        if (i == 0 || !slice_equal(list.keys[i - 1], list.keys[i])) {
+            row_name_encode(&lane->names, (struct row_name){ROW_OF_KEY, list.keys[i]});
+        }
+    }
+    buffer_append_slice(&lane->names, buffer_slice(&lane_first(lane)->requested));
+    mem_free(list.keys);
+}
+
+void reads_begin(struct lane *lane) {
+    result_free(&lane->rows_read);
+    lane->has_read = false;
+    lane->is_torn = false;
+    lane->has_scanned = false;
+    lane->read_index = 0;
+    gather_names(lane);
+    read_rows(lane, buffer_slice(&lane->names), LIMIT_RESP_ARGS);
+}
+
+/* ---- requests from the sandbox ---- */
+
+bool reads_fetch(struct lane *lane, struct slice names) {
+    struct reader reader = reader_make(names);
+    struct row_name name;
+    bool has_pages = false;
+    while (names.size <= 2 * SCRIPT_NAMES_BYTES && row_name_next(&reader, &name)) {
+        has_pages = has_pages || name.space == ROW_OF_PAGE;
+    }
+    if (names.size == 0 || !reader_done(&reader) || (has_pages && !lane->has_level_5)) {
+        return false;
+    }
+    struct buffer *requested = &lane_first(lane)->requested;
+    if (requested->size < SCRIPT_NAMES_BYTES) {
+        buffer_append_slice(requested, names);
+    }
+    read_rows(lane, names, 1);
+    return true;
+}
+
+bool reads_scan(struct lane *lane, struct slice bytes) {
+    struct command command;
+    if (!lane->has_level_5 || command_decode(bytes, &command, NULL) != ERROR_NONE ||
+        !script_is_scan(command.kind)) {
+        return false;
+    }
+    lane->has_scanned = true;
+    read_database(lane, &command);
+    return true;
+}
+
+/* ---- results ---- */
+
+static struct script_row next_string(struct reader *rows) {
+    struct script_row row = {0};
+    if (reader_u8(rows) == RESULT_TAG_ARRAY) {
+        (void)reader_u32(rows);
+        (void)reader_u8(rows);
+        row.exists = true;
+        row.value = reader_bytes(rows);
+        (void)reader_u8(rows);
+        row.version = reader_u64(rows);
+        (void)reader_u8(rows);
+        row.expires_at_ms = reader_u64(rows);
+    }
+    return row;
+}
+
+void reads_put_rows(struct lane *lane, struct buffer *frame) {
+    struct reader rows = reader_make(buffer_slice(&lane->rows_read.data));
+    buffer_put_u64(frame, lane->read_index);
+    if (lane->rows_read.kind == RESULT_BULK) {
+        lane->project_id = reader_u64(&rows);
+        buffer_append_slice(frame, rows.rest);
+    } else if (lane->rows_read.kind == RESULT_ARRAY) {
+        for (uint32_t left = reader_u32(&rows); left > 0; left--) {
+            const struct script_row row = next_string(&rows);
+            script_row_encode(frame, &row);
+        }
+    }
+    result_free(&lane->rows_read);
+}

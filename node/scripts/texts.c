@@ -1,0 +1,170 @@
+/* Finds the sources of a batch's scripts, and stores new ones. */
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "node/machine/codec/project_name.h"
+#include "node/scripts/scripts_internal.h"
+
+static int compare_texts(const void *a, const void *b) {
+    return slice_compare(((const struct batch_text *)a)->sha, ((const struct batch_text *)b)->sha);
+}
+
+struct batch_text *texts_find(const struct lane *lane, struct slice sha) {
+    const struct batch_text wanted = {.sha = sha};
+    struct batch_text *text =
+        bsearch(&wanted, lane->batch_texts, lane->n_texts, sizeof wanted, compare_texts);
+    ASSERT(text != NULL);
+    return text;
+}
+
+/* Lists the distinct sources in order. Returns true if a call includes its source. */
+static bool gather_texts(struct lane *lane) {
+    uint32_t n = 0;
+    bool has_text = false;
+    LIST_EACH(const struct run, run, &lane->batch, link) {
+        for (const struct script_call *call = run->calls; call < run->calls + run->n_calls;
+             call++) {
+            ARRAY_GROW(lane->batch_texts, n, lane->texts_capacity, 4);
+            lane->batch_texts[n++] =
+                (struct batch_text){.sha = call->sha,
+                                    .text = call->text,
+                                    .is_known = (call->flags & SCRIPT_CALL_TEXT) != 0};
+        }
+    }
+    struct batch_text *texts = lane->batch_texts;
+    qsort(texts, n, sizeof texts[0], compare_texts);
+    lane->n_texts = 0;
+    for (uint32_t i = 0; i < n; i++) {
+        if (i == 0 || compare_texts(&texts[i], &texts[lane->n_texts - 1]) != 0) {
+            texts[lane->n_texts++] = texts[i];
+        } else if (texts[i].is_known) {
+            texts[lane->n_texts - 1] = texts[i];
+        }
+        has_text = has_text || texts[i].is_known;
+    }
+    return has_text;
+}
+
+static void read_with_usage(struct lane *lane, const struct command *get) {
+    const struct command usage = {.kind = COMMAND_USAGE, .project = get->project};
+    struct command both = {.kind = COMMAND_READ_TRANSACTION, .project = get->project, .n_args = 3};
+    struct buffer args = {0};
+    buffer_put_bytes(&args, SLICE_U64(0));
+    command_put_nested(&args, get);
+    command_put_nested(&args, &usage);
+    both.args = buffer_slice(&args);
+    reads_submit(lane, &lane->texts, &both);
+    buffer_free(&args);
+}
+
+/* The cache's size matters only if a source may be new. A plain read is cheaper, because it can run
+ * on the event loop. */
+void texts_read(struct lane *lane) {
+    bool may_be_new = gather_texts(lane);
+    struct buffer name = project_of_scripts(lane_project(lane));
+    struct buffer shas = {0};
+    for (uint32_t i = 0; i < lane->n_texts; i++) {
+        buffer_put_bytes(&shas, lane->batch_texts[i].sha);
+    }
+    const struct command get = {.kind = COMMAND_GET_MANY,
+                                .project = buffer_slice(&name),
+                                .n_args = lane->n_texts,
+                                .args = buffer_slice(&shas)};
+    if (may_be_new) {
+        read_with_usage(lane, &get);
+    } else {
+        reads_submit(lane, &lane->texts, &get);
+    }
+    buffer_free(&shas);
+    buffer_free(&name);
+}
+
+/* Returns a reader for the stored sources. */
+static struct reader take_result(struct lane *lane) {
+    struct result_view texts = result_view_of(&lane->texts_read);
+    if (texts.kind == RESULT_RESULTS) {
+        struct reader results = reader_make(texts.data);
+        (void)reader_u32(&results);
+        texts = result_next(&results);
+        lane->texts_used = bytes_get_u64(result_next(&results).data.data + sizeof(uint64_t));
+    }
+    struct reader stored = reader_make(texts.kind == RESULT_ARRAY ? texts.data : (struct slice){0});
+    (void)reader_u32(&stored);
+    return stored;
+}
+
+void texts_put(struct lane *lane, struct buffer *frame) {
+    struct reader stored = take_result(lane);
+    buffer_put_u32(frame, lane->n_texts);
+    for (uint32_t i = 0; i < lane->n_texts; i++) {
+        struct batch_text *text = &lane->batch_texts[i];
+        text->is_stored = reader_u8(&stored) == RESULT_TAG_BULK;
+        if (text->is_stored) {
+            text->text = reader_bytes(&stored);
+            text->is_known = true;
+        }
+        struct slice source = text->text;
+        if (!text->is_known && lane->is_read_only &&
+            recent_texts_find(lane->scripts->recent, lane_project(lane), text->sha, &source)) {
+            /* Another lane may evict the source while this one runs. */
+            buffer_assign(&lane->texts_read.data, source);
+            text->text = buffer_slice(&lane->texts_read.data);
+            text->is_known = true;
+        }
+        buffer_append_slice(frame, text->sha);
+        buffer_put_u8(frame, text->is_known);
+        buffer_put_bytes(frame, text->text);
+    }
+}
+
+/* ---- new sources ---- */
+
+static struct batch_text *new_text(const struct lane *lane, const struct script_call *call) {
+    struct batch_text *text =
+        (call->flags & SCRIPT_CALL_TEXT) != 0 ? texts_find(lane, call->sha) : NULL;
+    return text != NULL && text->is_valid && !text->is_stored ? text : NULL;
+}
+
+bool texts_is_new(const struct lane *lane, const struct script_call *call) {
+    return new_text(lane, call) != NULL;
+}
+
+static void add_to_entry(struct buffer *entry, const struct command *command,
+                         const struct slice *args, uint32_t n_args) {
+    struct buffer bytes = {0};
+    command_encode(&bytes, command, args, n_args);
+    command_batch_add(entry, (struct command_origin){0}, buffer_slice(&bytes));
+    buffer_free(&bytes);
+}
+
+/* If the source exceeds the cache's limit, all older ones are cleared first. */
+static void store(struct lane *lane, struct batch_text *text, struct buffer *entry) {
+    struct buffer name = project_of_scripts(lane_project(lane));
+    const struct command clear = {.kind = COMMAND_CLEAR, .project = buffer_slice(&name)};
+    const struct command set = {.kind = COMMAND_SET, .project = clear.project};
+    const struct slice args[] = {text->sha, text->text};
+    uint64_t size = SCRIPT_SHA_SIZE + text->text.size;
+    bool is_large = router_level(lane->scripts->options.router, lane->shard) >= MACHINE_LEVEL_5;
+    if (lane->texts_used + size > (is_large ? LIMIT_SCRIPT_TEXTS_LEVEL_5 : LIMIT_SCRIPT_TEXTS)) {
+        add_to_entry(entry, &clear, NULL, 0);
+        lane->texts_used = 0;
+    }
+    add_to_entry(entry, &set, args, 2);
+    lane->texts_used += size;
+    text->is_stored = true;
+    buffer_free(&name);
+}
+
+void texts_store(struct lane *lane, const struct run *run, struct buffer *entry) {
+    /* The leader does not know the token of a read-only script that its gateway has delegated. */
+    if (run->command.kind == COMMAND_EVAL && (run->calls[0].flags & SCRIPT_CALL_READS) != 0) {
+        return;
+    }
+    for (uint32_t i = 0; i < run->n_calls && entry->size < LIMIT_ENTRY_SIZE - 2 * LIMIT_SCRIPT_TEXT;
+         i++) {
+        struct batch_text *text = new_text(lane, &run->calls[i]);
+        if (text != NULL) {
+            store(lane, text, entry);
+        }
+    }
+}

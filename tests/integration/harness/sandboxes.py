@@ -1,0 +1,17 @@
+"""Inspects the processes in which a node runs scripts."""
+
+
+def children(pid):
+    with open(f"/proc/{pid}/task/{pid}/children") as file:
+        return [int(word) for word in file.read().split()]
+
+
+def sandboxes(node):
+    """Returns the process IDs of the children of the node's fork server."""
+    return [pid for server in children(node.process.pid) for pid in children(server)]
+
+
+def times_waited(pid):
+    """Returns how often the process has waited, which it does at most once per round trip."""
+    with open(f"/proc/{pid}/status") as file:
+        return next(int(line.split()[1]) for line in file if line.startswith("voluntary_ctxt"))

@@ -1,0 +1,67 @@
+"""Concurrent writes slow scripts down, but do not fail them or delay other projects."""
+
+import os
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+from harness.case import ClusterTest, asan, quick
+
+SLOW = "for i = 1, 2000 do redis.call('GET', KEYS[1]) end return redis.call('INCR', KEYS[1])"
+
+
+class ScriptContentionTest(ClusterTest):
+    def setUp(self):
+        super().setUp()
+        self.cluster = self.start_cluster(shards=1)
+        self.cluster.wait_newest_level()
+
+    @contextmanager
+    def writers(self, write):
+        """Repeats write(client) on every node."""
+        stop = threading.Event()
+
+        def repeat(node):
+            with node.client() as client:
+                while not stop.is_set():
+                    write(client)
+
+        with ThreadPoolExecutor() as pool:
+            running = [pool.submit(repeat, node) for node in self.cluster.nodes]
+            try:
+                yield
+            finally:
+                stop.set()
+            for writer in running:
+                writer.result()
+
+    @quick
+    @asan
+    def test_scripts_run_beside_pipelined_writes_and_reads(self):
+        numbers = []
+
+        def write(client):
+            first, second, read = client.pipeline([("INCR", "n"), ("INCR", "n"), ("GET", "n")])
+            self.assertTrue(first < second <= int(read))
+            numbers.extend((first, second))
+
+        with self.writers(write):
+            for node in self.cluster.nodes * 3:
+                numbers.append(node.call("EVAL", SLOW, 1, "n"))
+        self.assertEqual(sorted(numbers), list(range(1, len(numbers) + 1)))
+
+    @quick
+    @asan
+    def test_scripts_see_one_state_of_changing_collections(self):
+        self.cluster[1].call("RPUSH", "l", *(b"%0200d" % i for i in range(200)))
+        script = """local sum, keys = 0, redis.call('DBSIZE')
+            for i = 0, 199 do sum = sum + redis.call('LINDEX', 'l', i) end
+            return {sum, #redis.call('KEYS', '*') - keys}"""
+
+        def write(client):
+            client.pipeline([("RPOPLPUSH", "l", "l"), ("SET", os.urandom(8), 1)])
+
+        with self.writers(write):
+            for node in self.cluster.nodes:
+                for command in ("EVAL", "EVAL_RO"):
+                    self.assertEqual(node.call(command, script, 0), [19900, 0])

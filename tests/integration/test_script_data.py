@@ -1,0 +1,169 @@
+"""Scripts on collections and databases, in MULTI and ONCE, and in separate processes."""
+
+import hashlib
+import os
+import signal
+
+from harness.case import ClusterTest, asan, quick
+from harness.resp import ReplyError
+from harness.sandboxes import children, sandboxes, times_waited
+from harness.wait import wait_for
+
+CALL = "return redis.call(unpack(ARGV))"
+INCREMENT = "return redis.call('INCR', 'n')"
+
+
+class ScriptDataTest(ClusterTest):
+    def setUp(self):
+        super().setUp()
+        cluster = self.start_cluster(1, shards=1, script_processes=4)
+        cluster.wait_newest_level()
+        self.node = cluster[1]
+        self.client = self.node.client()
+        self.addCleanup(self.client.close)
+        self.call = self.client.call
+
+    def eval(self, script, *args):
+        return self.call("EVAL", script, 0, *args)
+
+    def transaction(self, *commands, prefix=()):
+        return self.client.pipeline([("MULTI",), *commands, (*prefix, "EXEC")])[-1]
+
+    def round_trips(self):
+        return sum(map(times_waited, sandboxes(self.node)))
+
+    @quick
+    @asan
+    def test_a_large_collection_in_another_database(self):
+        self.call("SELECT", 3)
+        self.call("RPUSH", "l", *(b"%0100d" % i for i in range(5000)))
+        self.assertEqual(int(self.eval(CALL, "LINDEX", "l", 2500)), 2500)
+        before = self.round_trips()
+        self.assertEqual(int(self.eval(CALL, "LMOVE", "l", "m", "RIGHT", "LEFT")), 4999)
+        self.assertEqual(self.eval("return #redis.call('LRANGE', 'l', 0, -1)"), 4999)
+        self.assertLess(self.round_trips() - before, 100, "500 pages were fetched one by one")
+        self.assertEqual(self.call("EVAL_RO", CALL, 0, "LLEN", "m"), 1)
+        with self.assertRaisesRegex(ReplyError, "another database"):
+            self.eval(CALL, "MOVE", "l", 0)
+        self.assertEqual(self.node.call("EVAL", CALL, 0, "EXISTS", "l", "m"), 0)
+
+    @quick
+    def test_random_and_timed_writes_are_stored_as_the_script_saw_them(self):
+        self.call("SADD", "s", *range(500))
+        popped = self.eval(CALL, "SPOP", "s", 250)
+        self.assertEqual(len({*popped, *self.call("SMEMBERS", "s")}), 500)
+        entry = self.eval("for i = 1, 1e6 do end " + CALL, "XADD", "x", "*", "f", "v")
+        self.assertEqual(self.call("XRANGE", "x", "-", "+")[0][0], entry)
+        self.eval("redis.call('SET', 't', 1, 'PX', 1) for i = 1, 1e6 do end "
+                  "redis.call('SADD', 's', redis.call('INCR', 't'))")
+        self.assertNotEqual(self.call("PTTL", "t"), -1)
+
+    @quick
+    @asan
+    def test_guesses_save_round_trips_and_are_never_visible(self):
+        script = "return redis.call('HINCRBY', ARGV[1], 'n', 1)"
+        calls = [("EVAL", script, 0, f"job:{i}") for i in range(600)]
+        self.assertEqual(self.client.pipeline(calls), [1] * 600)
+        self.assertEqual(self.client.pipeline(calls), [2] * 600)
+        self.assertLess(self.round_trips(), 600)
+        self.call("HSET", "job:300", "n", 10)
+        self.call("DEL", "job:301")
+        self.assertEqual(self.client.pipeline(calls), [3] * 300 + [11, 1] + [3] * 298)
+        self.call("HSET", "other", "n", 5)
+        self.assertEqual(self.eval(script, "other"), 6)
+
+    @quick
+    def test_a_script_that_loops_on_a_wrong_guess_runs_again(self):
+        script = "while redis.call('EXISTS', ARGV[1]) ~= tonumber(ARGV[2]) do end return 1"
+        for i in range(20):
+            self.eval(script, i, 0)
+        self.call("SET", "present", 1)
+        self.assertEqual(self.eval(script, "present", 1), 1)
+
+    @quick
+    @asan
+    def test_scans_see_the_writes_of_the_script(self):
+        self.call("MSET", "a1", 1, "a2", 1, "a3", 1, "b", 1)
+        script = """redis.call('DEL', 'a1', 'a2') redis.call('SADD', 'a2', 1)
+            redis.call('MSET', 'a4', 1, 'c', 1)
+            local cursor, found = '0', {}
+            repeat
+                local page = redis.call('SCAN', cursor, 'MATCH', 'a*', 'COUNT', 1, 'TYPE', 'string')
+                cursor = page[1]
+                for _, key in ipairs(page[2]) do found[#found + 1] = key end
+            until cursor == '0'
+            return {found, redis.call('KEYS', 'a*'), redis.call('DBSIZE')}"""
+        self.assertEqual(self.eval(script), [[b"a3", b"a4"], [b"a2", b"a3", b"a4"], 5])
+        self.assertEqual(self.call("EVAL_RO", CALL, 0, "KEYS", "c"), [b"c"])
+
+    @quick
+    @asan
+    def test_scripts_in_a_transaction(self):
+        by_hash = ("EVALSHA", hashlib.sha1(INCREMENT.encode()).hexdigest(), 0)
+        replies = self.transaction(
+            ("INCR", "n"), ("EVAL", INCREMENT, 0), by_hash, ("ECHO", "x"), ("INCR", "n"),
+            ("EVAL_RO", CALL, 0, "GET", "n"), ("EVALSHA", "0" * 40, 0), ("LPOP", "n"))
+        self.assertEqual(replies[:6], [1, 2, 3, b"x", 4, b"4"])
+        self.assertEqual([error.code for error in replies[6:]], ["NOSCRIPT", "WRONGTYPE"])
+        self.call("WATCH", "n")
+        self.assertEqual(self.transaction(by_hash), [5])
+        self.call("WATCH", "n")
+        self.node.call("INCR", "n")
+        self.assertIsNone(self.transaction(by_hash))
+        self.assertEqual(self.transaction(("FLUSHDB",), by_hash).code, "EXECABORT")
+        replies = self.client.pipeline([("MULTI",), by_hash, ("EXEC",), ("INCR", "n")])
+        self.assertEqual(replies[2:], [[7], 8])
+
+    @quick
+    @asan
+    def test_scripts_in_once(self):
+        session = self.call("ONCE", "OPEN")
+        script = ("EVAL", INCREMENT, 0)
+        once = ("ONCE", session, 1, *script)
+        self.assertEqual(self.client.pipeline([once, ("INCR", "n"), once, script]), [1, 2, 1, 3])
+        # The second write conflicts with the repeated first one, which must not be recorded.
+        self.assertEqual(self.client.pipeline([once, ("ONCE", session, 2, *script)]), [1, 4])
+        for _ in range(2):
+            self.assertEqual(self.transaction(script, prefix=("ONCE", session, 3)), [5])
+        self.assertEqual(self.call("GET", "n"), b"5")
+
+    @quick
+    def test_a_project_above_its_quota_can_shrink(self):
+        self.call("RPUSH", "l", *["x" * 100] * 50)
+        self.call("PROJECT", "SET-QUOTA", "default", 100)
+        script = "redis.call('RPUSH', 'log', ARGV[1]) return #redis.call('LPOP', 'l')"
+        self.assertEqual(self.eval(script, "small"), 100)
+        with self.assertRaisesRegex(ReplyError, "QUOTA"):
+            self.eval(script, "large" * 100)
+        self.assertEqual([self.call("LLEN", key) for key in ("l", "log")], [49, 1])
+
+    @quick
+    def test_the_cache_holds_several_megabytes(self):
+        hashes = [self.call("SCRIPT", "LOAD", f"--{i}" + "x" * 400000) for i in range(8)]
+        self.assertEqual(self.call("SCRIPT", "EXISTS", *hashes), [1] * 8)
+
+    @quick
+    def test_a_change_to_a_library_ends_with_its_script(self):
+        self.eval("table.insert(redis, 1) table.insert(_G, 1)")
+        self.assertEqual(self.eval("return #redis + #_G"), 0)
+
+    @quick
+    @asan
+    def test_a_process_serves_only_one_project(self):
+        seen = set()
+
+        def new_processes(project):
+            self.node.call("SET", "n", 0, project=project)
+            self.assertEqual(self.node.call("EVAL", INCREMENT, 0, project=project), 1)
+            running = set(sandboxes(self.node))
+            self.assertLessEqual(len(running), 4)
+            count = len(running - seen)
+            seen.update(running)
+            return count
+
+        self.assertEqual([new_processes(name) for name in "abacdefa"], [1, 1, 0, 1, 1, 1, 1, 1])
+        self.call("PROJECT", "DELETE", "a")
+        self.assertEqual(new_processes("a"), 1)
+        os.kill(children(self.node.process.pid)[0], signal.SIGKILL)
+        wait_for(lambda: not children(self.node.process.pid), "the fork server to be reaped")
+        self.assertEqual(new_processes("z"), 1)
