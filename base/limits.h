@@ -22,6 +22,7 @@ enum {
     LIMIT_FEW_SHARDS = 64,
     LIMIT_PROJECT_NAME = 512,       /* length of a project name in bytes */
     LIMIT_PROJECT_CHARACTERS = 128, /* length of a project name in characters */
+    LIMIT_PAGE_ELEMENTS = 50000,    /* in a reply of ELEMENTS */
     LIMIT_DATABASES = 16,           /* per project */
     LIMIT_KEY_SIZE = 64 * 1024,
     LIMIT_PATTERN_SIZE = 1024 /* size of a glob pattern for keys */

@@ -108,6 +108,44 @@ void verb_project_begin_export(struct call *call) {
     call_submit_as(call, &submission);
 }
 
+static bool write_databases(struct call_step *step, struct session *session,
+                            const struct result *result, struct buffer *out) {
+    enum { TOTALS = 4 };
+    (void)step;
+    (void)session;
+    if (result->kind == RESULT_ERROR) {
+        return false;
+    }
+    size_t n_numbers = result->data.size / sizeof(uint64_t);
+    bool is_used[LIMIT_DATABASES] = {true};
+    size_t n_used = 1;
+    for (size_t i = TOTALS; i < n_numbers; i++) {
+        uint64_t database =
+            bytes_get_u64(result->data.data + i * sizeof(uint64_t)) % LIMIT_DATABASES;
+        n_used += !is_used[database];
+        is_used[database] = true;
+    }
+    resp_write_array(out, n_used);
+    for (int database = 0; database < LIMIT_DATABASES; database++) {
+        if (is_used[database]) {
+            resp_write_integer(out, database);
+        }
+    }
+    return true;
+}
+
+/* An export must work even if this node does not know the feature level, as without a quorum. This
+ * therefore uses an operation that every release has. */
+void verb_project_databases(struct call *call) {
+    struct command command =
+        command_for(call, COMMAND_PROJECT_INFO, session_project(call->session));
+    struct call_step *step = mem_zalloc(1, sizeof *step);
+    step->done = write_databases;
+    step->is_eventual = call->session->consistency == READ_EVENTUAL;
+    call_step_prepare(step, call->session, &command, NULL, 0);
+    call_submit_step(call, step);
+}
+
 /* ---- PROJECT USE ---- */
 
 void verb_project_use(struct call *call) {

@@ -44,6 +44,11 @@ void read_project_info(struct operation *op) {
         buffer_put_u64(&op->result->data,
                        request_rate_of(op->project->rate, catalog_now_ms(op->context->catalog)));
     }
+    for (const struct project *each = op->project; each != NULL; each = each->next_database) {
+        if (each->database > 0 && each->keys > 0) {
+            buffer_put_u64(&op->result->data, each->database);
+        }
+    }
 }
 
 void read_token_list(struct operation *op) {

@@ -72,6 +72,16 @@ void apply_lset(struct operation *op) {
     }
 }
 
+void apply_lremat(struct operation *op) {
+    struct members list;
+    uint64_t rank;
+    if (members_open(op, next_arg(op), &list) && next_rank(op, list.tree, &rank)) {
+        bool exists = rank < tree_count(list.tree);
+        tree_remove_range(list.tree, exists ? rank : 0, exists);
+        members_report(op, list.collection, exists, "lrem");
+    }
+}
+
 static struct range next_range(struct operation *op, struct tree *list) {
     int64_t start = (int64_t)next_number(op);
     return range_of_indexes(list, start, (int64_t)next_number(op));
