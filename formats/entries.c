@@ -25,6 +25,7 @@ void entries_free(struct entries *entries) {
     buffer_free(&entries->key);
     buffer_free(&entries->value);
     buffer_free(&entries->inner);
+    buffer_free(&entries->chunk_key);
 }
 
 bool entry_resolve_expiry(struct entry *entry, int64_t now_ms) {
@@ -34,6 +35,16 @@ bool entry_resolve_expiry(struct entry *entry, int64_t now_ms) {
     entry->ttl_ms = entry->expires_ms - now_ms;
     entry->expires_ms = 0;
     return entry->ttl_ms > 0; /* a TTL of 0 would mean no expiry */
+}
+
+size_t entry_largest_value(const struct entry *entry) {
+    return entry->chunk.type != NULL ? elements_measure(entry->value).largest_cell
+                                     : entry->value.size;
+}
+
+size_t entry_charged_bytes(const struct entry *entry) {
+    return (entry->chunk.number == 0 ? entry->key.size : 0) +
+           (entry->chunk.type != NULL ? elements_measure(entry->value).bytes : entry->value.size);
 }
 
 uint64_t entries_consumed(const struct entries *entries) {
@@ -82,7 +93,7 @@ static enum error_code finish_entry(struct entries *entries, struct entry *entry
                          "line %" PRIu64 ": a key must have 1 to %d bytes, not %zu",
                          entries->window.line, LIMIT_KEY_SIZE, entry->key.size);
     }
-    if (entry->value.size > LIMIT_VALUE_SIZE_MAX) {
+    if (entry_largest_value(entry) > LIMIT_VALUE_SIZE_MAX) {
         return error_set(error, ERROR_TOOBIG,
                          "line %" PRIu64
                          ": the value of %s has %zu bytes, more than any server accepts",
@@ -253,6 +264,7 @@ struct line {
     struct slice value; /* raw JSON */
     bool is_base64;     /* applies to the value */
     bool has_expiry_field;
+    struct typed_line typed;
 };
 
 static bool is_name(struct slice raw, const char *name) {
@@ -377,7 +389,8 @@ static const char *parse_member(struct entries *entries, struct line *line, stru
                    ? NULL
                    : "invoke_kv_lines and invoke_kv_end must be integers";
     }
-    const char *reason = parse_foreign_member(entries, line, name, value, &is_known);
+    const char *reason = typed_line_parse_member(&line->typed, name, value, &is_known);
+    reason = is_known ? reason : parse_foreign_member(entries, line, name, value, &is_known);
     return is_known ? reason : refuse_member(entries, name);
 }
 
@@ -434,6 +447,15 @@ static const char *parse_deno(struct entries *entries, const struct line *line) 
     return NULL;
 }
 
+static const char *parse_collection(struct entries *entries, const struct line *line) {
+    bool has_value = line->has_value && !slice_equal(line->value, slice_of("null"));
+    if (!line->has_key || line->parts.size > 0 || has_value || line->is_base64 ||
+        line->expires_ms != 0) {
+        return "a collection needs a key, and cannot have value, base64 or expiration";
+    }
+    return typed_line_decode(entries, &line->typed);
+}
+
 static const char *read_line(struct entries *entries, struct slice text, struct line *line) {
     struct json_cursor cursor = json_cursor_make(text, true);
     const char *reason = read_members(entries, &cursor, line);
@@ -449,6 +471,9 @@ static const char *read_line(struct entries *entries, struct slice text, struct 
         return has_any ? "a line with invoke_kv_lines or invoke_kv_end must not have a key, value "
                          "or TTL"
                        : NULL;
+    }
+    if (typed_line_is_collection(&line->typed)) {
+        return parse_collection(entries, line);
     }
     if (!line->has_key || !line->has_value) {
         return "a key or a value is missing";
@@ -492,6 +517,8 @@ static enum error_code parse_line(struct entries *entries, const struct line *li
     case LINE_ENTRY:
         *entry = (struct entry){.key = buffer_slice(&entries->key),
                                 .value = buffer_slice(&entries->value),
+                                .chunk = line->typed.chunk,
+                                .database = (unsigned)line->typed.database,
                                 .ttl_ms = line->ttl_ms,
                                 .has_expiry_field = line->has_expiry_field || line->parts.size > 0,
                                 .expires_ms = line->ttl_ms > 0 ? 0 : line->expires_ms};
@@ -766,6 +793,8 @@ enum error_code entries_next(struct entries *entries, struct entry *entry, bool 
                              struct error *error) {
     entries->window.resume = RESUME_NEVER;
     enum error_code code = next_in_any_format(entries, entry, found, error);
+    code = code == ERROR_NONE ? entries_track_chunk(entries, entry, error) : code;
+    entries->chunk.has_more &= code == ERROR_NONE; /* The remaining chunks are refused as well. */
     entries->n_refused += code != ERROR_NONE;
     return code;
 }

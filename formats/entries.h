@@ -3,7 +3,7 @@
  *   object    {"key": value, ...}                         any JSON value, stored as its text
  *   lines     {"invoke_kv_lines": 1}                      optional header
  *             {"key": "k", "value": "v", "ttl_ms": 5000}  one line per key
- *             {"invoke_kv_end": 2}                        trailer with the number of keys
+ *             {"invoke_kv_end": 2}                        trailer with the number of entries
  *   array     [{"key": "k", "value": "v"}, ...]           as `sqlite3 -json` writes it
  *   wrangler  an array of Cloudflare entries, or the full output of `wrangler kv bulk get`
  *   tables    see formats/table/table.h
@@ -11,6 +11,10 @@
  * In lines, the value is a string. key_base64 and value_base64 hold data that is not UTF-8. ttl_ms
  * is the remaining TTL, and is absent if the key does not expire. A file with a header must have a
  * trailer, so that truncation is detected.
+ *
+ * A key outside database 0 has "db". A collection has "type", and "elements" (formats/elements.h)
+ * instead of a value. A large one takes consecutive lines; see struct chunk. Releases without
+ * collections refuse these members as unknown, and can still read a file that has only strings.
  *
  * Lines and arrays may also contain entries of Deno KV (formats/deno/deno.h), or of Cloudflare's
  * `wrangler kv bulk put` with expiration, expiration_ttl, base64 and metadata.
@@ -25,6 +29,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "formats/deno/deno.h"
+#include "formats/elements.h"
 #include "formats/input/window.h"
 #include "formats/table/table.h"
 
@@ -40,9 +45,28 @@ enum entries_format {
     ENTRIES_WRANGLER
 };
 
+/* Says which part of a collection an entry holds. It is zeroed for a string. */
+struct chunk {
+    const struct element_type *type;
+    uint64_t number;   /* "chunk": counts from 0 */
+    bool has_more;     /* "more": another chunk follows; the TTL of the last one applies */
+    bool is_discarded; /* "discard": the key changed during the export, so ignore its chunks */
+    bool is_torn;      /* "torn": the chunks come from different versions of the key */
+};
+
+static inline bool chunk_is_whole(const struct chunk *chunk) {
+    return chunk->number == 0 && !chunk->has_more;
+}
+
+static inline bool chunk_completes_key(const struct chunk *chunk) {
+    return !chunk->has_more && !chunk->is_discarded;
+}
+
 struct entry {
     struct slice key;
-    struct slice value;
+    struct slice value; /* or the encoded elements of a collection */
+    struct chunk chunk;
+    unsigned database;
     int64_t ttl_ms;        /* 0: none */
     int64_t expires_ms;    /* alternative to ttl_ms: a Unix time, or 0 if not given */
     bool has_expiry_field; /* the format records expiry itself, even if this entry has none */
@@ -52,6 +76,10 @@ struct entry {
 
 /* Converts expires_ms to a TTL. Returns false if the entry has expired. */
 bool entry_resolve_expiry(struct entry *entry, int64_t now_ms);
+/* Returns the size to which max_value applies. */
+size_t entry_largest_value(const struct entry *entry);
+/* Returns the bytes that the quota charges, which is an estimate for a collection. */
+size_t entry_charged_bytes(const struct entry *entry);
 
 struct entries {
     struct window window;
@@ -61,6 +89,10 @@ struct entries {
     uint64_t n_converted;       /* entries that contained a type that JSON lacks */
     uint64_t n_lossy;           /* wrangler values that contain U+FFFD in place of binary data */
     uint64_t n_refused;
+    uint64_t n_torn;    /* collections that the export has marked as torn */
+    struct chunk chunk; /* of the previous entry, whose key and database follow if it has more */
+    struct buffer chunk_key;
+    unsigned chunk_database;
     enum deno_members deno_members;
     bool has_header;
     bool is_open; /* the opening { or [ has been read */
@@ -86,8 +118,15 @@ enum error_code entries_next(struct entries *entries, struct entry *entry, bool 
 uint64_t entries_consumed(const struct entries *entries);
 
 /* The Node.js package keeps unfinished uploads and the tickets of lock waiters in temporary keys
- * (client/nodejs/lib/internal-keys.js). They are not a project's data, so exports skip them. */
+ * (client/nodejs/lib/internal-keys.js), and imports keep unfinished collections there. They are not
+ * a project's data, so exports skip them. */
+#define ENTRIES_INTERNAL_PREFIX "\0stream:"
 bool entries_is_internal_key(struct slice key);
+
+enum { ENTRIES_LABEL_BYTES = 48, ENTRIES_LABEL_SIZE = 96 };
+
+/* Quotes, truncates and escapes a key for use in a message. Returns `text`. */
+const char *entries_label(struct slice key, char text[ENTRIES_LABEL_SIZE]);
 
 /* For output, ENTRIES_TABLE means CSV with a header row. */
 void entries_write_header(struct buffer *out, enum entries_format format);

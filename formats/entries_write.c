@@ -23,7 +23,7 @@ const char *entries_label(struct slice key, char text[ENTRIES_LABEL_SIZE]) {
 }
 
 bool entries_is_internal_key(struct slice key) {
-    static const char prefix[] = "\0stream:";
+    static const char prefix[] = ENTRIES_INTERNAL_PREFIX;
     return key.size >= sizeof prefix - 1 && memcmp(key.data, prefix, sizeof prefix - 1) == 0;
 }
 
@@ -86,8 +86,41 @@ static enum error_code write_row(struct buffer *out, const struct entry *entry,
     return ERROR_NONE;
 }
 
+static void put_chunk(struct buffer *out, const struct entry *entry) {
+    const struct chunk *chunk = &entry->chunk;
+    json_put_text(out, "type", chunk->type->name);
+    if (!chunk_is_whole(chunk)) {
+        json_put_unsigned(out, "chunk", chunk->number);
+        json_put_bool(out, "more", chunk->has_more);
+    }
+    if (chunk->is_discarded) {
+        json_put_bool(out, "discard", true);
+    }
+    if (chunk->is_torn) {
+        json_put_bool(out, "torn", true);
+    }
+    elements_put_json(out, chunk->type, entry->value);
+}
+
+static enum error_code refuse_format(const struct entry *entry, struct error *error) {
+    char label[ENTRIES_LABEL_SIZE];
+    if (entry->chunk.type != NULL) {
+        return error_set(
+            error, ERROR_INVALID,
+            "the key %s is a %s, but this format holds only strings; use --format lines",
+            entries_label(entry->key, label), entry->chunk.type->name);
+    }
+    return error_set(error, ERROR_INVALID,
+                     "database %u has keys, but this format holds only one database; use --format "
+                     "lines, or choose one with --db",
+                     entry->database);
+}
+
 enum error_code entries_write(struct buffer *out, enum entries_format format,
                               const struct entry *entry, bool is_first, struct error *error) {
+    if (format != ENTRIES_LINES && (entry->chunk.type != NULL || entry->database > 0)) {
+        return refuse_format(entry, error);
+    }
     if (format == ENTRIES_TABLE) {
         return write_row(out, entry, error);
     }
@@ -96,7 +129,14 @@ enum error_code entries_write(struct buffer *out, enum entries_format format,
     }
     buffer_put_text(out, "{");
     json_put_bytes(out, "key", entry->key);
-    json_put_bytes(out, "value", entry->value);
+    if (entry->database > 0) {
+        json_put_unsigned(out, "db", entry->database);
+    }
+    if (entry->chunk.type != NULL) {
+        put_chunk(out, entry);
+    } else {
+        json_put_bytes(out, "value", entry->value);
+    }
     if (entry->ttl_ms > 0) {
         json_put_integer(out, "ttl_ms", entry->ttl_ms);
     }

@@ -169,7 +169,8 @@ enum keyv_result keyv_convert(struct keyv *keyv, struct entry *entry, int64_t no
     }
     /* An application's own {"value", "expires"} object must not override the file's expiry. */
     bool is_assumed = !is_per_project && !keyv->is_requested;
-    if (keyv->kind == KEYV_NONE || (is_assumed && entry->has_expiry_field)) {
+    if (keyv->kind == KEYV_NONE || entry->chunk.type != NULL ||
+        (is_assumed && entry->has_expiry_field)) {
         return KEYV_CONVERTED;
     }
     if (!read_envelope(entry->value, &envelope) || (is_assumed && envelope.value.size == 0)) {

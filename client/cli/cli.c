@@ -86,6 +86,17 @@ int cli_connect(struct cli *cli) {
     return code;
 }
 
+int cli_select(struct cli *cli, unsigned database) {
+    ikv_project *selected = NULL;
+    int error = ikv_project_select(cli->project, database, &selected);
+    if (error != IKV_OK) {
+        return cli_fail_reply(cli, error, NULL, "cannot select the database");
+    }
+    ikv_project_close(cli->project);
+    cli->project = selected;
+    return EXIT_OK;
+}
+
 static void disconnect(struct cli *cli) {
     ikv_project_close(cli->project);
     ikv_close(cli->client);
@@ -259,7 +270,9 @@ int cli_fail_reply(const struct cli *cli, int error, const ikv_reply *reply, con
         reason_strip_tag(reply_text).size < strlen(reply_text); /* the tag must stay last */
     const char *todo = is_missing  ? "create it with invoke-kv project create"
                        : is_tagged ? NULL
-                                   : advice(error);
+                       : slice_has_prefix(slice_of(reply_text), "WRONGTYPE")
+                           ? "see invoke-kv type and invoke-kv elements"
+                           : advice(error);
     return cli_fail(cli, is_missing ? EXIT_NO : cli_exit_code(error), "%s%s%s%s%s",
                     what != NULL ? what : "", what != NULL ? ": " : "",
                     reply_text[0] != '\0' ? reply_text : ikv_strerror(error),

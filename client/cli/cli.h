@@ -32,6 +32,7 @@ struct cli {
     bool quiet;
     ikv_client *client; /* from cli_connect() on */
     ikv_project *project;
+    bool has_database; /* --db was given, and `project` uses that database */
     struct buffer out; /* what cli_flush() writes */
     bool out_failed;
     /* An optional buffer of CLI_FAILURE_SIZE bytes for the first message of cli_fail(). */
@@ -45,6 +46,8 @@ void cli_catch_signals(void);
 
 /* Creates the client and project handles without sending anything. */
 int cli_connect(struct cli *cli);
+/* Replaces cli->project with a handle for the database. */
+int cli_select(struct cli *cli, unsigned database);
 void cli_close(struct cli *cli);
 /* Reconnects with the settings of another or a changed configuration file. On failure, prints the
  * error and keeps the previous state. */

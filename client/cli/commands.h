@@ -87,6 +87,8 @@ int key_read(const struct cli *cli, const struct arguments *arguments, const cha
              bool may_be_empty, struct buffer *out);
 
 ikv_bytes key_bytes(const struct buffer *buffer);
+/* Reports that the key does not exist, and returns EXIT_NO. */
+int key_print_missing(struct cli *cli, const struct buffer *key);
 
 /* command_plan.c: returns the node's `state` in a CLUSTER PLAN reply, or an empty slice. */
 struct slice plan_state_of(const ikv_value *plan, uint64_t id);
@@ -94,6 +96,8 @@ struct slice plan_state_of(const ikv_value *plan, uint64_t id);
 /* command_*.c */
 int run_get(struct cli *cli, const struct arguments *arguments);
 int run_set(struct cli *cli, const struct arguments *arguments);
+int run_type(struct cli *cli, const struct arguments *arguments);
+int run_elements(struct cli *cli, const struct arguments *arguments);
 int run_has(struct cli *cli, const struct arguments *arguments);
 int run_delete(struct cli *cli, const struct arguments *arguments);
 int run_clear(struct cli *cli, const struct arguments *arguments);

@@ -1,25 +1,10 @@
 #include "formats/transfer/import.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 
-#include "formats/input/field.h"
 #include "os/clock.h"
 
 /* --- rows ------------------------------------------------------------------------------------- */
-
-static struct slice key_of(const struct import_row *row) {
-    return slice_make(row->bytes, row->key_size);
-}
-
-static struct slice value_of(const struct import_row *row) {
-    return slice_make(row->bytes + row->key_size, row->value_size);
-}
-
-static size_t size_of(const struct import_row *row) {
-    return row->key_size + row->value_size;
-}
 
 static void clear_queue(struct importer *importer) {
     while (importer->n_rows > 0) {
@@ -28,20 +13,13 @@ static void clear_queue(struct importer *importer) {
     importer->queued_bytes = 0;
 }
 
-void import_add_entry(struct runner *runner, const struct entry *entry) {
-    char ttl[24];
-    snprintf(ttl, sizeof ttl, "%" PRId64, field_clamp_ttl(entry->ttl_ms));
-    const struct slice argv[] = {slice_of("SET"), entry->key, entry->value, slice_of("PX"),
-                                 slice_of(ttl)};
-    runner->add(runner, entry->ttl_ms > 0 ? 5 : 3, argv);
-}
-
-/* Frees the row's bytes, so that a large value is not held twice while the transaction runs. */
-static void move_to_runner(struct runner *runner, struct import_row *row) {
-    struct entry entry = {.key = key_of(row), .value = value_of(row), .ttl_ms = row->ttl_ms};
-    import_add_entry(runner, &entry);
-    mem_free(row->bytes);
-    row->bytes = NULL;
+static void count_row(struct importer *importer, const struct import_row *row) {
+    importer->unfinished_bytes =
+        (row->chunk.number > 0 ? importer->unfinished_bytes : 0) + row->charged_bytes;
+    if (chunk_completes_key(&row->chunk)) {
+        importer->n_keys++;
+        importer->bytes += importer->unfinished_bytes;
+    }
 }
 
 /* --- merging ---------------------------------------------------------------------------------- */
@@ -53,15 +31,16 @@ static int write_batch(struct importer *importer, struct import_row *rows, size_
             int64_t queued_ms = (int64_t)((clock_monotonic_ns() - row->queued_ns) / 1000000);
             row->ttl_ms = row->ttl_ms > queued_ms ? row->ttl_ms - queued_ms : 1;
         }
-        move_to_runner(runner, row);
+        struct entry piece = import_row_entry(row);
+        loader_add(&importer->loader, &piece);
+        import_row_release(row);
     }
     int code = runner->exec(runner);
     bool has_run = code == 0;
     for (size_t i = 0; has_run && i < count; i++) {
-        struct runner_result result = runner->next(runner);
+        struct runner_result result = loader_result(&importer->loader, &rows[i].chunk);
         if (result.type != RUNNER_ERROR) {
-            importer->n_keys++;
-            importer->bytes += size_of(&rows[i]);
+            count_row(importer, &rows[i]);
         } else if (code == 0) {
             code = importer->callbacks->refuse(importer->data, IMPORT_REPLY, rows[i].line,
                                                result.text);
@@ -76,27 +55,33 @@ static bool is_repeated(struct importer *importer, const struct import_row *row)
     }
     struct buffer name = {0};
     buffer_put_u64(&name, row->target->id);
-    buffer_append_slice(&name, key_of(row));
+    buffer_put_u32(&name, row->database);
+    buffer_append_slice(&name, import_row_key(row));
     bool is_new = key_set_add(&importer->seen, buffer_slice(&name));
     buffer_free(&name);
     return !is_new;
 }
 
-/* `old_size` is the size of the key and value that the row would overwrite. */
+/* `old_size` is the size of the key and value that the row would overwrite. A collection needs
+ * space beside the old value until it is complete. */
 static int charge_quota(struct importer *importer, const struct import_row *row,
                         uint64_t old_size) {
     struct import_target *target = row->target;
-    if (target->quota_bytes != UINT64_MAX && !is_repeated(importer, row)) {
+    bool is_last = chunk_completes_key(&row->chunk);
+    if (target->quota_bytes != UINT64_MAX && !(is_last && is_repeated(importer, row))) {
+        uint64_t size =
+            (row->chunk.number > 0 ? importer->unfinished_bytes : 0) + row->charged_bytes;
         uint64_t before = target->used_bytes;
-        uint64_t after = (before > old_size ? before - old_size : 0) + size_of(row);
-        if (after > target->quota_bytes && after > before) {
+        uint64_t after = (before > old_size ? before - old_size : 0) + size;
+        uint64_t peak = row->chunk.type != NULL ? before + size : after;
+        if (peak > target->quota_bytes && peak > before) {
             return importer->callbacks->refuse(importer->data, IMPORT_QUOTA, row->line,
                                                slice_of(""));
         }
-        target->used_bytes = after;
+        target->used_bytes = is_last ? after : before;
     }
-    importer->n_keys++;
-    importer->bytes += size_of(row);
+    importer->loader.next_piece = row->chunk.has_more ? row->chunk.number + 1 : 0;
+    count_row(importer, row);
     return 0;
 }
 
@@ -104,23 +89,30 @@ static int check_batch(struct importer *importer, const struct import_row *rows,
     struct runner *runner = importer->runner;
     bool has_keys = rows->target->has_keys;
     for (size_t i = 0; has_keys && i < count; i++) {
-        runner_add_key(runner, "EXISTS", key_of(&rows[i]));
-        runner_add_key(runner, "STRLEN", key_of(&rows[i]));
+        const struct slice argv[] = {slice_of("MEMORY"), slice_of("USAGE"),
+                                     import_row_key(&rows[i])};
+        runner->add(runner, 3, argv);
     }
     int code = has_keys ? runner->exec(runner) : 0;
     for (size_t i = 0; i < count && code == 0; i++) {
-        bool exists = has_keys && runner->next(runner).integer > 0;
-        uint64_t value_size = has_keys ? (uint64_t)runner->next(runner).integer : 0;
-        code = charge_quota(importer, &rows[i], exists ? rows[i].key_size + value_size : 0);
+        int64_t old_size = has_keys ? runner->next(runner).integer : 0;
+        code = charge_quota(importer, &rows[i], old_size > 0 ? (uint64_t)old_size : 0);
     }
     return code;
 }
 
 static int run_batch(struct importer *importer, struct import_row *rows, size_t count) {
     const struct importer_callbacks *callbacks = importer->callbacks;
-    int code =
-        callbacks->before_batch != NULL ? callbacks->before_batch(importer->data, rows, count) : 0;
+    if (!loader_accepts(&importer->loader, &rows->chunk)) {
+        return 0;
+    }
+    /* A collection whose last pieces were refused must not occupy the quota. */
+    int code = rows->chunk.number == 0 ? loader_clean_up(&importer->loader) : 0;
+    if (code == 0 && callbacks->before_batch != NULL) {
+        code = callbacks->before_batch(importer->data, rows, count);
+    }
     if (code == 0) {
+        importer->runner->database = rows->database;
         code = importer->is_dry ? check_batch(importer, rows, count)
                                 : write_batch(importer, rows, count);
     }
@@ -128,15 +120,20 @@ static int run_batch(struct importer *importer, struct import_row *rows, size_t 
                                                        : code;
 }
 
-/* Returns how many rows fit in one transaction. A dry run sends each key twice. */
+static bool may_share_batch(const struct import_row *a, const struct import_row *b) {
+    return a->target == b->target && a->database == b->database && chunk_is_whole(&a->chunk) &&
+           chunk_is_whole(&b->chunk);
+}
+
+/* Returns how many rows fit in one transaction. */
 static size_t batch_length(const struct import_row *rows, size_t count, size_t bytes_max) {
-    enum { COMMAND_BYTES = 96 };
     size_t bytes = 0;
     size_t n = 0;
-    for (; n < count && n < IMPORT_BATCH_ROWS && rows[n].target == rows->target; n++) {
-        bytes +=
-            2 * (COMMAND_BYTES + rows->target->name_size + rows[n].key_size) + rows[n].value_size;
-        if (n > 0 && bytes > bytes_max) {
+    for (; n < count && n < IMPORT_BATCH_ROWS; n++) {
+        bytes += rows[n].request_size;
+        /* The smaller limit keeps the number of arguments in range. */
+        size_t limit = rows[n].chunk.type != NULL ? IMPORT_TRANSACTION_BYTES : bytes_max;
+        if (n > 0 && (bytes > limit || !may_share_batch(rows, &rows[n]))) {
             break;
         }
     }
@@ -169,89 +166,26 @@ int importer_flush(struct importer *importer) {
     return code;
 }
 
-/* --- replacing -------------------------------------------------------------------------------- */
-
-static int compare_keys(const void *a, const void *b) {
-    int order = slice_compare(key_of(a), key_of(b));
-    return order != 0 ? order : compare_targets(a, b);
-}
-
-void importer_drop_duplicates(struct importer *importer) {
-    struct import_row *rows = importer->rows;
-    size_t n = 0;
-    if (importer->n_rows > 0) {
-        qsort(rows, importer->n_rows, sizeof *rows, compare_keys);
-    }
-    for (size_t i = 0; i < importer->n_rows; i++) {
-        if (i + 1 < importer->n_rows && slice_equal(key_of(&rows[i]), key_of(&rows[i + 1]))) {
-            importer->queued_bytes -= size_of(&rows[i]);
-            mem_free(rows[i].bytes);
-        } else {
-            rows[n++] = rows[i];
-        }
-    }
-    importer->n_rows = n;
-    importer->has_unique_keys = true;
-}
-
-/* Returns the number of commands. If no key repeats, the order does not matter, and the rows
- * without a TTL share one MSET, which lets a transaction hold more of them. */
-static size_t add_replacement(struct importer *importer) {
-    struct runner *runner = importer->runner;
-    struct slice *mset = mem_alloc((2 * importer->n_rows + 1) * sizeof *mset);
-    size_t argc = 1;
-    size_t n_commands = 1;
-    mset[0] = slice_of("MSET");
-    runner->add(runner, 1, (const struct slice[]){slice_of("FLUSHDB")});
-    for (size_t i = 0; i < importer->n_rows; i++) {
-        struct import_row *row = &importer->rows[i];
-        if (importer->has_unique_keys && row->ttl_ms == 0) {
-            mset[argc++] = key_of(row);
-            mset[argc++] = value_of(row);
-        } else {
-            move_to_runner(runner, row);
-            n_commands++;
-        }
-    }
-    if (argc > 1) {
-        runner->add(runner, argc, mset);
-        n_commands++;
-    }
-    mem_free(mset);
-    return n_commands;
-}
-
-int importer_replace(struct importer *importer) {
-    struct runner *runner = importer->runner;
-    size_t n_commands = importer->is_dry ? 0 : add_replacement(importer);
-    int code = n_commands > 0 ? runner->exec(runner) : 0;
-    for (size_t i = 0; i < n_commands && code == 0; i++) {
-        struct runner_result result = runner->next(runner);
-        if (result.type == RUNNER_ERROR) {
-            code = importer->callbacks->refuse(importer->data, IMPORT_REPLY, 0, result.text);
-        }
-    }
-    if (code == 0) {
-        importer->n_keys = importer->n_rows;
-        importer->bytes = importer->queued_bytes;
-    }
-    return code;
-}
-
 /* --- reading ---------------------------------------------------------------------------------- */
 
-static int enqueue(struct importer *importer, const struct entry *entry) {
+static int enqueue(void *data, const struct entry *entry) {
+    struct importer *importer = data;
     struct import_row row = {.key_size = entry->key.size,
                              .value_size = entry->value.size,
+                             .charged_bytes = entry_charged_bytes(entry),
+                             .chunk = entry->chunk,
+                             .database = entry->database,
                              .ttl_ms = entry->ttl_ms,
                              .queued_ns = clock_monotonic_ns(),
                              .line = entry->line};
     int code = importer->callbacks->admit(importer->data, entry, &row.target);
-    if (code != 0 || row.target == NULL) {
+    /* Without this, the rest of a skipped collection could continue an earlier, unfinished one. */
+    importer->skips_pieces = row.target == NULL || (importer->skips_pieces && row.chunk.number > 0);
+    if (code != 0 || importer->skips_pieces) {
         return code;
     }
     if (importer->n_rows == importer->queue_rows_max ||
-        importer->queued_bytes + size_of(&row) > importer->queue_bytes_max) {
+        importer->queued_bytes + row.charged_bytes > importer->queue_bytes_max) {
         code = importer_flush(importer);
     }
     size_t value_size = importer->is_dry ? 0 : row.value_size;
@@ -260,11 +194,13 @@ static int enqueue(struct importer *importer, const struct entry *entry) {
     if (value_size > 0) {
         memcpy(row.bytes + row.key_size, entry->value.data, value_size);
     }
+    row.request_size = loader_request_size(entry, row.target->name_size);
     row.sequence = importer->n_admitted++;
     ARRAY_GROW(importer->rows, importer->n_rows, importer->capacity, 64);
     importer->rows[importer->n_rows++] = row;
-    importer->queued_bytes += size_of(&row);
+    importer->queued_bytes += row.charged_bytes;
     importer->has_unique_keys = false;
+    importer->needs_trial |= row.chunk.type != NULL || row.database > 0;
     return code;
 }
 
@@ -279,12 +215,12 @@ static int convert_entry(struct importer *importer, struct entry *entry) {
                                   ? keyv_convert(&importer->keyv, entry, now_ms)
                                   : KEYV_EXPIRED;
     importer->n_expired += result == KEYV_EXPIRED;
-    importer->n_foreign += result == KEYV_FOREIGN;
+    importer->n_foreign += result == KEYV_FOREIGN && entry->chunk.number == 0;
     if (result == KEYV_BAD) {
         return importer->callbacks->refuse(importer->data, IMPORT_NOT_KEYV, entry->line,
                                            slice_of(""));
     }
-    return result == KEYV_CONVERTED ? enqueue(importer, entry) : 0;
+    return result == KEYV_CONVERTED ? loader_split(&importer->loader, entry, enqueue, importer) : 0;
 }
 
 int importer_step(struct importer *importer) {
@@ -301,6 +237,13 @@ int importer_step(struct importer *importer) {
     if (!found) {
         importer->is_done = true;
         return importer_flush(importer);
+    }
+    if (importer->has_one_database && entry.database > 0) {
+        (void)window_refuse(&importer->entries.window,
+                            "the file names its databases, so import it without choosing one",
+                            &error);
+        return callbacks->refuse(importer->data, IMPORT_SYNTAX, entry.line,
+                                 slice_of(error.message));
     }
     bool is_valid = true;
     int code = callbacks->select_namespace != NULL
@@ -346,6 +289,7 @@ enum import_open importer_open(struct importer *importer, const char *path, cons
     if (!text_input_init(&importer->text, encoding, importer->callbacks->read, importer->data)) {
         return IMPORT_UNKNOWN_ENCODING;
     }
+    importer->loader.runner = importer->runner;
     entries_init(&importer->entries, found->format, text_input_read, &importer->text);
     importer->entries.table.format = found->table;
     if (table != NULL) {

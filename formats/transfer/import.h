@@ -7,7 +7,7 @@
 
 #include "formats/input/text_input.h"
 #include "formats/keyv.h"
-#include "formats/transfer/runner.h"
+#include "formats/transfer/loader.h"
 
 enum {
     IMPORT_BATCH_ROWS = 1000,
@@ -26,21 +26,45 @@ struct import_target {
     uint64_t quota_bytes; /* UINT64_MAX if unknown */
 };
 
+/* A string, or a piece of a collection (see loader.h). */
 struct import_row {
     struct import_target *target;
     uint8_t *bytes; /* the key and, except in a dry run, the value */
     size_t key_size;
     size_t value_size;
+    size_t charged_bytes;
+    size_t request_size;
+    struct chunk chunk;
+    unsigned database;
     int64_t ttl_ms;
     uint64_t queued_ns;
     uint64_t line;
     uint64_t sequence;
 };
 
+static inline struct slice import_row_key(const struct import_row *row) {
+    return slice_make(row->bytes, row->key_size);
+}
+
+/* A dry run must not use this, because its rows have no values. */
+static inline struct entry import_row_entry(const struct import_row *row) {
+    return (struct entry){.key = import_row_key(row),
+                          .value = slice_make(row->bytes + row->key_size, row->value_size),
+                          .ttl_ms = row->ttl_ms,
+                          .chunk = row->chunk};
+}
+
+/* Frees the row's bytes, so that a large value is not held twice while the transaction runs. */
+static inline void import_row_release(struct import_row *row) {
+    mem_free(row->bytes);
+    row->bytes = NULL;
+}
+
 enum import_refusal {
     IMPORT_SYNTAX,   /* the message is the parser's; see entries.window.resume */
     IMPORT_NOT_KEYV, /* has no message */
     IMPORT_QUOTA,    /* predicted by a dry run; has no message */
+    IMPORT_TRIAL,    /* an error reply before a replacement, which has changed nothing */
     IMPORT_REPLY     /* the message is the server's error reply */
 };
 
@@ -65,6 +89,7 @@ struct importer {
     struct keyv keyv;
     bool is_dry;
     bool replaces;
+    bool has_one_database; /* the user has chosen a database, so the file must not name any */
     size_t queue_rows_max;
     size_t queue_bytes_max;
     size_t transaction_bytes_max; /* a larger row is sent alone */
@@ -83,6 +108,10 @@ struct importer {
     size_t capacity;
     uint64_t queued_bytes;
     bool has_unique_keys;
+    bool needs_trial;  /* the file has collections or several databases */
+    bool skips_pieces; /* a piece of the current collection was not admitted */
+    struct loader loader;
+    uint64_t unfinished_bytes; /* of the accepted pieces of the current collection */
     struct key_set seen;
 };
 
@@ -98,12 +127,13 @@ void importer_free(struct importer *importer);
 int importer_step(struct importer *importer);
 /* Writes or checks the queued rows of a merge. It does nothing for a replacement. */
 int importer_flush(struct importer *importer);
-/* Keeps only the last queued row of each key, so that queued_bytes is the project's future usage.
+/* Keeps only the last queued entry of each key, so that queued_bytes is the project's future usage.
  */
 void importer_drop_duplicates(struct importer *importer);
+uint64_t importer_queued_keys(const struct importer *importer);
+/* Builds and deletes each queued collection, because only the server can validate and measure it.
+ * Call this before the quota check of a replacement. */
+int importer_try_replacement(struct importer *importer);
 /* Replaces the project's keys with the queue in one transaction. Check the quota and max_value
  * first, because the old keys are deleted even if the server refuses a row. */
 int importer_replace(struct importer *importer);
-
-/* Adds the command that stores an entry to the runner's transaction. */
-void import_add_entry(struct runner *runner, const struct entry *entry);

@@ -9,8 +9,15 @@
 #include "base/bytes.h"
 
 struct runner_result {
-    enum { RUNNER_OTHER, RUNNER_NIL, RUNNER_INTEGER, RUNNER_STRING, RUNNER_ERROR } type;
-    int64_t integer;
+    enum {
+        RUNNER_OTHER,
+        RUNNER_NIL,
+        RUNNER_INTEGER,
+        RUNNER_STRING,
+        RUNNER_ERROR,
+        RUNNER_ARRAY
+    } type;
+    int64_t integer;   /* for an array, the number of its elements, which next() returns after it */
     struct slice text; /* valid until the next exec() */
 };
 
@@ -22,6 +29,9 @@ struct runner {
     int (*exec)(struct runner *runner);
     /* Returns the result of the next command after a successful exec(). */
     struct runner_result (*next)(struct runner *runner);
+    /* The database of the next transaction. If the user has chosen one, 0 stands for that. */
+    unsigned database;
+    bool has_failed; /* after an error of exec(), another transaction is pointless */
 };
 
 static inline void runner_add_key(struct runner *runner, const char *command, struct slice key) {

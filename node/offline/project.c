@@ -1,14 +1,15 @@
 /* Exports one project from a backup and its archive, in the lines format of `invoke-kv import`
  * (formats/entries.h). Each key gets the TTL that it had at the restored time. */
 #include <errno.h>
-#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/json.h"
 #include "base/mem.h"
 #include "base/number.h"
+#include "formats/transfer/export.h"
+#include "node/http/api/session_runner.h"
+#include "node/machine/codec/project_name.h"
 #include "node/machine/machine.h"
 #include "node/offline/offline.h"
 #include "node/offline/replay.h"
@@ -20,19 +21,27 @@
 
 enum { SCAN_KEYS = 200 };
 
+/* Runs the reads of the exporter directly on the restored state machine. */
 struct exporting {
+    struct runner runner;
     struct machine *machine;
     struct slice project;
-    struct buffer out;
-    uint64_t count;
+    struct error *error;
+    enum error_code code;
+    struct buffer pending; /* the replies to the commands added so far, in RESP */
+    struct buffer replies; /* those of the last exec() */
+    struct slice unread;
 };
 
 static enum error_code read_one(struct exporting *exporting, enum command_kind kind,
                                 const struct slice *args, uint32_t n_args, struct result *result,
                                 struct error *error) {
     struct buffer bytes = {0};
+    uint8_t name[PROJECT_NAME_MAX];
     struct command command = {
-        .kind = kind, .token = COMMAND_TOKEN_SERVICE, .project = exporting->project};
+        .kind = kind,
+        .token = COMMAND_TOKEN_SERVICE,
+        .project = project_of_database(exporting->project, exporting->runner.database, name)};
     unsigned n_done;
     command_encode(&bytes, &command, args, n_args);
     enum error_code code = command_decode(buffer_slice(&bytes), &command, error);
@@ -48,66 +57,85 @@ static enum error_code read_one(struct exporting *exporting, enum command_kind k
     return code;
 }
 
-/* --- lines ------------------------------------------------------------------------------------ */
-
-static enum error_code flush(struct exporting *exporting, struct error *error) {
-    struct buffer *out = &exporting->out;
-    bool good = fwrite(out->data, 1, out->size, stdout) == out->size && fflush(stdout) == 0;
-    out->size = 0;
-    return good ? ERROR_NONE
-                : error_set_errno(error, errno,
-                                  "cannot write the project's keys to standard output");
+/* Appends the reply to a read in RESP, or sets exporting->code. */
+static void read_reply(struct exporting *exporting, enum command_kind kind,
+                       const struct slice args[3], struct buffer *out) {
+    struct result result = {0};
+    if (exporting->code == ERROR_NONE) {
+        exporting->code = read_one(exporting, kind, args, 3, &result, exporting->error);
+    }
+    if (exporting->code == ERROR_NONE) {
+        struct result_view view = result_view_of(&result);
+        render_result(out, &view, 2);
+    }
+    result_free(&result);
 }
 
-static enum error_code put_key(struct exporting *exporting, struct slice key, struct error *error) {
-    struct result value = {0};
-    struct result ttl = {0};
-    enum error_code code = read_one(exporting, COMMAND_GET, &key, 1, &value, error);
-    code = code == ERROR_NONE ? read_one(exporting, COMMAND_PTTL, &key, 1, &ttl, error) : code;
-    /* A TTL of 0 means that the key has expired but was not purged yet. */
-    if (code == ERROR_NONE && value.kind == RESULT_BULK && ttl.integer != 0) {
-        buffer_put_text(&exporting->out, "{");
-        json_put_bytes(&exporting->out, "key", key);
-        json_put_bytes(&exporting->out, "value", buffer_slice(&value.data));
-        if (ttl.integer > 0) {
-            buffer_printf(&exporting->out, ",\"ttl_ms\":%" PRId64, ttl.integer);
-        }
-        buffer_put_text(&exporting->out, "}\n");
-        exporting->count++;
-        code = exporting->out.size >= MIB ? flush(exporting, error) : code;
-    }
-    result_free(&value);
-    result_free(&ttl);
-    return code;
+/* --- the exporter's callbacks ----------------------------------------------------------------- */
+
+/* With has_collections, the exporter sends only ELEMENTS key COUNT count [FROM cursor]. */
+static void add_command(struct runner *runner, size_t argc, const struct slice *argv) {
+    struct exporting *exporting = (struct exporting *)runner;
+    ASSERT(slice_equal(argv[0], slice_of("ELEMENTS")));
+    const struct slice args[] = {argv[1], argc > 4 ? argv[5] : slice_of(""),
+                                 SLICE_U64(LIMIT_PAGE_ELEMENTS)};
+    read_reply(exporting, COMMAND_ELEMENTS, args, &exporting->pending);
+}
+
+static int exec_commands(struct runner *runner) {
+    struct exporting *exporting = (struct exporting *)runner;
+    buffer_free(&exporting->replies);
+    exporting->replies = exporting->pending;
+    exporting->pending = (struct buffer){0};
+    exporting->unread = buffer_slice(&exporting->replies);
+    return (int)exporting->code;
+}
+
+static struct runner_result next_result(struct runner *runner) {
+    return session_runner_parse(&((struct exporting *)runner)->unread);
+}
+
+static int write_output(void *error, struct slice bytes) {
+    bool is_written =
+        fwrite(bytes.data, 1, bytes.size, stdout) == bytes.size && fflush(stdout) == 0;
+    return is_written ? 0
+                      : (int)error_set_errno(error, errno,
+                                             "cannot write the project's keys to standard output");
+}
+
+static int fail_export(void *error, bool is_reply, struct slice message) {
+    (void)is_reply;
+    return (int)error_set(error, ERROR_GENERIC, "%.*s", (int)message.size,
+                          (const char *)message.data);
 }
 
 /* --- keys ------------------------------------------------------------------------------------- */
 
-static struct slice next_bulk(struct reader *reader) {
-    reader->failed = reader_u8(reader) != RESULT_TAG_BULK || reader->failed;
-    return reader_bytes(reader);
+/* SCAN answers [cursor, [key, ...]]. Each key is read alone, which bounds the memory. */
+static int put_page(struct exporter *exporter, struct slice page, uint64_t *cursor) {
+    (void)reply_next(&page);
+    bool has_cursor = number_parse_range(reply_next(&page).text, 0, INT64_MAX, cursor);
+    ASSERT(has_cursor);
+    int code = 0;
+    for (int64_t n = reply_next(&page).integer; n > 0 && code == 0; n--) {
+        code = exporter_add(exporter, reply_next(&page).text, 0);
+        code = code == 0 ? exporter_flush(exporter) : code;
+    }
+    return code;
 }
 
-/* SCAN answers [cursor, [key, ...]]. */
-static enum error_code put_page(struct exporting *exporting, const struct result *page,
-                                uint64_t *cursor, struct error *error) {
-    struct reader reader = reader_make(buffer_slice(&page->data));
-    enum error_code code = ERROR_NONE;
-    int64_t next = 0;
-    (void)reader_u32(&reader);
-    bool is_sound =
-        number_parse_integer(next_bulk(&reader), &next) && reader_u8(&reader) == RESULT_TAG_ARRAY;
-    *cursor = (uint64_t)next;
-    for (uint32_t left = reader_u32(&reader); left > 0 && code == ERROR_NONE; left--) {
-        struct slice key = next_bulk(&reader);
-        code = reader.failed ? ERROR_NONE : put_key(exporting, key, error);
-        left = reader.failed ? 1 : left;
-    }
-    return code == ERROR_NONE && (reader.failed || !is_sound)
-               ? error_set(error, ERROR_CORRUPT,
-                           "cannot export the project: the restored shard returned a truncated "
-                           "list of keys")
-               : code;
+static int put_database(struct exporting *exporting, struct exporter *exporter) {
+    uint64_t cursor = 0;
+    int code;
+    do {
+        struct buffer page = {0};
+        const struct slice args[] = {SLICE_U64(cursor), SLICE_U64(SCAN_KEYS), slice_of("*")};
+        read_reply(exporting, COMMAND_SCAN, args, &page);
+        code = exporting->code == ERROR_NONE ? put_page(exporter, buffer_slice(&page), &cursor)
+                                             : (int)exporting->code;
+        buffer_free(&page);
+    } while (code == 0 && cursor != 0);
+    return code;
 }
 
 static enum error_code check_project(struct exporting *exporting, struct error *error) {
@@ -123,18 +151,21 @@ static enum error_code check_project(struct exporting *exporting, struct error *
 }
 
 static enum error_code put_keys(struct exporting *exporting, struct error *error) {
-    uint64_t cursor = 0;
-    enum error_code code;
-    buffer_put_text(&exporting->out, "{\"invoke_kv_lines\":1}\n");
-    do {
-        struct result page = {0};
-        struct slice args[] = {SLICE_U64(cursor), SLICE_U64(SCAN_KEYS), slice_of("*")};
-        code = read_one(exporting, COMMAND_SCAN, args, 3, &page, error);
-        code = code == ERROR_NONE ? put_page(exporting, &page, &cursor, error) : code;
-        result_free(&page);
-    } while (code == ERROR_NONE && cursor != 0);
-    buffer_printf(&exporting->out, "{\"invoke_kv_end\":%" PRIu64 "}\n", exporting->count);
-    return code == ERROR_NONE ? flush(exporting, error) : code;
+    static const struct exporter_callbacks callbacks = {.write = write_output, .fail = fail_export};
+    struct exporter exporter = {.runner = &exporting->runner,
+                                .callbacks = &callbacks,
+                                .data = error,
+                                .format = ENTRIES_LINES,
+                                .has_collections = true};
+    int code = 0;
+    exporter_begin(&exporter);
+    for (unsigned database = 0; database < LIMIT_DATABASES && code == 0; database++) {
+        exporting->runner.database = database;
+        code = put_database(exporting, &exporter);
+    }
+    code = code == 0 ? exporter_finish(&exporter) : code;
+    exporter_free(&exporter);
+    return (enum error_code)code;
 }
 
 /* --- the command ------------------------------------------------------------------------------ */
@@ -142,7 +173,10 @@ static enum error_code put_keys(struct exporting *exporting, struct error *error
 static enum error_code export_keys(const char *dir, const struct source *source, unsigned shard,
                                    const char *project, uint64_t until_ms, struct error *error) {
     char path[PATH_MAX];
-    struct exporting exporting = {.project = slice_of(project)};
+    struct exporting exporting = {
+        .runner = {.add = add_command, .exec = exec_commands, .next = next_result},
+        .project = slice_of(project),
+        .error = error};
     snprintf(path, sizeof path, "%s/%s", dir, source->manifest.shards[shard].file);
     struct machine_options options = {.path = path,
                                       .cluster = source->manifest.cluster,
@@ -157,7 +191,7 @@ static enum error_code export_keys(const char *dir, const struct source *source,
         code = code == ERROR_NONE ? put_keys(&exporting, error) : code;
         machine_abandon(exporting.machine);
     }
-    buffer_free(&exporting.out);
+    buffer_free(&exporting.replies);
     return code;
 }
 

@@ -10,6 +10,7 @@ import threading
 from harness.case import asan, quick
 from harness.cli import NO, OK, REFUSED, UNREACHABLE, CliTest
 from harness.cluster import Options, free_port
+from harness.contents import contents_of, fill
 from harness.redis_server import Redis
 from harness.server import REPORTS
 
@@ -19,6 +20,7 @@ class MovingInTest(CliTest):
         super().setUp()
         self.cluster = self.start_cluster(1)
         self.use(self.cluster)
+        self.cluster.wait_newest_level()
 
     def start_import(self, *words, **variables):
         return self.spawn("import", *words, environment=variables)
@@ -91,6 +93,33 @@ class MovingInTest(CliTest):
         self.assertIn("all keys of 127.0.0.1", err)
         self.assert_same(redis, "shop", [*names, "large", "last"])
 
+    @asan
+    def test_all_types_and_databases_are_copied_and_followed(self):
+        redis = Redis(self, "--databases", "20")
+        source, copy = redis.client(), self.cluster[1].client("default")
+        fill(source)
+        copy.call("RPUSH", "large list", "must not remain")
+        process = self.start_import(redis.url)
+        self.wait_until_caught_up(process)
+        self.assertEqual(contents_of(copy), contents_of(source))
+        source.call("LPOP", "large list", 5)
+        source.call("SET", "hash", "now a string")
+        source.call("DEL", "large set")
+        source.call("XACK", "stream", "workers", "1-1")  # Change tracking does not report this.
+        source.pipeline([("SELECT", 7), ("SADD", "hash", "in a new database")])
+        process.send_signal(signal.SIGINT)
+        self.finish(process, OK)
+        self.assertEqual(contents_of(copy), contents_of(source))
+
+        source.call("RPUSH", "large list", bytes(17 << 20))
+        source.pipeline([("SELECT", 17), ("RPUSH", "high", "a")])
+        _, err = self.run_import(redis.url, "--until-caught-up", expect=NO)
+        self.assertIn("databases that the project lacks (1)", err)
+        self.assertIn('max_value (1): "large list"', err)
+        self.run_import(f"{redis.url}/17", "--db", 2, "--until-caught-up")
+        source.pipeline([("MOVE", "high", 2), ("SELECT", 0), ("DEL", "large list")])
+        self.assertEqual(contents_of(copy), contents_of(source))
+
     def test_what_cannot_be_taken_is_told(self):
         redis = Redis(self, "--requirepass", "p@ss/word")
         source = redis.client()
@@ -100,8 +129,8 @@ class MovingInTest(CliTest):
         source.call("SET", "user:2", "")
         source.call("SET", "other", "1")
         source.call("SET", "user:huge", bytes(17 << 20))
-        source.call("SET", "user:" + 65536 * "x", "1")
         for i in range(7):
+            source.call("SET", f"user:{i}" + 65536 * "x", "1")
             source.call("HSET", f"user:h{i}", "a", "b")
         source.call("XADD", "user:stream", "*", "a", "b")
         words = (f"{redis.url}/2", "--match", "user:*", "--json", "--until-caught-up")
@@ -109,15 +138,13 @@ class MovingInTest(CliTest):
             out, err = self.run_import(*words, *dry, expect=NO, REDISCLI_AUTH="p@ss/word")
             told = json.loads(out)
             left = told["left_out"]
-            self.assertEqual(told["checked" if dry else "imported"], 3 if dry else 2)
-            self.assertEqual((left["hash"]["count"], len(left["hash"]["first"])), (7, 5))
-            self.assertEqual(left["stream"], {"count": 1, "first": ["user:stream"]})
-            self.assertEqual(left["key"]["count"], 1)
+            self.assertEqual(told["checked" if dry else "imported"], 11 if dry else 10)
+            self.assertEqual((left["key"]["count"], len(left["key"]["first"])), (7, 5))
             if not dry:
                 self.assertEqual(left["value"], {"count": 1, "first": ["user:huge"]})
-            self.assertIn("skipped: hashes (7): ", err)
+            self.assertIn("skipped: keys that are empty or over 64 KiB (7): ", err)
         copy = self.cluster.nodes[0].client("default")
-        self.assertEqual((copy.call("DBSIZE"), copy.call("GET", "user:2")), (2, b""))
+        self.assertEqual((copy.call("DBSIZE"), copy.call("GET", "user:2")), (10, b""))
         _, err = self.run_import(*words, expect=REFUSED, REDISCLI_AUTH="wrong")
         self.assertIn("REDISCLI_AUTH", err)
         self.assertNotIn("wrong", err)

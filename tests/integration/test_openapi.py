@@ -39,6 +39,8 @@ EXAMPLES = {
     "keys": ["k"],
     "entries": [{"key": "k", "value": "v"}],
     "writes": [{"key": "k", "value": "v"}],
+    "to": "copy",
+    "type": "set",
 }
 
 
@@ -96,6 +98,8 @@ class DescriptionTest(ClusterTest):
         if "application/json" in content:
             schema = content["application/json"]["schema"]
             body = json.dumps({name: {**examples, "name": "new"}[name] for name in needed(schema)})
+        if (method, path) == ("PATCH", "/elements"):  # Its members depend on the type.
+            query["key"], body = "members", json.dumps({"type": "set", "member": "m"})
         connection = http.client.HTTPConnection("127.0.0.1", api.node.http_port, timeout=30)
         try:
             connection.request(method, f"/api/v1{path}?{urlencode(query)}", body, api.headers)

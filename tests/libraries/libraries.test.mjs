@@ -25,8 +25,30 @@ const strings = (clients) => async (id) => {
   assert.deepEqual(await a.pipeline().keys(id).getdel(id).exists(id).exec(), [[id], 3, 0]);
 };
 
+const collections = ([a, b]) => async (id) => {
+  const [hash, list, set, zset, stream] = ['hash', 'list', 'set', 'zset', 'stream'].map((type) => `${id}:${type}`);
+  const user = { name: 'Zoë', status: 'OK', tags: ['a'], visits: 2 };
+  assert.equal(await a.hset(hash, user), 4);
+  assert.deepEqual([await b.hgetall(hash), await b.hgetall(list)], [user, null]);
+  assert.deepEqual(await b.hmget(hash, 'name', 'absent'), { name: 'Zoë', absent: null });
+  assert.deepEqual(await b.hrandfield(hash, 4, true), user);
+  assert.equal(await b.hincrbyfloat(hash, 'visits', 0.5), 2.5);
+  assert.deepEqual(await b.hscan(hash, 0, { match: 'n*' }), ['0', ['name', 'Zoë']]);
+  assert.deepEqual(await a.multi().rpush(list, { n: 1 }, 'x').lpop(list, 5).lpop(list, 5).exec(), [2, [{ n: 1 }, 'x'], null]);
+  assert.deepEqual(await a.pipeline().sadd(set, 'a', 'b').smembers(set).smismember(set, ['a', 'c']).exec(), [2, ['a', 'b'], [1, 0]]);
+  await a.zadd(zset, { score: 0.1, member: 'a' }, { score: 2, member: 'b' });
+  assert.deepEqual(await b.zrange(zset, 0, -1, { withScores: true }), ['a', 0.1, 'b', 2]);
+  assert.deepEqual([await b.zscore(zset, 'a'), await b.zmscore(zset, ['b', 'c']), await b.zpopmax(zset)], [0.1, [2, null], ['b', 2]]);
+  assert.equal(await a.xadd(stream, '1-1', { to: 'Zoë' }), '1-1');
+  assert.deepEqual(await b.xrange(stream, '-', '+'), { '1-1': { to: 'Zoë' } });
+  assert.deepEqual(await b.xread(stream, '0'), [[stream, [['1-1', ['to', 'Zoë']]]]]);
+  assert.equal(await b.type(zset), 'zset');
+  await assert.rejects(b.get(hash), /WRONGTYPE/);
+};
+
 const libraries = {
   '@upstash/redis': () => strings(onBoth(upstash)),
+  '@upstash/redis collections': () => collections(onBoth(upstash)),
   '@vercel/kv': () => strings(onBoth((node) => createClient(rest(node)))),
 
   async '@upstash/redis subscriptions'() {

@@ -157,7 +157,7 @@ static int into_new(struct cli *cli, const struct arguments *arguments) {
 /* --- replacing an existing project ------------------------------------------------------------ */
 
 static int clear(struct cli *cli) {
-    ikv_bytes words[] = {ikv_text("FLUSHDB")};
+    ikv_bytes words[] = {ikv_text("FLUSHALL")};
     return cli_call(cli, 1, words, NULL);
 }
 

@@ -1,4 +1,4 @@
-/* get, set, has, delete, clear, incr, ttl, usage, list. */
+/* get, set, type, has, delete, clear, incr, ttl, usage, list. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -48,7 +48,7 @@ static int query_key(struct cli *cli, const struct arguments *arguments, const c
     return code;
 }
 
-static int print_missing(struct cli *cli, const struct buffer *key) {
+int key_print_missing(struct cli *cli, const struct buffer *key) {
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_bytes(&cli->out, "key", buffer_slice(key));
@@ -93,7 +93,7 @@ static int print_get_reply(struct cli *cli, const struct buffer *key, const ikv_
         print_value(cli, key, cli_slice(value));
         return EXIT_OK;
     }
-    return print_missing(cli, key);
+    return key_print_missing(cli, key);
 }
 
 int run_get(struct cli *cli, const struct arguments *arguments) {
@@ -214,7 +214,28 @@ int run_set(struct cli *cli, const struct arguments *arguments) {
     return code;
 }
 
-/* --- has, delete, clear ----------------------------------------------------------------------- */
+/* --- type, has, delete, clear ----------------------------------------------------------------- */
+
+static int print_type(struct cli *cli, const struct buffer *key, const ikv_reply *reply) {
+    struct slice type = cli_slice(ikv_reply_value(reply));
+    if (slice_equal(type, slice_of("none"))) {
+        return key_print_missing(cli, key);
+    }
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_bytes(&cli->out, "key", buffer_slice(key));
+        json_put_bool(&cli->out, "found", true);
+        json_put_bytes(&cli->out, "type", type);
+        cli_json_close(cli);
+    } else {
+        cli_print(cli, "%.*s\n", (int)type.size, (const char *)type.data);
+    }
+    return EXIT_OK;
+}
+
+int run_type(struct cli *cli, const struct arguments *arguments) {
+    return query_key(cli, arguments, "TYPE", print_type);
+}
 
 static int print_exists(struct cli *cli, const struct buffer *key, const ikv_reply *reply) {
     bool exists = ikv_reply_value(reply)->integer > 0;
@@ -273,9 +294,10 @@ int run_delete(struct cli *cli, const struct arguments *arguments) {
 }
 
 int run_clear(struct cli *cli, const struct arguments *arguments) {
-    ikv_bytes words[] = {ikv_text("FLUSHDB")};
-    int code = cli_confirm(cli, argument_option(arguments, "yes") != NULL,
-                           "Delete all keys of project %s?", ikv_project_name(cli->project));
+    ikv_bytes words[] = {ikv_text(cli->has_database ? "FLUSHDB" : "FLUSHALL")};
+    int code = cli_confirm(
+        cli, argument_option(arguments, "yes") != NULL, "Delete all keys of %sproject %s?",
+        cli->has_database ? "this database of " : "", ikv_project_name(cli->project));
     code = code == EXIT_OK ? cli_call(cli, 1, words, NULL) : code;
     if (code == EXIT_OK && cli->json) {
         json_open(&cli->out, NULL, '{');
@@ -312,7 +334,7 @@ static int print_ttl(struct cli *cli, const struct buffer *key, const ikv_reply 
     enum { NEVER = -1, MISSING = -2 };
     int64_t ttl_ms = ikv_reply_value(reply)->integer;
     if (ttl_ms == MISSING) {
-        return print_missing(cli, key);
+        return key_print_missing(cli, key);
     }
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
@@ -342,6 +364,7 @@ struct listing {
     struct cli *cli;
     int64_t left;
     bool with_nul;
+    struct slice type; /* of the next key; empty without --types */
 };
 
 /* Not an error: ends the walk. */
@@ -354,9 +377,15 @@ static int print_key(void *data, struct slice key) {
         return STOP;
     }
     listing->left--;
+    if (listing->type.size > 0 && !cli->json) {
+        cli_print(cli, "%.*s\t", (int)listing->type.size, (const char *)listing->type.data);
+    }
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_bytes(&cli->out, "key", key);
+        if (listing->type.size > 0) {
+            json_put_bytes(&cli->out, "type", listing->type);
+        }
         cli_json_close(cli);
     } else if (listing->with_nul) {
         cli_put(cli, key.data, key.size);
@@ -366,6 +395,37 @@ static int print_key(void *data, struct slice key) {
         cli_put(cli, "\n", 1);
     }
     return EXIT_OK;
+}
+
+/* Like walk_next(), but with BROWSE, which also returns the type of each collection. */
+static int print_typed_page(struct listing *listing, struct walk *walk) {
+    enum { TYPE_FIELD = 5 };
+    const ikv_bytes argv[] = {
+        ikv_text("BROWSE"), ikv_bytes_of(walk->prefix.data, walk->prefix.size),
+        ikv_text("FROM"),   key_bytes(&walk->last),
+        ikv_text("COUNT"),  ikv_text("1000")};
+    ikv_reply *reply = NULL;
+    int code = cli_call(listing->cli, 6, argv, &reply);
+    if (code != EXIT_OK) {
+        return code;
+    }
+    const ikv_value *page = ikv_reply_value(reply);
+    if (page->type != IKV_ARRAY || page->size != 2 || page->elements[1].type != IKV_ARRAY) {
+        ikv_reply_free(reply);
+        return cli_fail(listing->cli, EXIT_UNREACHABLE, "unexpected reply to BROWSE");
+    }
+    walk->is_done = page->elements[0].type == IKV_NIL;
+    buffer_assign(&walk->last, cli_slice(&page->elements[0]));
+    for (size_t i = 0; i < page->elements[1].size && code == EXIT_OK; i++) {
+        const ikv_value *entry = &page->elements[1].elements[i];
+        if (entry->type == IKV_ARRAY && entry->size > 0) {
+            listing->type = entry->size > TYPE_FIELD ? cli_slice(&entry->elements[TYPE_FIELD])
+                                                     : slice_of("string");
+            code = print_key(listing, cli_slice(&entry->elements[0]));
+        }
+    }
+    ikv_reply_free(reply);
+    return code;
 }
 
 int run_list(struct cli *cli, const struct arguments *arguments) {
@@ -382,7 +442,9 @@ int run_list(struct cli *cli, const struct arguments *arguments) {
     }
     struct walk walk = {.prefix = buffer_slice(&prefix)};
     while (code == EXIT_OK && !walk.is_done && listing.left > 0) {
-        code = walk_next(cli, &walk, print_key, &listing);
+        code = argument_option(arguments, "types") != NULL
+                   ? print_typed_page(&listing, &walk)
+                   : walk_next(cli, &walk, print_key, &listing);
     }
     walk_free(&walk);
     buffer_free(&prefix);

@@ -2,6 +2,10 @@
 
 #define KEY_BASE64                                                                                 \
     { "key-base64", 'b', NULL, NULL, "decode keys on the command line from base64" }
+#define DATABASE                                                                                   \
+    { "db", 0, "NUMBER", NULL, "use this database, from 0 to 15; default 0" }
+#define ONLY_DATABASE                                                                              \
+    { "db", 0, "NUMBER", NULL, "use only this database, from 0 to 15; default: all" }
 
 const struct option common_options[] = {
     {"json", 'j', NULL, NULL, "print results as JSON"},
@@ -38,7 +42,7 @@ const struct command command_table[] = {
      1,
      run_get,
      NULL,
-     {KEY_BASE64}},
+     {KEY_BASE64, DATABASE}},
     {"set",
      "KEY [VALUE]",
      "set the value of a key",
@@ -49,6 +53,7 @@ const struct command command_table[] = {
      run_set,
      NULL,
      {KEY_BASE64,
+      DATABASE,
       {"file", 'f', "FILE", "@file", "take the value from this file; - is standard input"},
       {"ttl", 0, "TIME", NULL, "the key expires after this time, such as 90s, 5m, 12h or 1h30m"},
       {"keep-ttl", 0, NULL, NULL, "keep the key's current expiry"},
@@ -56,6 +61,31 @@ const struct command command_table[] = {
       {"if-exists", 0, NULL, NULL, "set only if the key exists"},
       {"if-version", 0, "NUMBER", NULL,
        "set only if the key has this version; 0 means that it does not exist"}}},
+    {"type",
+     "KEY",
+     "print the type of a key",
+     "Prints string, hash, list, set, zset, stream or queue. Exits with status 1 if the key does "
+     "not exist.",
+     1,
+     1,
+     run_type,
+     NULL,
+     {KEY_BASE64, DATABASE}},
+    {"elements",
+     "KEY",
+     "print the elements of a collection",
+     "Prints one element per line, with tabs between its parts, such as a field and its value. "
+     "With --json, prints one object per page of 1000 elements. A note says if the collection "
+     "changed between two pages.\n\n"
+     "Exits with status 1 if the key does not exist.",
+     1,
+     1,
+     run_elements,
+     NULL,
+     {KEY_BASE64,
+      DATABASE,
+      {"limit", 'n', "NUMBER", NULL, "stop after this many elements, and print a cursor"},
+      {"after", 0, "CURSOR", NULL, "continue where an earlier command with --limit stopped"}}},
     {"has",
      "KEY",
      "check whether a key exists",
@@ -64,7 +94,7 @@ const struct command command_table[] = {
      1,
      run_has,
      NULL,
-     {KEY_BASE64}},
+     {KEY_BASE64, DATABASE}},
     {"delete",
      "KEY...",
      "delete keys",
@@ -73,7 +103,7 @@ const struct command command_table[] = {
      -1,
      run_delete,
      NULL,
-     {KEY_BASE64}},
+     {KEY_BASE64, DATABASE}},
     {"clear",
      "",
      "delete all keys of the project",
@@ -82,7 +112,7 @@ const struct command command_table[] = {
      0,
      run_clear,
      NULL,
-     {{"yes", 'y', NULL, NULL, "do not ask for confirmation"}}},
+     {ONLY_DATABASE, {"yes", 'y', NULL, NULL, "do not ask for confirmation"}}},
     {"list",
      "[PREFIX]",
      "list the keys, or those that begin with PREFIX",
@@ -93,7 +123,9 @@ const struct command command_table[] = {
      run_list,
      NULL,
      {KEY_BASE64,
+      DATABASE,
       {"limit", 'n', "NUMBER", NULL, "stop after this many keys"},
+      {"types", 0, NULL, NULL, "print each key's type and a tab before its name"},
       {"null", '0', NULL, NULL, "end each key with a NUL byte instead of a newline"}}},
     {"incr",
      "KEY [NUMBER]",
@@ -104,7 +136,7 @@ const struct command command_table[] = {
      2,
      run_incr,
      NULL,
-     {KEY_BASE64}},
+     {KEY_BASE64, DATABASE}},
     {"atomic",
      "PART...",
      "check, read and write several keys atomically",
@@ -119,7 +151,7 @@ const struct command command_table[] = {
      -1,
      run_atomic,
      NULL,
-     {{NULL, 0, NULL, NULL, NULL}}},
+     {DATABASE}},
     {"ttl",
      "KEY",
      "print the time to live of a key",
@@ -129,7 +161,7 @@ const struct command command_table[] = {
      1,
      run_ttl,
      NULL,
-     {KEY_BASE64}},
+     {KEY_BASE64, DATABASE}},
     {"usage",
      "",
      "show the project's storage usage",
@@ -163,7 +195,8 @@ const struct command command_table[] = {
      "[PREFIX]",
      "stream changes to keys",
      "Prints a line for each change, with its index, its kind (set, del, expired, expire, persist, "
-     "clear) and the key, until interrupted. If a node fails, the watch resumes on another node "
+     "clear, or change for the elements of a collection) and the key, until interrupted. If a node "
+     "fails, the watch resumes on another node "
      "without losing or repeating changes. If the required history is no longer available, a "
      "\"gap\" line marks the missed changes.",
      0,
@@ -171,6 +204,7 @@ const struct command command_table[] = {
      run_watch,
      NULL,
      {KEY_BASE64,
+      DATABASE,
       {"from", 0, "INDEX", NULL,
        "resume after this log index, as printed by an earlier watch; default: only new changes"},
       {"count", 'n', "NUMBER", NULL, "exit after this many changes"},
@@ -183,7 +217,8 @@ const struct command command_table[] = {
      "The object format is one JSON object that maps keys to values, as exported by the Invoke "
      "platform's admin interface. "
      "It omits expiry times with a warning, and fails with exit status 6 if a value is not JSON or "
-     "a key is not UTF-8. The lines format has one JSON object per key and preserves everything. "
+     "a key is not UTF-8. The lines format preserves everything, and only it holds collections and "
+     "several databases. "
      "The csv format has the columns key, value and ttl_ms, and requires UTF-8.\n\n"
      "Each key appears once, in byte order, and is read atomically with its expiry. The export is "
      "not a snapshot: concurrent writes may or may not be included.",
@@ -195,6 +230,9 @@ const struct command command_table[] = {
        "object, lines or csv; default: from the file extension (.jsonl, .ndjson, .csv), otherwise "
        "object"},
       {"prefix", 0, "PREFIX", NULL, "export only keys with this prefix"},
+      ONLY_DATABASE,
+      {"allow-torn", 0, NULL, NULL,
+       "mark a large collection that keeps changing as torn, instead of failing"},
       {"progress", 0, "WHEN", "auto always never",
        "how to show progress: auto (default) draws a bar on a terminal and prints lines otherwise, "
        "always draws a bar, never shows nothing"}}},
@@ -220,10 +258,11 @@ const struct command command_table[] = {
      "accepted, as is its database: sqlite3 FILE .dump | invoke-kv import --table kv. The parts of "
      "Deno keys are joined with colons.\n\n"
      "With redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// for TLS, or unix:///PATH[?db=DB], "
-     "the command copies the strings and expiry times of a running Redis, Valkey or KeyDB server, "
+     "the command copies the keys and expiry times of a running Redis, Valkey or KeyDB server, "
      "and follows changes until you press Ctrl-C. Stop the server's writers first. The command "
-     "then reports whether the copy is complete, and exits with status 1 if it skipped keys of "
-     "other types. Here, replace clears the project before copying. Pass the password in "
+     "then reports whether the copy is complete, and exits with status 1 if it skipped keys. "
+     "A URL without DB copies databases 0 to 15. Here, replace clears the project before copying. "
+     "Pass the password in "
      "REDISCLI_AUTH, because other users can see the command line.",
      0,
      1,
@@ -241,6 +280,7 @@ const struct command command_table[] = {
        "how to import Keyv data: prefixes keeps keys unchanged; projects imports the namespace "
        "named like the project and removes the prefix; kv also removes Keyv's JSON wrapper from "
        "the values, so that kv.get() can read them"},
+      {"db", 0, "NUMBER", NULL, "import into this database; default: the databases of the source"},
       {"dry-run", 0, NULL, NULL, "list the rows that would be refused, and store nothing"},
       {"all-projects", 0, NULL, NULL,
        "with --keyv kv or projects: import each namespace into the project of the same name, and "

@@ -3,7 +3,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/limits.h"
 #include "base/mem.h"
+#include "base/number.h"
 #include "base/version.h"
 #include "client/cli/commands.h"
 
@@ -28,6 +30,21 @@ static int read_settings(struct cli *cli, const struct invocation *invocation) {
     return EXIT_OK;
 }
 
+static int choose_database(struct cli *cli, const struct arguments *arguments) {
+    bool has_option = option_find(arguments->command->options, "db", 2, 0) != NULL;
+    const char *text = has_option ? argument_option(arguments, "db") : NULL;
+    uint64_t database = 0;
+    if (text == NULL) {
+        return EXIT_OK;
+    }
+    if (!number_parse_range(slice_of(text), 0, LIMIT_DATABASES - 1, &database)) {
+        return cli_fail(cli, EXIT_USAGE, "--db must be 0 to %d, not '%s'", LIMIT_DATABASES - 1,
+                        text);
+    }
+    cli->has_database = true;
+    return cli_select(cli, (unsigned)database);
+}
+
 static int run(struct cli *cli, const struct invocation *invocation) {
     if (invocation->version) {
         cli_print(cli, "invoke-kv %s\n", version_name());
@@ -44,6 +61,7 @@ static int run(struct cli *cli, const struct invocation *invocation) {
     if (code == EXIT_OK) {
         code = cli_connect(cli);
     }
+    code = code == EXIT_OK ? choose_database(cli, &invocation->arguments) : code;
     return code == EXIT_OK ? invocation->command->run(cli, &invocation->arguments) : code;
 }
 

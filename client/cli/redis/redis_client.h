@@ -40,3 +40,8 @@ enum error_code redis_client_poll(struct redis_client *client, int wait_ms, redi
 /* Runs one command. An error reply becomes an error that includes the server's message. */
 enum error_code redis_client_call(struct redis_client *client, const char *words,
                                   redisReply **reply, struct error *error);
+
+/* Returns the text of a reply, which is empty if it has none. */
+static inline struct slice redis_text(const redisReply *reply) {
+    return reply->str != NULL ? slice_make(reply->str, reply->len) : slice_make("", 0);
+}

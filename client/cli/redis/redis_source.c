@@ -3,12 +3,9 @@
 #include <stdio.h>
 
 #include "base/glob.h"
+#include "base/number.h"
 
 static const char channel[] = "__redis__:invalidate";
-
-static struct slice text_of(const redisReply *reply) {
-    return reply->str != NULL ? slice_make(reply->str, reply->len) : slice_make("", 0);
-}
 
 static enum error_code refuse(const char *command, const redisReply *reply, struct error *error) {
     return reply->type == REDIS_REPLY_ERROR
@@ -41,6 +38,63 @@ enum error_code redis_source_count(struct redis_source *source, uint64_t *count,
         freeReplyObject(reply);
     }
     return code;
+}
+
+enum error_code redis_source_select(struct redis_source *source, unsigned database,
+                                    struct error *error) {
+    if (database == source->database) {
+        return ERROR_NONE;
+    }
+    char words[32];
+    redisReply *reply = NULL;
+    snprintf(words, sizeof words, "SELECT %u", database);
+    enum error_code code = redis_client_call(&source->data, words, &reply, error);
+    source->database = code == ERROR_NONE ? database : source->database;
+    freeReplyObject(reply);
+    return code;
+}
+
+static void add_database(struct redis_databases *databases, uint64_t number, uint64_t n_keys) {
+    if (number >= LIMIT_DATABASES) {
+        databases->n_too_high += n_keys;
+    } else if (number > 0 && n_keys > 0) {
+        databases->used |= 1U << number;
+        databases->n_keys += n_keys;
+    }
+}
+
+/* For a server that does not permit INFO. The first database that it refuses ends the search. */
+static enum error_code probe_databases(struct redis_source *source,
+                                       struct redis_databases *databases, struct error *error) {
+    enum error_code code = ERROR_NONE;
+    for (unsigned number = 1; number < LIMIT_DATABASES && code == ERROR_NONE; number++) {
+        uint64_t n_keys = 0;
+        code = redis_source_select(source, number, error);
+        code = code == ERROR_NONE ? redis_source_count(source, &n_keys, error) : code;
+        add_database(databases, number, n_keys);
+    }
+    return code == ERROR_GENERIC ? ERROR_NONE : code;
+}
+
+enum error_code redis_source_databases(struct redis_source *source,
+                                       struct redis_databases *databases, struct error *error) {
+    redisReply *reply;
+    *databases = (struct redis_databases){0};
+    enum error_code code = redis_client_call(&source->data, "INFO keyspace", &reply, error);
+    if (code != ERROR_NONE) {
+        return code == ERROR_GENERIC ? probe_databases(source, databases, error) : code;
+    }
+    for (struct slice rest = redis_text(reply); rest.size > 0;) {
+        struct slice line = slice_cut(&rest, '\n'); /* db3:keys=7,expires=0 */
+        struct slice name = slice_cut(&line, '=');
+        uint64_t number, n_keys;
+        if (slice_equal(slice_cut(&name, 'b'), slice_of("d")) &&
+            number_take_digits(&name, &number) && number_take_digits(&line, &n_keys)) {
+            add_database(databases, number, n_keys);
+        }
+    }
+    freeReplyObject(reply);
+    return ERROR_NONE;
 }
 
 /* Whether an INFO section contains the line. Returns false if the command fails. */
@@ -104,7 +158,7 @@ static void note_keys(struct redis_source *source, const redisReply *keys) {
         return;
     }
     for (size_t i = 0; i < keys->elements; i++) {
-        struct slice key = text_of(keys->element[i]);
+        struct slice key = redis_text(keys->element[i]);
         if (source->pattern.size == 0 || glob_match(source->pattern, key, false)) {
             key_set_add(&source->changed, key);
         }
@@ -116,10 +170,10 @@ static void parse_message(struct redis_source *source, const redisReply *message
     if (message->type != REDIS_REPLY_ARRAY || message->elements < 2) {
         return;
     }
-    if (slice_equal_nocase(text_of(message->element[0]), "pong")) {
+    if (slice_equal_nocase(redis_text(message->element[0]), "pong")) {
         source->n_pongs++;
     } else if (message->elements == 3 &&
-               slice_equal(text_of(message->element[1]), slice_of(channel))) {
+               slice_equal(redis_text(message->element[1]), slice_of(channel))) {
         note_keys(source, message->element[2]);
     }
 }
@@ -185,7 +239,7 @@ enum error_code redis_source_scan(struct redis_source *source, redisReply **keys
         freeReplyObject(reply);
         return code;
     }
-    buffer_assign(&source->cursor, text_of(reply->element[0]));
+    buffer_assign(&source->cursor, redis_text(reply->element[0]));
     *is_last = slice_equal(buffer_slice(&source->cursor), slice_of("0"));
     *keys = reply->element[1];
     reply->element[1] = NULL;
@@ -236,7 +290,8 @@ static enum error_code parse_kind(struct redis_item *item, const redisReply *rep
     if (reply->type != REDIS_REPLY_STATUS) {
         return refuse("TYPE", reply, error);
     }
-    item->kind = kind_named(text_of(reply));
+    item->kind = kind_named(redis_text(reply));
+    item->entry.chunk.type = element_type_find(redis_text(reply));
     /* The key was not a string a moment ago. Change tracking will report it again. */
     item->kind = item->kind == REDIS_STRING ? REDIS_MISSING : item->kind;
     return ERROR_NONE;
@@ -301,7 +356,7 @@ static enum error_code receive_value(struct redis_source *source, struct redis_i
     if (item->reply->type != REDIS_REPLY_STRING || !has_ttl) {
         return refuse("GET", item->reply, error);
     }
-    item->entry.value = text_of(item->reply);
+    item->entry.value = redis_text(item->reply);
     item->entry.ttl_ms = ttl_ms > 0 ? ttl_ms : 0;
     item->kind = item->reply->len > LIMIT_VALUE_SIZE_MAX ? REDIS_BAD_VALUE : REDIS_STRING;
     return ERROR_NONE;
@@ -328,5 +383,6 @@ void redis_items_free(struct redis_item *items, size_t count) {
     for (size_t i = 0; i < count; i++) {
         freeReplyObject(items[i].reply);
         items[i].reply = NULL;
+        buffer_free(&items[i].elements);
     }
 }

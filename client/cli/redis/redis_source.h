@@ -2,8 +2,9 @@
  *
  * Changes come from the invalidation messages for client-side caches (CLIENT TRACKING in broadcast
  * mode). These need no server configuration, and name every key that is written, expires or is
- * evicted. They arrive on a separate connection and carry no values. A caller that scans all keys
- * after redis_source_follow(), and rereads each reported key, ends up with the server's state. */
+ * evicted. They arrive on a separate connection and carry neither values nor databases. A caller
+ * that scans all keys after redis_source_follow(), and rereads each reported key, ends up with the
+ * server's state. */
 #pragma once
 
 #include <stdbool.h>
@@ -23,6 +24,7 @@ struct redis_source {
     struct key_set changed;   /* reported keys that the caller has not taken yet */
     bool was_flushed;         /* by FLUSHALL or FLUSHDB, which report no key names */
     uint64_t n_pongs;
+    unsigned database; /* the last argument of redis_source_select() */
 };
 
 /* What a key holds. */
@@ -44,15 +46,33 @@ enum redis_kind {
 struct redis_item {
     struct entry entry; /* key: the caller's; value and ttl_ms: from redis_source_read() */
     enum redis_kind kind;
-    size_t size;       /* of the value */
-    redisReply *reply; /* holds the value */
+    size_t size;            /* of the value */
+    redisReply *reply;      /* holds the value */
+    struct buffer elements; /* holds that of a collection */
+    bool is_large;          /* the collection must be read in pages */
+    bool is_refused;        /* the project has refused the value as too large */
 };
+
+static inline bool redis_item_is_collection(const struct redis_item *item) {
+    return item->kind >= REDIS_HASH && item->kind <= REDIS_STREAM;
+}
 
 enum error_code redis_source_open(struct redis_source *source, const struct redis_url *url,
                                   const char *pattern, struct error *error);
 void redis_source_close(struct redis_source *source);
 enum error_code redis_source_count(struct redis_source *source, uint64_t *count,
                                    struct error *error);
+
+struct redis_databases {
+    unsigned used;       /* a bit for each database from 1 to 15 that has keys */
+    uint64_t n_keys;     /* in these databases */
+    uint64_t n_too_high; /* keys in databases above 15 */
+};
+enum error_code redis_source_databases(struct redis_source *source,
+                                       struct redis_databases *databases, struct error *error);
+/* A source whose URL names a database accepts only 0, which stands for that database. */
+enum error_code redis_source_select(struct redis_source *source, unsigned database,
+                                    struct error *error);
 
 /* Returns a warning about the server for the user, or NULL. */
 const char *redis_source_warning(struct redis_source *source);

@@ -42,6 +42,7 @@ static bool read_db(struct slice text, struct redis_url *url) {
         return false;
     }
     url->db = (uint32_t)number;
+    url->has_db = text.size > 0;
     return true;
 }
 

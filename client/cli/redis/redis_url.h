@@ -16,6 +16,7 @@ struct redis_url {
     char user[REDIS_URL_TEXT];     /* empty: none */
     char password[REDIS_URL_TEXT]; /* empty: none */
     uint32_t db;
+    bool has_db;                     /* the URL names a database */
     char label[REDIS_URL_TEXT + 32]; /* for messages; without user and password */
 };
 

@@ -116,14 +116,45 @@ static int add_key(void *exporter, struct slice key) {
     return exporter_add(exporter, key, 0);
 }
 
-static int export_keys(struct export_job *export_job, const char *prefix) {
+static int export_database(struct export_job *export_job, const char *prefix, unsigned database) {
     struct walk walk = {.prefix = slice_of(prefix)};
-    int code = EXIT_OK;
-    exporter_begin(&export_job->exporter);
+    int code = database > 0 ? cli_select(export_job->cli, database) : EXIT_OK;
+    export_job->runner.base.database = database;
     while (code == EXIT_OK && !walk.is_done) {
         code = walk_next(export_job->cli, &walk, add_key, &export_job->exporter);
     }
     walk_free(&walk);
+    return code == EXIT_OK ? exporter_flush(&export_job->exporter) : code;
+}
+
+/* Runs a subcommand of PROJECT that servers of earlier releases lack. The caller frees *reply. */
+static int call_if_known(struct cli *cli, const char *subcommand, ikv_reply **reply) {
+    const ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text(subcommand)};
+    int error = ikv_command(cli->project, 2, words, 0, reply);
+    bool has_failed = error != IKV_OK && cli_reason(*reply) != REASON_UNKNOWN_SUBCOMMAND &&
+                      cli_reason(*reply) != REASON_NO_PROJECT_COMMAND;
+    return has_failed ? cli_fail_reply(cli, error, *reply, NULL) : EXIT_OK;
+}
+
+static int export_other_databases(struct export_job *export_job, const char *prefix) {
+    ikv_reply *reply = NULL;
+    int code = call_if_known(export_job->cli, "DATABASES", &reply);
+    if (code == EXIT_OK && ikv_reply_value(reply)->type == IKV_ARRAY) {
+        const ikv_value *databases = ikv_reply_value(reply);
+        for (size_t i = 1; i < databases->size && code == EXIT_OK; i++) {
+            code = export_database(export_job, prefix, (unsigned)databases->elements[i].integer);
+        }
+    }
+    ikv_reply_free(reply);
+    return code;
+}
+
+static int export_keys(struct export_job *export_job, const char *prefix) {
+    exporter_begin(&export_job->exporter);
+    int code = export_database(export_job, prefix, 0);
+    if (code == EXIT_OK && !export_job->cli->has_database) {
+        code = export_other_databases(export_job, prefix);
+    }
     code = code == EXIT_OK ? exporter_finish(&export_job->exporter) : code;
     return code == EXIT_OK ? finish_target(export_job->cli, &export_job->target) : code;
 }
@@ -179,12 +210,20 @@ static void report(struct export_job *export_job, const char *path) {
                  "lines keeps it",
                  (unsigned long long)export_job->exporter.n_dropped_expiries);
     }
+    if (export_job->exporter.n_torn > 0) {
+        cli_note(cli,
+                 "invoke-kv: %llu collections changed while they were read, and are marked as torn",
+                 (unsigned long long)export_job->exporter.n_torn);
+    }
     if (cli->json && export_job->target.path != NULL) {
         json_open(&cli->out, NULL, '{');
         json_put_text(&cli->out, "file", path);
         json_put_unsigned(&cli->out, "exported", export_job->state.count);
         json_put_unsigned(&cli->out, "bytes", export_job->state.bytes);
         json_put_unsigned(&cli->out, "expiries_left_out", export_job->exporter.n_dropped_expiries);
+        if (export_job->exporter.allows_torn) {
+            json_put_unsigned(&cli->out, "torn", export_job->exporter.n_torn);
+        }
         cli_json_close(cli);
     }
 }
@@ -193,18 +232,14 @@ static void report(struct export_job *export_job, const char *path) {
 static uint64_t count_keys(struct cli *cli, const char *prefix) {
     enum { TIMEOUT_MS = 500 }; /* This request needs a leader, and an eventual export does not. */
     ikv_usage usage;
-    bool known = *prefix == '\0' && ikv_get_usage(cli->project, TIMEOUT_MS, &usage) == IKV_OK;
+    bool known = *prefix == '\0' && !cli->has_database &&
+                 ikv_get_usage(cli->project, TIMEOUT_MS, &usage) == IKV_OK;
     return known ? usage.keys : 0;
 }
 
-/* Puts the export in the audit log. Servers of earlier releases lack the command. */
 static int audit_export(struct cli *cli) {
-    const ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text("BEGIN-EXPORT")};
     ikv_reply *reply = NULL;
-    int error = ikv_command(cli->project, 2, words, 0, &reply);
-    bool has_failed = error != IKV_OK && cli_reason(reply) != REASON_UNKNOWN_SUBCOMMAND &&
-                      cli_reason(reply) != REASON_NO_PROJECT_COMMAND;
-    int code = has_failed ? cli_fail_reply(cli, error, reply, NULL) : EXIT_OK;
+    int code = call_if_known(cli, "BEGIN-EXPORT", &reply);
     ikv_reply_free(reply);
     return code;
 }
@@ -216,8 +251,11 @@ int run_export(struct cli *cli, const struct arguments *arguments) {
     export_job->cli = cli;
     cli_runner_init(&export_job->runner, cli, true);
     export_job->runner.context = "cannot read the keys to export";
-    export_job->exporter = (struct exporter){
-        .runner = &export_job->runner.base, .callbacks = &callbacks, .data = export_job};
+    export_job->exporter =
+        (struct exporter){.runner = &export_job->runner.base,
+                          .callbacks = &callbacks,
+                          .data = export_job,
+                          .allows_torn = argument_option(arguments, "allow-torn") != NULL};
     prefix = prefix != NULL ? prefix : "";
     int code = choose_format(cli, arguments, &export_job->exporter.format);
     if (code == EXIT_OK) {

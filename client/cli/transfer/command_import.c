@@ -81,7 +81,9 @@ static int check_values(struct import_file *file) {
     size_t largest = 0;
     bool fits = true;
     for (size_t i = 0; i < file->importer.n_rows; i++) {
-        size_t size = file->importer.rows[i].value_size;
+        const struct import_row *row = &file->importer.rows[i];
+        size_t size =
+            row->chunk.type == NULL ? row->value_size : 0; /* The trial checks the rest. */
         largest = size > largest ? size : largest;
     }
     int code = import_limits_check_value(&file->limits, largest, &fits);
@@ -122,14 +124,17 @@ static int replace(struct import_file *file, bool is_dry, bool is_confirmed) {
     int code = read_all(file);
     code = code == EXIT_OK ? check_key_count(file) : code;
     code = code == EXIT_OK ? check_not_empty(file) : code;
+    code = code == EXIT_OK ? importer_try_replacement(&file->importer) : code;
     code = code == EXIT_OK ? check_quota(file) : code;
     if (code == EXIT_OK) {
         code = is_dry ? check_transaction_size(file) : check_values(file);
     }
     if (code == EXIT_OK && !is_dry) {
-        code = cli_confirm(file->cli, is_confirmed,
-                           "Replace all keys of project %s with the %zu keys in the file?",
-                           ikv_project_name(file->cli->project), file->importer.n_rows);
+        code = cli_confirm(
+            file->cli, is_confirmed,
+            "Replace all keys of %sproject %s with the %" PRIu64 " keys in the file?",
+            file->cli->has_database ? "this database of " : "",
+            ikv_project_name(file->cli->project), importer_queued_keys(&file->importer));
     }
     code = code == EXIT_OK ? importer_replace(&file->importer) : code;
     if (code == CLI_RUNNER_TOO_BIG) {
@@ -146,6 +151,8 @@ static int merge(struct import_file *file) {
     while (code == EXIT_OK && !file->importer.is_done) {
         code = import_file_step(file);
     }
+    int cleaned = loader_clean_up(&file->importer.loader);
+    code = code == EXIT_OK ? cleaned : code;
     if (code != EXIT_OK && !file->importer.is_dry) {
         cli_note(file->cli,
                  "invoke-kv: %" PRIu64 " keys were imported. Fix the cause and run the import "
@@ -249,6 +256,9 @@ static int check_merge_options(const struct cli *cli, const struct arguments *ar
     }
     if (has_all_projects && (keyv == NULL || strcmp(keyv, "prefixes") == 0)) {
         return cli_fail(cli, EXIT_USAGE, "--all-projects requires --keyv kv or --keyv projects");
+    }
+    if (has_all_projects && cli->has_database) {
+        return cli_fail(cli, EXIT_USAGE, "--all-projects and --db are mutually exclusive");
     }
     if (has_all_projects && cli->connection.token != NULL) {
         return cli_fail(

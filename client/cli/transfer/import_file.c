@@ -85,6 +85,10 @@ static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
             project->name, project->target.quota_bytes,
             project->is_new ? " (default_quota); create it with a larger quota first" : "");
     }
+    if (cause == IMPORT_TRIAL) {
+        return refuse_row(file, EXIT_REFUSED, line, "%.*s; nothing was changed", (int)message.size,
+                          (const char *)message.data);
+    }
     if (file->importer.replaces) {
         return cli_fail(file->cli, EXIT_REFUSED,
                         "the project was cleared, but part of the file was refused because the "
@@ -126,12 +130,12 @@ static int check_sizes(struct import_file *file, const struct entry *entry, bool
     if (!file->importer.is_dry && !file->skips_refused) {
         return EXIT_OK; /* the server's own error ends the import */
     }
-    int code = import_limits_check_value(&file->limits, entry->value.size, fits);
+    int code = import_limits_check_value(&file->limits, entry_largest_value(entry), fits);
     return code != EXIT_OK || *fits
                ? code
                : refuse_row(file, EXIT_REFUSED, entry->line,
                             "the value has %zu bytes, which exceeds the server's max_value",
-                            entry->value.size);
+                            entry_largest_value(entry));
 }
 
 /* Adds the project if it is new. Returns NULL if there are too many. */
@@ -188,6 +192,7 @@ static int before_batch(void *data, const struct import_row *rows, size_t count)
     snprintf(file->batch_label, sizeof file->batch_label, "%s: %sline %" PRIu64, file->name,
              count > 1 ? "batch starting at " : "", rows->line);
     if (file->has_all_projects) {
+        ikv_project_close(file->batch_handle);
         int error = ikv_project_open(file->cli->client, project->name, NULL, IKV_LINEARIZABLE, 0,
                                      &file->batch_handle);
         if (error != IKV_OK) {
@@ -201,8 +206,6 @@ static int before_batch(void *data, const struct import_row *rows, size_t count)
 
 static int after_batch(void *data) {
     struct import_file *file = data;
-    ikv_project_close(file->batch_handle);
-    file->batch_handle = NULL;
     file->state.count = file->importer.n_keys;
     file->state.bytes = file->importer.bytes;
     file->state.done =
@@ -269,6 +272,7 @@ int import_file_open(struct import_file *file, struct cli *cli, const struct arg
     file->has_all_projects = argument_option(arguments, "all-projects") != NULL;
     file->projects = mem_zalloc(PROJECTS_MAX, sizeof(struct destination *));
     cli_runner_init(&file->runner, cli, false);
+    file->runner.project = cli->project;
     file->runner.context = replaces ? file->name : file->batch_label;
     file->runner.returns_too_big = replaces;
     file->limits = (struct import_limits){
@@ -279,6 +283,7 @@ int import_file_open(struct import_file *file, struct cli *cli, const struct arg
                                        .data = file,
                                        .is_dry = is_dry,
                                        .replaces = replaces,
+                                       .has_one_database = cli->has_database,
                                        .queue_rows_max = n_batches * IMPORT_BATCH_ROWS,
                                        .queue_bytes_max = n_batches * IMPORT_BATCH_BYTES,
                                        .transaction_bytes_max = IMPORT_TRANSACTION_BYTES,
@@ -347,6 +352,9 @@ void import_file_put(const struct import_file *file, struct cli *cli) {
         buffer_printf(&cli->out, "[%.*s]", (int)names.size, (const char *)names.data);
     }
     buffer_free(&names);
+    if (file->importer.entries.n_torn > 0) {
+        json_put_unsigned(&cli->out, "torn", file->importer.entries.n_torn);
+    }
     if (file->n_refused > 0) {
         json_put_unsigned(&cli->out, "refused", file->n_refused);
     }
@@ -369,6 +377,12 @@ void import_file_print_notes(const struct import_file *file) {
                  " values contain U+FFFD, which `wrangler kv bulk get` prints in place of binary "
                  "data; copy binary values with `wrangler kv key get`",
                  file->importer.entries.n_lossy);
+    }
+    if (file->importer.entries.n_torn > 0) {
+        cli_note(file->cli,
+                 "warning: %" PRIu64
+                 " collections changed during their export, and may be inconsistent",
+                 file->importer.entries.n_torn);
     }
     if (file->importer.n_expired > 0) {
         cli_note(file->cli, "%" PRIu64 " keys had expired and were skipped",

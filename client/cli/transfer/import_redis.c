@@ -7,10 +7,9 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "client/cli/progress.h"
-#include "client/cli/transfer/import_file.h"
+#include "client/cli/transfer/migration.h"
 
 enum {
-    COMMAND_BYTES = 96, /* per key in a transaction, not counting the project's name */
     LISTEN_MS = 200,
     PING_EVERY = 50 /* idle waits */
 };
@@ -18,204 +17,34 @@ enum {
 /* The memory limit for pending changed keys. Beyond it, the source changes faster than the copy. */
 #define BACKLOG_MAX (256 * MIB)
 
-struct migration {
-    struct cli *cli;
-    struct redis_url url;
-    struct redis_source source;
-    struct progress progress;
-    struct progress_state state;
-    struct skipped_keys skipped_keys;
-    struct keyv keyv;
-    struct cli_runner runner;
-    uint64_t changes; /* changes copied after the scan */
-    uint64_t written; /* those that were not deletions or expirations */
-    bool is_dry;
-    bool replaces;
-    bool follows;          /* run until interrupted, instead of until caught up */
-    bool is_untracked;     /* the server does not report changes */
-    bool is_scan_complete; /* the initial copy is complete */
-};
+/* --- databases -------------------------------------------------------------------------------- */
 
-static int fail_source(const struct migration *migration, const struct error *error) {
-    bool is_login = error->code == ERROR_NOAUTH;
-    const char *advice =
-        is_login ? "; you can set the password in REDISCLI_AUTH"
-        : migration->is_scan_complete || migration->state.count > 0
-            ? "; not all keys are copied, so run the import again with --strategy replace"
-            : "";
-    return cli_fail(migration->cli, is_login ? EXIT_REFUSED : EXIT_UNREACHABLE, "%s: %s%s",
-                    migration->url.label, error->message, advice);
-}
-
-/* --- into the project ------------------------------------------------------------------------- */
-
-/* The key's name in the project. */
-static struct slice name_of(struct migration *migration, const struct redis_item *item) {
-    struct slice key = item->entry.key;
-    if (migration->keyv.kind != KEYV_NONE) {
-        keyv_from_redis(&migration->keyv, &key);
-        keyv_convert_name(&migration->keyv, &key);
-    }
-    return key;
-}
-
-/* A key that is missing or has an unsupported type is deleted, so that no older value remains. */
-static void add_item(struct migration *migration, struct redis_item *item) {
-    struct entry entry = item->entry;
-    if (item->kind == REDIS_STRING && migration->keyv.kind != KEYV_NONE) {
-        /* The TTL comes from Redis, not from Keyv's wrapper. */
-        keyv_from_redis(&migration->keyv, &entry.key);
-        enum keyv_result result = keyv_convert(&migration->keyv, &entry, 0);
-        if (result == KEYV_EXPIRED) {
-            item->kind = REDIS_MISSING;
-        } else if (result == KEYV_BAD) {
-            item->kind = REDIS_NOT_KEYV;
-            skipped_keys_add(&migration->skipped_keys, item->kind, item->entry.key);
-        }
-        entry.ttl_ms = item->entry.ttl_ms;
-    }
-    if (item->kind == REDIS_STRING) {
-        import_add_entry(&migration->runner.base, &entry);
-    } else {
-        runner_add_key(&migration->runner.base, "DEL", name_of(migration, item));
-    }
-}
-
-static int skip_large_value(struct migration *migration, const struct redis_item *item) {
-    struct slice key = name_of(migration, item);
-    int existed;
-    skipped_keys_add(&migration->skipped_keys, REDIS_BAD_VALUE, item->entry.key);
-    int error = ikv_delete(migration->cli->project, ikv_bytes_of(key.data, key.size),
-                           migration->runner.timeout_ms, &existed);
-    return error == IKV_OK ? EXIT_OK : cli_fail_reply(migration->cli, error, NULL, "delete");
-}
-
-static int check_item(struct migration *migration, const struct redis_item *item,
-                      struct runner_result result) {
-    struct slice text = result.text;
-    if (result.type != RUNNER_ERROR) {
-        bool is_copied = item->kind == REDIS_STRING;
-        migration->state.count += is_copied && !migration->is_scan_complete;
-        migration->changes += migration->is_scan_complete;
-        migration->written += is_copied && migration->is_scan_complete;
-        migration->state.bytes += item->entry.key.size + item->entry.value.size;
-        return EXIT_OK;
-    }
-    if (text.size >= 6 && memcmp(text.data, "TOOBIG", 6) == 0) {
-        return skip_large_value(migration, item);
-    }
-    return cli_fail(migration->cli, EXIT_REFUSED, "%.*s", (int)text.size, (const char *)text.data);
-}
-
-static int write_group(struct migration *migration, struct redis_item *items, size_t count) {
-    struct runner *runner = &migration->runner.base;
-    for (size_t i = 0; i < count; i++) {
-        if (items[i].kind != REDIS_BAD_KEY) {
-            add_item(migration, &items[i]);
-        }
-    }
-    migration->runner.returns_too_big = count == 1;
-    int code = migration->runner.n_commands > 0 ? runner->exec(runner) : EXIT_OK;
-    for (size_t i = 0; i < count && code == EXIT_OK; i++) {
-        if (items[i].kind != REDIS_BAD_KEY) {
-            code = check_item(migration, &items[i], runner->next(runner));
-        }
-    }
-    return code == CLI_RUNNER_TOO_BIG ? skip_large_value(migration, items) : code;
-}
-
-/* --- from the source -------------------------------------------------------------------------- */
-
-/* Returns how many items to copy in one batch. A large value is copied alone, because with others
- * it could exceed the size limit of a transaction. */
-static size_t group_size(const struct cli *cli, const struct redis_item *items, size_t count) {
-    size_t overhead = COMMAND_BYTES + strlen(ikv_project_name(cli->project));
-    size_t bytes = 0;
-    size_t n = 0;
-    while (n < count) {
-        bytes += overhead + items[n].entry.key.size +
-                 (items[n].kind == REDIS_STRING ? items[n].size : 0);
-        if (n > 0 && bytes > IMPORT_TRANSACTION_BYTES) {
-            break;
-        }
-        n++;
-    }
-    return n;
-}
-
-static int copy_group(struct migration *migration, struct redis_item *items, size_t count) {
+static int find_databases(struct migration *migration, struct redis_databases *found) {
     struct error error = {0};
-    int code = redis_source_read(&migration->source, items, count, &error) == ERROR_NONE
-                   ? write_group(migration, items, count)
-                   : fail_source(migration, &error);
-    redis_items_free(items, count);
-    progress_update(&migration->progress, &migration->state);
-    return code;
-}
-
-static void count_only(struct migration *migration, const struct redis_item *items, size_t count) {
-    for (size_t i = 0; i < count; i++) {
-        if (items[i].kind == REDIS_STRING) {
-            migration->state.count++;
-            migration->state.bytes += items[i].entry.key.size + items[i].size;
-        }
+    *found = (struct redis_databases){0};
+    if (migration->copies_all_databases &&
+        redis_source_databases(&migration->source, found, &error) != ERROR_NONE) {
+        return migration_fail(migration, &error);
     }
-    progress_update(&migration->progress, &migration->state);
-}
-
-/* Whether the key belongs to the Keyv namespace that is being imported. */
-static bool is_wanted(struct migration *migration, struct slice key) {
-    if (migration->keyv.kind == KEYV_NONE) {
-        return true;
+    migration->n_in_other_databases = found->n_too_high;
+    if (found->used != 0 && !migration_has_collections(migration)) {
+        migration->n_in_other_databases += found->n_keys;
+        found->used = 0;
     }
-    keyv_from_redis(&migration->keyv, &key);
-    return keyv_convert_name(&migration->keyv, &key);
+    migration->databases |= 1 | found->used;
+    return EXIT_OK;
 }
 
-/* Older releases of @keyv/redis keep a set of each namespace's keys, which holds no data. */
-static bool is_keyv_index(const struct migration *migration, const struct redis_item *item) {
-    static const char prefix[] = "namespace:";
-    struct slice key = item->entry.key;
-    return migration->keyv.kind != KEYV_NONE && item->kind == REDIS_SET &&
-           key.size >= sizeof prefix && memcmp(key.data, prefix, sizeof prefix - 1) == 0;
+static bool is_used(const struct migration *migration, unsigned database) {
+    return (migration->databases & 1U << database) != 0;
 }
 
-static size_t keep_wanted(struct migration *migration, struct redis_item *items, size_t count) {
-    size_t n = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (is_wanted(migration, items[i].entry.key)) {
-            items[n++] = items[i];
-        }
-    }
-    return n;
-}
-
-static int copy_items(struct migration *migration, struct redis_item *items, size_t count) {
+static int select_database(struct migration *migration, unsigned database) {
     struct error error = {0};
-    int code = EXIT_OK;
-    count = keep_wanted(migration, items, count);
-    if (redis_source_measure(&migration->source, items, count, &error) != ERROR_NONE) {
-        return fail_source(migration, &error);
-    }
-    for (size_t i = 0; i < count; i++) {
-        if (name_of(migration, &items[i]).size == 0) {
-            items[i].kind = REDIS_BAD_KEY;
-        }
-        if (items[i].kind != REDIS_STRING && items[i].kind != REDIS_MISSING &&
-            !is_keyv_index(migration, &items[i])) {
-            skipped_keys_add(&migration->skipped_keys, items[i].kind, items[i].entry.key);
-        }
-    }
-    if (migration->is_dry) {
-        count_only(migration, items, count);
-        return EXIT_OK;
-    }
-    for (size_t i = 0; i < count && code == EXIT_OK;) {
-        size_t n = group_size(migration->cli, items + i, count - i);
-        code = copy_group(migration, items + i, n);
-        i += n;
-    }
-    return code;
+    migration->runner.base.database = database;
+    return redis_source_select(&migration->source, database, &error) == ERROR_NONE
+               ? EXIT_OK
+               : migration_fail(migration, &error);
 }
 
 /* --- changes ---------------------------------------------------------------------------------- */
@@ -226,7 +55,7 @@ static int listen_for(struct migration *migration, int wait_ms) {
         return EXIT_OK;
     }
     if (redis_source_listen(&migration->source, wait_ms, &error) != ERROR_NONE) {
-        return fail_source(migration, &error);
+        return migration_fail(migration, &error);
     }
     if (key_set_memory(&migration->source.changed) > BACKLOG_MAX) {
         return cli_fail(migration->cli, EXIT_UNREACHABLE,
@@ -237,26 +66,40 @@ static int listen_for(struct migration *migration, int wait_ms) {
     return EXIT_OK;
 }
 
-/* Copies the keys that are known to have changed. Further changes are collected meanwhile. */
-static int copy_changed(struct migration *migration) {
+static int copy_named(struct migration *migration, unsigned database, const struct key_set *names) {
     struct redis_item *items = mem_zalloc(SOURCE_BATCH_KEYS, sizeof *items);
-    struct key_set changed = migration->source.changed;
     size_t at = 0;
-    int code = EXIT_OK;
-    migration->source.changed = (struct key_set){.count = 0};
+    int code = select_database(migration, database);
     for (bool is_end = false; !is_end && code == EXIT_OK;) {
         size_t count = 0;
         while (count < SOURCE_BATCH_KEYS && !is_end) {
             items[count] = (struct redis_item){.size = 0};
-            is_end = !key_set_next(&changed, &at, &items[count].entry.key);
+            is_end = !key_set_next(names, &at, &items[count].entry.key);
             count += !is_end;
         }
-        code = copy_items(migration, items, count);
+        code = migration_copy(migration, items, count);
         code = code == EXIT_OK ? listen_for(migration, 0) : code;
     }
-    key_set_free(&changed);
     mem_free(items);
     return code;
+}
+
+/* Copies the named keys from every database, because the source does not report in which one a key
+ * has changed. Empties `names` first, so that it can collect further changes meanwhile. */
+static int copy_again(struct migration *migration, struct key_set *names) {
+    struct key_set taken = *names;
+    struct redis_databases found;
+    *names = (struct key_set){.count = 0};
+    int code = find_databases(migration, &found);
+    for (unsigned database = 0; database < LIMIT_DATABASES && code == EXIT_OK; database++) {
+        code = is_used(migration, database) ? copy_named(migration, database, &taken) : EXIT_OK;
+    }
+    key_set_free(&taken);
+    return code;
+}
+
+static int copy_changed(struct migration *migration) {
+    return copy_again(migration, &migration->source.changed);
 }
 
 /* Copies changes until a round has at most one batch. The project then contains every write from
@@ -267,7 +110,7 @@ static int catch_up(struct migration *migration) {
     int code = EXIT_OK;
     while (code == EXIT_OK && waited > SOURCE_BATCH_KEYS && !migration->is_untracked) {
         if (redis_source_sync(&migration->source, &error) != ERROR_NONE) {
-            return fail_source(migration, &error);
+            return migration_fail(migration, &error);
         }
         waited = migration->source.changed.count;
         code = copy_changed(migration);
@@ -290,7 +133,7 @@ static int copy_scanned(struct migration *migration, const redisReply *keys) {
             const redisReply *key = keys->element[at + i];
             items[i] = (struct redis_item){.entry = {.key = slice_make(key->str, key->len)}};
         }
-        code = copy_items(migration, items, count);
+        code = migration_copy(migration, items, count);
         at += count;
     }
     mem_free(items);
@@ -298,20 +141,30 @@ static int copy_scanned(struct migration *migration, const redisReply *keys) {
     return code;
 }
 
-static int copy_all(struct migration *migration) {
+static int copy_database(struct migration *migration, unsigned database) {
     struct error error = {0};
     bool is_last = false;
-    int code = EXIT_OK;
+    int code = select_database(migration, database);
     while (code == EXIT_OK && !is_last && !cli_interrupted) {
         redisReply *keys;
         if (redis_source_scan(&migration->source, &keys, &is_last, &error) != ERROR_NONE) {
-            return fail_source(migration, &error);
+            return migration_fail(migration, &error);
         }
         code = copy_scanned(migration, keys);
         freeReplyObject(keys);
         code = code == EXIT_OK ? listen_for(migration, 0) : code;
     }
     return code == EXIT_OK && cli_interrupted ? EXIT_INTERRUPTED : code;
+}
+
+static int copy_all(struct migration *migration) {
+    struct redis_databases found;
+    int code = find_databases(migration, &found);
+    migration->state.total += found.n_keys;
+    for (unsigned database = 0; database < LIMIT_DATABASES && code == EXIT_OK; database++) {
+        code = is_used(migration, database) ? copy_database(migration, database) : EXIT_OK;
+    }
+    return code;
 }
 
 /* --- following changes until the cutover ------------------------------------------------------ */
@@ -335,7 +188,7 @@ static int keep_alive(struct migration *migration, unsigned *n_idle) {
     *n_idle = 0;
     return redis_source_ping(&migration->source, &error) == ERROR_NONE
                ? EXIT_OK
-               : fail_source(migration, &error);
+               : migration_fail(migration, &error);
 }
 
 static int follow(struct migration *migration) {
@@ -354,6 +207,8 @@ static int follow(struct migration *migration) {
         }
         code = code == EXIT_OK ? check_flushed(migration) : code;
     }
+    /* Redis does not report changes to consumer groups, such as XREADGROUP and XACK. */
+    code = code == EXIT_OK ? copy_again(migration, &migration->streams) : code;
     return code == EXIT_OK ? catch_up(migration) : code;
 }
 
@@ -366,7 +221,7 @@ static int check_late_writes(struct migration *migration, bool *is_still_written
         return EXIT_OK;
     }
     if (redis_source_sync(&migration->source, &error) != ERROR_NONE) {
-        return fail_source(migration, &error);
+        return migration_fail(migration, &error);
     }
     int code = copy_changed(migration);
     *is_still_written = migration->written > before;
@@ -375,7 +230,7 @@ static int check_late_writes(struct migration *migration, bool *is_still_written
 
 static int report(struct migration *migration, bool is_still_written) {
     struct cli *cli = migration->cli;
-    uint64_t left = skipped_keys_count(&migration->skipped_keys);
+    uint64_t left = skipped_keys_count(&migration->skipped_keys) + migration->n_in_other_databases;
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_unsigned(&cli->out, migration->is_dry ? "checked" : "imported",
@@ -387,8 +242,16 @@ static int report(struct migration *migration, bool is_still_written) {
         cli_json_close(cli);
     }
     skipped_keys_print(&migration->skipped_keys, cli);
+    if (migration->n_in_other_databases > 0) {
+        cli_note(cli,
+                 "skipped: keys in databases that the project lacks (%" PRIu64
+                 "); to copy such a database, name it in the URL",
+                 migration->n_in_other_databases);
+    }
     if (is_still_written) {
-        cli_note(cli, "%s is still receiving writes: later changes are not copied",
+        cli_note(cli,
+                 "%s is still receiving writes: later changes are not copied, and a large "
+                 "collection that is being written may be inconsistent",
                  migration->url.label);
     }
     if (left > 0) {
@@ -430,7 +293,7 @@ static int start_following(struct migration *migration) {
         return EXIT_OK;
     }
     if (result != ERROR_GENERIC) {
-        return fail_source(migration, &error);
+        return migration_fail(migration, &error);
     }
     migration->is_untracked = true;
     if (migration->follows) {
@@ -448,10 +311,12 @@ static int start_following(struct migration *migration) {
 static int clear_project(const struct migration *migration, bool is_confirmed) {
     struct cli *cli = migration->cli;
     int code =
-        cli_confirm(cli, is_confirmed, "Delete all keys of project %s, and copy those of %s?",
-                    ikv_project_name(cli->project), migration->url.label);
+        cli_confirm(cli, is_confirmed, "Delete all keys of %sproject %s, and copy those of %s?",
+                    cli->has_database ? "this database of " : "", ikv_project_name(cli->project),
+                    migration->url.label);
     if (code == EXIT_OK) {
-        int error = ikv_clear(cli->project, migration->runner.timeout_ms);
+        ikv_bytes flush = ikv_text(migration->copies_all_databases ? "FLUSHALL" : "FLUSHDB");
+        int error = ikv_command(cli->project, 1, &flush, migration->runner.timeout_ms, NULL);
         code = error == IKV_OK ? EXIT_OK : cli_fail_reply(cli, error, NULL, "clear");
     }
     return code;
@@ -462,7 +327,7 @@ static int start(struct migration *migration, const struct arguments *arguments)
     const char *pattern = argument_option(arguments, "match");
     if (redis_source_open(&migration->source, &migration->url, pattern, &error) != ERROR_NONE ||
         redis_source_count(&migration->source, &migration->state.total, &error) != ERROR_NONE) {
-        return fail_source(migration, &error);
+        return migration_fail(migration, &error);
     }
     const char *warning = redis_source_warning(&migration->source);
     if (warning != NULL) {
@@ -482,6 +347,12 @@ static int read_url(struct migration *migration, const char *url) {
     if (redis_url_parse(url, &migration->url, &error) != ERROR_NONE) {
         return cli_fail(migration->cli, EXIT_USAGE, "%s", error.message);
     }
+    migration->copies_all_databases = !migration->url.has_db && !migration->cli->has_database &&
+                                      migration->keyv.kind == KEYV_NONE;
+    char *database = strrchr(migration->url.label, '/');
+    if (migration->copies_all_databases && database != NULL) {
+        *database = '\0';
+    }
     if (password != NULL && migration->url.password[0] == '\0') {
         snprintf(migration->url.password, sizeof migration->url.password, "%s", password);
     }
@@ -493,6 +364,7 @@ int import_redis(struct cli *cli, const struct arguments *arguments, const char 
     struct migration migration = {
         .cli = cli, .replaces = replaces, .is_dry = argument_option(arguments, "dry-run") != NULL};
     cli_runner_init(&migration.runner, cli, false);
+    migration.loader.runner = &migration.runner.base;
     migration.follows = !migration.is_dry && argument_option(arguments, "until-caught-up") == NULL;
     int code = keyv_choose(&migration.keyv, cli, arguments);
     code = code == EXIT_OK ? read_url(&migration, url) : code;
@@ -506,6 +378,7 @@ int import_redis(struct cli *cli, const struct arguments *arguments, const char 
     redis_source_close(&migration.source);
     skipped_keys_free(&migration.skipped_keys);
     cli_runner_free(&migration.runner);
+    key_set_free(&migration.streams);
     keyv_free(&migration.keyv);
     return code;
 }

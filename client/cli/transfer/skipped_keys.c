@@ -1,5 +1,5 @@
+#include "client/cli/transfer/skipped_keys.h"
 #include "base/json.h"
-#include "client/cli/transfer/import_redis.h"
 #include "client/cli/units.h"
 
 enum { NAMES_SHOWN = 5, NAME_BYTES = 64 };

@@ -109,7 +109,8 @@ static unsigned status_of(const char *code) {
         unsigned status;
     } statuses[] = {{"NOAUTH", 401},    {"WRONGPASS", 401}, {"NOPERM", 403}, {"NOPROJECT", 404},
                     {"TOOBIG", 413},    {"BUSY", 429},      {"GONE", 410},   {"NOLEADER", 503},
-                    {"UNCERTAIN", 503}, {"STALE", 503},     {"QUOTA", 507},  {"NOSPACE", 507}};
+                    {"UNCERTAIN", 503}, {"STALE", 503},     {"QUOTA", 507},  {"NOSPACE", 507},
+                    {"CHANGED", 409},   {"WRONGTYPE", 409}};
     for (size_t i = 0; i < sizeof statuses / sizeof statuses[0]; i++) {
         if (strcmp(statuses[i].code, code) == 0) {
             return statuses[i].status;
@@ -385,16 +386,24 @@ bool api_use_project(struct exchange *exchange, struct slice name) {
     return is_current || api_call(exchange, 3, argv, &reply);
 }
 
+bool api_select(struct exchange *exchange, unsigned database) {
+    struct api_number_text number;
+    const struct slice argv[] = {slice_of("SELECT"), api_number(&number, database)};
+    struct slice reply;
+    return api_call(exchange, 2, argv, &reply);
+}
+
 bool api_open_project(struct exchange *exchange) {
     struct slice name = api_param(exchange, "project")->text;
     if (!api_connect(exchange)) {
         return false;
     }
-    if (name.size > 0) {
-        return api_use_project(exchange, name);
+    if (name.size == 0 && exchange->pass.who.role != ROLE_TOKEN) {
+        return api_fail(exchange, 400, "ERR", "the parameter project is missing");
     }
-    return exchange->pass.who.role == ROLE_TOKEN ||
-           api_fail(exchange, 400, "ERR", "the parameter project is missing");
+    unsigned database = api_database(exchange);
+    return (name.size == 0 || api_use_project(exchange, name)) &&
+           (database == 0 || api_select(exchange, database));
 }
 
 /* --- JSON ------------------------------------------------------------------------------------- */
@@ -434,7 +443,7 @@ struct buffer *api_json(struct exchange *exchange) {
 
 static const struct api_route_table *const route_tables[] = {
     &api_sessions, &api_description, &api_cluster, &api_projects, &api_keys,   &api_key,
-    &api_atomic,   &api_queues,      &api_changes, &api_files,    &api_history};
+    &api_elements, &api_atomic,   &api_queues,      &api_changes, &api_files,    &api_history};
 
 const struct api_route *api_route_at(size_t i) {
     for (size_t k = 0; k < sizeof route_tables / sizeof route_tables[0]; k++) {

@@ -27,10 +27,11 @@ enum api_type {
     API_FLAG,   /* in a query, true unless it is absent, 0, false or no */
     API_CURSOR, /* a page's `next` value: bytes in hexadecimal */
     API_OBJECT,
-    API_LIST,    /* objects with .members, or strings, which a body may send as NAME_base64 */
-    API_DECIMAL, /* this type and the following ones occur only in responses */
-    API_NUMBERS, /* an array of integers */
-    API_POINTS   /* an array of decimals, with null for unknown values */
+    API_LIST,     /* objects with .members, or strings, which a body may send as NAME_base64 */
+    API_DECIMAL,  /* this type and the following ones occur only in responses */
+    API_NUMBERS,  /* an array of integers */
+    API_ELEMENTS, /* the elements of a collection; see formats/elements.h */
+    API_POINTS    /* an array of decimals, with null for unknown values */
 };
 
 /* Describes a query parameter, or a member of a JSON request or response. */
@@ -108,9 +109,10 @@ const char *api_role_name(enum api_role role);
     { .name = (name_), .type = (type_), .is_required = true, .may_be_null = true }
 
 extern const struct api_route_table api_sessions, api_description, api_cluster, api_projects,
-    api_keys, api_key, api_atomic, api_queues, api_changes, api_files, api_history;
+    api_keys, api_key, api_elements, api_atomic, api_queues, api_changes, api_files, api_history;
 
 #define API_PROJECT API_FIELD("project", TEXT, "project name; optional with a project token")
+#define API_DATABASE API_FIELD("db", NUMBER, "database number", .max = LIMIT_DATABASES - 1)
 #define API_IF_VERSION                                                                             \
     API_FIELD("if_version", NUMBER,                                                                \
               "apply only if the key has this version; 0: only if it does not exist",              \
@@ -134,6 +136,8 @@ bool api_parse_params(struct exchange *exchange);
 void api_free_params(struct exchange *exchange);
 /* Returns the value of a field. The route must declare the name. */
 const struct api_value *api_param(const struct exchange *exchange, const char *name);
+/* Returns the parameter `db`, or 0 if the route has none. */
+unsigned api_database(const struct exchange *exchange);
 
 /* Iterates over an array in the request body. */
 struct api_list {
@@ -173,11 +177,12 @@ void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]);
 /* Returns true if the request's session has expired or signed out, which also ends its streams. */
 bool api_session_has_ended(const struct exchange *exchange);
 
-/* Opens the command session and selects the project in the `project` parameter. */
+/* Opens the command session and applies the parameters `project` and `db`. */
 bool api_open_project(struct exchange *exchange);
 /* Opens the command session without selecting a project. */
 bool api_connect(struct exchange *exchange);
 bool api_use_project(struct exchange *exchange, struct slice name);
+bool api_select(struct exchange *exchange, unsigned database);
 /* Verifies the secret before the node accepts a large body. */
 bool api_check_login_early(struct exchange *exchange);
 /* Call this after the handler. If a cached login has been revoked, it repeats the login, so that

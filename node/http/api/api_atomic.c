@@ -217,7 +217,7 @@ static const struct api_field atomic_response[] = {
 static const struct api_route routes[] = {
     {"POST", "/atomic", write_atomic, API_WRITER,
      .help = "Checks and writes several keys atomically", .response = atomic_response,
-     .query = {API_PROJECT}, .is_data_path = true,
+     .query = {API_PROJECT, API_DATABASE}, .is_data_path = true,
      .members = {API_FIELD("checks", LIST, "conditions that must all be met", .members = check,
                            .max = LIMIT_ATOMIC_PARTS),
                  API_FIELD("writes", LIST, "writes to apply if the checks pass",

@@ -107,7 +107,8 @@ static const struct api_route routes[] = {
                API_FIELD("from", NUMBER,
                          "log index to resume from; if omitted, only new changes are sent",
                          .max = INT64_MAX),
-               API_FIELD("lastEventId", TEXT, "alternative to the Last-Event-ID header")}},
+               API_FIELD("lastEventId", TEXT, "alternative to the Last-Event-ID header"),
+               API_DATABASE}},
 };
 
 const struct api_route_table api_changes = API_ROUTE_TABLE(routes);

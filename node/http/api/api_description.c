@@ -13,7 +13,7 @@ static void put_type(struct buffer *out, const struct api_field *field) {
         [API_TEXT] = "string",    [API_NUMBER] = "integer", [API_CHOICE] = "string",
         [API_FLAG] = "boolean",   [API_CURSOR] = "string",  [API_OBJECT] = "object",
         [API_DECIMAL] = "number", [API_LIST] = "array",     [API_NUMBERS] = "array",
-        [API_POINTS] = "array"};
+        [API_POINTS] = "array",   [API_ELEMENTS] = "array"};
     if (!field->may_be_null) {
         json_put_text(out, "type", types[field->type]);
         return;
@@ -60,6 +60,11 @@ static void put_schema(struct buffer *out, const char *name, const struct api_fi
     }
     if (field->help != NULL) {
         json_put_text(out, "description", field->help);
+    }
+    if (field->type == API_ELEMENTS) {
+        json_put_name(out, "items");
+        buffer_put_text(out, "{\"type\":[\"string\",\"object\",\"array\"],"
+                             "\"items\":{\"type\":[\"string\",\"object\"]}}");
     }
     if (field->type == API_POINTS) {
         json_open(out, "items", '{');

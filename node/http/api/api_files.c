@@ -5,7 +5,8 @@
 
 #include "formats/transfer/export.h"
 #include "formats/transfer/import.h"
-#include "node/http/api/api.h"
+#include "node/http/api/keys.h"
+#include "node/http/api/session_runner.h"
 
 enum {
     DRY_RUN_ROWS = 500, /* per transaction */
@@ -19,47 +20,6 @@ enum {
 static int to_code(bool ok) {
     return ok ? 0 : 1;
 }
-
-/* --- running commands ------------------------------------------------------------------------- */
-
-struct session_runner {
-    struct runner base;
-    struct exchange *exchange;
-    unsigned n_commands;
-    struct slice results;
-};
-
-static void add_command(struct runner *base, size_t argc, const struct slice *argv) {
-    struct session_runner *runner = (struct session_runner *)base;
-    fiber_yield_if_due();
-    if (runner->n_commands++ == 0) {
-        link_say(&runner->exchange->link, "MULTI");
-    }
-    link_send(&runner->exchange->link, (unsigned)argc, argv);
-}
-
-static int exec_transaction(struct runner *base) {
-    struct session_runner *runner = (struct session_runner *)base;
-    bool ok = api_exec(runner->exchange, runner->n_commands, &runner->results);
-    runner->n_commands = 0;
-    if (ok) {
-        (void)reply_next(&runner->results); /* the array header */
-    }
-    return to_code(ok);
-}
-
-static struct runner_result next_result(struct runner *base) {
-    struct reply reply = reply_next(&((struct session_runner *)base)->results);
-    return (struct runner_result){.type = reply.kind == REPLY_NIL       ? RUNNER_NIL
-                                          : reply.kind == REPLY_INTEGER ? RUNNER_INTEGER
-                                          : reply.kind == REPLY_BULK    ? RUNNER_STRING
-                                          : reply.kind == REPLY_ERROR   ? RUNNER_ERROR
-                                                                        : RUNNER_OTHER,
-                                  .integer = reply.integer,
-                                  .text = reply.text};
-}
-
-static const struct runner session_methods = {add_command, exec_transaction, next_result};
 
 /* --- export ----------------------------------------------------------------------------------- */
 
@@ -114,13 +74,38 @@ static bool export_page(struct exchange *exchange, struct exporter *exporter, st
     *cursor = reply_next(&reply);
     int code = 0;
     for (int64_t n = reply_next(&reply).integer; n > 0 && code == 0; n--) {
-        (void)reply_next(&reply);
-        struct slice key = reply_next(&reply).text;
-        code = exporter_add(exporter, key, (uint64_t)reply_next(&reply).integer);
-        reply_skip(&reply); /* TTL */
-        reply_skip(&reply); /* version */
+        struct key_read entry = key_parse_entry(&reply);
+        code = exporter_add(exporter, entry.key, (uint64_t)entry.metadata.size);
     }
     return code == 0;
+}
+
+static bool export_database(struct exchange *exchange, struct exporter *exporter) {
+    struct buffer page = {0};
+    struct reply cursor = {.kind = REPLY_BULK};
+    bool ok = true;
+    while (ok && cursor.kind != REPLY_NIL) {
+        ok = export_page(exchange, exporter, &page, &cursor);
+    }
+    buffer_free(&page);
+    return ok && exporter_flush(exporter) == 0;
+}
+
+static bool export_other_databases(struct session_runner *runner, struct exporter *exporter) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("DATABASES")};
+    struct slice reply;
+    unsigned databases[LIMIT_DATABASES] = {0};
+    bool ok = api_call(runner->exchange, 2, argv, &reply);
+    int64_t n = ok ? reply_next(&reply).integer : 0;
+    for (int64_t i = 0; i < n; i++) {
+        databases[i] = (unsigned)reply_next(&reply).integer;
+    }
+    for (int64_t i = 1; i < n && ok; i++) {
+        runner->base.database = runner->selected = databases[i];
+        ok = api_select(runner->exchange, databases[i]) &&
+             export_database(runner->exchange, exporter);
+    }
+    return ok;
 }
 
 static bool export_keys(struct exchange *exchange) {
@@ -131,21 +116,17 @@ static bool export_keys(struct exchange *exchange) {
     if (!api_open_project(exchange) || !api_call(exchange, 2, begin, &reply)) {
         return false;
     }
-    struct session_runner runner = {.base = session_methods, .exchange = exchange};
+    struct session_runner runner = session_runner_make(exchange);
     struct exporter exporter = {.runner = &runner.base,
                                 .callbacks = &callbacks,
                                 .data = exchange,
-                                .format = requested_format(exchange)->format};
-    struct buffer page = {0};
-    struct reply cursor = {.kind = REPLY_BULK};
-    bool ok = true;
+                                .format = requested_format(exchange)->format,
+                                .allows_torn = api_param(exchange, "allow_torn")->number == 1};
     exporter_begin(&exporter);
-    while (ok && cursor.kind != REPLY_NIL) {
-        ok = export_page(exchange, &exporter, &page, &cursor);
-    }
-    ok = ok && exporter_finish(&exporter) == 0;
+    bool ok = export_database(exchange, &exporter) &&
+              (api_param(exchange, "db")->is_given || export_other_databases(&runner, &exporter)) &&
+              exporter_finish(&exporter) == 0;
     exchange->is_cut = !ok;
-    buffer_free(&page);
     exporter_free(&exporter);
     return ok;
 }
@@ -254,8 +235,9 @@ static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
     if (cause == IMPORT_QUOTA) {
         return to_code(record_refusal(import, line, "QUOTA", "the project would exceed its quota"));
     }
-    return to_code(cause == IMPORT_REPLY ? api_fail_reply(import->exchange, message)
-                                         : report_parse_error(import, line, message));
+    return to_code(cause == IMPORT_REPLY || cause == IMPORT_TRIAL
+                       ? api_fail_reply(import->exchange, message)
+                       : report_parse_error(import, line, message));
 }
 
 static bool fail_replacement_size(struct import *import, uint64_t line) {
@@ -270,15 +252,17 @@ static bool fail_replacement_size(struct import *import, uint64_t line) {
 static int admit_entry(void *data, const struct entry *entry, struct import_target **target) {
     struct import *import = data;
     uint64_t max_value = import->exchange->http->max_value;
-    if (import->importer.is_dry && entry->value.size > max_value) {
+    if (import->importer.is_dry && entry_largest_value(entry) > max_value) {
         char message[96];
         snprintf(message, sizeof message, "the value has %zu bytes, which exceeds max_value",
-                 entry->value.size);
+                 entry_largest_value(entry));
         return to_code(refuse_row(import, entry->line, "TOOBIG", message));
     }
     /* A replacement is one transaction, in which each SET counts as one more argument. */
-    uint64_t bytes = import->importer.queued_bytes + entry->key.size + entry->value.size;
+    uint64_t bytes = import->importer.queued_bytes + entry_charged_bytes(entry);
     import->n_arguments += entry->ttl_ms > 0 ? 6 : 4;
+    import->n_arguments += entry->database > 0 ? 4 : 0;
+    import->n_arguments += entry->chunk.type != NULL ? elements_measure(entry->value).n_cells : 0;
     if (import->importer.replaces &&
         (import->n_arguments > IMPORT_REPLACE_ARGUMENTS || bytes > max_value)) {
         return to_code(fail_replacement_size(import, entry->line));
@@ -345,6 +329,9 @@ static void put_totals(const struct importer *importer, struct buffer *out) {
     json_put_unsigned(out, "bytes", importer->bytes);
     json_put_bool(out, "stored", !importer->is_dry);
     put_skipped_columns(&importer->entries.table.columns.others, out);
+    if (importer->entries.n_torn > 0) {
+        json_put_unsigned(out, "torn", importer->entries.n_torn);
+    }
     if (importer->entries.n_converted > 0) {
         json_put_unsigned(out, "converted", importer->entries.n_converted);
     }
@@ -360,8 +347,10 @@ static bool run_import(struct import *import) {
         fiber_yield_if_due();
         ok = importer_step(importer) == 0;
     }
+    ok = loader_clean_up(&importer->loader) == 0 && ok;
     ok = ok && (import->n_refused == 0 || fail_dry_run(import, true)) &&
-         (!importer->replaces || (check_replacement(import) && importer_replace(importer) == 0));
+         (!importer->replaces || (importer_try_replacement(importer) == 0 &&
+                                  check_replacement(import) && importer_replace(importer) == 0));
     if (ok) {
         put_totals(importer, api_json(import->exchange));
     }
@@ -378,7 +367,7 @@ static bool import_keys(struct exchange *exchange) {
     static const struct importer_callbacks callbacks = {
         .read = read_body, .admit = admit_entry, .refuse = report_refusal};
     bool is_dry = api_param(exchange, "dry_run")->number == 1;
-    struct session_runner runner = {.base = session_methods, .exchange = exchange};
+    struct session_runner runner = session_runner_make(exchange);
     struct import import = {.exchange = exchange,
                             .target = {.name_size = api_param(exchange, "project")->text.size}};
     import.importer = (struct importer){.runner = &runner.base,
@@ -387,6 +376,7 @@ static bool import_keys(struct exchange *exchange) {
                                         .keyv = {.project = ""},
                                         .is_dry = is_dry,
                                         .replaces = api_param(exchange, "strategy")->number == 1,
+                                        .has_one_database = api_param(exchange, "db")->is_given,
                                         .queue_rows_max = is_dry ? DRY_RUN_ROWS : IMPORT_BATCH_ROWS,
                                         .queue_bytes_max = IMPORT_BATCH_BYTES,
                                         .transaction_bytes_max =
@@ -415,6 +405,7 @@ static const struct api_field import_response[] = {
     API_ALWAYS("bytes", API_NUMBER),
     API_ALWAYS("stored", API_FLAG),
     API_FIELD("left_out_columns", LIST, NULL),
+    API_FIELD("torn", NUMBER, "number of collections that changed during their export"),
     API_FIELD("converted", NUMBER,
               "number of values that were converted because JSON does not support their type"),
     {.name = NULL}};
@@ -427,7 +418,10 @@ static const struct api_route routes[] = {
                 .type = API_CHOICE,
                 .choices = "lines object csv", /* in the order of export_formats */
                 .help = "file format"},
-               API_FIELD("prefix", TEXT, "key prefix")}},
+               API_FIELD("prefix", TEXT, "key prefix"),
+               API_FIELD("allow_torn", FLAG,
+                         "mark a large collection that keeps changing as torn, instead of failing"),
+               API_DATABASE}},
     {"POST", "/import", import_keys, API_WRITER,
      .help = "Imports keys from the file in the request body", .response = import_response,
      .query = {API_PROJECT,
@@ -440,7 +434,8 @@ static const struct api_route routes[] = {
                 .help = "file format; auto: detect it"},
                API_FIELD("table", TEXT, "the table to read from an SQL dump"),
                API_FIELD("encoding", TEXT, "character encoding, such as latin1"),
-               API_FIELD("dry_run", FLAG, "validate the file without changing anything")},
+               API_FIELD("dry_run", FLAG, "validate the file without changing anything"),
+               API_DATABASE},
      .has_raw_body = true},
 };
 

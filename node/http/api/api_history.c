@@ -2,7 +2,7 @@
  * /hotkeys and /bigkeys. */
 
 #include "base/json.h"
-#include "node/http/api/api.h"
+#include "node/http/api/keys.h"
 #include "os/clock.h"
 
 /* Reads the next name of a map with *fields remaining elements. The caller reads the value. */
@@ -224,9 +224,7 @@ enum {
 
 struct big_key {
     struct buffer key;
-    int64_t size;
-    int64_t ttl_ms;
-    int64_t version;
+    struct key_metadata metadata;
 };
 
 struct big_keys {
@@ -238,9 +236,9 @@ struct big_keys {
 };
 
 /* Keeps the key, with a copy of its name, only if it is among the largest so far. */
-static void rank_key(struct big_keys *big, struct slice name, const struct big_key *found) {
+static void rank_key(struct big_keys *big, const struct key_read *found) {
     size_t at = big->n;
-    while (at > 0 && big->keys[at - 1].size < found->size) {
+    while (at > 0 && big->keys[at - 1].metadata.size < found->metadata.size) {
         at--;
     }
     if (at == big->max) {
@@ -250,8 +248,8 @@ static void rank_key(struct big_keys *big, struct slice name, const struct big_k
         buffer_free(&big->keys[--big->n].key);
     }
     memmove(&big->keys[at + 1], &big->keys[at], (big->n - at) * sizeof big->keys[0]);
-    big->keys[at] = *found;
-    buffer_append_slice(&big->keys[at].key, name);
+    big->keys[at] = (struct big_key){.metadata = found->metadata};
+    buffer_append_slice(&big->keys[at].key, found->key);
     big->n++;
 }
 
@@ -270,12 +268,8 @@ static bool scan_page(struct exchange *exchange, struct big_keys *big) {
     big->is_done = cursor.kind == REPLY_NIL;
     buffer_append_slice(&big->next, cursor.text);
     for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
-        (void)reply_next(&reply);
-        struct slice name = reply_next(&reply).text;
-        struct big_key found = {.size = reply_next(&reply).integer};
-        found.ttl_ms = reply_next(&reply).integer;
-        found.version = reply_next(&reply).integer;
-        rank_key(big, name, &found);
+        struct key_read found = key_parse_entry(&reply);
+        rank_key(big, &found);
         big->seen++;
     }
     return true;
@@ -288,11 +282,7 @@ static void put_big_keys(struct buffer *out, const struct big_keys *big) {
     json_open(out, "keys", '[');
     for (size_t i = 0; i < big->n; i++) {
         const struct big_key *key = &big->keys[i];
-        json_open(out, NULL, '{');
-        json_put_bytes(out, "key", buffer_slice(&key->key));
-        json_put_integer(out, "size", key->size);
-        api_put_ttl(out, key->ttl_ms);
-        json_put_integer(out, "version", key->version);
+        key_put(out, buffer_slice(&key->key), NULL, &key->metadata);
         json_close(out, '}');
     }
     json_close(out, ']');
@@ -382,6 +372,7 @@ static const struct api_field big_key_fields[] = {API_ALWAYS("key", API_TEXT),
                                                   API_ALWAYS("size", API_NUMBER),
                                                   API_OR_NULL("ttl_ms", API_NUMBER),
                                                   API_ALWAYS("version", API_NUMBER),
+                                                  KEYS_TYPE,
                                                   {.name = NULL}};
 static const struct api_field big_keys_response[] = {
     API_FIELD("keys", LIST, "sorted by size, largest first", .members = big_key_fields,
@@ -436,6 +427,7 @@ static const struct api_route routes[] = {
      .query = {API_PROJECT, API_FIELD("prefix", TEXT, "key prefix", .max = LIMIT_KEY_SIZE),
                API_FIELD("after", CURSOR, "`next` from the previous page"),
                API_FIELD("limit", NUMBER, "maximum number of keys", .max = BIG_MAX,
-                         .default_value = 20)},
+                         .default_value = 20),
+               API_DATABASE},
      .response = big_keys_response}};
 const struct api_route_table api_history = API_ROUTE_TABLE(routes);

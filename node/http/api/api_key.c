@@ -4,12 +4,11 @@
 #include "node/http/api/keys.h"
 #include "node/http/api/tags.h"
 
-static bool refuse_missing(struct exchange *exchange) {
+bool key_refuse_missing(struct exchange *exchange) {
     return api_fail(exchange, 404, "NOKEY", "there is no such key");
 }
 
-/* Reports that the precondition of a write has failed. */
-static bool refuse_changed(struct exchange *exchange, const struct key_change *change) {
+bool key_refuse_changed(struct exchange *exchange, const struct key_change *change) {
     return api_fail(exchange, change->has_tags ? 412 : 409, "CHANGED",
                     change->must_exist ? "there is no such key"
                     : change->has_version && change->version == 0
@@ -18,6 +17,23 @@ static bool refuse_changed(struct exchange *exchange, const struct key_change *c
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */
+
+struct key_read key_parse_entry(struct slice *reply) {
+    enum { KEY, SIZE, TTL, VERSION, VALUE, TYPE, LENGTH, FIELDS };
+    struct reply fields[FIELDS] = {{0}};
+    int64_t n = reply_next(reply).integer;
+    for (int64_t i = 0; i < n && i < FIELDS; i++) {
+        fields[i] = reply_next(reply);
+    }
+    return (struct key_read){.key = fields[KEY].text,
+                             .has_value = fields[VALUE].kind == REPLY_BULK,
+                             .value = fields[VALUE].text,
+                             .metadata = {.size = fields[SIZE].integer,
+                                          .ttl_ms = fields[TTL].integer,
+                                          .version = fields[VERSION].integer,
+                                          .type = element_type_find(fields[TYPE].text),
+                                          .length = fields[LENGTH].integer}};
+}
 
 bool key_read_metadata(struct exchange *exchange, struct slice key, struct key_metadata *metadata) {
     const struct slice argv[] = {slice_of("BROWSE"), key, slice_of("COUNT"), slice_of("1")};
@@ -31,11 +47,9 @@ bool key_read_metadata(struct exchange *exchange, struct slice key, struct key_m
     if (reply_next(&reply).integer == 0) {
         return true;
     }
-    (void)reply_next(&reply);
-    if (slice_equal(reply_next(&reply).text, key)) { /* BROWSE may return a longer key */
-        metadata->size = reply_next(&reply).integer;
-        metadata->ttl_ms = reply_next(&reply).integer;
-        metadata->version = reply_next(&reply).integer;
+    struct key_read entry = key_parse_entry(&reply);
+    if (slice_equal(entry.key, key)) { /* BROWSE may return a longer key */
+        *metadata = entry.metadata;
     }
     return true;
 }
@@ -44,7 +58,7 @@ bool key_read_metadata(struct exchange *exchange, struct slice key, struct key_m
 static bool read_existing_metadata(struct exchange *exchange, struct slice key,
                                    struct key_metadata *metadata) {
     return key_read_metadata(exchange, key, metadata) &&
-           (metadata->version > 0 || refuse_missing(exchange));
+           (metadata->version > 0 || key_refuse_missing(exchange));
 }
 
 /* Responds with 304 and returns true if the client already has this version. */
@@ -59,7 +73,7 @@ static bool respond_if_unmodified(struct exchange *exchange, const struct key_me
     return true;
 }
 
-/* Reads the value, version and TTL atomically. */
+/* Reads the value, version and TTL atomically. For a collection, value->data stays NULL. */
 static bool read_key(struct exchange *exchange, struct slice key, struct slice *value,
                      struct key_metadata *metadata) {
     const struct slice getver[] = {slice_of("GETVER"), key};
@@ -77,10 +91,14 @@ static bool read_key(struct exchange *exchange, struct slice key, struct slice *
         return api_fail_reply(exchange, first.text);
     }
     if (first.kind != REPLY_ARRAY) {
-        return refuse_missing(exchange);
+        return key_refuse_missing(exchange);
     }
-    *value = reply_next(&reply).text;
-    metadata->size = (int64_t)value->size;
+    struct reply string = reply_next(&reply);
+    if (string.kind == REPLY_NIL) {
+        return read_existing_metadata(exchange, key, metadata);
+    }
+    *value = string.text;
+    *metadata = (struct key_metadata){.size = (int64_t)value->size};
     metadata->version = reply_next(&reply).integer;
     metadata->ttl_ms = reply_next(&reply).integer;
     return true;
@@ -96,6 +114,10 @@ void key_put(struct buffer *out, struct slice key, const struct slice *value,
     json_put_integer(out, "size", metadata->size);
     json_put_integer(out, "version", metadata->version);
     api_put_ttl(out, metadata->ttl_ms);
+    if (metadata->type != NULL) {
+        json_put_text(out, "type", metadata->type->name);
+        json_put_integer(out, "length", metadata->length);
+    }
 }
 
 static void write_key_response(struct exchange *exchange, struct slice key,
@@ -111,7 +133,7 @@ static bool respond_with_key(struct exchange *exchange, struct slice key,
     if (!read_key(exchange, key, &value, metadata)) {
         return false;
     }
-    bool is_shown = metadata->size <= KEYS_INLINE_VALUE_MAX;
+    bool is_shown = value.data != NULL && metadata->size <= KEYS_INLINE_VALUE_MAX;
     write_key_response(exchange, key, is_shown ? &value : NULL, metadata);
     return true;
 }
@@ -124,12 +146,16 @@ static bool respond_with_value(struct exchange *exchange, struct slice key,
         return false;
     }
     if (reply_next(&reply).kind != REPLY_ARRAY) {
-        return refuse_missing(exchange);
+        return key_refuse_missing(exchange);
     }
-    struct slice value = reply_next(&reply).text;
+    struct reply value = reply_next(&reply);
+    if (value.kind == REPLY_NIL) {
+        return api_fail(exchange, 409, "WRONGTYPE",
+                        "the key holds a collection; read it from /elements");
+    }
     metadata->version = reply_next(&reply).integer;
     struct buffer *headers = &exchange->reply.headers;
-    buffer_append_slice(api_json(exchange), value);
+    buffer_append_slice(api_json(exchange), value.text);
     exchange->reply.type = "application/octet-stream";
     buffer_printf(headers, "X-Version: %" PRId64 "\r\n", metadata->version);
     buffer_append_slice(headers, slice_of("Content-Disposition: attachment; filename=value\r\n"
@@ -174,7 +200,7 @@ static bool respond_with_version(struct exchange *exchange, const struct key_cha
     /* The write has succeeded, so a failed read only leaves the version unknown. */
     if (change->value.size <= KEYS_INLINE_VALUE_MAX &&
         link_receive(&exchange->link, LINK_WAIT_MS, &reply) &&
-        reply_next(&reply).kind == REPLY_ARRAY &&
+        reply_next(&reply).kind == REPLY_ARRAY && !slice_has_prefix(reply, "$-1") &&
         slice_equal(reply_next(&reply).text, change->value)) {
         version = reply_next(&reply).integer;
     }
@@ -257,7 +283,7 @@ static bool set_key(struct exchange *exchange, struct key_change *change) {
     if (!api_receive(exchange, &reply)) {
         return false;
     }
-    return reply_next(&reply).kind == REPLY_NIL ? refuse_changed(exchange, change)
+    return reply_next(&reply).kind == REPLY_NIL ? key_refuse_changed(exchange, change)
                                                 : respond_with_version(exchange, change);
 }
 
@@ -307,15 +333,15 @@ static bool set_ttl(struct exchange *exchange, const struct key_change *change) 
         return false;
     }
     if (reply_next(&reply).kind == REPLY_NIL) {
-        return refuse_changed(exchange, change);
+        return key_refuse_changed(exchange, change);
     }
     bool key_exists = reply_next(&reply).integer > 0;
     struct reply second = reply_next(&reply);
     if (second.kind == REPLY_ERROR) {
         return api_fail_reply(exchange, second.text);
     }
-    return key_exists ||
-           (change->must_exist ? refuse_changed(exchange, change) : refuse_missing(exchange));
+    return key_exists || (change->must_exist ? key_refuse_changed(exchange, change)
+                                             : key_refuse_missing(exchange));
 }
 
 static bool patch_key(struct exchange *exchange) {
@@ -345,13 +371,24 @@ static bool delete_key(struct exchange *exchange) {
         return false;
     }
     return reply_next(&reply).integer > 0 ||
-           (change.has_version || change.must_exist ? refuse_changed(exchange, &change)
-                                                    : refuse_missing(exchange));
+           (change.has_version || change.must_exist ? key_refuse_changed(exchange, &change)
+                                                    : key_refuse_missing(exchange));
+}
+
+static bool copy_key(struct exchange *exchange) {
+    bool renames = api_param(exchange, "rename")->number == 1;
+    const struct slice argv[] = {slice_of(renames ? "RENAMENX" : "COPY"),
+                                 api_param(exchange, "key")->text, api_param(exchange, "to")->text};
+    struct key_metadata metadata;
+    struct slice reply;
+    return api_open_project(exchange) && read_existing_metadata(exchange, argv[1], &metadata) &&
+           api_call(exchange, 3, argv, &reply) &&
+           (reply_next(&reply).integer > 0 ||
+            key_refuse_changed(exchange, &(struct key_change){.has_version = true}));
 }
 
 /* --- routes ----------------------------------------------------------------------------------- */
 
-#define KEY API_FIELD("key", TEXT, "the key", .is_required = true)
 static const struct api_field key_response[] = {
     API_ALWAYS("key", API_TEXT), API_FIELD("value", TEXT, NULL), KEYS_METADATA, {.name = NULL}};
 static const struct api_field version_response[] = {API_OR_NULL("version", API_NUMBER),
@@ -360,31 +397,36 @@ static const struct api_field version_response[] = {API_OR_NULL("version", API_N
 static const struct api_route routes[] = {
     {"GET", "/key", get_key, API_READER,
      .help = "Returns a key's value, size, version and time to live; omits values over 1 MiB",
-     .response = key_response, .query = {API_PROJECT, KEY}, .supports_etags = true,
-     .is_data_path = true},
+     .response = key_response, .query = {API_PROJECT, KEYS_KEY, API_DATABASE},
+     .supports_etags = true, .is_data_path = true},
     {"PUT", "/key", put_key_object, API_WRITER, .help = "Sets a key's value",
-     .response = version_response, .query = {API_PROJECT, KEY},
+     .response = version_response, .query = {API_PROJECT, KEYS_KEY, API_DATABASE},
      .members = {API_FIELD("value", TEXT, "the new value", .is_required = true),
                  KEYS_TTL("time to live; omitted: keep the current expiry; null: no expiry",
                           .min = 1, .may_be_null = true),
                  API_IF_VERSION},
      .supports_etags = true, .is_data_path = true, .body_max = KEYS_BODY_MAX},
     {"PATCH", "/key", patch_key, API_WRITER, .help = "Changes a key's time to live",
-     .response = key_response, .query = {API_PROJECT, KEY},
+     .response = key_response, .query = {API_PROJECT, KEYS_KEY, API_DATABASE},
      .members = {KEYS_TTL("time to live; null: no expiry", .min = 1, .is_required = true,
                           .may_be_null = true),
                  API_IF_VERSION},
      .supports_etags = true, .is_data_path = true},
     {"DELETE", "/key", delete_key, API_WRITER, .help = "Deletes a key", .status = 204,
-     .query = {API_PROJECT, KEY, API_IF_VERSION}, .supports_etags = true, .is_data_path = true},
+     .query = {API_PROJECT, KEYS_KEY, API_IF_VERSION, API_DATABASE}, .supports_etags = true,
+     .is_data_path = true},
+    {"POST", "/key/copy", copy_key, API_WRITER,
+     .help = "Copies or renames a key of any type, unless the new name exists", .status = 204,
+     .query = {API_PROJECT, KEYS_KEY, API_FIELD("to", TEXT, "the new name", .is_required = true),
+               API_FIELD("rename", FLAG, "remove the old name"), API_DATABASE}},
     {"GET", "/value", get_value, API_READER, .help = "Returns a key's raw value",
-     .response_type = "application/octet-stream", .query = {API_PROJECT, KEY},
+     .response_type = "application/octet-stream", .query = {API_PROJECT, KEYS_KEY, API_DATABASE},
      .supports_etags = true, .is_data_path = true},
     {"PUT", "/value", put_value, API_WRITER, .help = "Sets a key's value to the bytes of the body",
      .response = version_response,
-     .query = {API_PROJECT, KEY,
+     .query = {API_PROJECT, KEYS_KEY,
                KEYS_TTL("time to live; omitted: keep the current expiry; 0: no expiry"),
-               API_IF_VERSION},
+               API_IF_VERSION, API_DATABASE},
      .supports_etags = true, .is_data_path = true, .has_raw_body = true},
 };
 

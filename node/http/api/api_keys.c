@@ -20,19 +20,14 @@ static bool check_writer(struct exchange *exchange) {
 /* --- pages ------------------------------------------------------------------------------------ */
 
 static void put_entry(struct buffer *out, struct slice *reply) {
-    int64_t n = reply_next(reply).integer;
-    struct slice name = reply_next(reply).text;
-    if (n == 1) {
+    struct key_read entry = key_parse_entry(reply);
+    if (entry.metadata.version == 0) {
         json_open(out, NULL, '{');
-        json_put_bytes(out, "prefix", name);
-        json_close(out, '}');
-        return;
+        json_put_bytes(out, "prefix", entry.key);
+    } else {
+        bool is_shown = entry.has_value && entry.value.size <= KEYS_INLINE_VALUE_MAX;
+        key_put(out, entry.key, is_shown ? &entry.value : NULL, &entry.metadata);
     }
-    struct key_metadata metadata = {.size = reply_next(reply).integer};
-    metadata.ttl_ms = reply_next(reply).integer;
-    metadata.version = reply_next(reply).integer;
-    struct slice value = n > 4 ? reply_next(reply).text : slice_of("");
-    key_put(out, name, n > 4 && value.size <= KEYS_INLINE_VALUE_MAX ? &value : NULL, &metadata);
     json_close(out, '}');
 }
 
@@ -101,11 +96,7 @@ static bool fetch_page(struct exchange *exchange, struct page *page) {
     page->cursor = reply_next(&reply);
     page->n = (unsigned)reply_next(&reply).integer;
     for (unsigned i = 0; i < page->n; i++) {
-        (void)reply_next(&reply);
-        page->keys[i] = reply_next(&reply).text;
-        for (unsigned k = 0; k < 3; k++) { /* size, TTL, version */
-            (void)reply_next(&reply);
-        }
+        page->keys[i] = key_parse_entry(&reply).key;
     }
     return true;
 }
@@ -232,10 +223,14 @@ static bool read_sizes(struct key_reader *reading, struct slice names) {
     }
     for (struct reader rest = reader_make(names); !reader_done(&rest);) {
         struct slice reply;
-        if (!api_receive(exchange, &reply)) {
-            return false;
+        if (!link_receive(&exchange->link, LINK_WAIT_MS, &reply)) {
+            return api_fail_link(exchange);
         }
-        uint64_t size = (uint64_t)reply_next(&reply).integer;
+        struct reply length = reply_next(&reply);
+        if (length.kind == REPLY_ERROR && !slice_has_prefix(length.text, "WRONGTYPE")) {
+            return api_fail_reply(exchange, length.text);
+        }
+        uint64_t size = length.kind == REPLY_ERROR ? UINT64_MAX : (uint64_t)length.integer;
         key_reader_add(reading, reader_bytes(&rest), size);
     }
     return true;
@@ -524,6 +519,7 @@ static const struct api_field read_entry[] = {
               .is_required = true),
     API_FIELD("size", NUMBER, "size of the value in bytes"),
     API_FIELD("ttl_ms", NUMBER, NULL, .may_be_null = true),
+    KEYS_TYPE,
     {.name = NULL}};
 static const struct api_field read_response[] = {
     API_FIELD("entries", LIST, NULL, .members = read_entry, .is_required = true),
@@ -565,28 +561,30 @@ static const struct api_route routes[] = {
                API_FIELD("after", CURSOR, "`next` from the previous page"),
                API_FIELD("limit", NUMBER, "maximum entries per page", .max = PAGE_MAX,
                          .default_value = 100),
-               API_FIELD("values", FLAG, "include values of up to 1 MiB")}},
+               API_FIELD("values", FLAG, "include values of up to 1 MiB"), API_DATABASE}},
     {"PATCH", "/keys", patch_keys, API_WRITER,
      .help = "Changes the time to live of a batch of matching keys; repeat until `next` is null",
-     .response = changed_response, .query = {PAGE_FIELDS("maximum keys to change per request")},
+     .response = changed_response,
+     .query = {PAGE_FIELDS("maximum keys to change per request"), API_DATABASE},
      .members = {KEYS_TTL("time to live; null: no expiry", .min = 1, .is_required = true,
                           .may_be_null = true)}},
     {"DELETE", "/keys", delete_keys, API_WRITER,
      .help = "Deletes a batch of matching keys; repeat until `next` is null",
-     .response = deleted_response, .query = {PAGE_FIELDS("maximum keys to delete per request")}},
+     .response = deleted_response,
+     .query = {PAGE_FIELDS("maximum keys to delete per request"), API_DATABASE}},
     {"POST", "/keys/read", read_keys, API_READER,
      .help = "Returns values, versions and times to live of up to 1,000 keys",
-     .response = read_response, .query = {API_PROJECT}, .members = {NAMES},
+     .response = read_response, .query = {API_PROJECT, API_DATABASE}, .members = {NAMES},
      .body_max = NAMES_BYTES},
     {"POST", "/keys/write", write_keys, API_WRITER,
      .help = "Sets up to 1,000 keys; each write succeeds or fails independently",
-     .response = written_response, .query = {API_PROJECT},
+     .response = written_response, .query = {API_PROJECT, API_DATABASE},
      .members = {API_FIELD("entries", LIST, "keys with their values", .members = written_entry,
                            .is_required = true, .min = 1, .max = PAGE_MAX)},
      .body_max = KEYS_BODY_MAX},
     {"POST", "/keys/delete", delete_named, API_WRITER,
      .help = "Deletes up to 1,000 keys atomically", .response = named_response,
-     .query = {API_PROJECT}, .members = {NAMES}, .body_max = NAMES_BYTES},
+     .query = {API_PROJECT, API_DATABASE}, .members = {NAMES}, .body_max = NAMES_BYTES},
 };
 
 const struct api_route_table api_keys = API_ROUTE_TABLE(routes);

@@ -330,6 +330,11 @@ const struct api_value *api_param(const struct exchange *exchange, const char *n
     return value;
 }
 
+unsigned api_database(const struct exchange *exchange) {
+    const struct api_value *value = find_value(exchange, "db");
+    return value != NULL ? (unsigned)value->number : 0;
+}
+
 static void add_values(struct exchange *exchange, const struct api_field *fields) {
     for (; fields->name != NULL; fields++) {
         ASSERT(exchange->n_params < 2 * API_FIELDS);

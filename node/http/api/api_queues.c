@@ -187,13 +187,13 @@ static const struct api_field retry_response[] = {API_ALWAYS("retried", API_NUMB
 
 static const struct api_route routes[] = {
     {"GET", "/queues", get_queues, API_READER, .help = "Lists job queues with their counts",
-     .response = queues_response, .query = {API_PROJECT, AFTER}},
+     .response = queues_response, .query = {API_PROJECT, API_DATABASE, AFTER}},
     {"GET", "/queue", get_queue, API_READER,
      .help = "Returns a queue's counts and the age of its oldest due job",
-     .response = queue_response, .query = {API_PROJECT, KEY}},
+     .response = queue_response, .query = {API_PROJECT, API_DATABASE, KEY}},
     {"GET", "/queue/jobs", get_jobs, API_READER,
      .help = "Lists a queue's jobs with the first 4 KiB of each payload", .response = jobs_response,
-     .query = {API_PROJECT, KEY,
+     .query = {API_PROJECT, API_DATABASE, KEY,
                API_FIELD("state", CHOICE, "list only jobs in this state",
                          .choices = "any due delayed active dead"),
                AFTER,
@@ -201,11 +201,11 @@ static const struct api_route routes[] = {
                          .max = QUEUE_BATCH_MAX, .default_value = 100)}},
     {"POST", "/queue/retry", retry_jobs, API_WRITER,
      .help = "Makes one job, or the oldest 1,000 dead letters, due now", .response = retry_response,
-     .query = {API_PROJECT, KEY,
+     .query = {API_PROJECT, API_DATABASE, KEY,
                API_FIELD("id", TEXT, "the ID of a dead letter or a delayed job")}},
     {"DELETE", "/queue/job", cancel_job, API_WRITER, .help = "Removes a job if it exists",
      .status = 204,
-     .query = {API_PROJECT, KEY,
+     .query = {API_PROJECT, API_DATABASE, KEY,
                API_FIELD("id", TEXT, "the job's ID", .is_required = true, .min = 1)}},
 };
 

@@ -53,6 +53,11 @@ static bool fetch_batch(struct key_reader *reading) {
     return !reading->has_failed;
 }
 
+static bool read_metadata_only(struct key_reader *reading, struct key_read *read) {
+    reading->has_failed = !key_read_metadata(reading->exchange, read->key, &read->metadata);
+    return !reading->has_failed;
+}
+
 /* Returns false for an error, which usually means that other values have filled the reply. */
 static bool parse_result(struct key_reader *reading, struct key_read *read) {
     struct reply first = reply_next(&reading->results);
@@ -65,18 +70,18 @@ static bool parse_result(struct key_reader *reading, struct key_read *read) {
         return is_single && api_fail_reply(reading->exchange, first.text);
     }
     if (first.kind == REPLY_ARRAY) {
-        read->value = reply_next(&reading->results).text;
+        struct reply value = reply_next(&reading->results);
+        if (value.kind == REPLY_NIL) { /* The key has become a collection. */
+            reading->n_results = 0;
+            return read_metadata_only(reading, read);
+        }
+        read->value = value.text;
         read->has_value = read->value.size <= reading->value_max;
         read->metadata.size = (int64_t)read->value.size;
         read->metadata.version = reply_next(&reading->results).integer;
     }
     read->metadata.ttl_ms = reply_next(&reading->results).integer;
     return true;
-}
-
-static bool read_metadata_only(struct key_reader *reading, struct key_read *read) {
-    reading->has_failed = !key_read_metadata(reading->exchange, read->key, &read->metadata);
-    return !reading->has_failed;
 }
 
 bool key_reader_next(struct key_reader *reading, struct key_read *read) {

@@ -1,6 +1,7 @@
 /* Declarations shared by the routes that read and write keys. */
 #pragma once
 
+#include "formats/elements.h"
 #include "node/http/api/api.h"
 
 enum {
@@ -8,20 +9,37 @@ enum {
     KEYS_BODY_MAX = 8 * 1024 * 1024,     /* limits a JSON body that contains values */
 };
 
+#define KEYS_KEY API_FIELD("key", TEXT, "the key", .is_required = true)
 #define KEYS_TTL(...) API_FIELD("ttl_ms", NUMBER, __VA_ARGS__, .max = UINT64_C(1) << 53)
 
 /* The response fields for a key's metadata. */
+#define KEYS_TYPE                                                                                  \
+    API_FIELD("type", TEXT, "hash, list, set, zset, stream or queue; omitted for a string"),       \
+        API_FIELD("length", NUMBER, "number of members of a collection")
 #define KEYS_METADATA                                                                              \
     API_FIELD("size", NUMBER, "size of the value in bytes"), API_FIELD("version", NUMBER, NULL),   \
-        API_FIELD("ttl_ms", NUMBER, NULL, .may_be_null = true)
+        API_FIELD("ttl_ms", NUMBER, NULL, .may_be_null = true), KEYS_TYPE
 
 /* --- key metadata --- */
 
 struct key_metadata {
     int64_t size;
-    int64_t ttl_ms;  /* negative if the key does not expire */
-    int64_t version; /* 0 if the key does not exist */
+    int64_t ttl_ms;                  /* negative if the key does not expire */
+    int64_t version;                 /* 0 if the key does not exist */
+    const struct element_type *type; /* NULL for a string */
+    int64_t length;                  /* of a collection */
 };
+
+struct key_read {
+    struct slice key;
+    bool has_value;
+    struct slice value;
+    struct key_metadata metadata; /* read atomically with the value */
+};
+
+/* Consumes an entry of a BROWSE reply. A folder has the version 0. */
+struct key_read key_parse_entry(struct slice *reply);
+bool key_refuse_missing(struct exchange *exchange);
 
 /* Reads the metadata without the value. A missing key is not a failure. */
 bool key_read_metadata(struct exchange *exchange, struct slice key, struct key_metadata *metadata);
@@ -41,6 +59,9 @@ struct key_change {
     bool must_exist;
     bool has_tags; /* the condition came as If-Match or If-None-Match */
 };
+
+/* Reports that the precondition of a write has failed. */
+bool key_refuse_changed(struct exchange *exchange, const struct key_change *change);
 
 enum { KEY_SET_ARGUMENTS = 9 };
 /* Builds a SET command and returns its argument count. `numbers` stores the numeric arguments. */
@@ -62,14 +83,7 @@ struct key_reader {
     bool has_failed;       /* the error response is written */
 };
 
-struct key_read {
-    struct slice key;
-    bool has_value;
-    struct slice value;
-    struct key_metadata metadata; /* read atomically with the value */
-};
-
-/* `size` is the last known size of the key's value. */
+/* `size` is the last known size of the key's value, or UINT64_MAX for a collection. */
 void key_reader_add(struct key_reader *reading, struct slice key, uint64_t size);
 /* Reads the next key, which is valid until the next call. Returns false at the end or on
  * failure. */

@@ -135,6 +135,10 @@ static bool send_commands(struct rest *rest) {
         (rest->project.size > 0 && !api_use_project(exchange, buffer_slice(&rest->project)))) {
         return false;
     }
+    /* Waiting requests must not use up the permits that the requests which wake them need. */
+    if (rest->commands.may_block && !http_become_stream(exchange)) {
+        return false;
+    }
     buffer_free(&exchange->link.output);
     exchange->link.output = rest->commands.resp;
     rest->commands.resp = (struct buffer){0};
@@ -143,8 +147,25 @@ static bool send_commands(struct rest *rest) {
 
 /* --- the response --- */
 
-static bool receive(struct exchange *exchange, struct slice *reply) {
-    return link_receive(&exchange->link, LINK_WAIT_MS, reply) || api_fail_link(exchange);
+/* A blocking command has no deadline here. It ends when the client disconnects, so that it does not
+ * take an element that nobody would receive. */
+static bool await_reply(struct rest *rest, struct slice *reply) {
+    struct link *link = &rest->exchange->link;
+    const struct http_socket *socket = &rest->exchange->connection->socket;
+    if (!rest->commands.may_block) {
+        return link_receive(link, LINK_WAIT_MS, reply);
+    }
+    while (!link_receive(link, 0, reply)) {
+        if (link->state != TUNNEL_OPEN || socket->is_broken || socket->has_ended ||
+            !fiber_wait(UINT64_MAX)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool receive(struct rest *rest, struct slice *reply) {
+    return await_reply(rest, reply) || api_fail_link(rest->exchange);
 }
 
 static bool stream_body(struct exchange *exchange) {
@@ -228,12 +249,11 @@ static void put_pipeline_reply(struct rest *rest, unsigned position, struct slic
 /* Each of the following functions gets the first reply. */
 
 static void answer_pipeline(struct rest *rest, struct slice reply) {
-    struct exchange *exchange = rest->exchange;
     bool is_connected = true;
     put_punctuation(rest, '[');
     put_pipeline_reply(rest, 0, reply);
     for (unsigned i = 1; i < rest->commands.count && !rest->is_abandoned; i++) {
-        is_connected = is_connected && link_receive(&exchange->link, LINK_WAIT_MS, &reply);
+        is_connected = is_connected && await_reply(rest, &reply);
         put_punctuation(rest, ',');
         put_pipeline_reply(rest, i,
                            is_connected ? reply : slice_of("-UNCERTAIN " API_INTERRUPTED "\r\n"));
@@ -244,7 +264,7 @@ static void answer_pipeline(struct rest *rest, struct slice reply) {
 /* The first error explains why a transaction was discarded, which EXECABORT does not. */
 static void answer_transaction(struct rest *rest, struct slice reply) {
     for (unsigned i = 0; i <= rest->commands.count && reply.data[0] != '-'; i++) {
-        if (!receive(rest->exchange, &reply)) {
+        if (!receive(rest, &reply)) {
             return;
         }
     }
@@ -307,7 +327,7 @@ void rest_answer(struct exchange *exchange) {
     exchange->may_cache_login = true;
     if (check_method(exchange) && read_token(&rest) && read_options(&rest) &&
         api_check_login_early(exchange) && read_commands(&rest) && send_commands(&rest) &&
-        receive(exchange, &first)) {
+        receive(&rest, &first)) {
         answer(&rest, first);
     }
     api_recheck_login(exchange);

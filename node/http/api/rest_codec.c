@@ -17,11 +17,24 @@ struct decoder {
     unsigned argc;
     unsigned total;
     const struct verb *verb;
+    bool has_done; /* the current ONCE command has that option */
 };
 
 static bool invalid(struct decoder *decoder, const char *text) {
     error_set(decoder->error, ERROR_INVALID, "%s", text);
     return false;
+}
+
+/* ONCE has its command at position 3, or at position 5 after DONE. */
+static void note_blocking(struct decoder *decoder, struct slice argument) {
+    const struct verb *verb = decoder->verb;
+    if (verb != NULL && verb->operation == COMMAND_ONCE) {
+        decoder->has_done =
+            decoder->argc == 3 ? slice_equal_nocase(argument, "DONE") : decoder->has_done;
+        verb = decoder->argc == (decoder->has_done ? 5 : 3) ? verb_find(argument) : NULL;
+    }
+    decoder->commands->may_block |= verb != NULL && (verb->flags & VERB_BLOCKS) != 0 &&
+                                    decoder->commands->kind != REST_TRANSACTION;
 }
 
 static bool end_argument(struct decoder *decoder) {
@@ -36,6 +49,7 @@ static bool end_argument(struct decoder *decoder) {
     } else if (decoder->argc == 1) {
         decoder->verb = verb_leaf(decoder->verb, 2, (struct slice[]){{0}, argument});
     }
+    note_blocking(decoder, argument);
     resp_write_bulk(&decoder->arguments, argument);
     decoder->argument.size = 0;
     decoder->argc++;

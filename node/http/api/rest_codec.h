@@ -17,6 +17,7 @@ struct rest_commands {
     unsigned count;  /* without the MULTI and EXEC of a transaction */
     bool has_local;  /* the node may answer some command without asking a shard */
     bool has_script; /* or ONCE, which may wrap one */
+    bool may_block;  /* some command may wait for a write of another client */
     /* The positions (u32, ascending) of a pipeline's commands that fail with REST_BAD_ARGUMENT. In
      * `resp`, an unknown command replaces each, which also aborts an enclosing MULTI. */
     struct buffer rejected;

@@ -61,3 +61,25 @@ TEST(a_server_without_databases_never_receives_the_write) {
     ikv_project_close(handle);
     stop(&fixture);
 }
+
+static int run_words(struct fixture *fixture, const char *text) {
+    ikv_bytes argv[16];
+    size_t argc = 0;
+    for (struct slice rest = slice_of(text); rest.size > 0; argc++) {
+        struct slice word = slice_cut(&rest, ' ');
+        argv[argc] = ikv_bytes_of(word.data, word.size);
+    }
+    return ikv_command(fixture->project, argc, argv, 30000, NULL);
+}
+
+TEST(commands_that_would_disturb_a_shared_connection_are_refused) {
+    struct fixture fixture;
+    start(&fixture, NULL, NULL);
+    assert_int_equal(run_words(&fixture, "SELECT 1"), IKV_ERR_INVALID);
+    assert_int_equal(run_words(&fixture, "BQTAKE k 1"), IKV_ERR_INVALID);
+    assert_int_equal(run_words(&fixture, "XREAD block 0 STREAMS k $"), IKV_ERR_INVALID);
+    assert_int_equal(run_words(&fixture, "XREADGROUP GROUP streams c BLOCK 0 STREAMS k >"),
+                     IKV_ERR_INVALID);
+    assert_int_equal(run_words(&fixture, "XREADGROUP GROUP block block STREAMS block >"), IKV_OK);
+    stop(&fixture);
+}

@@ -1,0 +1,16 @@
+/* Reads the collections of a Redis server as elements (formats/elements.h). A collection that
+ * changes meanwhile may be inconsistent, and change tracking then reports it again. */
+#pragma once
+
+#include "client/cli/redis/redis_source.h"
+
+/* Reads those collections among the measured items that fit in one small page, in a pipeline. The
+ * others get `is_large`. Call redis_items_free() afterwards, even on error. */
+enum error_code redis_collections_read_small(struct redis_source *source, struct redis_item *items,
+                                             size_t count, struct error *error);
+
+/* Passes a collection to `each` in chunks, until that returns false. Sets the item's kind to
+ * REDIS_MISSING if the key disappears, in which case the last chunk is never passed. */
+enum error_code redis_collection_read(struct redis_source *source, struct redis_item *item,
+                                      bool (*each)(void *data, const struct entry *entry),
+                                      void *data, struct error *error);

@@ -1,0 +1,20 @@
+/* The keys that an import from a server skipped, grouped by reason. */
+#pragma once
+
+#include "client/cli/cli.h"
+#include "client/cli/redis/redis_source.h"
+
+/* A zeroed struct is empty. Names beyond LEFT_OUT_MEMORY are not kept: the count is then a lower
+ * bound. */
+struct skipped_keys {
+    struct key_set keys[REDIS_KINDS];
+    bool is_more[REDIS_KINDS];
+};
+
+void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key);
+uint64_t skipped_keys_count(const struct skipped_keys *skipped_keys);
+/* Prints a note for each reason. */
+void skipped_keys_print(const struct skipped_keys *skipped_keys, const struct cli *cli);
+/* Adds the skipped keys to the JSON object in cli->out, as the member "left_out". */
+void skipped_keys_put(const struct skipped_keys *skipped_keys, struct cli *cli);
+void skipped_keys_free(struct skipped_keys *skipped_keys);

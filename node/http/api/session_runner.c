@@ -1,0 +1,51 @@
+#include "node/http/api/session_runner.h"
+
+static void add_command(struct runner *base, size_t argc, const struct slice *argv) {
+    struct session_runner *runner = (struct session_runner *)base;
+    fiber_yield_if_due();
+    if (runner->selected != base->database) {
+        runner->selected = base->database;
+        base->has_failed = !api_select(runner->exchange, base->database);
+    }
+    if (base->has_failed) {
+        return;
+    }
+    if (runner->n_commands++ == 0) {
+        link_say(&runner->exchange->link, "MULTI");
+    }
+    link_send(&runner->exchange->link, (unsigned)argc, argv);
+}
+
+static int exec_transaction(struct runner *base) {
+    struct session_runner *runner = (struct session_runner *)base;
+    base->has_failed =
+        base->has_failed || !api_exec(runner->exchange, runner->n_commands, &runner->results);
+    runner->n_commands = 0;
+    if (base->has_failed) {
+        return 1;
+    }
+    (void)reply_next(&runner->results); /* the array header */
+    return 0;
+}
+
+struct runner_result session_runner_parse(struct slice *replies) {
+    struct reply reply = reply_next(replies);
+    return (struct runner_result){.type = reply.kind == REPLY_NIL       ? RUNNER_NIL
+                                          : reply.kind == REPLY_INTEGER ? RUNNER_INTEGER
+                                          : reply.kind == REPLY_BULK    ? RUNNER_STRING
+                                          : reply.kind == REPLY_ERROR   ? RUNNER_ERROR
+                                          : reply.kind == REPLY_ARRAY   ? RUNNER_ARRAY
+                                                                        : RUNNER_OTHER,
+                                  .integer = reply.integer,
+                                  .text = reply.text};
+}
+
+static struct runner_result next_result(struct runner *base) {
+    return session_runner_parse(&((struct session_runner *)base)->results);
+}
+
+struct session_runner session_runner_make(struct exchange *exchange) {
+    return (struct session_runner){
+        .base = {.add = add_command, .exec = exec_transaction, .next = next_result},
+        .exchange = exchange};
+}

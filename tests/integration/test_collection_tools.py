@@ -1,0 +1,275 @@
+"""Collections and databases in exports, imports, the command line and the HTTP API."""
+
+import json
+import signal
+import subprocess
+
+from harness.case import asan, big, quick
+from harness.cli import INTERRUPTED, LOCAL, NO, OK, REFUSED, USAGE, CliTest
+from harness.contents import BINARY, contents_of, fill
+from harness.resp import info_of
+from harness.wait import wait_for
+from test_api import Api, code
+from test_rest import Rest
+
+REPLACE = ("--strategy", "replace", "--yes")
+
+
+def record(kind="list", elements=("a",), **members):
+    return json.dumps({"key": "k", "type": kind, "elements": elements, **members}).encode() + b"\n"
+
+
+def chunks(first, end):
+    return b"".join(record(elements=["x" * 5000] * 20, chunk=i, more=True) for i in range(first, end))
+
+
+class ToolsTest(CliTest):
+    def setUp(self):
+        super().setUp()
+        cluster = self.start_cluster(1, shards=1)
+        cluster.wait_newest_level()
+        self.use(cluster)
+        self.node = cluster[1]
+        self.client = self.node.client("default")
+        self.api = Api(self.node)
+
+    def load(self, text, *words, expect=OK):
+        return self.run_cli("import", "--format", "lines", *words, stdin=text, expect=expect)
+
+    def post(self, text, query="project=default"):
+        status, _, body = self.api.raw("POST", f"/api/v1/import?format=lines&{query}", text)
+        return status, json.loads(body)
+
+    def ask(self, method, path, body=None, **query):
+        return self.api(method, path, body, project="default", **query)
+
+
+class TransferTest(ToolsTest):
+    @asan
+    def test_every_type_survives_repeated_round_trips(self):
+        fill(self.client)
+        for name, delay in (("leased", 0), ("due", 0), ("delayed", 9_000_000)):
+            self.client.call("QADD", "kv:queue:q", BINARY, "ID", name, "DELAY", delay)
+        self.client.call("QTAKE", "kv:queue:q", "LEASE", 900_000)
+        expected = contents_of(self.client)
+        by_cli = self.run_cli("export", "--format", "lines").out
+        by_http = self.api.raw("GET", "/api/v1/export?project=default")[2]
+        copy = self.node.client("copy")
+        for words in (("--dry-run",), (), REPLACE):
+            result = json.loads(self.load(by_http, "-p", "copy", "--json", *words).out)
+            self.assertEqual(result.get("imported", result.get("checked")), len(expected))
+            self.assertEqual(contents_of(copy), {} if "--dry-run" in words else expected)
+        copy.pipeline([("SELECT", 4), ("SET", "extra", 1)])
+        for strategy in ("replace", "merge"):
+            status, result = self.post(by_cli, f"project=copy&strategy={strategy}")
+            self.assertEqual((status, result.get("keys")), (200, len(expected)), result)
+            self.assertEqual(contents_of(copy), expected)
+
+        self.assertIn("names its databases", self.load(by_cli, "--db", 3, "-p", "x", expect=LOCAL).err)
+        self.load(self.run_cli("export", "--format", "lines", "--db", 15).out, "--db", 3, *REPLACE)
+        moved = {(3, key): value for (db, key), value in expected.items() if db == 15}
+        self.assertEqual(contents_of(self.client), {**expected, **moved})
+
+    @quick
+    def test_other_formats_refuse_what_they_cannot_hold(self):
+        self.run_cli("set", "a", 1, "--db", 1)
+        self.assertIn("database 1 has keys", self.run_cli("export", expect=LOCAL).err)
+        self.assertEqual(json.loads(self.run_cli("export", "--db", 1).out), {"a": 1})
+        self.client.call("SADD", "s", 1)
+        for name in ("object", "csv"):
+            self.assertIn('"s" is a set', self.run_cli("export", "-f", name, expect=LOCAL).err)
+            self.assertEqual(code(self.ask("GET", "export", format=name)), (400, "ERR"))
+
+    @asan
+    def test_a_failed_import_keeps_the_old_key_and_leaves_nothing(self):
+        self.client.call("RPUSH", "k", "old")
+        self.client.call("PROJECT", "SET-QUOTA", "default", 1_500_000)
+        expected = contents_of(self.client)
+        cases = [
+            (chunks(0, 12), "last chunk"),
+            (chunks(0, 1) + b'{"key":"other","value":"v"}\n', "last chunk"),
+            (chunks(0, 1) + record(chunk=2), "previous chunk"),
+            (chunks(0, 1) + record(chunk=1, db=1), "previous chunk"),
+            (chunks(0, 16) + record(chunk=16), "quota"),
+            (record(elements=[]), "empty"),
+            (record(elements=[None]), "must consist of"),
+            (record(db=16), "db must be"),
+            (record("graph"), "type must be"),
+            (record("hash", [["field"]]), "length"),
+            (record("zset", [["m", "nan"]]), "score"),
+            (record("zset", [["m", "1e999"]]), "float"),
+            (record("stream", [["entry", "not an ID", "f", "v"]]), "ERR"),
+        ]
+        for text, message in cases:
+            with self.subTest(text=text[-80:]):
+                for words in ((), REPLACE, ("--skip-refused",)):
+                    result = self.load(text, *words, expect=None)
+                    self.assertIn(result.code, (NO, LOCAL, REFUSED))
+                    self.assertIn(message, result.err)
+                for strategy in ("merge", "replace"):
+                    self.assertIn(message, str(self.post(text, f"project=default&strategy={strategy}")))
+                self.assertEqual(contents_of(self.client), expected)
+
+    def start_unfinished_import(self):
+        process = self.spawn("import", "--format", "lines", stdin=subprocess.PIPE)
+        process.stdin.write(chunks(0, 25))
+        process.stdin.flush()
+        return process, wait_for(lambda: self.client.call("KEYS", b"\0*"), "the temporary key")[0]
+
+    def test_an_interrupted_import_never_shows_a_part(self):
+        self.client.call("RPUSH", "k", "old")
+        expected = contents_of(self.client)
+        rest = chunks(25, 40) + record(chunk=40)
+        process, _ = self.start_unfinished_import()
+        process.send_signal(signal.SIGINT)
+        process.communicate(rest)
+        self.assertEqual((process.returncode, contents_of(self.client)), (INTERRUPTED, expected))
+
+        process, temporary = self.start_unfinished_import()
+        self.client.call("PEXPIREAT", temporary, 1)
+        self.assertIn(b"unfinished collection", process.communicate(rest)[1])
+        self.assertEqual((process.returncode, contents_of(self.client)), (REFUSED, expected))
+
+        process, temporary = self.start_unfinished_import()
+        process.kill()
+        self.assertGreater(self.client.call("PTTL", temporary), 0)
+        self.assertEqual(self.client.call("LLEN", "k"), 1)
+        self.load(chunks(0, 25) + rest)
+        self.assertEqual(self.client.pipeline([("LLEN", "k"), ("PTTL", "k")]), [801, -1])
+
+    def export_with_changes(self, changes, *words):
+        """Makes a change at the start of each attempt, while the full pipe holds the export back."""
+        process = self.spawn("export", "--format", "lines", *words)
+        lines = []
+        for line in process.stdout:
+            lines.append(line)
+            if b'"chunk":0' in line[:100] and changes:
+                self.client.call(*changes.pop())
+        return process.wait(), b"".join(lines), process.stderr.read().decode()
+
+    def test_a_collection_that_changes_during_an_export(self):
+        self.client.call("RPUSH", "k", *(f"{i:100000}" for i in range(50)))
+        copy = self.node.client("copy")
+        status, text, _ = self.export_with_changes([("LPOP", "k")])
+        self.assertEqual((status, text.count(b'"discard":true')), (OK, 1))
+        for words in ((), REPLACE):
+            self.load(text, "-p", "copy", *words)
+            self.assertTrue(contents_of(copy) == contents_of(self.client))
+
+        status, text, err = self.export_with_changes([("LPUSH", "k", "x")] * 3)
+        self.assertEqual((status, b"invoke_kv_end" in text), (REFUSED, False))
+        self.assertIn('"k" changed', err)
+        status, text, err = self.export_with_changes([("LPUSH", "k", "x")] * 3, "--allow-torn")
+        self.assertEqual((status, "marked as torn" in err), (OK, True))
+        self.assertIn("may be inconsistent", self.load(text, "--dry-run").err)
+
+        self.load(self.export_with_changes([("DEL", "k")])[1])
+        self.assertEqual(contents_of(self.client), {})
+
+    @big
+    def test_a_million_members_move_in_bounded_memory(self):
+        for first in range(0, 1_000_000, 10_000):
+            self.client.call("RPUSH", "k", *(f"{i:100}" for i in range(first, first + 10_000)))
+        for words in (("export",), ("import", "-p", "copy")):
+            process = self.spawn(*words, self.path("list.jsonl"), "--quiet")
+            peaks_kib = []
+
+            def has_ended(process=process, peaks_kib=peaks_kib):
+                with open(f"/proc/{process.pid}/status") as status:
+                    peaks_kib += [int(line.split()[1]) for line in status if "VmHWM" in line]
+                return process.poll() is not None
+
+            wait_for(has_ended, "the transfer", 600)
+            self.report(f"{words[0]} of 100 MB: {max(peaks_kib) // 1024} MiB of memory")
+            self.assertEqual(process.returncode, OK)
+            self.assertLess(max(peaks_kib), 64 * 1024)
+        self.assertEqual(self.node.client("copy").call("LLEN", "k"), 1_000_000)
+
+
+class BrowsingTest(ToolsTest):
+    @quick
+    @asan
+    def test_the_command_line(self):
+        self.client.pipeline([("SELECT", 2), ("RPUSH", "l", *range(1500)), ("HSET", "h", "f", BINARY)])
+        db = ("--db", 2)
+        self.run_cli("set", "s", "v", *db)
+        self.run_cli("set", "zero", "v")
+        self.assertEqual(self.run_cli("list", *db).text, "h\nl\ns\n")
+        self.assertEqual(self.run_cli("list", "--types", *db).text, "hash\th\nlist\tl\nstring\ts\n")
+        self.assertEqual(self.json("type", "h", *db), {"key": "h", "found": True, "type": "hash"})
+        self.assertIn("invoke-kv elements", self.run_cli("get", "h", *db, expect=REFUSED).err)
+        self.assertEqual(self.run_cli("elements", "h", *db).out, b"f\t" + BINARY + b"\n")
+        page = self.json("elements", "l", "--limit", 2, *db)
+        rest = self.run_cli("elements", "l", "--after", page["next"], *db).text.split()
+        self.assertEqual(page["elements"] + rest, [str(i) for i in range(1500)])
+        self.client.call("LPOP", "l")
+        change = self.json("watch", "l", "--from", page["version"], "--count", 1, *db)
+        self.assertEqual((change["kind"], change["key"]), ("change", "l"))
+        for command in ("type", "elements"):
+            self.run_cli(command, "h", expect=NO)
+        self.run_cli("list", "--db", 16, expect=USAGE)
+        self.run_cli("clear", "--yes", "--db", 0)
+        self.assertEqual(len(contents_of(self.client)), 3)
+        self.run_cli("clear", "--yes")
+        self.assertEqual(contents_of(self.client), {})
+
+    @quick
+    @asan
+    def test_the_api_lists_and_pages(self):
+        fields = [f"{i}" + "x" * (i % 2 * 5000) for i in range(7)]
+        self.client.pipeline([("SELECT", 2), *(("HSET", "h", field, BINARY) for field in fields)])
+        self.assertEqual(self.ask("PUT", "key", {"value": "v"}, key="s", db=2)[0], 200)
+        entries = [self.ask("GET", "key", key=key, db=2)[1] for key in "hs"]
+        self.assertEqual([(e.get("type"), e.get("length"), e.get("value")) for e in entries],
+                         [("hash", 7, None), (None, None, "v")])
+        self.assertEqual(self.ask("GET", "keys", values=1, db=2)[1]["entries"], entries)
+        self.assertEqual(self.ask("POST", "keys/read", {"keys": ["h", "s"]}, db=2)[1]["entries"], entries)
+        self.assertEqual(self.ask("GET", "bigkeys", db=2)[1]["keys"][0], entries[0])
+        self.assertEqual(code(self.ask("GET", "value", key="h", db=2)), (409, "WRONGTYPE"))
+        self.assertEqual(code(self.ask("GET", "elements", key="h")), (404, "NOKEY"))
+        page, elements = {"next": ""}, []
+        while page["next"] is not None:
+            page = self.ask("GET", "elements", key="h", limit=3, after=page["next"], db=2)[1]
+            elements += page["elements"]
+        self.assertEqual(elements, [[field, {"base64": "/wAK"}] for field in fields])
+        self.assertEqual(code(self.ask("POST", "key/copy", key="h", to="s", db=2)), (409, "CHANGED"))
+        self.assertEqual(self.ask("POST", "key/copy", key="h", to="i", db=2)[0], 204)
+        self.assertEqual(self.ask("DELETE", "keys", match="*", db=2)[1]["deleted"], 3)
+
+    @quick
+    def test_the_api_edits_elements(self):
+        def edit(kind, action, key=None, **members):
+            body = {"type": kind, "action": action, **members}
+            return self.ask("PATCH", "elements", body, key=key or kind)[0]
+
+        for kind in ("hash", "zset"):
+            self.assertEqual([edit(kind, "add", member="m", value="1") for _ in "ab"], [204, 409])
+            self.assertEqual(edit(kind, "set", member="m", value="2"), 204)
+            self.assertEqual(edit(kind, "set", member="m", value="3", if_version=1), 409)
+            self.assertEqual(self.ask("GET", "elements", key=kind)[1]["elements"], [["m", "2"]])
+            self.assertEqual([edit(kind, "remove", member="m") for _ in "ab"], [204, 404])
+        self.assertEqual([edit("list", "add", value=value) for value in "aba"], [204] * 3)
+        self.assertEqual(edit("list", "set", member="1", value_base64="/wAK"), 204)
+        self.assertEqual(edit("list", "remove", member="2"), 204)
+        self.assertEqual(self.client.call("LRANGE", "list", 0, -1), [b"a", BINARY])
+        self.assertEqual(edit("set", "add", "list", member="m"), 409)
+        self.assertEqual([edit("hash", "set", member="m"), edit("stream", "add")], [400, 400])
+
+    def wait_for_waiters(self, count):
+        wait_for(lambda: int(info_of(self.client)["blocked_clients"]) == count, f"{count} waiters")
+
+    @quick
+    @asan
+    def test_a_rest_request_waits_until_its_client_disconnects(self):
+        session = self.client.call("ONCE", "OPEN").decode()
+        connections = [Rest(self, self.node).connection for _ in range(3)]
+        for connection, prefix in zip(connections, ([], ["ONCE", session, 1, "DONE", 1], [])):
+            body = json.dumps([*prefix, "BQTAKE", "jobs", 0])
+            connection.request("POST", "/", body, {"Authorization": "Bearer any"})
+        self.wait_for_waiters(3)
+        connections[0].close()
+        connections[1].close()
+        self.wait_for_waiters(1)
+        self.client.pipeline([("QADD", "jobs", "", "ID", name) for name in "ab"])
+        self.assertEqual(json.load(connections[2].getresponse())["result"][1][0][0], "a")
+        self.assertEqual(self.client.call("QTAKE", "jobs")[1][0][0], b"b")
