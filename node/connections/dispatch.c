@@ -34,6 +34,16 @@ static bool session_admit_size(struct call *call) {
     return false;
 }
 
+/* The confirmations of subscriptions are pushes, which CLIENT REPLY does not suppress. */
+static bool session_skips_reply(struct session *session) {
+    const unsigned subscribes = VERB_SUBSCRIBED | VERB_SETTLED;
+    if (session->reply_mode == REPLIES_SKIP_NEXT) {
+        session->reply_mode = REPLIES_ON;
+    }
+    return session->pending_leaf == NULL ||
+           (session->pending_leaf->flags & subscribes) != subscribes;
+}
+
 /* Executes the pending command. */
 static void session_dispatch(struct session *session) {
     struct call call = {
@@ -43,10 +53,7 @@ static void session_dispatch(struct session *session) {
     session->active_ms = session->run_us / 1000;
     session->host->stats.commands++;
     session->commands++;
-    session->is_silent = session->reply_mode != REPLIES_ON;
-    if (session->reply_mode == REPLIES_SKIP_NEXT) {
-        session->reply_mode = REPLIES_ON;
-    }
+    session->is_silent = session->reply_mode != REPLIES_ON && session_skips_reply(session);
     if (!session_admit_size(&call)) {
         if (session->transaction.is_open) {
             transaction_break(&session->transaction);

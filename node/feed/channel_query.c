@@ -29,7 +29,7 @@ static bool count_names(struct reader reader, uint32_t *count) {
 bool channel_query_decode(struct slice bytes, struct channel_query *query) {
     struct reader reader = reader_make(bytes);
     uint8_t kind = reader_u8(&reader);
-    if (kind < CHANNEL_QUERY_NUMSUB || kind > CHANNEL_QUERY_SHARDCHANNELS) {
+    if (kind < CHANNEL_QUERY_NUMSUB || kind > CHANNEL_QUERY_UNBLOCK) {
         return false;
     }
     query->kind = (enum channel_query_kind)kind;
@@ -37,6 +37,9 @@ bool channel_query_decode(struct slice bytes, struct channel_query *query) {
     query->args = reader.rest;
     if (!count_names(reader, &query->n_args)) {
         return false;
+    }
+    if (channel_query_is_for_clients(query)) {
+        return query->n_args == 1;
     }
     return !channel_query_is_listing(query)
                ? query->n_args <= LIMIT_RESP_ARGS
@@ -52,6 +55,22 @@ static void set_too_big(struct channel_tally *tally) {
     buffer_put_u8(&tally->answer, ANSWER_TOO_BIG);
 }
 
+struct channel_tally channel_tally_empty(void) {
+    struct channel_tally tally = {.n_names = 0};
+    buffer_put_u8(&tally.answer, ANSWER_COMPLETE);
+    return tally;
+}
+
+bool channel_tally_add_name(struct channel_tally *tally, struct slice name) {
+    buffer_put_bytes(&tally->answer, name);
+    tally->n_names++;
+    if (exceeds_limits(tally)) {
+        set_too_big(tally);
+        return false;
+    }
+    return true;
+}
+
 static void list_names(const struct channel_query *query, const struct trie_node *first,
                        struct channel_tally *tally) {
     struct reader args = reader_make(query->args);
@@ -59,11 +78,8 @@ static void list_names(const struct channel_query *query, const struct trie_node
     uint64_t work = 0;
     for (const struct trie_node *channel = first; channel != NULL; channel = trie_next(channel)) {
         work += CHANNEL_COMPARISON_WORK;
-        if (query->n_args == 0 || glob_match_counted(pattern, channel->name, &work)) {
-            buffer_put_bytes(&tally->answer, channel->name);
-            tally->n_names++;
-        }
-        if (work > LISTING_WORK || exceeds_limits(tally)) {
+        bool matches = query->n_args == 0 || glob_match_counted(pattern, channel->name, &work);
+        if (work > LISTING_WORK || (matches && !channel_tally_add_name(tally, channel->name))) {
             set_too_big(tally);
             return;
         }
@@ -75,8 +91,7 @@ struct channel_tally channel_query_answer(const struct channel_query *query,
     enum channel_kind kind = query->kind >= CHANNEL_QUERY_SHARDNUMSUB ? CHANNEL_SHARDED
                              : query->kind == CHANNEL_QUERY_NUMPAT    ? CHANNEL_PATTERN
                                                                       : CHANNEL_PLAIN;
-    struct channel_tally tally = {.n_names = 0};
-    buffer_put_u8(&tally.answer, ANSWER_COMPLETE);
+    struct channel_tally tally = channel_tally_empty();
     if (!channel_query_is_listing(query)) {
         struct reader args = reader_make(query->args);
         for (uint32_t i = 0; i < query->n_args; i++) {
@@ -153,10 +168,29 @@ static void put_names(struct reader *answer, uint32_t count, bool only_counts,
     mem_free(names);
 }
 
+static void put_clients(struct reader *answer, uint32_t count, bool only_counts,
+                        struct result *result) {
+    if (reader_u8(answer) == ANSWER_TOO_BIG) {
+        result_set_error(result, ERROR_TOOBIG,
+                         "the list of this project's connections exceeds the limit of %llu bytes; "
+                         "filter it by TYPE or ID",
+                         (unsigned long long)LIMIT_CHANNELS_BYTES);
+    } else if (only_counts) {
+        result_set_integer(result, count);
+    } else {
+        result->kind = RESULT_BULK;
+        for (uint32_t i = 0; i < count; i++) {
+            buffer_append_slice(&result->data, reader_bytes(answer));
+        }
+    }
+}
+
 void channel_tally_result(const struct channel_tally *tally, const struct channel_query *query,
                           struct result *result) {
     struct reader answer = reader_make(buffer_slice(&tally->answer));
-    if (reader_u8(&answer) == ANSWER_TOO_BIG) {
+    if (channel_query_is_for_clients(query)) {
+        put_clients(&answer, tally->n_names, query->kind == CHANNEL_QUERY_UNBLOCK, result);
+    } else if (reader_u8(&answer) == ANSWER_TOO_BIG) {
         result_set_error(result, ERROR_TOOBIG,
                          "the project has too many subscriptions for this query: the limit is %d "
                          "names with %llu bytes in total; use PUBSUB NUMSUB",

@@ -1,4 +1,4 @@
-/* The queries of PUBSUB, one node's answer to them, and the total of all answers. No I/O.
+/* The queries of PUBSUB and CLIENT, one node's answer, and the total of all answers. No I/O.
  *
  *   query   u8 kind, u32+ project, then u32+ for each channel (NUMSUB) or for the optional
  *           pattern (CHANNELS)
@@ -15,7 +15,11 @@ enum channel_query_kind {
     CHANNEL_QUERY_NUMPAT = 3,
     /* From feature level 5 on. The formats are those of NUMSUB and CHANNELS. */
     CHANNEL_QUERY_SHARDNUMSUB = 4,
-    CHANNEL_QUERY_SHARDCHANNELS = 5
+    CHANNEL_QUERY_SHARDCHANNELS = 5,
+    /* The argument selects connections (see node/commands/connection/clients.c). Each name in the
+     * answer is a line of CLIENT LIST. */
+    CHANNEL_QUERY_CLIENTS = 6,
+    CHANNEL_QUERY_UNBLOCK = 7
 };
 
 struct channel_query {
@@ -30,6 +34,10 @@ static inline bool channel_query_is_listing(const struct channel_query *query) {
     return query->kind != CHANNEL_QUERY_NUMSUB && query->kind != CHANNEL_QUERY_SHARDNUMSUB;
 }
 
+static inline bool channel_query_is_for_clients(const struct channel_query *query) {
+    return query->kind >= CHANNEL_QUERY_CLIENTS;
+}
+
 void channel_query_encode(struct buffer *out, enum channel_query_kind kind, struct slice project,
                           const struct slice *args, unsigned n_args);
 /* Returns false if the query is malformed. The slices point into `bytes`. */
@@ -41,7 +49,10 @@ struct channel_tally {
     uint32_t n_names;
 };
 
-/* Returns this node's answer. */
+struct channel_tally channel_tally_empty(void);
+/* Returns false if the listing has become too large, in which case it takes no more names. */
+bool channel_tally_add_name(struct channel_tally *tally, struct slice name);
+/* Returns this node's answer to a PUBSUB query. */
 struct channel_tally channel_query_answer(const struct channel_query *query,
                                           const struct channel_index *index);
 /* Adds another node's answer. Returns false, and changes nothing, if the answer is malformed. */

@@ -157,3 +157,42 @@ void pace_write(const struct pace *pace, struct buffer *out) {
     buffer_printf(out, "latency_p50_us:%" PRIu64 "\r\nlatency_p99_us:%" PRIu64 "\r\n",
                   quantile(&from->all, &to->all, 500), quantile(&from->all, &to->all, 990));
 }
+
+static uint64_t count_since(const struct requests *requests, const struct requests *since,
+                            unsigned verb, unsigned result) {
+    return requests->verbs[verb].results[result] -
+           (since != NULL ? since->verbs[verb].results[result] : 0);
+}
+
+void requests_write_commands(const struct requests *requests, const struct requests *since,
+                             struct buffer *out) {
+    for (unsigned verb = 1; verb < REQUESTS_VERBS; verb++) {
+        uint64_t calls = 0;
+        for (unsigned result = 0; result < RESULT_NAMES; result++) {
+            calls += count_since(requests, since, verb, result);
+        }
+        if (calls == 0) {
+            continue;
+        }
+        uint64_t us = requests->verbs[verb].duration.sum_us -
+                      (since != NULL ? since->verbs[verb].duration.sum_us : 0);
+        buffer_printf(out,
+                      "cmdstat_%s:calls=%" PRIu64 ",usec=%" PRIu64
+                      ",usec_per_call=%.2f,rejected_calls=0,failed_calls=%" PRIu64 "\r\n",
+                      requests_name(verb), calls, us, (double)us / (double)calls,
+                      calls - count_since(requests, since, verb, RESULT_IS_OK));
+    }
+}
+
+void requests_write_errors(const struct requests *requests, const struct requests *since,
+                           struct buffer *out) {
+    for (unsigned result = RESULT_IS_OK + 1; result < RESULT_NAMES; result++) {
+        uint64_t count = 0;
+        for (unsigned verb = 0; verb < REQUESTS_VERBS; verb++) {
+            count += count_since(requests, since, verb, result);
+        }
+        if (count > 0) {
+            buffer_printf(out, "errorstat_%s:count=%" PRIu64 "\r\n", result_names[result], count);
+        }
+    }
+}

@@ -39,6 +39,13 @@ const char *requests_result_name(unsigned result);
 void requests_count(struct requests *requests, unsigned verb, unsigned result,
                     uint64_t duration_us);
 
+/* These append the Commandstats and Errorstats lines of INFO. They subtract `since` unless it is
+ * NULL. */
+void requests_write_commands(const struct requests *requests, const struct requests *since,
+                             struct buffer *out);
+void requests_write_errors(const struct requests *requests, const struct requests *since,
+                           struct buffer *out);
+
 /* ---- request rate and latency over the last few seconds ---- */
 
 enum { PACE_SAMPLES = 6 /* the length of the window */ };

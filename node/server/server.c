@@ -139,7 +139,7 @@ static enum error_code open_cluster(struct server *server, struct error *error) 
     archive_open(server->archive);
     server->relay = relay_new(&server->local, server->shards, server->registry, server->locator,
                               server->splitter, server->router, server->feed);
-    server->census = census_new(&server->local, server->registry, &server->sessions.channels);
+    server->census = census_new(&server->local, server->registry, &server->sessions);
     server->placer = placer_new(&server->local, server->shards, server->locator, server->observer,
                                 server->archive, server->router, server->relay);
     server->membership = membership_new(&server->local, server->shards, server->locator,
@@ -206,6 +206,12 @@ static unsigned max_handshakes(const struct config *config) {
     return part > LISTENER_HANDSHAKES_MIN ? part : LISTENER_HANDSHAKES_MIN;
 }
 
+/* Each node has its own range of IDs, so that CLIENT UNBLOCK finds a client through any node. All
+ * ranges are below 2^53, the largest exact integer in JavaScript. */
+static uint64_t first_client_id(const struct config *config) {
+    return (config->node_id - 1) % 90001 * UINT64_C(100000000000) + 1;
+}
+
 static enum error_code open_clients(struct server *server, struct error *error) {
     const struct config *config = server->local.config;
     health_client_url(config, server->http_url);
@@ -231,6 +237,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
     }
     session_host_init(&server->sessions, &limits, &port);
     server->sessions.logins = logins_new(config->login_failures, seed);
+    server->sessions.last_id = first_client_id(config) - 1;
     server->sessions.waiters = waiters_new(&server->sessions, seed);
     session_host_open_keyring(&server->sessions);
     server->sessions.audit = audit_log_new();
@@ -347,6 +354,7 @@ static void free_server(struct local_node *local) {
     }
     keyring_free(server->sessions.keyring);
     audit_log_free(server->sessions.audit);
+    mem_free(server->sessions.requests_at_reset);
     logins_free(server->sessions.logins);
     slow_log_free(server->sessions.slow_log);
     busy_keys_free(server->sessions.busy_keys);

@@ -246,6 +246,7 @@ struct session_host {
     struct requests *requests;
     struct slow_log *slow_log;
     struct busy_keys *busy_keys;
+    struct requests *requests_at_reset; /* a copy from the last CONFIG RESETSTAT, or NULL */
     uint32_t until_sample; /* requests until the next sample for `busy_keys`; 0 disables sampling */
     uint32_t sample_weight;    /* the number of requests that this sample represents */
     unsigned level;            /* see session_has_level() */

@@ -115,7 +115,6 @@ void session_set_defaults(struct session *session) {
     transaction_end(&session->transaction);
     session->version = 2;
     session->reply_mode = REPLIES_ON;
-    session->is_silent = false;
     session->consistency = READ_LINEARIZABLE;
     session->max_stale_ms = 0;
     session->name[0] = '\0';

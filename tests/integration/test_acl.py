@@ -28,6 +28,9 @@ EXAMPLES = {
     "getex": ("s", "PERSIST"), "project create": ("@new",), "project token": ("LIST", "spare"),
     "move": ("missing", "1"), "project use": (PROJECT,), "atomic": ("SUM", "s", "1"), "cluster isolate": ("",),
     "bitfield": ("s", "SET", "u8", "0", "1"), "bitop": ("NOT", "t", "s"),
+    "client unblock": ("999999",), "blmove": ("l", "l", "LEFT", "LEFT", "0.001"), "brpoplpush": ("l", "l", "0.001"),
+    "blmpop": ("0.001", "1", "l", "LEFT"), "bzmpop": ("0.001", "1", "z", "MIN"),
+    **dict.fromkeys(("blpop", "brpop", "bzpopmin", "bzpopmax"), ("missing", "0.001")),
     "command getkeys": ("GET", "s"),
 }  # fmt: skip
 # `x` is a stream with the group `g`.

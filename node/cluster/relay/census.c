@@ -1,5 +1,6 @@
 #include "node/cluster/relay/census.h"
 
+#include "node/commands/connection/clients.h"
 #include "node/feed/channel_query.h"
 #include "node/router/forward.h"
 #include "os/clock.h"
@@ -13,7 +14,7 @@ enum { PROBE_MS = 500 };
 
 struct request {
     struct list_node link;    /* in census->waiting or census->finished */
-    struct list_node listing; /* in census->listings, unless it is a NUMSUB */
+    struct list_node listing; /* in census->listings, unless its answer is small */
     struct op *op;
     struct channel_query query; /* points into the operation */
     struct channel_tally tally;
@@ -26,7 +27,7 @@ struct request {
 struct pubsub_census {
     const struct local_node *local;
     struct registry *registry;
-    const struct channel_index *index;
+    struct session_host *sessions;
     uint64_t sequence;
     uint64_t probed_ms;
     struct list_node waiting;
@@ -35,9 +36,9 @@ struct pubsub_census {
 };
 
 struct pubsub_census *census_new(const struct local_node *local, struct registry *registry,
-                                 const struct channel_index *index) {
+                                 struct session_host *sessions) {
     struct pubsub_census *census = mem_alloc(sizeof *census);
-    *census = (struct pubsub_census){.local = local, .registry = registry, .index = index};
+    *census = (struct pubsub_census){.local = local, .registry = registry, .sessions = sessions};
     list_init(&census->waiting);
     list_init(&census->finished);
     list_init(&census->listings);
@@ -129,6 +130,13 @@ static bool admit_listing(struct pubsub_census *census, struct request *request)
     return true;
 }
 
+static struct channel_tally answer_locally(const struct pubsub_census *census,
+                                           const struct channel_query *query) {
+    return channel_query_is_for_clients(query)
+               ? clients_answer(census->sessions, query)
+               : channel_query_answer(query, &census->sessions->channels);
+}
+
 void census_submit(struct pubsub_census *census, struct op *op) {
     const struct config *config = census->local->config;
     struct request *request =
@@ -140,10 +148,11 @@ void census_submit(struct pubsub_census *census, struct op *op) {
     op->deadline_ms = clock_monotonic_ms() + patience_ms(census);
     request->op = op;
     list_init(&request->listing);
-    request->is_refused =
-        channel_query_is_listing(&request->query) && !admit_listing(census, request);
+    request->is_refused = channel_query_is_listing(&request->query) &&
+                          request->query.kind != CHANNEL_QUERY_UNBLOCK &&
+                          !admit_listing(census, request);
     if (!request->is_refused) {
-        request->tally = channel_query_answer(&request->query, census->index);
+        request->tally = answer_locally(census, &request->query);
         ask_peers(census, request, query);
     }
     list_push(request->n_awaited > 0 ? &census->waiting : &census->finished, &request->link);
@@ -187,7 +196,7 @@ bool census_receive(struct pubsub_census *census, uint64_t from,
     if (!channel_query_decode(body, &query)) {
         return false;
     }
-    struct channel_tally tally = channel_query_answer(&query, census->index);
+    struct channel_tally tally = answer_locally(census, &query);
     (void)send_body(census, from, PEER_MESSAGE_CENSUS_REPLY, boot, sequence,
                     buffer_slice(&tally.answer));
     buffer_free(&tally.answer);
@@ -217,7 +226,7 @@ void census_hand_out(struct pubsub_census *census) {
         list_remove(&request->listing);
         if (request->is_refused) {
             result_set_error(&result, ERROR_BUSY,
-                             "this node runs at most %d PUBSUB CHANNELS or NUMPAT commands at a "
+                             "this node runs at most %d listings of channels or clients at a "
                              "time, and %d per project; try again",
                              LISTINGS_MAX, PROJECT_LISTINGS_MAX);
         } else {

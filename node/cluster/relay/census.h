@@ -1,17 +1,17 @@
-/* Runs PUBSUB queries. Subscriptions exist only on their clients' nodes, so a query goes to every
+/* Runs PUBSUB and CLIENT queries. Only a client's own node knows about it, so a query goes to every
  * connected node. A node that disconnects, or does not answer within half of request_timeout_ms, is
  * left out of the result. Later queries do not wait for that node until it answers again. Event
  * loop only. */
 #pragma once
 
 #include "node/cluster/state/registry.h"
-#include "node/feed/channel_index.h"
 #include "node/router/op.h"
+#include "node/sessions/host.h"
 
 struct pubsub_census;
 
 struct pubsub_census *census_new(const struct local_node *local, struct registry *registry,
-                                 const struct channel_index *index);
+                                 struct session_host *sessions);
 /* Completes the remaining operations. Accepts NULL. */
 void census_free(struct pubsub_census *census);
 /* Takes a COMMAND_CHANNEL_QUERY until its `done`. */

@@ -11,6 +11,7 @@
 #include "node/feed/feed.h"
 #include "node/history/slow_log.h"
 #include "node/machine/catalog/notifications.h"
+#include "node/metrics/requests.h"
 #include "node/sessions/limits.h"
 #include "protocol/resp.h"
 
@@ -234,6 +235,12 @@ void verb_config_set(struct call *call) {
 }
 
 void verb_config_resetstat(struct call *call) {
-    call->session->host->stats = (struct session_stats){0};
+    struct session_host *host = call->session->host;
+    host->stats = (struct session_stats){0};
+    /* Health reports and the history need request counters that never decrease. */
+    if (host->requests != NULL) {
+        host->requests_at_reset = mem_realloc(host->requests_at_reset, sizeof *host->requests);
+        *host->requests_at_reset = *host->requests;
+    }
     call_ok(call);
 }

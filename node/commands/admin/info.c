@@ -12,7 +12,8 @@
 
 static void write_server(struct buffer *out, const struct status *status) {
     buffer_printf(out, "redis_version:7.0.15\r\ninvoke_kv_version:%s\r\n", release_name());
-    buffer_printf(out, "redis_mode:standalone\r\narch_bits:%zu\r\n", 8 * sizeof(void *));
+    buffer_printf(out, "redis_mode:standalone\r\nos:Linux\r\narch_bits:%zu\r\n",
+                  8 * sizeof(void *));
     buffer_printf(out, "process_id:%ld\r\nuptime_in_days:%" PRIu64 "\r\n", (long)getpid(),
                   status->uptime_ms / 86400000);
 }
@@ -32,6 +33,8 @@ static void write_memory(struct buffer *out, const struct status *status) {
     write_size(out, "used_memory", status->memory.resident);
     write_size(out, "used_memory_peak", status->resident_peak_bytes);
     write_size(out, "maxmemory", status->memory.max);
+    /* used_memory is the resident size, so the ratio between the two is constant. */
+    buffer_put_text(out, "mem_fragmentation_ratio:1.00\r\nmem_allocator:libc\r\n");
     buffer_append_slice(out, slice_of("maxmemory_policy:noeviction\r\n"));
 }
 
@@ -203,6 +206,27 @@ static void add_own_keys(struct call *call, struct buffer *text) {
     call_submit_step(call, &step->base);
 }
 
+/* These sections cover all projects, and appear only if they are requested by name. */
+static void write_request_sections(const struct call *call, struct buffer *text) {
+    const struct session_host *host = call->session->host;
+    bool has_commands = false, has_errors = false;
+    if (host->requests == NULL || call->session->access.role == ROLE_TOKEN) {
+        return;
+    }
+    for (unsigned i = 1; i < call->argc; i++) {
+        has_commands |= slice_equal_nocase(call->argv[i], "commandstats");
+        has_errors |= slice_equal_nocase(call->argv[i], "errorstats");
+    }
+    if (has_commands) {
+        write_heading(text, "Commandstats");
+        requests_write_commands(host->requests, host->requests_at_reset, text);
+    }
+    if (has_errors) {
+        write_heading(text, "Errorstats");
+        requests_write_errors(host->requests, host->requests_at_reset, text);
+    }
+}
+
 void verb_info(struct call *call) {
     const struct status *status = session_status(call->session);
     struct buffer text = {0};
@@ -212,6 +236,7 @@ void verb_info(struct call *call) {
             write_section(&text, status, i);
         }
     }
+    write_request_sections(call, &text);
     if (has_own_keys(call) && is_wanted(call, "Keyspace")) {
         add_own_keys(call, &text);
         return;

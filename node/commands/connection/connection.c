@@ -1,6 +1,4 @@
 /* Commands for the connection itself: PING, HELLO, CLIENT and similar ones. */
-#include <stdio.h>
-
 #include "base/number.h"
 #include "node/commands/connection/auth.h"
 #include "node/commands/handlers.h"
@@ -142,145 +140,18 @@ void verb_client_no_evict(struct call *call) {
     }
 }
 
-/* Escapes a project name for use in a space-separated field. */
-static void put_project(struct buffer *out, struct slice name) {
-    for (size_t i = 0; i < name.size; i++) {
-        uint8_t c = name.data[i];
-        if (c == ' ' || c == '%') {
-            buffer_append_slice(out, slice_of(c == ' ' ? "%20" : "%25"));
-        } else {
-            buffer_put_u8(out, c);
-        }
-    }
-}
-
-/* Some clients fail if one of Redis's memory fields is missing. Only the total size of the
- * input is tracked. */
-static void describe_memory(struct buffer *out, const struct session *session) {
-    size_t replies = session->unsent + session->queued;
-    buffer_printf(out,
-                  "qbuf=%zu qbuf-free=0 argv-mem=0 multi-mem=%zu rbs=0 rbp=0 obl=0 oll=%u omem=%zu "
-                  "tot-mem=%zu events=r ",
-                  session->input_memory, transaction_memory(&session->transaction),
-                  session->reads + session->writes, replies,
-                  sizeof *session + session->input_memory + replies);
-}
-
-/* Returns the name of the connection's role, as used in docs/commands.md. */
-static const char *access_name(const struct session_access *access) {
-    return session_role_name(access->role == ROLE_OPEN ? ROLE_ADMIN : access->role,
-                             session_access_may_write(access));
-}
-
-/* Writes one line with Redis's fields and the connection's role. */
-static void describe_session(struct buffer *out, const struct session *session, uint64_t now_ms) {
-    const struct transaction *transaction = &session->transaction;
-    buffer_printf(
-        out,
-        "id=%llu addr=%s laddr=%s name=%s age=%llu idle=%llu flags=%s db=0 sub=%u psub=%u "
-        "multi=%d ssub=%u watch=%u ",
-        (unsigned long long)session->id, session->peer, session->local, session->name,
-        (unsigned long long)((now_ms - session->since_ms) / 1000),
-        (unsigned long long)((now_ms - session->active_ms) / 1000),
-        transaction->is_open           ? "x"
-        : subscriptions_exist(session) ? "P"
-                                       : "N",
-        subscriptions_count(session, CHANNEL_PLAIN), subscriptions_count(session, CHANNEL_PATTERN),
-        transaction->is_open ? (int)transaction->plan.count : -1,
-        subscriptions_count(session, CHANNEL_SHARDED), transaction->n_watched);
-    describe_memory(out, session);
-    buffer_printf(out, "ops=%u cmd=%s redir=-1 resp=%d fd=-1 lib-name= lib-ver= access=%s ",
-                  session->reads + session->writes,
-                  session->last_verb != NULL ? session->last_verb->name : "NULL", session->version,
-                  access_name(&session->access));
-    if (session->access.credential_id != 0) {
-        buffer_printf(out, "credential=%s credential-id=%016llx ", session->access.credential,
-                      (unsigned long long)session->access.credential_id);
-    }
-    buffer_append_slice(out, slice_of("user="));
-    if (session->access.role != ROLE_NONE) {
-        put_project(out, session_project(session));
-    }
-    buffer_put_u8(out, '\n');
-}
-
-void verb_client_info(struct call *call) {
-    struct buffer text = {0};
-    describe_session(&text, call->session, session_host_now_ms(call->session->host));
-    resp_write_bulk(call_reply(call), buffer_slice(&text));
-    buffer_free(&text);
-}
-
-/* --- CLIENT LIST ------------------------------------------------------------------------------ */
-
-enum client_type { CLIENT_ANY, CLIENT_NORMAL, CLIENT_PUBSUB, CLIENT_REPLICA };
-
-/* Replicas are not clients here, so a list of them is empty. */
-static bool parse_type(struct call *call, struct slice word, enum client_type *type) {
-    int found = ARGS_KEYWORD(word, "normal", "pubsub", "master", "replica", "slave");
-    *type = found == 0 ? CLIENT_NORMAL : found == 1 ? CLIENT_PUBSUB : CLIENT_REPLICA;
-    return found >= 0 || REJECT(call, "Unknown client type '%.*s'", EXCERPT(word, 128));
-}
-
-/* The number of IDs is limited because each is compared with every connection. */
-static bool check_ids(struct call *call) {
-    enum { MAX_IDS = 1024 };
-    if (call->argc - 3 > MAX_IDS) {
-        call_error(call, "TOOBIG", "%u client IDs exceed the limit of %d", call->argc - 3, MAX_IDS);
-        return false;
-    }
-    for (unsigned i = 3; i < call->argc; i++) {
-        int64_t id;
-        if (!number_parse_integer(call->argv[i], &id) || id <= 0) {
-            return REJECT(call, "Invalid client ID");
-        }
-    }
-    return true;
-}
-
-/* Parses [TYPE type | ID id [id ...]]. The IDs stay in argv. */
-static bool parse_list(struct call *call, enum client_type *type) {
-    *type = CLIENT_ANY;
-    if (call->argc == 2) {
-        return true;
-    }
-    if (call->argc == 4 && slice_equal_nocase(call->argv[2], "TYPE")) {
-        return parse_type(call, call->argv[3], type);
-    }
-    if (call->argc > 3 && slice_equal_nocase(call->argv[2], "ID")) {
-        return check_ids(call);
-    }
-    call_syntax_error(call);
-    return false;
-}
-
-static bool is_listed(const struct call *call, const struct session *session,
-                      enum client_type type) {
-    if (type != CLIENT_ANY) {
-        return type == (subscriptions_exist(session) ? CLIENT_PUBSUB : CLIENT_NORMAL);
-    }
-    char id[24];
-    snprintf(id, sizeof id, "%llu", (unsigned long long)session->id);
-    bool found = call->argc == 2;
-    for (unsigned i = 3; i < call->argc && !found; i++) {
-        found = slice_equal(call->argv[i], slice_of(id));
-    }
-    return found;
-}
-
-void verb_client_list(struct call *call) {
-    enum client_type type;
-    if (!parse_list(call, &type)) {
+void verb_client_reply(struct call *call) {
+    struct session *session = call->session;
+    int mode = ARGS_KEYWORD(call->argv[2], "ON", "OFF", "SKIP");
+    if (!args_require(call, mode >= 0)) {
         return;
     }
-    const struct session_host *host = call->session->host;
-    uint64_t now_ms = session_host_now_ms(host);
-    struct buffer text = {0};
-    LIST_EACH(const struct session, session, &host->sessions, link) {
-        if (is_listed(call, session, type)) {
-            describe_session(&text, session, now_ms);
-        }
+    if (session->is_http) {
+        call_error(call, "ERR", "CLIENT REPLY is not available over HTTP");
+        return;
     }
-    resp_write_bulk(call_reply(call), buffer_slice(&text));
-    buffer_free(&text);
+    bool is_off = mode == 1 || session->reply_mode == REPLIES_OFF;
+    session->reply_mode = mode == 0 ? REPLIES_ON : is_off ? REPLIES_OFF : REPLIES_SKIP_NEXT;
+    session->is_silent = mode != 0;
+    call_ok(call);
 }

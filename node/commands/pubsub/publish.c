@@ -1,8 +1,7 @@
 /* PUBLISH, SPUBLISH and PUBSUB. See docs/pubsub.md. */
 #include "node/sessions/pubsub/publish.h"
-#include "base/mem.h"
 #include "node/commands/handlers.h"
-#include "node/feed/channel_query.h"
+#include "node/commands/node_query.h"
 #include "protocol/resp.h"
 
 enum { NUMSUB_CHANNELS = 1024, NUMSUB_BYTES = 256 * 1024 };
@@ -24,53 +23,8 @@ void verb_publish(struct call *call) {
     result_free(&admitted);
 }
 
-struct query_step {
-    struct call_step base;
-    struct buffer query;
-};
-
-static void release_query(struct call_step *base) {
-    buffer_free(&((struct query_step *)base)->query);
-}
-
-static void prepare_query(struct query_step *step, const struct session *session) {
-    const struct command command = {.kind = COMMAND_CHANNEL_QUERY,
-                                    .project = session_project(session)};
-    const struct slice arg = buffer_slice(&step->query);
-    step->base.done = NULL;
-    call_step_prepare(&step->base, session, &command, &arg, 1);
-}
-
-static bool on_token_checked(struct call_step *base, struct session *session,
-                             const struct result *result, struct buffer *out) {
-    (void)out;
-    if (result->kind != RESULT_ERROR) {
-        prepare_query((struct query_step *)base, session);
-        base->again = true;
-    }
-    return false;
-}
-
 static void submit_query(struct call *call, enum channel_query_kind kind) {
-    const struct session *session = call->session;
-    if (!call_check_level(call, command_rules[COMMAND_CHANNEL_QUERY].level)) {
-        return;
-    }
-    struct query_step *step = mem_zalloc(1, sizeof *step);
-    step->base.blocks = true;
-    step->base.release = release_query;
-    channel_query_encode(&step->query, kind, session_project(session), call->argv + 2,
-                         call->argc - 2);
-    if (session->access.role == ROLE_TOKEN) {
-        /* Only the shard knows whether the token is still valid. Any read checks that. */
-        const struct command check =
-            call_complete(session, &(struct command){.kind = COMMAND_DBSIZE});
-        step->base.done = on_token_checked;
-        call_step_prepare(&step->base, session, &check, NULL, 0);
-    } else {
-        prepare_query(step, session);
-    }
-    call_submit_step(call, &step->base);
+    call_query_nodes(call, kind, call->argv + 2, call->argc - 2);
 }
 
 static void list_channels(struct call *call, enum channel_query_kind kind) {

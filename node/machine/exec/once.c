@@ -275,9 +275,11 @@ static bool may_run(struct executor *executor, struct once_session *session,
 static void run_and_store(struct operation *op, struct once_session *session, uint64_t sequence) {
     const struct command write = command_view(next_arg(op));
     operation_run(op->context, &write, op->result);
-    bool will_repeat = op->result->kind == RESULT_LOST ||
-                       (has_flag(op, COMMAND_FLAG_TENTATIVE) && result_is_empty(op->result));
-    if (op->context->code == ERROR_NONE && !will_repeat) {
+    if (has_flag(op, COMMAND_FLAG_TENTATIVE) && result_is_empty(op->result)) {
+        /* OK tells the gateway to keep waiting, whereas a stored timeout is final. */
+        result_free(op->result);
+        *op->result = (struct result){.kind = RESULT_OK};
+    } else if (op->context->code == ERROR_NONE && op->result->kind != RESULT_LOST) {
         struct buffer encoded = {0};
         result_encode(&encoded, op->result);
         once_store_result(op->context->executor, session, sequence, buffer_slice(&encoded));

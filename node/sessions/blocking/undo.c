@@ -10,18 +10,35 @@ struct undo {
     struct list_node link;
     struct waiters *waiters;
     struct timer timer;
+    struct buffer writes;
+    struct reader unsent; /* the writes after op.command */
     struct op op;
 };
 
+static void report_loss(const struct buffer *command, const char *reason) {
+    say_warn("popped elements may be lost", "project=%s reason=%s",
+             project_label(command_project(buffer_slice(command))).text, reason);
+}
+
 static void end_undo(struct undo *undo, const char *failure) {
     if (failure != NULL) {
-        say_warn("popped elements may be lost", "project=%s reason=%s",
-                 project_label(command_project(buffer_slice(&undo->op.command))).text, failure);
+        report_loss(&undo->op.command, failure);
     }
     timers_stop(&undo->waiters->timers, &undo->timer);
     list_remove(&undo->link);
     op_free_command(&undo->op);
+    buffer_free(&undo->writes);
     mem_free(undo);
+}
+
+/* The timer submits the write, because the router must not be reentered from a result. */
+static void schedule_next(struct undo *undo) {
+    if (undo->unsent.rest.size == 0) {
+        end_undo(undo, NULL);
+        return;
+    }
+    buffer_assign(&undo->op.command, reader_bytes(&undo->unsent));
+    timers_start(&undo->waiters->timers, &undo->timer, 0);
 }
 
 static void on_done(struct op *op, struct result *result) {
@@ -31,9 +48,12 @@ static void on_done(struct op *op, struct result *result) {
     if (code == ERROR_NOLEADER || code == ERROR_BUSY || code == ERROR_NOMEM ||
         code == ERROR_NOSPACE) {
         timers_start(&waiters->timers, &undo->timer, session_host_now_ms(waiters->host) + RETRY_MS);
-    } else {
-        end_undo(undo, code != ERROR_NONE ? error_prefix(code) : NULL);
+        return;
     }
+    if (code != ERROR_NONE) {
+        report_loss(&op->command, error_prefix(code));
+    }
+    schedule_next(undo);
 }
 
 /* No client is waiting for the result, so a late one is as good as any. */
@@ -62,10 +82,16 @@ void undo_start(const struct waiter *waiter, const struct result *result) {
     struct undo *undo = mem_zalloc(1, sizeof *undo);
     undo->waiters = waiter->waiters;
     undo->timer.fire = submit;
-    waiter->blocking.encode_undo(&undo->op.command, header, &attempt, result);
+    waiter->blocking.encode_undo(&undo->writes, header, &attempt, result);
+    undo->unsent = reader_make(buffer_slice(&undo->writes));
     list_push(&undo->waiters->undos, &undo->link);
-    /* The router is delivering results, and must not be reentered. */
-    timers_start(&undo->waiters->timers, &undo->timer, 0);
+    schedule_next(undo);
+}
+
+void undo_report_unknown(const struct waiter *waiter, const struct result *result) {
+    if (waiter->step.outlasts_timeout && result->code == ERROR_UNCERTAIN) {
+        report_loss(&waiter->attempt, "the outcome of a pop is unknown");
+    }
 }
 
 void undos_free(struct waiters *waiters) {

@@ -198,7 +198,8 @@ static void suspend(struct waiter *waiter) {
 }
 
 static void on_attempted(struct waiter *waiter, const struct result *result) {
-    if (result_is_empty(result)) {
+    waiter->has_stored_timeout = is_idempotent(waiter) && result_is_empty(result);
+    if (result_is_empty(result) || (is_idempotent(waiter) && result->kind == RESULT_OK)) {
         for (unsigned i = 0; i < waiter->n_entries; i++) {
             wait_queue_on_empty(&waiter->entries[i]);
         }
@@ -218,6 +219,7 @@ static bool on_done(struct call_step *step, struct session *session, const struc
     (void)session;
     step->needs_feed = false;
     if (result->kind == RESULT_ERROR) {
+        undo_report_unknown(waiter, result);
         detach(waiter);
     } else if (waiter->state == WAITER_ATTEMPTING) {
         on_attempted(waiter, result);
@@ -241,7 +243,9 @@ static void on_abandoned(struct call_step *step) {
 static void on_late_result(struct call_step *step, const struct result *result) {
     struct waiter *waiter = (struct waiter *)step;
     waiter->waiters->n_abandoned -= step->outlasts_timeout;
-    if (step->outlasts_timeout && result->kind != RESULT_ERROR && !result_is_empty(result)) {
+    if (result->kind == RESULT_ERROR) {
+        undo_report_unknown(waiter, result);
+    } else if (step->outlasts_timeout && !result_is_empty(result)) {
         undo_start(waiter, result);
     }
 }
@@ -284,7 +288,8 @@ static void advance(struct waiter *waiter, uint64_t now_ms) {
     bool is_late = now_ms >= waiter->deadline_ms;
     bool attempts =
         waiter->grant != NULL || waiter->must_attempt || (is_late && is_idempotent(waiter));
-    if (waiter->session->closing || waiter->is_last_attempt || (is_late && !attempts)) {
+    if (waiter->session->closing || waiter->is_last_attempt || waiter->has_stored_timeout ||
+        (is_late && !attempts)) {
         end_empty(waiter);
     } else if (attempts) {
         waiter->is_last_attempt = is_late;

@@ -49,8 +49,9 @@ struct waiter {
     struct wait_queue *grant; /* the queue that has reserved an element for this waiter */
     bool must_probe;
     bool must_attempt;
-    bool is_blocked;      /* counted in n_blocked */
-    bool is_last_attempt; /* ONCE stores its result even if that is empty */
+    bool is_blocked;         /* counted in n_blocked */
+    bool is_last_attempt;    /* ONCE stores its result even if that is empty */
+    bool has_stored_timeout; /* ONCE has returned an empty result, which is final */
     bool fails_at_deadline;
 
     unsigned n_entries;
@@ -85,4 +86,6 @@ void wait_queues_free(struct waiters *waiters);
 
 /* Returns the elements of a successful attempt to their key, and retries until that succeeds. */
 void undo_start(const struct waiter *waiter, const struct result *result);
+/* Logs a warning if this error may hide an attempt that should have been undone. */
+void undo_report_unknown(const struct waiter *waiter, const struct result *result);
 void undos_free(struct waiters *waiters);

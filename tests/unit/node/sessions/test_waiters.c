@@ -1,0 +1,198 @@
+/* Blocking commands, with the results, disconnects and timeouts in orders that a test of real nodes
+ * cannot arrange. There is no change feed, so the waiters poll. */
+#include "base/prng.h"
+#include "node/sessions/blocking/timers.h"
+#include "node/sessions/blocking/waiters.h"
+#include "tests/unit/node/sessions/session_fixture.h"
+
+#define POPPED "*2\r\n$1\r\nq\r\n$3\r\njob\r\n"
+
+static int setup(void **state) {
+    (void)state;
+    session_fixture_begin(session_fixture_limits(16), (struct session_port){0});
+    t.status.level = MACHINE_LEVEL_MAX;
+    t.host.waiters = waiters_new(&t.host, 1);
+    return 0;
+}
+
+static int teardown(void **state) {
+    int result = session_fixture_end(state);
+    assert_int_equal(waiters_count(t.host.waiters), 0);
+    assert_false(waiters_hold_elements(t.host.waiters));
+    waiters_free(t.host.waiters);
+    return result;
+}
+
+static void run_after(uint64_t ms) {
+    t.now_ms += ms;
+    for (unsigned round = 0; round < 2; round++) {
+        (void)waiters_run(t.host.waiters);
+        LIST_EACH(struct session, session, &t.host.sessions, link) {
+            if (session_needs_resume(session)) {
+                session_resume(session);
+            }
+        }
+    }
+}
+
+static void complete_probe(unsigned i, int64_t available) {
+    struct result result = {0};
+    assert_int_equal(command_of(i).kind, COMMAND_READ_TRANSACTION);
+    result_begin_results(&result, 1);
+    result_add_result(&result, &(struct result){.kind = RESULT_INTEGER, .integer = available});
+    complete(i, result);
+}
+
+static void complete_pop(unsigned i) {
+    struct result result = {0};
+    assert_int_equal(command_of(i).kind, COMMAND_LMPOP);
+    result_begin_array(&result, 2);
+    result_add_bulk(&result, slice_of("q"));
+    result_add_bulk(&result, slice_of("job"));
+    complete(i, result);
+    run_after(0);
+}
+
+/* Leaves the pop in flight as operation 1. */
+static void begin_pop(const char *input) {
+    feed(input);
+    complete_probe(0, 1);
+    run_after(0);
+    assert_int_equal(t.n_ops, 2);
+}
+
+static void assert_put_back(unsigned i) {
+    const struct command undo = command_of(i);
+    assert_int_equal(undo.kind, COMMAND_LIST_PUT_BACK);
+    assert_true(slice_equal(arg_of(&undo, 1), slice_of("job")));
+    assert_true(waiters_hold_elements(t.host.waiters));
+}
+
+TEST_WITH(a_timeout_waits_for_the_pop_in_flight, setup, teardown) {
+    begin_pop("BLPOP q 1\r\nPING\r\n");
+    run_after(2000);
+    assert_string_equal(sent(), "");
+    complete_pop(1);
+    assert_string_equal(sent(), POPPED "+PONG\r\n");
+}
+
+TEST_WITH(a_timeout_is_neither_early_nor_late, setup, teardown) {
+    feed("BLPOP q 0.02\r\n");
+    complete_probe(0, 0);
+    run_after(20);
+    assert_string_equal(sent(), "");
+    assert_int_equal(waiters_run(t.host.waiters), t.now_ms + 1);
+    run_after(1);
+    assert_string_equal(sent(), "*-1\r\n");
+    assert_int_equal(t.n_ops, 1);
+}
+
+TEST_WITH(a_probe_sets_the_time_of_the_next_one, setup, teardown) {
+    feed("BLPOP q 0\r\n");
+    complete_probe(0, -7);
+    run_after(6);
+    assert_int_equal(t.n_ops, 1);
+    run_after(1);
+    assert_int_equal(t.n_ops, 2);
+}
+
+TEST_WITH(a_shutdown_delivers_the_pop_in_flight, setup, teardown) {
+    begin_pop("BLPOP q 0\r\n");
+    session_drain(t.session);
+    run_after(0);
+    assert_false(session_is_finished(t.session));
+    complete_pop(1);
+    assert_string_equal(sent(), POPPED);
+    assert_true(session_is_finished(t.session));
+}
+
+TEST_WITH(a_pop_is_undone_after_a_reset_until_that_succeeds, setup, teardown) {
+    begin_pop("BLPOP q 0\r\n");
+    session_free(t.session);
+    t.session = NULL;
+    assert_true(waiters_hold_elements(t.host.waiters));
+    complete_pop(1);
+    assert_put_back(2);
+    complete_error(2, ERROR_NOLEADER, "no leader");
+    run_after(1000);
+    assert_put_back(3);
+}
+
+TEST_WITH(a_pipelined_command_does_not_hide_the_end_of_input, setup, teardown) {
+    begin_pop("BLPOP q 0\r\nPING\r\n");
+    assert_true(session_wants_read(t.session));
+    session_input_end(t.session);
+    complete_pop(1);
+    assert_put_back(2);
+    assert_string_equal(sent(), "");
+    assert_true(session_is_finished(t.session));
+}
+
+TEST_WITH(an_overdue_pop_fails_and_is_undone_later, setup, teardown) {
+    begin_pop("BLPOP q 0\r\n");
+    t.ops[1]->on_overdue(t.ops[1]);
+    assert_memory_equal(sent(), "-UNCERTAIN", 10);
+    t.ops[1]->on_overdue(t.ops[1]);
+    assert_reply("PING\r\n", "+PONG\r\n");
+    complete_pop(1);
+    assert_put_back(2);
+    assert_string_equal(sent(), "");
+}
+
+TEST_WITH(the_oldest_waiter_stays_first_after_a_late_probe_and_a_lost_race, setup, teardown) {
+    struct session *second = open_session();
+    feed("BLPOP q 0\r\n");
+    feed_bytes(second, "BLPOP q 0\r\n", 11);
+    complete_probe(1, 1);
+    complete_probe(0, 0);
+    run_after(0);
+    assert_int_equal(t.n_ops, 3);
+    complete(2, (struct result){.kind = RESULT_NIL});
+    run_after(0);
+    complete_probe(3, 1);
+    run_after(0);
+    complete_pop(4);
+    assert_string_equal(sent(), POPPED);
+    assert_string_equal(sent_by(second), "");
+    session_free(second);
+}
+
+TEST_WITH(a_known_backlog_needs_no_probe, setup, teardown) {
+    feed("BLPOP q 0\r\nBLPOP q 0\r\n");
+    complete_probe(0, 2);
+    run_after(0);
+    complete_pop(1);
+    complete_pop(2);
+    assert_string_equal(sent(), POPPED POPPED);
+}
+
+TEST_WITH(client_reply_suppresses_only_its_own_commands, setup, teardown) {
+    feed("INCR a\r\nCLIENT REPLY SKIP\r\nINCR a\r\nPING\r\nCLIENT REPLY OFF\r\nNOSUCH\r\n"
+         "CLIENT REPLY SKIP\r\nPING\r\nINCR a\r\nCLIENT REPLY ON\r\n");
+    for (unsigned i = 3; i-- > 0;) {
+        complete_integer(i, i + 1);
+    }
+    assert_string_equal(sent(), ":1\r\n+PONG\r\n+OK\r\n");
+}
+
+TEST(the_heap_always_has_the_earliest_timer) {
+    enum { N = 50 };
+    struct timer all[N] = {{0}};
+    struct timers timers = {0};
+    struct prng prng;
+    prng_seed(&prng, 1);
+    for (unsigned step = 0; step < 20000; step++) {
+        struct timer *timer = &all[prng_below(&prng, N)];
+        if (step % 3 == 0) {
+            timers_stop(&timers, timer);
+        } else {
+            timers_start(&timers, timer, prng_below(&prng, 1000));
+        }
+        uint64_t earliest = UINT64_MAX;
+        for (unsigned i = 0; i < N; i++) {
+            earliest = all[i].position != 0 && all[i].at_ms < earliest ? all[i].at_ms : earliest;
+        }
+        assert_int_equal(timers_next_ms(&timers), earliest);
+    }
+    timers_free(&timers);
+}
