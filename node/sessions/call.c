@@ -97,6 +97,7 @@ static void render_array(struct session *session, const struct reply_slot *slot)
     } else {
         render_result(&array, &view, slot->version);
     }
+    reply_memory_note_array(session->host, array.size);
     session->unsent += array.size;
     output_move(&session->output, &array);
 }
@@ -116,7 +117,8 @@ static void slot_render(struct session *session, struct reply_slot *slot) {
         output_move(&session->output, &slot->result.data);
         return;
     }
-    if (slot->result.kind == RESULT_ARRAY || slot->result.kind == RESULT_RESULTS || slot->is_exec) {
+    if (slot->result.kind == RESULT_ARRAY || slot->result.kind == RESULT_RESULTS || slot->is_exec ||
+        (slot->result.data.size > REPLY_SLACK && slot->result.kind != RESULT_BULK)) {
         render_array(session, slot);
         return;
     }

@@ -269,6 +269,7 @@ struct session_host {
     uint64_t reply_bytes; /* replies not sent yet, of all sessions */
     /* See reply_memory.h. Both lists hold sessions, oldest first. */
     uint64_t charged_reply_bytes;
+    uint64_t largest_reply_bytes; /* of the arrays rendered since nothing was last charged */
     struct list_node backlogged;
     struct list_node reply_waiters;
     uint64_t grant_at_ms;

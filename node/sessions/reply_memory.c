@@ -53,6 +53,9 @@ static void set_charge(struct session *session, size_t bytes) {
     }
     host->charged_reply_bytes += bytes - memory->charged;
     memory->charged = bytes;
+    if (host->charged_reply_bytes == 0) {
+        host->largest_reply_bytes = 0;
+    }
 }
 
 static void update_charge(struct session *session) {
@@ -68,9 +71,15 @@ static void update_charge(struct session *session) {
     }
 }
 
+void reply_memory_note_array(struct session_host *host, size_t size) {
+    host->largest_reply_bytes = size > host->largest_reply_bytes ? size : host->largest_reply_bytes;
+}
+
 static void evict_excess(struct session_host *host, uint64_t key) {
     static const char reason[] = "closed: its project has too many unsent replies";
-    uint64_t limit = host->limits.max_replies / 2 + LIMIT_ANSWER_SIZE;
+    uint64_t one_reply = host->largest_reply_bytes;
+    one_reply = one_reply > LIMIT_ANSWER_SIZE ? one_reply : LIMIT_ANSWER_SIZE;
+    uint64_t limit = host->limits.max_replies / 2 + one_reply;
     limit = limit > host->limits.max_replies ? limit : host->limits.max_replies;
     struct list_node *at = host->backlogged.next;
     while (project_limits_replies(host->projects, key) > limit) {

@@ -15,15 +15,17 @@ MIB = 1 << 20
 FILLS = ("RPUSH list member", "HSET hash member value", "SADD set member", "ZADD zset score member")
 READS = ("LRANGE list 0 -1", "HGETALL hash", "SMEMBERS set", "ZRANGE zset 0 -1 WITHSCORES")
 TEMPLATES = (
-    *FILLS * 4, "LPUSH list value", "LPOP list count", "RPOP list", "LMPOP 2 list list RIGHT COUNT count",
-    "LMOVE list list LEFT RIGHT", "LINDEX list index", "LSET list index value", "LRANGE list index index",
-    "LINSERT list AFTER member value", "LREM list index member", "LPOS list member RANK -1 COUNT 0", "LTRIM list count -9",
-    "HDEL hash member member", "HMGET hash member member", "HINCRBY hash member index", "HSETNX hash member value",
-    "SREM set member member", "SMOVE set set member", "SDIFF set set", "SINTERCARD 2 set set", "SUNIONSTORE set set set",
-    "ZINCRBY zset score member", "ZREM zset member member", "ZREVRANK zset member", "ZCOUNT zset score score",
-    "ZRANGE zset score score BYSCORE REV LIMIT count count WITHSCORES", "ZPOPMAX zset count", "ZPOPMIN zset",
-    "ZREMRANGEBYRANK zset count count", "ZRANGESTORE zset zset count -2", "ZINTER 2 zset set WITHSCORES",
-    "ZUNIONSTORE zset 2 zset zset AGGREGATE MAX",
+    *FILLS * 4, "LPUSH list value", "LPOP list count", "RPOP list",
+    "LMPOP 2 list list RIGHT COUNT count", "LMOVE list list LEFT RIGHT", "LINDEX list index",
+    "LSET list index value", "LRANGE list index index", "LINSERT list AFTER member value",
+    "LREM list index member", "LPOS list member RANK -1 COUNT 0", "LTRIM list count -9",
+    "HDEL hash member member", "HMGET hash member member", "HINCRBY hash member index",
+    "HSETNX hash member value", "SREM set member member", "SMOVE set set member", "SDIFF set set",
+    "SINTERCARD 2 set set", "SUNIONSTORE set set set", "ZINCRBY zset score member",
+    "ZREM zset member member", "ZREVRANK zset member", "ZCOUNT zset score score",
+    "ZRANGE zset score score BYSCORE REV LIMIT count count WITHSCORES", "ZPOPMAX zset count",
+    "ZPOPMIN zset", "ZREMRANGEBYRANK zset count count", "ZRANGESTORE zset zset count -2",
+    "ZINTER 2 zset set WITHSCORES", "ZUNIONSTORE zset 2 zset zset AGGREGATE MAX",
 )  # fmt: skip
 
 
@@ -149,3 +151,10 @@ class DataTypesTest(ClusterTest):
         self.assertEqual(client.call("LREM", "l", million, "x"), million)
         left = total - million
         self.assertEqual(client.pipeline([("ZCARD", "z"), ("SCARD", "s"), ("LLEN", "l")]), [left, left, 2 * left])
+
+    @big
+    def test_a_pop_that_exceeds_the_reply_limit_only_in_resp_is_delivered(self):
+        client = self.connect(max_memory_inflight="1MiB")
+        for _ in range(51):
+            client.call("RPUSH", "l", *[bytes(256)] * 5050)
+        self.assertEqual(len(client.call("LPOP", "l", 51 * 5050)), 51 * 5050)
