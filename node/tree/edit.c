@@ -188,6 +188,9 @@ static void shrink_root(struct tree *tree) {
 /* Propagates a change from `node` to the root, along the path of the previous descent. */
 static void rebalance(struct tree *tree, struct tree_node *node, enum merging merging) {
     tree->leaf = NULL;
+    if (node->page.height == 0) {
+        tree_note_change(tree, node);
+    }
     for (struct tree_node *parent; (parent = node->parent) != NULL; node = parent) {
         size_t position = node->position, n_children = parent->page.n;
         if (node->page.n == 0) {

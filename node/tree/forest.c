@@ -3,6 +3,8 @@
 
 /* Once this much was read, an unchanged leaf is evicted as soon as its tree moves on. */
 enum { CACHED_BYTES = 1 << 20 };
+/* Beyond this many pages, changed leaves are packed, which more than halves their memory. */
+enum { UNPACKED_PAGES = 512 };
 
 struct tree *forest_tree(struct forest *forest, unsigned index) {
     ASSERT(index < FOREST_TREES);
@@ -173,6 +175,8 @@ struct tree_node *tree_child(struct tree *tree, struct tree_node *parent, size_t
         node = add_node(forest, ref.number);
         (void)forest_read_page(forest, ref.number, false, &node->page);
         forest->loaded_bytes += node->page.encoded.size;
+    } else if (forest->status == FOREST_OK && node->page.slots == NULL && !node->is_removed) {
+        (void)page_decode(&node->page);
     }
     if (forest->status != FOREST_OK || !page_matches(&node->page, &ref)) {
         (void)forest_fail(forest, FOREST_CORRUPT);
@@ -206,6 +210,15 @@ void tree_mark_dirty(struct tree *tree, struct tree_node *node) {
         *forest->dirty_end = node;
         forest->dirty_end = &node->next_dirty;
         (void)forest_spend(forest, FOREST_COST_PAGE);
+    }
+}
+
+void tree_note_change(struct tree *tree, struct tree_node *leaf) {
+    struct tree_node *old = tree->changed_leaf;
+    tree->changed_leaf = leaf->is_dirty ? leaf : NULL;
+    if (tree->forest->nodes.count > UNPACKED_PAGES && old != NULL && old != leaf &&
+        !old->is_removed) {
+        page_pack(&old->page);
     }
 }
 

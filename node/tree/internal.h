@@ -23,7 +23,8 @@ struct tree {
     struct tree_node root;    /* Until it is decoded, its page has only the header and totals. */
     struct slice stored_root; /* in the head */
     struct tree_node *leaf;   /* of the previous lookup, unless a change has followed */
-    uint64_t removed;         /* the number of elements ever removed, for scan cursors */
+    struct tree_node *changed_leaf; /* of the previous change */
+    uint64_t removed;               /* the number of elements ever removed, for scan cursors */
 };
 
 struct forest {
@@ -67,6 +68,9 @@ struct tree_node *tree_root(struct tree *tree);
 struct tree_node *tree_child(struct tree *tree, struct tree_node *parent, size_t position);
 /* Sets tree->leaf, which may evict the previous leaf from memory. */
 void tree_hold_leaf(struct tree *tree, struct tree_node *leaf);
+
+/* Follows each change to a leaf, and may pack the leaf of the change before it. */
+void tree_note_change(struct tree *tree, struct tree_node *leaf);
 
 struct tree_node *tree_new_node(struct tree *tree, uint8_t height);
 void tree_mark_dirty(struct tree *tree, struct tree_node *node);

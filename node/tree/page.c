@@ -63,6 +63,14 @@ bool page_decode(struct page *page) {
     return true;
 }
 
+void page_pack(struct page *page) {
+    mem_free(page->slots);
+    page->slots = NULL;
+    page->capacity = 0;
+    page->encoded.data = mem_realloc(page->encoded.data, page->encoded.size);
+    page->encoded.capacity = page->encoded.size;
+}
+
 void page_free(struct page *page) {
     buffer_free(&page->encoded);
     mem_free(page->slots);

@@ -43,6 +43,8 @@ struct page {
 void page_init(struct page *page, uint8_t tree, uint8_t height);
 /* Checks and indexes a page that has only `encoded` set. The caller frees it in either case. */
 bool page_decode(struct page *page);
+/* Frees the index and any spare memory. page_decode() makes the page usable again. */
+void page_pack(struct page *page);
 void page_free(struct page *page);
 bool page_matches(const struct page *page, const struct page_ref *ref);
 
