@@ -60,6 +60,17 @@ static inline bool forest_spend(struct forest *forest, uint64_t cost) {
     return forest->status == FOREST_OK;
 }
 
+static inline void tree_free_node(struct tree_node *node) {
+    page_free(&node->page);
+    mem_free(node);
+}
+
+static inline struct page_ref tree_root_ref(const struct tree *tree) {
+    const struct page *root = &tree->root.page;
+    return (struct page_ref){
+        .count = root->count, .bytes = root->bytes, .tree = root->tree, .height = root->height};
+}
+
 /* Reads a page from the store into a zeroed struct, which the caller frees in either case. */
 bool forest_read_page(struct forest *forest, uint64_t number, bool is_probe, struct page *page);
 
