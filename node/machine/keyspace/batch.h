@@ -14,6 +14,7 @@ struct collection {
     bool is_used;
     bool is_notified;
     bool replaces;       /* see collection_replace(); reset once that is staged */
+    bool is_copy;        /* the same, but never reset */
     struct buffer value; /* the stored head, or empty for a new collection */
     struct page_set pages;
     struct forest *forest;

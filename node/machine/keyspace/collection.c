@@ -65,6 +65,7 @@ struct collection *collection_replace(struct operation *op, struct slice name, e
     struct write_batch *batch = batch_of(op);
     struct collection *collection = open_head(op, batch_find(op, name, NULL), (struct buffer){0});
     collection->replaces = true;
+    collection->is_copy = true;
     return use(batch, collection, type);
 }
 

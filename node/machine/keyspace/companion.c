@@ -105,58 +105,82 @@ void companion_copy(struct page_set *from, struct slice forest, struct page_set 
     buffer_free(&page);
 }
 
+/* One step of freeing pages. */
+struct freeing {
+    struct operation_context *context;
+    struct project *companion;
+    uint64_t n_pages; /* that may still be freed */
+};
+
 /* The value of a leaf is not needed, which matters if it is in a blob file. */
-static void free_subtrees(struct operation *op, uint64_t id, struct buffer *list,
-                          uint64_t n_pages) {
+static void free_subtrees(struct freeing *step, uint64_t id, struct buffer *list) {
     struct buffer page = {0};
     struct page_ref ref;
-    for (; n_pages > 0 && operation_may_continue(op) && page_list_pop(list, &ref); n_pages--) {
+    for (; step->n_pages > 0 && step->context->code == ERROR_NONE && page_list_pop(list, &ref);
+         step->n_pages--) {
         uint8_t bytes[PAGE_KEY_SIZE];
         page.size = 0;
-        remove_row(op->context, op->project, page_key(id, ref.number, bytes),
+        remove_row(step->context, step->companion, page_key(id, ref.number, bytes),
                    ref.height > 0 ? &page : NULL);
-        (void)require(op->context, op->project,
+        (void)require(step->context, step->companion,
                       ref.height == 0 || page_list_expand(list, &ref, buffer_slice(&page)));
     }
     buffer_free(&page);
 }
 
-static void renew_garbage(struct operation *op, const struct key *old, struct slice value) {
-    struct keyspace *keyspace = op->context->keyspace;
+static void renew_garbage(const struct freeing *step, const struct key *old, struct slice value) {
+    struct keyspace *keyspace = step->context->keyspace;
     struct machine_state *state = &keyspace->catalog->state;
     state->garbage_ms = state->clock_ms + 1;
     const struct key key = {
-        .size = value.size, .expires_at_ms = state->garbage_ms, .version = op->context->index};
-    row_put(keyspace, op->project, old, &key, value, 0);
+        .size = value.size, .expires_at_ms = state->garbage_ms, .version = step->context->index};
+    row_put(keyspace, step->companion, old, &key, value, 0);
     keyspace->expiry.n_written--; /* A step must not make the next one larger. */
 }
 
-/* The leader may list a row twice, or one that a clear has removed since. */
-static void free_garbage(struct operation *op, struct slice name, uint64_t n_pages) {
-    struct operation_context *context = op->context;
+/* Ignores a row that is missing or is not due at `until_ms`. */
+static void free_garbage(struct freeing *step, struct slice name, uint64_t until_ms) {
     struct buffer value = {0}, list = {0};
     struct slice subtrees;
     uint64_t id;
-    const struct key old = find_row(context, op->project, name, &value);
-    if (expiry_is_due(old.expires_at_ms, context->catalog->state.clock_ms) &&
-        require(context, op->project, garbage_decode(buffer_slice(&value), &id, &subtrees))) {
+    const struct key old = find_row(step->context, step->companion, name, &value);
+    if (expiry_is_due(old.expires_at_ms, until_ms) &&
+        require(step->context, step->companion,
+                garbage_decode(buffer_slice(&value), &id, &subtrees))) {
         buffer_assign(&list, subtrees);
-        free_subtrees(op, id, &list, n_pages);
+        free_subtrees(step, id, &list);
         value.size -= subtrees.size;
         buffer_append_slice(&value, buffer_slice(&list));
         if (list.size > 0) {
-            renew_garbage(op, &old, buffer_slice(&value));
+            renew_garbage(step, &old, buffer_slice(&value));
         } else {
-            row_remove(context->keyspace, op->project, &old, 0);
+            row_remove(step->context->keyspace, step->companion, &old, 0);
         }
     }
     buffer_free(&value);
     buffer_free(&list);
 }
 
+/* The leader may list a row twice, or one that has been removed since. */
 void apply_free_pages(struct operation *op) {
     uint64_t n_pages = next_number(op);
     while (op->project != NULL && op->project->holds_pages && op->args.rest.size > 0) {
-        free_garbage(op, next_arg(op), n_pages);
+        struct freeing step = {op->context, op->project, n_pages};
+        free_garbage(&step, next_arg(op), op->context->catalog->state.clock_ms);
+    }
+}
+
+void companion_offset_copy(struct operation_context *context, const struct project *database,
+                           uint64_t size) {
+    enum { SMALL_BYTES = 16 << 10, BYTES_PER_PAGE = 128, PAGES_PER_PROBE = 8 };
+    if (size <= SMALL_BYTES || database->pages == NULL || context->keyspace->is_mirror) {
+        return;
+    }
+    struct freeing step = {context, database->pages, size / BYTES_PER_PAGE};
+    for (uint64_t number = step.companion->quota; number > 0 && step.n_pages > PAGES_PER_PROBE;
+         number--) {
+        uint8_t bytes[PAGE_KEY_SIZE];
+        step.n_pages -= PAGES_PER_PROBE;
+        free_garbage(&step, page_key(GARBAGE_ID, number, bytes), UINT64_MAX);
     }
 }

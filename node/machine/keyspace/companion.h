@@ -16,3 +16,8 @@ extern const struct page_store companion_store;
 
 /* Copies all pages that a forest's head refers to. */
 void companion_copy(struct page_set *from, struct slice forest, struct page_set *to);
+/* Frees the newest garbage in proportion to a copy of `size` bytes. The quota does not count
+ * garbage, so one log entry that keeps copying and deleting a collection could otherwise fill the
+ * memtable without limit. */
+void companion_offset_copy(struct operation_context *context, const struct project *database,
+                           uint64_t size);

@@ -402,6 +402,9 @@ void keyspace_copy(struct operation *op, const struct key *from, struct operatio
         key.has_pages = key.has_pages && !renames; /* The new name has taken them over. */
         keyspace_delete(op, &key);
     }
+    if (copies_pages) {
+        companion_offset_copy(op->context, target->project, key.size);
+    }
 }
 
 /* ---- batches ---- */
@@ -438,6 +441,9 @@ static void write_collection(struct operation *op, const struct staged_key *stag
             buffer_slice(&collection->value), staged->n_events == 0 ? MACHINE_EVENT_CHANGE : 0);
     buffer_free(&forest);
     buffer_free(&garbage);
+    if (collection->is_copy) {
+        companion_offset_copy(op->context, op->project, staged->current.size);
+    }
 }
 
 static void record_events(const struct operation *op, const struct staged_key *staged) {

@@ -237,10 +237,29 @@ KEYSPACE_TEST(writers_cannot_outrun_the_freeing_of_pages) {
     push(0, slice_of("l"), 2000, 400);
     uint64_t one_copy = page_bytes();
     for (unsigned i = 0; i < 20; i++) {
-        run(IN(0, COPY, .flags = COMMAND_FLAG_REPLACE), ARGS(slice_of("l"), slice_of("m")));
+        push(0, slice_of("m"), 2000, 400);
+        run(IN(0, DELETE, ), ARGS(slice_of("m")));
         purge_step();
         assert_in_range(page_bytes(), one_copy, 5 * one_copy);
     }
+}
+
+KEYSPACE_TEST(repeated_copies_free_their_own_garbage) {
+    const struct slice key = slice_of("s"), copy = slice_of("copy");
+    for (size_t size = 300; size < 600; size++) {
+        run(IN(0, SADD, ), ARGS(key, slice_make(zeros, size)));
+    }
+    uint64_t one_copy = page_bytes();
+    for (unsigned i = 0; i < 20; i++) {
+        if (i < 10) {
+            run(IN(0, COPY, ), ARGS(key, copy));
+            run(IN(0, DELETE, ), ARGS(copy));
+        } else {
+            run(IN(0, SCOMBINE_STORE, ), ARGS(copy, key));
+        }
+        assert_in_range(page_bytes(), one_copy + 1, 3 * one_copy);
+    }
+    fixture_recount(&f);
 }
 
 KEYSPACE_TEST(a_project_takes_its_databases_and_pages_with_it) {
