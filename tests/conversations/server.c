@@ -41,6 +41,9 @@ static void begin(bool is_secured) {
                                          .is_in_memory = true,
                                          .rows_bytes = FIXTURE_ROWS_BYTES};
     fixture_open(&f);
+    batch_begin(&f.batch, now_ms, LIMIT_QUOTA_DEFAULT);
+    fixture_add_levels(&f.batch);
+    fixture_apply_only(&f);
     session_fixture_prepare(limits, (struct session_port){.random = fill_random});
     t.host.waiters = waiters_new(&t.host, 1);
     t.status.n_shards = 1;
@@ -96,10 +99,12 @@ static void execute_all(void) {
 static void advance_clock(uint64_t ms) {
     now_ms += ms;
     t.now_ms += ms;
+    batch_begin(&f.batch, now_ms, LIMIT_QUOTA_DEFAULT);
     do {
-        batch_begin(&f.batch, now_ms, LIMIT_QUOTA_DEFAULT);
         fixture_apply_only(&f);
-    } while (machine_state(f.machine).clock_ms < now_ms);
+        f.batch.size = 0;
+        assert_int_equal(machine_plan_purge(f.machine, now_ms, false, &f.batch, NULL), ERROR_NONE);
+    } while (f.batch.size > 0);
 }
 
 /* ---- sockets ---- */

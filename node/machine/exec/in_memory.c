@@ -10,9 +10,13 @@ enum { READ_BYTES_MAX = 256 << 10, VALUE_BYTES_MAX = 64 << 10 };
 
 /* Older operations need only the head of a collection, even to delete it. */
 static bool may_read_pages(const struct command *command, const struct kept_row *cached) {
+    struct slice value = kept_row_value(cached);
     struct head head;
-    return command_rules[command->kind].level >= MACHINE_LEVEL_5 &&
-           (!head_decode(cached->row.type, kept_row_value(cached), &head) || head.has_pages);
+    if (command_rules[command->kind].level < MACHINE_LEVEL_5 ||
+        (head_split(value, &head) && head.id == 0)) {
+        return false;
+    }
+    return !head_decode(cached->row.type, value, &head) || head.has_pages;
 }
 
 /* Whether all that the command needs of a key is available without blocking. A missing row has the

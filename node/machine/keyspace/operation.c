@@ -432,6 +432,7 @@ static void write_collection(struct operation *op, const struct staged_key *stag
         return;
     }
     collection->pages.database = op->project;
+    buffer_reserve(&forest, collection->value.size);
     forest_commit(collection->forest, &forest, &garbage);
     row_add_garbage(keyspace, op->project, collection->pages.id, buffer_slice(&garbage));
     collection->value.size = 0;

@@ -259,7 +259,8 @@ static bool refuse_key(const struct listing *listing, struct slice key, struct r
 static struct listing *take_at(struct listings *listings, unsigned at) {
     struct listing *listing = listings->items[at];
     listings->items[at] = listings->items[--listings->n];
-    if (listings->n == 0) {
+    /* A script replay may have wrapped the callback, and must keep its own. */
+    if (listings->n == 0 && listings->keyspace->on_change_data == listings) {
         listings->keyspace->on_change = NULL;
     }
     return listing;

@@ -339,3 +339,30 @@ KEYSPACE_TEST(only_collections_with_pages_need_the_worker) {
     push(0, slice_of("l"), 10, 400);
     assert_false(machine_changes_memory_only(f.machine, buffer_slice(&f.batch)));
 }
+
+/* Both use keyspace.on_change, and the script's first write drops the abandoned listing. */
+KEYSPACE_TEST(a_script_purges_its_overdue_keys_beside_a_paused_listing) {
+    enum { KEYS = 10000 };
+    struct buffer summary = {0}, writes[2] = {{0}};
+    fill("p", KEYS, slice_of("v"), now_ms, 0);
+    machine_allow_pauses(f.machine, true);
+    struct result partial = fixture_read(&f, COMMAND_KEYS, 0, "p", ARGS(slice_of("*")));
+    assert_true(machine_read_has_paused(f.machine));
+    machine_allow_pauses(f.machine, false);
+    buffer_put_u64(&summary, now_ms);
+    buffer_put_u64(&summary, 0);
+    result_encode(&summary, &(struct result){.kind = RESULT_NIL});
+    for (unsigned i = 0; i < 2; i++) {
+        command_encode(&writes[i], &IN(0, SET, .expiry_mode = COMMAND_EXPIRY_AFTER, .expiry_ms = 1),
+                       ARGS(name_of(i), name_of(i)));
+    }
+    now_ms += 10000;
+    run(IN(0, SCRIPT_REPLAY, ), ARGS(buffer_slice(&summary), SLICE_U64(0), buffer_slice(&writes[0]),
+                                     buffer_slice(&writes[1])));
+    expect_result(0, RESULT_NIL);
+    assert_int_equal(machine_state(f.machine).keys, KEYS);
+    result_free(&partial);
+    buffer_free(&summary);
+    buffer_free(&writes[0]);
+    buffer_free(&writes[1]);
+}
