@@ -170,7 +170,7 @@ def processor_seconds(pids: Sequence[int | str]) -> float:
     for pid in pids:
         with open(f"/proc/{pid}/stat", encoding="ascii") as file:
             fields = file.read().rpartition(")")[2].split()
-        total += (int(fields[11]) + int(fields[12])) / TICKS_S
+        total += sum(map(int, fields[11:15])) / TICKS_S
         for task in os.listdir(f"/proc/{pid}/task"):
             with open(f"/proc/{pid}/task/{task}/children", encoding="ascii") as file:
                 total += processor_seconds(file.read().split())

@@ -3,12 +3,18 @@
 50 connections send INCR, then the script that limiters send (INCR, PTTL, PEXPIRE), in turns, to
 the leader of their shard: first on many keys, then all on one. Printed are the medians of their
 rates, and of the processor time that nodes and their processes for scripts took.
+
+Then 50 and 1,000 projects each send the script on their own connection, with script_isolation
+enabled and disabled.
 """
 
 import argparse
+import json
+import os
 import statistics
+import subprocess
 
-from common import Cluster, processor_seconds, redis_benchmark, say, serving
+from common import ROOT, Cluster, processor_seconds, redis_benchmark, say, serving
 
 LIMITER = """
 local count = redis.call('incr', KEYS[1])
@@ -17,12 +23,15 @@ if left < 0 then redis.call('pexpire', KEYS[1], ARGV[1]) left = tonumber(ARGV[1]
 return {count, left}
 """
 GOAL = 0.3  # of INCR's rate
+DEFAULT_PROCESSES = 64
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--requests", type=int, default=50000)
     parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--projects", type=int, nargs="+", default=[50, 1000])
+    parser.add_argument("--milliseconds", type=int, default=2000, help="of a round with projects")
 
 
 def measure_once(cluster: Cluster, requests: int, words: list[str]) -> tuple[float, float]:
@@ -54,6 +63,50 @@ def compare(cluster: Cluster, options: argparse.Namespace, keys: str, key: str) 
     return ratio
 
 
+def measure_projects(
+    directory: str, options: argparse.Namespace, projects: int, setting: str
+) -> tuple[float, float]:
+    """Returns the median rate of scripts, and the microseconds of CPU time for each."""
+    with serving(directory, options.nodes, [setting]) as cluster:
+        cluster.wait_newest_level()
+        logins = os.path.join(directory, "logins")
+        with cluster[1].client() as client, open(logins, "w", encoding="ascii") as file:
+            for number in range(projects):
+                client.call("AUTH", f"project-{number}", "any")
+                client.call("SET", "created", 1)
+                sha = client.call("SCRIPT", "LOAD", LIMITER).decode()
+                file.write(f"project-{number} any\n")
+        command = [
+            f"{ROOT}/build/bench/load/bench-load",
+            *(f"--port={node.port}" for node in cluster.nodes),
+            f"--logins={logins}",
+            f"--connections={projects}",
+            f"--milliseconds={options.milliseconds}",
+            "--keys=100",
+            f"--command=EVALSHA {sha} 1 limit:@ 3600000",
+        ]
+        pids = [node.process.pid for node in cluster.nodes]
+        before = processor_seconds(pids)
+        rounds = [json.loads(subprocess.check_output(command)) for _ in range(options.rounds)]
+        seconds = processor_seconds(pids) - before
+    cost = seconds * 1e6 / sum(figures["requests"] for figures in rounds)
+    return statistics.median(figures["rate"] for figures in rounds), cost
+
+
+def compare_isolation(directory: str, options: argparse.Namespace, projects: int) -> None:
+    settings = ["script_isolation = no", "script_isolation = yes"]
+    if projects > DEFAULT_PROCESSES:
+        settings.append(f"script_processes = {projects}")
+    shared = 0.0
+    for setting in settings:
+        rate, cost = measure_projects(directory, options, projects, setting)
+        shared = shared or rate
+        say(
+            f"{projects:5} projects  {setting:24} {rate:6.0f}/s {cost:5.0f} us   "
+            f"rate {rate / shared:.2f}"
+        )
+
+
 def measure(directory: str, options: argparse.Namespace) -> bool:
     with serving(directory, options.nodes) as cluster:
         worst = min(
@@ -61,4 +114,6 @@ def measure(directory: str, options: argparse.Namespace) -> bool:
             compare(cluster, options, "one key", "one"),
         )
     say(f"at least {worst:.2f} of the rate of INCR; the goal is {GOAL}")
+    for projects in options.projects:
+        compare_isolation(directory, options, projects)
     return worst >= GOAL

@@ -34,11 +34,17 @@ static uint64_t reserve_of_shards(const struct config *config) {
     return OF_SHARD * few + OF_FURTHER_SHARD * (config->shards - few);
 }
 
+/* The default pool fits in the margin of the other reserves, so existing limits remain enough. */
+static uint64_t reserve_of_scripts(const struct config *config) {
+    enum { IN_MARGIN = 64 };
+    return config->script_processes > IN_MARGIN ? config->script_processes - IN_MARGIN : 0;
+}
+
 /* Rejected and closed connections keep their descriptors until the end of the loop iteration. */
 uint64_t descriptors_reserve(const struct config *config) {
     return OF_PROCESS + OF_HTTP + OF_SEGMENTS + reserve_of_shards(config) +
-           config->script_processes + (uint64_t)OF_NODE * config->n_nodes + ACCEPTOR_PER_ITERATION +
-           64;
+           reserve_of_scripts(config) + (uint64_t)OF_NODE * config->n_nodes +
+           ACCEPTOR_PER_ITERATION + 64;
 }
 
 unsigned descriptors_for_file_cache(unsigned n_replicas) {

@@ -102,9 +102,8 @@ static struct slice string_at(lua_State *lua, int index) {
     return slice_make(text, size);
 }
 
-/* Appends a one-line RESP value, replacing line breaks in `text` with spaces. */
-static void write_line(struct buffer *out, char type, struct slice text) {
-    buffer_put_u8(out, (uint8_t)type);
+/* Appends the rest of a line, replacing line breaks in `text` with spaces. */
+static void finish_line(struct buffer *out, struct slice text) {
     size_t start = out->size;
     buffer_append_slice(out, text);
     for (size_t i = start; i < out->size; i++) {
@@ -113,6 +112,11 @@ static void write_line(struct buffer *out, char type, struct slice text) {
         }
     }
     buffer_append(out, "\r\n", 2);
+}
+
+static void write_line(struct buffer *out, char type, struct slice text) {
+    buffer_put_u8(out, (uint8_t)type);
+    finish_line(out, text);
 }
 
 static void write_boolean(lua_State *lua, struct buffer *out, bool value, int version) {
@@ -211,7 +215,8 @@ static void write_table(lua_State *lua, struct buffer *out, int version) {
     } else if (has_field(lua, "big_number", LUA_TSTRING)) {
         struct slice digits = string_at(lua, -1);
         if (version == 2) {
-            resp_write_bulk(out, digits);
+            buffer_printf(out, "$%zu\r\n", digits.size);
+            finish_line(out, digits);
         } else {
             write_line(out, '(', digits);
         }

@@ -32,6 +32,7 @@ return {double=1e100}
 return {map={a=1}}
 return {set={a=true}}
 return {big_number='123'}
+return {big_number='123\\n'}
 return {verbatim_string={format='txt', string='x'}}
 return {ok='a\\r\\nb'}
 return {ok=1}

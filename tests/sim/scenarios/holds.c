@@ -1,0 +1,89 @@
+/* Writes that the leader holds behind a project's scripts: see node/router/router_holds.c. */
+#include "node/server/server_internal.h"
+#include "tests/sim/scenario.h"
+
+static struct router_hold hold;
+
+static void begin_hold(void *node) {
+    router_hold(((struct node *)node)->server->router, 0, slice_of("default"), &hold);
+}
+
+static void end_hold(void *unused) {
+    (void)unused;
+    router_release(&hold);
+}
+
+static struct node *leader_with_hold(void) {
+    found_cluster((struct cluster_options){.n_nodes = 3});
+    settle_levels();
+    struct node *leader = leader_of(0);
+    run_in_node(leader, begin_hold, leader);
+    EXPECT(hold.route != NULL);
+    return leader;
+}
+
+/* The held writes are larger than the gateway's window, yet another project overtakes them. */
+static struct talk *send_held(const struct node *gateway) {
+    static const uint8_t value[100 << 10];
+    struct talk *held = talk_to(gateway->id);
+    struct talk *other = talk_to(gateway->id);
+    talk_send_value(held, slice_make(value, sizeof value), "SET large");
+    talk_send(held, "APPEND k%u a", gateway->id);
+    talk_send(held, "APPEND k%u b", gateway->id);
+    talk_send(held, "GET k%u", gateway->id);
+    run_for_ms(50);
+    EXPECT_OF("OK", other, "AUTH other any");
+    EXPECT_OF("OK", other, "SET k v");
+    EXPECT_ANSWER("nil", gateway->id, "GET large");
+    EXPECT(talk_answers(held) == 0 && hold.route != NULL);
+    return held;
+}
+
+static void expect_applied_in_order(struct talk *held) {
+    EXPECT_NEXT("OK", held);
+    EXPECT_NEXT("1", held);
+    EXPECT_NEXT("2", held);
+    EXPECT_NEXT("ab", held);
+}
+
+SCENARIO(held_writes_delay_no_other_project) {
+    struct node *leader = leader_with_hold();
+    struct talk *local = send_held(leader);
+    struct talk *forwarded = send_held(other_node(leader->id, 0));
+    run_in_node(leader, end_hold, NULL);
+    expect_applied_in_order(local);
+    expect_applied_in_order(forwarded);
+}
+
+SCENARIO(held_writes_are_released_before_they_time_out) {
+    expect_applied_in_order(send_held(other_node(leader_with_hold()->id, 0)));
+}
+
+SCENARIO(held_writes_are_resent_when_their_leader_dies) {
+    struct node *leader = leader_with_hold();
+    struct talk *forwarded = send_held(other_node(leader->id, 0));
+    node_kill(leader, true);
+    expect_applied_in_order(forwarded);
+}
+
+SCENARIO(held_writes_are_resent_when_their_leader_is_deposed) {
+    struct node *leader = leader_with_hold();
+    struct talk *local = send_held(leader);
+    struct talk *forwarded = send_held(other_node(leader->id, 0));
+    part_network(bit(leader));
+    expect_applied_in_order(forwarded);
+    part_network(0);
+    expect_applied_in_order(local);
+}
+
+SCENARIO(held_writes_precede_a_fence) {
+    struct node *leader = leader_with_hold();
+    struct node *gateway = other_node(leader->id, 0);
+    struct talk *forwarded = send_held(gateway);
+    while (net_reset_some(leader->id, gateway->id)) {
+    }
+    expect_applied_in_order(forwarded);
+    run_in_node(leader, end_hold, NULL);
+    settle_cluster();
+    EXPECT_ANSWER("ab", leader->id, "GET k%u", gateway->id);
+}
