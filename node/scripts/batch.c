@@ -115,7 +115,7 @@ static void delegate(struct lane *lane, const struct run *run) {
     struct script_call call = run->calls[0];
     struct buffer args = {0};
     call.flags |= SCRIPT_CALL_TEXT | SCRIPT_CALL_READS;
-    call.text = texts_find(lane, call.sha)->text;
+    call.text = texts_get(lane, call.sha)->text;
     buffer_put_u32(&args, 0);
     script_call_copy(&args, &call);
     bytes_put_u32(args.data, (uint32_t)(args.size - sizeof(uint32_t)));

@@ -158,7 +158,7 @@ void texts_read(struct lane *lane);
 /* Appends them to the BATCH frame. */
 void texts_put(struct lane *lane, struct buffer *frame);
 /* A call of the batch must have this SHA-1. */
-struct batch_text *texts_find(const struct lane *lane, struct slice sha);
+struct batch_text *texts_get(const struct lane *lane, struct slice sha);
 /* Whether the call brought a source that has compiled and is not stored yet. */
 bool texts_is_new(const struct lane *lane, const struct script_call *call);
 /* Adds commands to the log entry that store the run's new sources. */

@@ -9,7 +9,7 @@ static int compare_texts(const void *a, const void *b) {
     return slice_compare(((const struct batch_text *)a)->sha, ((const struct batch_text *)b)->sha);
 }
 
-struct batch_text *texts_find(const struct lane *lane, struct slice sha) {
+struct batch_text *texts_get(const struct lane *lane, struct slice sha) {
     const struct batch_text wanted = {.sha = sha};
     struct batch_text *text =
         bsearch(&wanted, lane->batch_texts, lane->n_texts, sizeof wanted, compare_texts);
@@ -121,7 +121,7 @@ void texts_put(struct lane *lane, struct buffer *frame) {
 
 static struct batch_text *new_text(const struct lane *lane, const struct script_call *call) {
     struct batch_text *text =
-        (call->flags & SCRIPT_CALL_TEXT) != 0 ? texts_find(lane, call->sha) : NULL;
+        (call->flags & SCRIPT_CALL_TEXT) != 0 ? texts_get(lane, call->sha) : NULL;
     return text != NULL && text->is_valid && !text->is_stored ? text : NULL;
 }
 
