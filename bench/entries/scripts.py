@@ -90,7 +90,7 @@ def measure_projects(
         rounds = [json.loads(subprocess.check_output(command)) for _ in range(options.rounds)]
         seconds = processor_seconds(pids) - before
     cost = seconds * 1e6 / sum(figures["requests"] for figures in rounds)
-    return statistics.median(figures["rate"] for figures in rounds), cost
+    return statistics.median(figures["requests"] / figures["seconds"] for figures in rounds), cost
 
 
 def compare_isolation(directory: str, options: argparse.Namespace, projects: int) -> None:
