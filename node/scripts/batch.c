@@ -55,7 +55,7 @@ bool batch_encode(struct lane *lane, struct buffer *frame) {
     buffer_put_u32(frame, 0);
     reads_put_rows(lane, frame);
     bytes_put_u32(frame->data + size_at, (uint32_t)(frame->size - size_at - sizeof(uint32_t)));
-    texts_put(lane, frame);
+    sources_put(lane, frame);
     put_runs(lane, frame);
     script_frame_end(frame);
     return true;
@@ -115,7 +115,7 @@ static void delegate(struct lane *lane, const struct run *run) {
     struct script_call call = run->calls[0];
     struct buffer args = {0};
     call.flags |= SCRIPT_CALL_TEXT | SCRIPT_CALL_READS;
-    call.text = texts_get(lane, call.sha)->text;
+    call.text = sources_find(lane, call.sha)->text;
     buffer_put_u32(&args, 0);
     script_call_copy(&args, &call);
     bytes_put_u32(args.data, (uint32_t)(args.size - sizeof(uint32_t)));
@@ -133,7 +133,7 @@ static void delegate(struct lane *lane, const struct run *run) {
 static void finish_read_only(struct lane *lane, bool has_run) {
     struct run *run = lane_first(lane);
     const struct script_call *call = &run->calls[0];
-    if (texts_is_new(lane, call)) {
+    if (sources_is_new(lane, call)) {
         recent_texts_keep(lane->scripts->recent, lane_project(lane), call->sha, call->text);
     }
     if (has_run && !lane->is_torn) {
@@ -149,7 +149,7 @@ static void finish_read_only(struct lane *lane, bool has_run) {
  * batch needs one. A token's permission is checked only when an entry is applied. */
 static bool needs_no_entry(const struct lane *lane, const struct run *run) {
     return run->is_pure && run->command.token == COMMAND_TOKEN_OPEN && !lane->has_scanned &&
-           !texts_is_new(lane, &run->calls[0]);
+           !sources_is_new(lane, &run->calls[0]);
 }
 
 static void add_effects(struct lane *lane, const struct run *run, struct buffer *entry) {
@@ -186,7 +186,7 @@ static bool take_run(struct lane *lane, struct run *run, bool is_disk_low, struc
     add_effects(lane, run, entry);
     run->is_in_entry = true;
     if (!is_disk_low) {
-        texts_store(lane, run, entry);
+        sources_store(lane, run, entry);
     }
     return true;
 }

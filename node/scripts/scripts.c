@@ -283,7 +283,7 @@ static void begin_batch(struct lane *lane) {
     }
     set_state(lane, LANE_READING);
     reads_begin(lane);
-    texts_read(lane);
+    sources_read(lane);
 }
 
 void requeue_runs(struct lane *lane, struct list_node *from) {

@@ -1,4 +1,4 @@
-/* Declarations shared by scripts.c, batch.c, reads.c and texts.c. */
+/* Declarations shared by scripts.c, batch.c, reads.c and sources.c. */
 #pragma once
 
 #include "base/hash_table.h"
@@ -151,18 +151,18 @@ bool reads_scan(struct lane *lane, struct slice command);
 /* Appends the rows that were read, as ROWS. */
 void reads_put_rows(struct lane *lane, struct buffer *frame);
 
-/* texts.c */
+/* sources.c */
 
 /* Starts reading the batch's sources. */
-void texts_read(struct lane *lane);
+void sources_read(struct lane *lane);
 /* Appends them to the BATCH frame. */
-void texts_put(struct lane *lane, struct buffer *frame);
+void sources_put(struct lane *lane, struct buffer *frame);
 /* A call of the batch must have this SHA-1. */
-struct batch_text *texts_get(const struct lane *lane, struct slice sha);
+struct batch_text *sources_find(const struct lane *lane, struct slice sha);
 /* Whether the call brought a source that has compiled and is not stored yet. */
-bool texts_is_new(const struct lane *lane, const struct script_call *call);
+bool sources_is_new(const struct lane *lane, const struct script_call *call);
 /* Adds commands to the log entry that store the run's new sources. */
-void texts_store(struct lane *lane, const struct run *run, struct buffer *entry);
+void sources_store(struct lane *lane, const struct run *run, struct buffer *entry);
 
 /* batch.c */
 

@@ -9,7 +9,7 @@ static int compare_texts(const void *a, const void *b) {
     return slice_compare(((const struct batch_text *)a)->sha, ((const struct batch_text *)b)->sha);
 }
 
-struct batch_text *texts_get(const struct lane *lane, struct slice sha) {
+struct batch_text *sources_find(const struct lane *lane, struct slice sha) {
     const struct batch_text wanted = {.sha = sha};
     struct batch_text *text =
         bsearch(&wanted, lane->batch_texts, lane->n_texts, sizeof wanted, compare_texts);
@@ -59,7 +59,7 @@ static void read_with_usage(struct lane *lane, const struct command *get) {
 
 /* The cache's size matters only if a source may be new. A plain read is cheaper, because it can run
  * on the event loop. */
-void texts_read(struct lane *lane) {
+void sources_read(struct lane *lane) {
     bool may_be_new = gather_texts(lane);
     struct buffer name = project_of_scripts(lane_project(lane));
     struct buffer shas = {0};
@@ -93,7 +93,7 @@ static struct reader take_result(struct lane *lane) {
     return stored;
 }
 
-void texts_put(struct lane *lane, struct buffer *frame) {
+void sources_put(struct lane *lane, struct buffer *frame) {
     struct reader stored = take_result(lane);
     buffer_put_u32(frame, lane->n_texts);
     for (uint32_t i = 0; i < lane->n_texts; i++) {
@@ -121,11 +121,11 @@ void texts_put(struct lane *lane, struct buffer *frame) {
 
 static struct batch_text *new_text(const struct lane *lane, const struct script_call *call) {
     struct batch_text *text =
-        (call->flags & SCRIPT_CALL_TEXT) != 0 ? texts_get(lane, call->sha) : NULL;
+        (call->flags & SCRIPT_CALL_TEXT) != 0 ? sources_find(lane, call->sha) : NULL;
     return text != NULL && text->is_valid && !text->is_stored ? text : NULL;
 }
 
-bool texts_is_new(const struct lane *lane, const struct script_call *call) {
+bool sources_is_new(const struct lane *lane, const struct script_call *call) {
     return new_text(lane, call) != NULL;
 }
 
@@ -155,7 +155,7 @@ static void store(struct lane *lane, struct batch_text *text, struct buffer *ent
     buffer_free(&name);
 }
 
-void texts_store(struct lane *lane, const struct run *run, struct buffer *entry) {
+void sources_store(struct lane *lane, const struct run *run, struct buffer *entry) {
     /* The leader does not know the token of a read-only script that its gateway has delegated. */
     if (run->command.kind == COMMAND_EVAL && (run->calls[0].flags & SCRIPT_CALL_READS) != 0) {
         return;
