@@ -76,13 +76,25 @@ class NodePackage(ClusterTest):
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
         self.assertRegex(result.stdout, r"(?m)^# pass [1-9]")
 
-    def test_sandbox_sessions_with_an_earlier_release(self):
-        commit = "74194130"  # The last release without session tags.
+    def earlier_lib(self):
+        commit = "74194130"  # The last release without session tags and collections.
         skip_without_commit(commit)
-        with tempfile.TemporaryDirectory() as folder:
-            sources = subprocess.check_output(["git", "-C", ROOT, "archive", f"{commit}:client/nodejs/lib"])
-            subprocess.run(["tar", "-x", "-C", folder], input=sources, check=True)
-            result = PACKAGE.run_tool("node", "test/unit/channel-reuse.test.mjs", environment={"IKV_UNTAGGED_LIB": folder})
+        folder = tempfile.mkdtemp(prefix="ikv-lib-")
+        self.addCleanup(shutil.rmtree, folder)
+        sources = subprocess.check_output(["git", "-C", ROOT, "archive", f"{commit}:client/nodejs/lib"])
+        subprocess.run(["tar", "-x", "-C", folder], input=sources, check=True)
+        return folder
+
+    def test_an_earlier_release_beside_collections(self):
+        cluster = self.start_cluster(1, shards=1)
+        cluster.wait_newest_level()
+        url = f"http://{cluster[1].host}:{cluster[1].http_port}"
+        result = PACKAGE.run_tool("node", "test/beside-collections.cjs", self.earlier_lib(), url)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
+    def test_sandbox_sessions_with_an_earlier_release(self):
+        folder = self.earlier_lib()
+        result = PACKAGE.run_tool("node", "test/unit/channel-reuse.test.mjs", environment={"IKV_UNTAGGED_LIB": folder})
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
         self.assertIn("an old host", result.stdout)
 
