@@ -119,9 +119,6 @@ class DescriptionTest(ClusterTest):
         self.assertEqual(admin("POST", "projects", {"name": "shop"})[0], 201)
         self.assertEqual(admin("PUT", "key", {"value": "v"}, project="shop", key="k")[0], 200)
         cluster.wait_newest_level()
-        with node.client() as client:
-            client.call("PROJECT", "USE", "shop")
-            client.call("QADD", "kv:queue:q", "1", "ID", "a")
         logins = {"service": ("service", cluster.service_secret), "admin": login}
         for role, access in (("reader", "readonly"), ("writer", "readwrite")):
             token = admin("POST", "tokens", {"access": access}, project="shop")[1]["token"]
@@ -150,6 +147,9 @@ class DescriptionTest(ClusterTest):
         )
         for method, path, operation in operations:
             good = 0
+            with node.client() as client:  # Some export formats refuse a project with a queue.
+                client.call("PROJECT", "USE", "shop")
+                client.call("QADD" if path.startswith("/queue") else "DEL", "kv:queue:q", "job")
             for role in ROLES:
                 with self.subTest(method=method, path=path, role=role):
                     status, kind, body = self.ask(askers[role], method, path, operation, examples)

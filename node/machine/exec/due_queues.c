@@ -29,7 +29,7 @@ static bool list_queues(struct operation *op, struct search *search, struct buff
     }
     key_walk_end(&walk);
     buffer_free(&end);
-    search->n_lookups += 1 + n;
+    search->n_lookups += key_walk_should_stop(op) ? PAGE_LOOKUPS : 1 + n;
     return n <= PROJECT_KEYS_MAX;
 }
 

@@ -45,7 +45,7 @@ function words(random) {
     () => [random.of(['SETEX', 'PSETEX']), key(), random.of([1000000, 0, 'x']), text()],
     () => [random.of(['MSET', 'MSETNX']), key(), text(), ...(random.chance(2) ? [key(), text()] : some(KEYS))],
     () => [random.of(['RENAME', 'RENAMENX', 'COPY']), key(), key()],
-    () => ['COPY', key(), key(), random.of(['REPLACE', 'DB', 'x']), ...some(['0', '1', 'REPLACE'])],
+    () => ['COPY', key(), key(), random.of(['REPLACE', 'DB', 'x']), ...some(['0', '16', 'REPLACE'])], // memory has one database
     () => ['KEYS', random.of(PATTERNS)],
     () => ['SCAN', random.of([0, 'x', -1]), 'MATCH', random.of(PATTERNS), ...some(['COUNT', 'TYPE']), ...some([100, 0, 'string'])],
     () => [random.of(['DBSIZE', 'GET', 'MSET', 'NONSENSE', 'PING', 'ECHO']), ...some(TEXTS)],
