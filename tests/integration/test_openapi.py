@@ -147,9 +147,10 @@ class DescriptionTest(ClusterTest):
         )
         for method, path, operation in operations:
             good = 0
-            with node.client() as client:  # Some export formats refuse a project with a queue.
-                client.call("PROJECT", "USE", "shop")
-                client.call("QADD" if path.startswith("/queue") else "DEL", "kv:queue:q", "job")
+            # The queue exists only for its routes, because some export formats refuse it.
+            change = ("QADD" if path.startswith("/queue") else "DEL", "kv:queue:q", "job")
+            with node.client() as client:
+                client.pipeline([("PROJECT", "USE", "shop"), change])
             for role in ROLES:
                 with self.subTest(method=method, path=path, role=role):
                     status, kind, body = self.ask(askers[role], method, path, operation, examples)

@@ -5,10 +5,11 @@ import random
 import signal
 import subprocess
 import time
+from binascii import crc_hqx
 
 from harness.case import big
 from harness.cli import NO, USAGE, CliTest
-from harness.resp import ReplyError, project_in_shard
+from harness.resp import ReplyError
 from harness.wait import require, wait_for
 from test_api import Api
 from test_nodejs import TESTS, build
@@ -46,7 +47,8 @@ class QueueToolsTest(CliTest):
 
         query = {"project": "default", "key": KEY}
         (queue,) = api.get("queues", project="default")["queues"]
-        self.assertEqual([queue[k] for k in ("name", "dead", "oldest_due_age_ms")], ["jobs", 3, None])
+        self.assertEqual((queue["name"], queue["dead"]), ("jobs", 3))
+        self.assertIsNone(queue["oldest_due_age_ms"])
         after = api.get("queue/jobs", state="dead", limit=2, **query)["next"]
         self.assertEqual(api.get("queue/jobs", after=after, **query)["jobs"][0]["id"], "d")
         self.assertEqual(api("DELETE", "queue/job", id="d", **query)[0], 204)
@@ -78,11 +80,11 @@ class QueueTest(Placed):
         for project in PROJECTS:
             with node.client(project) as client:
                 client.call("QADD", KEY, "x" * 5000, "ID", "a", "DELAY", HOUR_MS)
-                client.call("QADD", "elsewhere", "x")
+                client.call("QADD", "other", "x")
                 client.call("SET", "kv:queue:a-string", 1)
         self.assertEqual(due_queues(node), {})
 
-        changes = [("QRETRY", KEY, "a"), ("RENAME", "elsewhere", KEY), ("QADD", KEY, 1, "DELAY", 500)]
+        changes = [("QRETRY", KEY, "a"), ("RENAME", "other", KEY), ("QADD", KEY, 1, "DELAY", 500)]
         expected = {}
         for project, change in zip(PROJECTS, changes * 3):
             with node.client(project) as client:
@@ -106,7 +108,8 @@ class QueueTest(Placed):
 
 
 class QueueSoakTest(Placed):
-    project = project_in_shard(1, SHARDS)
+    # A split moves the upper slots, so this project changes its shard each time.
+    project = max((f"p{i}" for i in range(5000)), key=lambda p: crc_hqx(p.encode(), 0) % 16384)
 
     def call(self, *words):
         """Repeats an idempotent command until a node answers it."""
@@ -153,7 +156,8 @@ class QueueSoakTest(Placed):
         if turn % 2 == 0:
             ask_for_split(leader, "SPLIT", shard_of(leader, self.project))
         else:
-            leader.call("CLUSTER", "DRAIN", leader.id)
+            other = self.cluster.others(leader)[0]
+            wait_for(lambda: other.call("CLUSTER", "DRAIN", leader.id), "the drain to start", 120)
         time.sleep(self.random.uniform(0, 0.3))
         victim = self.random.choice([leader] * 4 + self.cluster.nodes)
         stop, go_on = (victim.kill, victim.start) if turn % 3 else (victim.pause, victim.resume)
@@ -192,6 +196,7 @@ class QueueSoakTest(Placed):
         wait_for(lambda: self.call("EXISTS", KEY) == 0, "the queue to be empty", 300)
         numbers = self.call("MGET", "count", "total", "redelivered", "fenced")
         count, total, redelivered, fenced = (int(number or 0) for number in numbers)
+        self.assertGreaterEqual(shard_of(self.cluster[1], self.project), SHARDS)
         self.report(f"{count} jobs, {redelivered} redelivered, {fenced} late commits refused")
         self.assertEqual((count, total), (jobs, sum(range(jobs))))
         self.assertGreater(min(redelivered, fenced), 0, "no fault has interrupted a job")
