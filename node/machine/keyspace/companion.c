@@ -69,8 +69,10 @@ static void put_page(void *data, uint64_t number, bool is_new, struct slice page
         set->id = keyspace_next_id(context->keyspace, set->database);
     }
     struct slice name = page_key(set->id, number, bytes);
-    const struct key old =
-        is_new ? (struct key){.name = name} : find_row(context, companion, name, NULL);
+    struct key old = {.name = name};
+    if (!is_new) {
+        old = find_row(context, companion, name, NULL);
+    }
     if (require(context, companion, is_new || old.exists)) {
         row_put(context->keyspace, companion, &old,
                 &(struct key){.size = page.size, .version = context->index}, page, 0);
