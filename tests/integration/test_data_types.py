@@ -13,7 +13,7 @@ from harness.resp import Client, ReplyError
 MEMBERS = 1500
 MIB = 1 << 20
 FILLS = ("RPUSH list member", "HSET hash member value", "SADD set member", "ZADD zset score member")
-READS = ("LRANGE list 0 -1", "HGETALL hash", "SMEMBERS set", "ZRANGE zset 0 -1 WITHSCORES")
+READS = ("LRANGE list{} 0 -1", "HGETALL hash{}", "SMEMBERS set{}", "ZRANGE zset{} 0 -1 WITHSCORES")
 TEMPLATES = (
     *FILLS * 4, "LPUSH list value", "LPOP list count", "RPOP list",
     "LMPOP 2 list list RIGHT COUNT count", "LMOVE list list LEFT RIGHT", "LINDEX list index",
@@ -54,8 +54,10 @@ class DataTypesTest(ClusterTest):
         return self.enterContext(self.node.client(timeout_s=120))
 
     def compare(self, ours, theirs, commands):
-        for command, got, expected in zip(commands, ours.pipeline(commands), theirs.pipeline(commands)):
-            self.assertTrue(comparable(command, got) == comparable(command, expected), f"{command!s:.200}: {got!s:.200}")
+        replies = zip(commands, ours.pipeline(commands), theirs.pipeline(commands))
+        for command, got, expected in replies:
+            is_same = comparable(command, got) == comparable(command, expected)
+            self.assertTrue(is_same, f"{command!s:.200}: {got!s:.200}, not {expected!s:.200}")
 
     def assert_too_big(self, client, remedy, *command):
         with self.assertRaisesRegex(ReplyError, f"TOOBIG.*{remedy}"):
@@ -67,16 +69,19 @@ class DataTypesTest(ClusterTest):
         self.folder = self.enterContext(tempfile.TemporaryDirectory(prefix="ikv-redis-"))
         redis = Redis(self)
         cluster = self.start_cluster(shards=1, request_timeout_ms=60000)
-        contents = [(name, f"{key}{n}", *rest) for name, key, *rest in map(str.split, READS) for n in (0, 1)]
+        contents = [read.format(n).split() for read in READS for n in (0, 1)]
         for protocol in (2, 3):
-            with cluster[protocol].client(protocol=protocol) as ours, Client(redis.port, protocol=protocol) as theirs:
+            theirs = Client(redis.port, protocol=protocol)
+            with theirs, cluster[protocol].client(protocol=protocol) as ours:
                 self.compare(ours, theirs, contents)
                 fills = [fill + f" {fill.split(' ', 2)[2]}" * (MEMBERS // 8) for fill in FILLS * 8]
                 self.compare(ours, theirs, [expand(fill, dice) for fill in fills])
                 for count in range(0, 200, 10):
-                    self.compare(ours, theirs, [expand(dice.choice(TEMPLATES), dice) for _ in range(25)])
+                    commands = [expand(dice.choice(TEMPLATES), dice) for _ in range(25)]
+                    self.compare(ours, theirs, commands)
                     expected = min(count, theirs.call("SCARD", "set0"))
-                    self.assertEqual(theirs.call("SREM", "set0", "", *ours.call("SPOP", "set0", count)), expected)
+                    popped = ours.call("SPOP", "set0", count)
+                    self.assertEqual(theirs.call("SREM", "set0", "", *popped), expected)
                 self.compare(ours, theirs, contents)
             cluster.wait_caught_up()
             for node in cluster.nodes:
@@ -105,7 +110,8 @@ class DataTypesTest(ClusterTest):
     @quick
     def test_rest_replies_have_the_shapes_of_resp2(self):
         self.connect()
-        commands = [["HSET", "h", "f", 1], ["HGETALL", "h"], ["ZADD", "z", 1.5, "m"], ["ZPOPMIN", "z", 1], ["LPOP", "l", 2]]
+        commands = [["HSET", "h", "f", 1], ["HGETALL", "h"], ["ZADD", "z", 1.5, "m"]]
+        commands += [["ZPOPMIN", "z", 1], ["LPOP", "l", 2]]
         for path in ("pipeline", "multi-exec"):
             request = urllib.request.Request(
                 f"http://127.0.0.1:{self.node.http_port}/{path}",
@@ -113,7 +119,8 @@ class DataTypesTest(ClusterTest):
                 {"Authorization": "Bearer default:open", "Content-Type": "application/json"},
             )
             with urllib.request.urlopen(request, timeout=60) as response:
-                self.assertEqual([each["result"] for each in json.load(response)], [1, ["f", "1"], 1, ["m", "1.5"], None, 1])
+                results = [each["result"] for each in json.load(response)]
+                self.assertEqual(results, [1, ["f", "1"], 1, ["m", "1.5"], None, 1])
 
     def test_a_pop_whose_reply_does_not_fit_removes_nothing(self):
         client = self.connect(max_value="14MiB")
@@ -150,7 +157,8 @@ class DataTypesTest(ClusterTest):
         self.assertEqual(len(client.call("LPOP", "l", million)), million)
         self.assertEqual(client.call("LREM", "l", million, "x"), million)
         left = total - million
-        self.assertEqual(client.pipeline([("ZCARD", "z"), ("SCARD", "s"), ("LLEN", "l")]), [left, left, 2 * left])
+        lengths = client.pipeline([("ZCARD", "z"), ("SCARD", "s"), ("LLEN", "l")])
+        self.assertEqual(lengths, [left, left, 2 * left])
 
     @big
     def test_a_pop_that_exceeds_the_reply_limit_only_in_resp_is_delivered(self):
