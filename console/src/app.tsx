@@ -6,11 +6,13 @@ import { type ApiError, onMoved, onSignedOut, onSlow, renewWhenDue, signOut, who
 import type { Cluster, Session } from "./api/types";
 import { ClusterPage } from "./cluster/cluster-page";
 import { toneOf, useCluster, useTabIcon } from "./cluster/watch";
+import { DatabaseContext } from "./keys/database";
 import { KeysPage } from "./keys/keys-page";
 import { LoadPage } from "./projects/load-page";
 import { ProjectsPage } from "./projects/projects-page";
+import { QueuesPage } from "./projects/queues-page";
 import { SettingsPage } from "./projects/settings-page";
-import { link, type Page, usePage } from "./route";
+import { databaseOf, link, type Page, usePage } from "./route";
 import { SignIn } from "./sign-in";
 import { chooseTheme, currentTheme } from "./theme";
 import { AGAIN_MS, asApiError, type Loaded } from "./ui/hooks";
@@ -115,11 +117,14 @@ function Answering(): JSX.Element {
 
 function Pages(props: { session: Session; page: Page; cluster: Loaded<Cluster | null> }): JSX.Element {
     const { session, page } = props;
-    if (page.name === "keys") {
-        return <KeysPage key={page.project} name={page.project} shown={page.show} session={session} />;
-    }
-    if (page.name === "load") {
-        return <LoadPage key={page.project} name={page.project} session={session} />;
+    if (page.name === "keys" || page.name === "queues" || page.name === "load") {
+        return (
+            <DatabaseContext.Provider key={`${page.db ?? "0"} ${page.project}`} value={databaseOf(page.db)}>
+                {page.name === "keys" && <KeysPage name={page.project} shown={page.show} session={session} />}
+                {page.name === "queues" && <QueuesPage name={page.project} session={session} />}
+                {page.name === "load" && <LoadPage name={page.project} session={session} />}
+            </DatabaseContext.Provider>
+        );
     }
     if (page.name === "settings") {
         return <SettingsPage key={page.project} name={page.project} session={session} />;

@@ -6,15 +6,27 @@ import { type Bytes, fromQuery, toQuery } from "./api/bytes";
 /** What stands beside the list of keys. */
 export type Shown = { key: Bytes } | "changes" | "new";
 
+/** Database 0 has no `db`, because nodes of earlier releases refuse that parameter. */
+export interface Database {
+    db?: string;
+}
+
+export const DATABASES = Array.from({ length: 16 }, (_, db) => String(db));
+
+export function databaseOf(db = "0"): Database {
+    return db === "0" ? {} : { db };
+}
+
 export type Page =
     | { name: "cluster" }
     | { name: "projects" }
-    | { name: "keys"; project: string; show?: Shown }
-    | { name: "load"; project: string }
+    | { name: "keys"; project: string; db?: string; show?: Shown }
+    | { name: "queues"; project: string; db?: string }
+    | { name: "load"; project: string; db?: string }
     | { name: "settings"; project: string };
 
 export function parse(hash: string): Page {
-    const [first, second, third, fourth] = hash.replace(/^#\/?/, "").split("/");
+    const [first, second, ...rest] = hash.replace(/^#\/?/, "").split("/");
     if (first !== "projects") {
         return { name: "cluster" };
     }
@@ -27,18 +39,26 @@ export function parse(hash: string): Page {
     } catch {
         // Typed by hand: it stands for itself.
     }
+    const database = databaseOf(rest[0] === "db" ? rest.splice(0, 2)[1] : undefined);
+    const [third, fourth] = rest;
     switch (third) {
+        case "queues":
         case "load":
+            return { name: third, project, ...database };
         case "settings":
             return { name: third, project };
         case "key":
-            return { name: "keys", project, show: { key: fromQuery(fourth ?? "") } };
+            return { name: "keys", project, ...database, show: { key: fromQuery(fourth ?? "") } };
         case "changes":
         case "new":
-            return { name: "keys", project, show: third };
+            return { name: "keys", project, ...database, show: third };
         default:
-            return { name: "keys", project };
+            return { name: "keys", project, ...database };
     }
+}
+
+function projectLink(page: { project: string; db?: string }): string {
+    return `#/projects/${encodeURIComponent(page.project)}${page.db === undefined ? "" : `/db/${page.db}`}`;
 }
 
 export function link(page: Page): string {
@@ -48,15 +68,16 @@ export function link(page: Page): string {
         case "projects":
             return "#/projects";
         case "keys": {
-            const base = `#/projects/${encodeURIComponent(page.project)}`;
+            const base = projectLink(page);
             if (page.show === undefined) {
                 return base;
             }
             return typeof page.show === "string" ? `${base}/${page.show}` : `${base}/key/${toQuery(page.show.key)}`;
         }
+        case "queues":
         case "load":
         case "settings":
-            return `#/projects/${encodeURIComponent(page.project)}/${page.name}`;
+            return `${projectLink(page)}/${page.name}`;
     }
 }
 

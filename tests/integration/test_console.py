@@ -185,6 +185,11 @@ class Cluster(NodeTest):
         self.run_file("cluster.test.mjs", prepare=spread)
 
     @long
+    def test_collections_and_queues_in_a_browser(self):
+        prepare()
+        self.run_file("collections.test.mjs", n=1)
+
+    @long
     def test_what_each_role_may_do(self):
         prepare()
         self.run_file("roles.test.mjs", prepare=spread_with_authentication)

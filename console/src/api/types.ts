@@ -188,7 +188,42 @@ export interface Token {
 }
 
 /** A folder has a prefix, a key has none. What is not UTF-8 comes in the member that ends in _base64. */
+export type CollectionType = "hash" | "list" | "set" | "zset" | "stream" | "queue";
+
+export type Cell = string | { base64: string };
+
+export interface ElementPage {
+    type: CollectionType | "string";
+    version: number;
+    elements: (Cell | Cell[])[];
+    next: string | null;
+}
+
+export interface Queue extends KeyName {
+    name?: string;
+    name_base64?: string;
+    due: number;
+    delayed: number;
+    active: number;
+    dead: number;
+    oldest_due_age_ms: number | null;
+}
+
+export interface Job {
+    id?: string;
+    id_base64?: string;
+    payload?: string;
+    payload_base64?: string;
+    error?: string;
+    error_base64?: string;
+    time_ms: number;
+    attempt: number;
+    attempts: number;
+}
+
 export interface KeyEntry {
+    /** Absent for a string. */
+    type?: CollectionType;
     prefix?: string;
     prefix_base64?: string;
     key?: string;
@@ -203,6 +238,8 @@ export interface KeyPage {
 }
 
 export interface KeyValue {
+    type?: CollectionType;
+    length?: number;
     key?: string;
     key_base64?: string;
     value?: string;

@@ -5,10 +5,12 @@ import { ago } from "../format";
 import { link } from "../route";
 import { useNow } from "../ui/hooks";
 import { Empty } from "../ui/parts";
+import { useDatabase } from "./database";
 import type { Live } from "./use-changes";
 
 const WORDS: Record<string, string> = {
     set: "set",
+    change: "changed",
     del: "deleted",
     expired: "expired",
     expire: "expiry set",
@@ -18,6 +20,7 @@ const WORDS: Record<string, string> = {
 
 export function ChangesView({ project, live, is_on }: { project: string; live: Live; is_on: boolean }): JSX.Element {
     const now = useNow();
+    const database = useDatabase();
     return (
         <>
             <header class="key-head">
@@ -36,7 +39,7 @@ export function ChangesView({ project, live, is_on }: { project: string; live: L
                         <li key={`${change.id} ${live.changes.length - at}`}>
                             <span class={`kind ${change.kind}`}>{WORDS[change.kind] ?? change.kind}</span>
                             {change.key !== null && (
-                                <a class="code" href={link({ name: "keys", project, show: { key: change.key } })}>
+                                <a class="code" href={link({ name: "keys", project, ...database, show: { key: change.key } })}>
                                     {toName(change.key)}
                                 </a>
                             )}

@@ -63,7 +63,7 @@ class Place {
     skipped = 0;
 }
 
-async function followOnce(project: string, place: Place, follower: Follower, signal: AbortSignal): Promise<void> {
+async function followOnce(scope: Record<string, string>, place: Place, follower: Follower, signal: AbortSignal): Promise<void> {
     const silence = new AbortController();
     let timer = setTimeout(() => silence.abort(), SILENCE_MS);
     const hear = (): void => {
@@ -71,7 +71,7 @@ async function followOnce(project: string, place: Place, follower: Follower, sig
         timer = setTimeout(() => silence.abort(), SILENCE_MS);
     };
     try {
-        const query = { project, prefix: "", ...(place.complete === null ? {} : { from: String(place.complete) }) };
+        const query = { ...scope, prefix: "", ...(place.complete === null ? {} : { from: String(place.complete) }) };
         const response = await stream("changes", { query, signal: AbortSignal.any([signal, silence.signal]) });
         place.skipped = 0;
         for await (const { id, event, data } of messages(response.body ?? new ReadableStream(), hear)) {
@@ -106,12 +106,12 @@ async function followOnce(project: string, place: Place, follower: Follower, sig
 }
 
 /** Until the signal, or until the project may not be read any more. */
-export async function follow(project: string, follower: Follower, signal: AbortSignal): Promise<void> {
+export async function follow(scope: Record<string, string>, follower: Follower, signal: AbortSignal): Promise<void> {
     let place = new Place();
     const isOver = (): boolean => signal.aborted;
     while (!isOver()) {
         try {
-            await followOnce(project, place, follower, signal);
+            await followOnce(scope, place, follower, signal);
         } catch (error) {
             if (error instanceof ApiError && error.code === "GONE") {
                 place = new Place();

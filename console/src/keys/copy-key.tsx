@@ -4,23 +4,31 @@ import { useState } from "preact/hooks";
 
 import { type Bytes, toName, toQuery } from "../api/bytes";
 import { ApiError, request, send } from "../api/client";
+import type { Database } from "../route";
 import { useAction } from "../ui/hooks";
 import { Dialog, Failure, Notice, TextField } from "../ui/parts";
+import { useDatabase } from "./database";
 
 interface Source {
     project: string;
     name: Bytes;
     version: number;
     expires_at_ms: number | null;
+    /** The server copies a collection, which it can do only within its project. */
+    is_collection: boolean;
 }
 
 /** Never over a key that is there. The old one goes last, and only as it was when it was copied. */
-async function copy(from: Source, project: string, key: string, is_move: boolean): Promise<void> {
-    const value = await (await request("value", { query: { project: from.project, key: from.name } })).blob();
+async function copy(from: Source, database: Database, project: string, key: string, is_move: boolean): Promise<void> {
+    if (from.is_collection) {
+        await send("POST", "key/copy", { project, ...database, key: from.name, to: key, rename: String(is_move) });
+        return;
+    }
+    const value = await (await request("value", { query: { project: from.project, ...database, key: from.name } })).blob();
     const ttl_ms = from.expires_at_ms === null ? {} : { ttl_ms: String(Math.max(1, from.expires_at_ms - Date.now())) };
-    await send("PUT", "value", { project, key, if_version: "0", ...ttl_ms }, value);
+    await send("PUT", "value", { project, ...database, key, if_version: "0", ...ttl_ms }, value);
     if (is_move) {
-        const query = { project: from.project, key: from.name, if_version: String(from.version) };
+        const query = { project: from.project, ...database, key: from.name, if_version: String(from.version) };
         try {
             await send("DELETE", "key", query);
         } catch (error) {
@@ -40,6 +48,7 @@ export function CopyKey(props: {
     onDone: (project: string, key: string) => void;
 }): JSX.Element {
     const { source, is_move } = props;
+    const database = useDatabase();
     const [project, setProject] = useState(source.project);
     const [key, setKey] = useState(typeof source.name === "string" ? source.name : "");
     const { busy, error, run } = useAction();
@@ -52,14 +61,14 @@ export function CopyKey(props: {
                 onSubmit={(event) => {
                     event.preventDefault();
                     void run(async () => {
-                        await copy(source, project, key, is_move);
+                        await copy(source, database, project, key, is_move);
                         props.onDone(project, key);
                     });
                 }}
             >
                 <p class="code wraps">{toName(source.name)}</p>
                 <TextField label="New name" text={key} onText={setKey} input={{ class: "code", spellcheck: false }} />
-                {!is_move && props.may_leave_project && (
+                {!is_move && !source.is_collection && props.may_leave_project && (
                     <TextField label="Project" text={project} onText={setProject} input={{ spellcheck: false }} />
                 )}
                 {error?.code === "CHANGED" ? (

@@ -7,6 +7,7 @@ import type { KeyPage } from "../api/types";
 import { plural } from "../format";
 import { asApiError, useAction, useSettled } from "../ui/hooks";
 import { Dialog, Failure, Notice, TextField } from "../ui/parts";
+import { useDatabase } from "./database";
 import { beginOf, patternOf } from "./key-list";
 
 const PAGE = "1000";
@@ -18,11 +19,11 @@ interface Counted {
 }
 
 /** Pages through what matches, and tells as it goes. */
-async function count(project: string, typed: string, tell: (counted: Counted) => void, signal: AbortSignal): Promise<void> {
+async function count(scope: Record<string, string>, typed: string, tell: (counted: Counted) => void, signal: AbortSignal): Promise<void> {
     let keys = 0;
     let after: string | null = null;
     do {
-        const query = { project, prefix: beginOf(typed), match: patternOf(typed), limit: PAGE };
+        const query = { ...scope, prefix: beginOf(typed), match: patternOf(typed), limit: PAGE };
         const page: KeyPage = await get<KeyPage>("keys", after === null ? query : { ...query, after }, { signal });
         keys += page.entries.length;
         after = page.next;
@@ -32,6 +33,7 @@ async function count(project: string, typed: string, tell: (counted: Counted) =>
 
 export function DeleteMany(props: { project: string; typed: string; onClose: () => void }): JSX.Element {
     const { project } = props;
+    const scope = { project, ...useDatabase() };
     const [typed, setTyped] = useState(props.typed);
     const settled = useSettled(typed);
     const [counted, setCounted] = useState<Counted | null>(null);
@@ -45,7 +47,7 @@ export function DeleteMany(props: { project: string; typed: string; onClose: () 
         setCounted(null);
         setFailure(null);
         if (settled !== "") {
-            count(project, settled, setCounted, abort.signal).catch((caught: unknown) => {
+            count(scope, settled, setCounted, abort.signal).catch((caught: unknown) => {
                 if (!abort.signal.aborted) {
                     setFailure(caught);
                 }
@@ -59,7 +61,7 @@ export function DeleteMany(props: { project: string; typed: string; onClose: () 
             let after: string | null = null;
             is_stopped.current = false;
             do {
-                const query = { project, prefix: beginOf(settled), match: patternOf(settled) };
+                const query = { ...scope, prefix: beginOf(settled), match: patternOf(settled) };
                 const step: { deleted: number; next: string | null } = await send(
                     "DELETE",
                     "keys",

@@ -8,6 +8,7 @@ import { clock } from "../format";
 import { useAction } from "../ui/hooks";
 import { Failure, Field, Notice, TextField } from "../ui/parts";
 import { useKept } from "../ui/kept";
+import { useDatabase } from "./database";
 import { ExpiryField, readExpiry } from "./expiry";
 import { parseJson, tidy } from "./json";
 import { fromField, toField } from "./line-ends";
@@ -68,11 +69,12 @@ export function Editor(props: {
     onDone: () => void;
 }): JSX.Element {
     const { draft, keep } = props;
+    const database = useDatabase();
     const { busy, error, run } = useAction();
     const was_json = useMemo(() => parseJson(draft.from) !== null, [draft.from]);
     const save = (version: number | null): Promise<void> =>
         run(async () => {
-            await send("PUT", "key", { project: props.project, key: props.name }, {
+            await send("PUT", "key", { project: props.project, ...database, key: props.name }, {
                 value: fromField(draft.text, draft.from),
                 ...(version === null ? {} : { if_version: version }),
             });
@@ -161,6 +163,7 @@ interface NewDraft {
 
 /** A new key; refused when there is one of that name. */
 export function NewKey(props: { project: string; onDone: (key: string) => void; onCancel: () => void }): JSX.Element {
+    const database = useDatabase();
     const [draft, keep] = useKept<NewDraft>(`${props.project} new`);
     const { key, text, expiry } = draft ?? { key: "", text: "", expiry: "" };
     const change = (changed: Partial<NewDraft>): void => keep({ key, text, expiry, ...changed });
@@ -173,10 +176,10 @@ export function NewKey(props: { project: string; onDone: (key: string) => void; 
         run(async () => {
             const expires = typeof ttl_ms === "number" ? { ttl_ms } : {};
             if (file === null) {
-                await send("PUT", "key", { project: props.project, key }, { value: text, if_version: 0, ...expires });
+                await send("PUT", "key", { project: props.project, ...database, key }, { value: text, if_version: 0, ...expires });
             } else {
                 const ttl = typeof ttl_ms === "number" ? { ttl_ms: String(ttl_ms) } : {};
-                await send("PUT", "value", { project: props.project, key, if_version: "0", ...ttl }, file);
+                await send("PUT", "value", { project: props.project, ...database, key, if_version: "0", ...ttl }, file);
             }
             keep(null);
             props.onDone(key);

@@ -5,10 +5,12 @@ import { useEffect, useMemo, useReducer, useRef, useState } from "preact/hooks";
 import { type Bytes, toQuery, toName } from "../api/bytes";
 import { ApiError, get } from "../api/client";
 import type { KeyPage } from "../api/types";
+import { typeName } from "../collections/members";
 import { bytes, duration } from "../format";
 import { AGAIN_MS, asApiError, useNow } from "../ui/hooks";
 import { Empty, Failure, Icon } from "../ui/parts";
 import { type Scroller, VirtualRows } from "../ui/virtual-rows";
+import { useDatabase } from "./database";
 import { type Entry, restOf, type Row, Tree } from "./tree";
 
 const PAGE_KEYS = 500;
@@ -36,7 +38,7 @@ function withoutFolders(error: unknown): KeyPage {
 }
 
 function makeTree(
-    project: string,
+    scope: Record<string, string>,
     filter: string,
     delimiter: string,
     opened: string[],
@@ -50,7 +52,7 @@ function makeTree(
         opened,
         load: (prefix, after, folders_only) => {
             const page = get<KeyPage>("keys", {
-                project,
+                ...scope,
                 prefix: is_filtered ? beginOf(filter) : prefix,
                 limit: String(PAGE_KEYS),
                 ...(is_filtered ? { match: patternOf(filter) } : {}),
@@ -73,10 +75,11 @@ export function useTree(
 ): Tree {
     const [, draw] = useReducer<number, undefined>((count) => count + 1, 0);
     const before = useRef<{ view: string; tree: Tree } | null>(null);
+    const database = useDatabase();
     const view = JSON.stringify([project, filter, delimiter]);
     const tree = useMemo(() => {
         const opened = before.current?.view === view ? before.current.tree.opened : [];
-        return makeTree(project, filter, delimiter, opened, () => draw(undefined));
+        return makeTree({ project, ...database }, filter, delimiter, opened, () => draw(undefined));
     }, [view, round]);
     before.current = { view, tree };
     const chosen_id = chosen === null ? null : toQuery(chosen);
@@ -145,6 +148,7 @@ function KeyRow({ row, entry, id, is_active, is_chosen, is_open, now, onPick }: 
         >
             <span class={`twist ${is_open ? "open" : ""}`}>{is_folder && <Icon name="next" />}</span>
             <span class={is_folder ? "name folder" : "name"}>{nameOf(entry, row)}</span>
+            {entry.type !== undefined && <span class="type">{typeName(entry.type)}</span>}
             {left_ms !== null && <span class="ttl">{left_ms > 0 ? duration(left_ms) : "expired"}</span>}
             {!is_folder && <span class="size">{entry.size === undefined ? "…" : bytes(entry.size)}</span>}
         </div>
@@ -153,6 +157,7 @@ function KeyRow({ row, entry, id, is_active, is_chosen, is_open, now, onPick }: 
 
 /** Asks again for the size of what has changed, as long as it is in sight. */
 function useRefreshed(project: string, stale: Entry[], changed: () => void): void {
+    const database = useDatabase();
     const asked = useRef(new Set<Entry>());
     useEffect(() => {
         for (const entry of stale) {
@@ -160,9 +165,10 @@ function useRefreshed(project: string, stale: Entry[], changed: () => void): voi
                 continue;
             }
             asked.current.add(entry);
-            get<KeyPage>("keys", { project, prefix: entry.name, limit: "1" })
+            get<KeyPage>("keys", { project, ...database, prefix: entry.name, limit: "1" })
                 .then(({ entries: [found] }) => {
                     entry.size = found?.size ?? 0;
+                    entry.type = found?.type;
                     entry.expires_at_ms = typeof found?.ttl_ms === "number" ? Date.now() + found.ttl_ms : null;
                 })
                 .catch(() => new Promise((resolve) => setTimeout(resolve, AGAIN_MS)))

@@ -4,7 +4,10 @@ import { useEffect, useState } from "preact/hooks";
 
 import { type Bytes, either, toName, toQuery, toShown } from "../api/bytes";
 import { get, send } from "../api/client";
-import type { KeyValue } from "../api/types";
+import type { CollectionType, KeyValue } from "../api/types";
+import { CollectionView } from "../collections/collection-view";
+import { typeName } from "../collections/members";
+import { QueueView } from "../collections/queue-view";
 import { bytes, number } from "../format";
 import { download } from "../ui/download";
 import { go, link } from "../route";
@@ -13,22 +16,27 @@ import { useKept } from "../ui/kept";
 import { Copy, Dialog, Empty, Failure, Waiting } from "../ui/parts";
 import type { Change } from "./changes";
 import { CopyKey } from "./copy-key";
+import { useDatabase } from "./database";
 import { type Draft, Editor, newDraft, PutAside } from "./editor";
 import { Expiry } from "./expiry";
 import { LargeValue } from "./large-value";
 import { ValueView } from "./value-view";
 
 interface Known {
+    type: CollectionType | undefined;
+    length: number | undefined;
     value: Bytes | null;
     size: number;
     version: number;
     expires_at_ms: number | null;
 }
 
-async function load(project: string, key: Bytes, signal: AbortSignal): Promise<Known> {
-    const answer = await get<KeyValue>("key", { project, key }, { signal });
+async function load(query: Record<string, Bytes>, signal: AbortSignal): Promise<Known> {
+    const answer = await get<KeyValue>("key", query, { signal });
     const has_value = answer.value !== undefined || answer.value_base64 !== undefined;
     return {
+        type: answer.type,
+        length: answer.length,
         value: has_value ? either(answer.value, answer.value_base64) : null,
         size: answer.size,
         version: answer.version,
@@ -38,6 +46,7 @@ async function load(project: string, key: Bytes, signal: AbortSignal): Promise<K
 
 function Delete(props: { project: string; name: Bytes; version: number; onClose: () => void }): JSX.Element {
     const { busy, error, run } = useAction();
+    const database = useDatabase();
     return (
         <Dialog title="Delete this key?" onClose={props.onClose}>
             <p class="code wraps">{toName(props.name)}</p>
@@ -49,7 +58,7 @@ function Delete(props: { project: string; name: Bytes; version: number; onClose:
                     disabled={busy}
                     onClick={() =>
                         void run(async () => {
-                            const query = { project: props.project, key: props.name, if_version: String(props.version) };
+                            const query = { project: props.project, ...database, key: props.name, if_version: String(props.version) };
                             await send("DELETE", "key", query);
                             props.onClose();
                         })
@@ -78,8 +87,10 @@ export function KeyPanel(props: {
 }): JSX.Element {
     const { project, name, round } = props;
     const id = toQuery(name);
-    const { data, error, reload } = useLoaded(`${project}/${id}`, (signal) => load(project, name, signal));
-    const [draft, keep] = useKept<Draft>(`${project}/${id}`);
+    const database = useDatabase();
+    const query = { project, ...database, key: name };
+    const { data, error, reload } = useLoaded(`${project}/${id}`, (signal) => load(query, signal));
+    const [draft, keep] = useKept<Draft>(`${project}/${id}${database.db === undefined ? "" : ` ${database.db}`}`);
     const is_editing = draft !== null && !draft.is_aside;
     /** What stands there since before it was saved. */
     const [old, setOld] = useState<Known | null>(null);
@@ -88,7 +99,6 @@ export function KeyPanel(props: {
     const { change } = props;
     const is_mine = change !== null && (change.key === null || toQuery(change.key) === id);
     const is_newer = is_mine && data !== null && change.id > data.version;
-    const is_gone = is_mine && change.kind !== "set" && change.kind !== "expire" && change.kind !== "persist";
     useEffect(() => {
         if ((is_mine || round > 0) && !is_editing) {
             reload();
@@ -108,8 +118,8 @@ export function KeyPanel(props: {
                 {error.code === "NOKEY" ? (
                     <>
                         <Empty title="This key no longer exists">
-                            <p>{is_gone && change.kind === "expired" ? "It has expired." : "It was deleted or has expired."}</p>
-                            <a data-focus href={link({ name: "keys", project })}>
+                            <p>{is_mine && change.kind === "expired" ? "It has expired." : "It was deleted or has expired."}</p>
+                            <a data-focus href={link({ name: "keys", project, ...database })}>
                                 Back to the list
                             </a>
                         </Empty>
@@ -138,11 +148,21 @@ export function KeyPanel(props: {
             </>
         );
     }
-    const { value, version } = data;
+    const { value, version, type } = data;
     return (
         <>
             {head}
             <dl class="key-facts">
+                <div>
+                    <dt>Type</dt>
+                    <dd>{typeName(type)}</dd>
+                </div>
+                {data.length !== undefined && (
+                    <div>
+                        <dt>Length</dt>
+                        <dd>{number(data.length)}</dd>
+                    </div>
+                )}
                 <div>
                     <dt>Size</dt>
                     <dd>{bytes(data.size)}</dd>
@@ -159,7 +179,7 @@ export function KeyPanel(props: {
                             expires_at_ms={data.expires_at_ms}
                             may_write={props.may_write}
                             change={async (ttl_ms) => {
-                                await send("PATCH", "key", { project, key: name }, { ttl_ms, if_version: version });
+                                await send("PATCH", "key", query, { ttl_ms, if_version: version });
                                 reload();
                             }}
                         />
@@ -187,15 +207,15 @@ export function KeyPanel(props: {
                                 Edit
                             </button>
                         )}
-                        <button
-                            type="button"
-                            disabled={saving.busy}
-                            onClick={() =>
-                                void saving.run(() => download("value", { project, key: name }, toShown(name)))
-                            }
-                        >
-                            Download
-                        </button>
+                        {type === undefined && (
+                            <button
+                                type="button"
+                                disabled={saving.busy}
+                                onClick={() => void saving.run(() => download("value", query, toShown(name)))}
+                            >
+                                Download
+                            </button>
+                        )}
                         {typeof value === "string" && <Copy text={value} label="Copy value" />}
                         {props.may_write && (
                             <>
@@ -212,7 +232,18 @@ export function KeyPanel(props: {
                         )}
                     </div>
                     {saving.error !== null && <Failure error={saving.error} />}
-                    {value === null ? (
+                    {type === "queue" ? (
+                        <QueueView key={id} query={query} may_write={props.may_write} />
+                    ) : type !== undefined ? (
+                        <CollectionView
+                            key={`${type} ${id}`}
+                            query={query}
+                            type={type}
+                            version={version}
+                            may_write={props.may_write}
+                            onChanged={reload}
+                        />
+                    ) : value === null ? (
                         <LargeValue project={project} name={name} version={version} size={data.size} />
                     ) : (
                         <ValueView value={value} />
@@ -221,13 +252,13 @@ export function KeyPanel(props: {
             )}
             {(dialog === "copy" || dialog === "rename") && (
                 <CopyKey
-                    source={{ project, name, version, expires_at_ms: data.expires_at_ms }}
+                    source={{ project, name, version, expires_at_ms: data.expires_at_ms, is_collection: type !== undefined }}
                     is_move={dialog === "rename"}
                     may_leave_project={props.may_leave_project}
                     onClose={() => setDialog(null)}
                     onDone={(to, key) => {
                         setDialog(null);
-                        go({ name: "keys", project: to, show: { key } });
+                        go({ name: "keys", project: to, ...database, show: { key } });
                     }}
                 />
             )}

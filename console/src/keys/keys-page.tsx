@@ -10,6 +10,7 @@ import { go, link, type Shown } from "../route";
 import { useLoaded, useSettled, useTitle } from "../ui/hooks";
 import { Empty, Failure, Icon, Waiting } from "../ui/parts";
 import { ChangesView } from "./changes-view";
+import { useDatabase } from "./database";
 import { NewKey } from "./editor";
 import { DeleteMany } from "./delete-many";
 import { KeyList, useTree } from "./key-list";
@@ -36,10 +37,11 @@ function Beside(props: {
     round: number | null;
 }): JSX.Element {
     const { project, shown, live } = props;
-    const close = (): void => go({ name: "keys", project });
+    const database = useDatabase();
+    const close = (): void => go({ name: "keys", project, ...database });
     if (shown === "new") {
         return (
-            <NewKey project={project} onCancel={close} onDone={(key) => go({ name: "keys", project, show: { key } })} />
+            <NewKey project={project} onCancel={close} onDone={(key) => go({ name: "keys", project, ...database, show: { key } })} />
         );
     }
     if (typeof shown === "object") {
@@ -104,6 +106,7 @@ function Tools(props: {
 
 export function KeysPage(props: { name: string; shown: Shown | undefined; session: Session }): JSX.Element {
     const { name, shown, session } = props;
+    const database = useDatabase();
     useTitle(name);
     const project = useLoaded(name, (signal) => get<Project>("project", { name }, { signal }), EVERY_MS);
     const [filter, setFilter] = useState("");
@@ -150,16 +153,16 @@ export function KeysPage(props: { name: string; shown: Shown | undefined; sessio
                         tree={tree}
                         filter={settled}
                         chosen={chosen}
-                        onChoose={(key) => go({ name: "keys", project: name, show: { key } })}
+                        onChoose={(key) => go({ name: "keys", project: name, ...database, show: { key } })}
                         onFolder={setFolder}
                     />
                     <footer>
                         {session.may.write && (
-                            <a class="button" href={link({ name: "keys", project: name, show: "new" })}>
+                            <a class="button" href={link({ name: "keys", project: name, ...database, show: "new" })}>
                                 <Icon name="plus" /> Add key
                             </a>
                         )}
-                        <a class="button quiet" href={link({ name: "keys", project: name, show: "changes" })}>
+                        <a class="button quiet" href={link({ name: "keys", project: name, ...database, show: "changes" })}>
                             Changes
                         </a>
                         {session.may.write && (
@@ -178,7 +181,7 @@ export function KeysPage(props: { name: string; shown: Shown | undefined; sessio
                     </footer>
                 </section>
                 <section class="card beside" aria-label="Details">
-                    <a class="button quiet only-narrow start" href={link({ name: "keys", project: name })}>
+                    <a class="button quiet only-narrow start" href={link({ name: "keys", project: name, ...database })}>
                         <Icon name="back" /> All keys
                     </a>
                     <Beside project={name} shown={shown} session={session} live={live} is_on={is_on} round={round} />

@@ -7,14 +7,15 @@ import { stream } from "../api/client";
 import { bytes } from "../format";
 import { useLoaded } from "../ui/hooks";
 import { Failure, Waiting } from "../ui/parts";
+import { useDatabase } from "./database";
 import { decode } from "./tree";
 import { ValueView } from "./value-view";
 
 const FIRST_BYTES = 64 * 1024;
 const GROWTH = 8;
 
-async function readBegin(project: string, key: Bytes, wanted: number, signal: AbortSignal): Promise<Uint8Array> {
-    const response = await stream("value", { query: { project, key }, signal });
+async function readBegin(query: Record<string, Bytes>, wanted: number, signal: AbortSignal): Promise<Uint8Array> {
+    const response = await stream("value", { query, signal });
     const reader = (response.body ?? new ReadableStream<Uint8Array>()).getReader();
     const begin = new Uint8Array(wanted);
     let size = 0;
@@ -44,9 +45,10 @@ function textOf(begin: Uint8Array): Bytes {
 
 export function LargeValue(props: { project: string; name: Bytes; version: number; size: number }): JSX.Element {
     const { project, name, version, size } = props;
+    const query = { project, ...useDatabase(), key: name };
     const [wanted, setWanted] = useState(FIRST_BYTES);
     const id = `${project}/${toQuery(name)} ${version} ${wanted}`;
-    const { data, error, reload } = useLoaded(id, (signal) => readBegin(project, name, Math.min(wanted, size), signal));
+    const { data, error, reload } = useLoaded(id, (signal) => readBegin(query, Math.min(wanted, size), signal));
     if (error !== null) {
         return <Failure error={error} retry={reload} />;
     }

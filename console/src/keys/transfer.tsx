@@ -1,33 +1,49 @@
 /** Export and import, as the command line does them. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 
 import { send } from "../api/client";
 import { bytes, plural } from "../format";
 import { download } from "../ui/download";
 import { useAction } from "../ui/hooks";
 import { Dialog, Failure, Field, Notice, TextField } from "../ui/parts";
+import { useDatabase } from "./database";
 
 interface Counted {
     keys: number;
     bytes: number;
+    torn?: number;
     left_out_columns?: string[];
 }
 
 const FORMATS = [
-    ["lines", "Lines", "JSON Lines, one key per line; preserves binary values and expiries", "jsonl"],
+    ["lines", "Lines", "JSON Lines, which preserves all types, databases, binary values and expiries", "jsonl"],
     ["object", "Object", "One JSON object; for values that are JSON, without expiries", "json"],
     ["csv", "Table", "CSV for spreadsheets; for values that are text", "csv"],
 ] as const;
 
+/** Returns the query for all databases or only the shown one, and the checkbox that chooses. */
+function useDatabaseChoice(): [Record<string, string>, JSX.Element] {
+    const { db = "0" } = useDatabase();
+    const [is_single, setSingle] = useState(db !== "0");
+    return [
+        is_single ? { db } : {},
+        <label class="check">
+            <input type="checkbox" checked={is_single} onChange={() => setSingle(!is_single)} />
+            Only database {db}, instead of the whole project
+        </label>,
+    ];
+}
+
 export function Export({ project, onClose }: { project: string; onClose: () => void }): JSX.Element {
     const [format, setFormat] = useState<(typeof FORMATS)[number][0]>("lines");
+    const [database, choice] = useDatabaseChoice();
     const [prefix, setPrefix] = useState("");
     const { busy, error, run } = useAction();
     const save = (): Promise<void> =>
         run(async () => {
             const name = `${project}.${FORMATS.find(([value]) => value === format)?.[3] ?? format}`;
-            await download("export", { project, format, ...(prefix === "" ? {} : { prefix }) }, name);
+            await download("export", { project, ...database, format, ...(prefix === "" ? {} : { prefix }) }, name);
             onClose();
         });
     return (
@@ -57,6 +73,7 @@ export function Export({ project, onClose }: { project: string; onClose: () => v
                     onText={setPrefix}
                     input={{ class: "code", spellcheck: false }}
                 />
+                {choice}
                 {error !== null && <Failure error={error} />}
                 <div class="buttons">
                     <button type="submit" class="primary" disabled={busy}>
@@ -80,7 +97,8 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
     const [checked, setChecked] = useState<Counted | null>(null);
     const [done, setDone] = useState<Counted | null>(null);
     const { busy, error, run, clear } = useAction();
-    const query = { project: props.project, strategy };
+    const [database, choice] = useDatabaseChoice();
+    const query = { project: props.project, ...database, strategy };
     const check = (chosen: File | null, how = strategy): void => {
         setFile(chosen);
         setStrategy(how);
@@ -92,6 +110,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
             });
         }
     };
+    useEffect(() => (file === null ? undefined : check(file)), [database["db"]]);
     const start = (): Promise<void> =>
         run(async () => {
             if (file !== null) {
@@ -146,11 +165,15 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                         </label>
                     ))}
                 </fieldset>
+                <fieldset disabled={busy}>{choice}</fieldset>
                 {checked !== null && error === null && (
                     <Notice tone="good" role="status" title="The file is valid">
                         <p>
                             {plural(checked.keys, "key")}, {bytes(checked.bytes)}
                         </p>
+                        {checked.torn !== undefined && (
+                            <p>{plural(checked.torn, "collection")} changed during the export and may be inconsistent.</p>
+                        )}
                         {checked.left_out_columns !== undefined && (
                             <p>Skipped columns: {checked.left_out_columns.join(", ")}</p>
                         )}

@@ -1,13 +1,14 @@
 /** The keys of a project as folders that are read page by page, each with its folders first. Knows nothing of
  * the screen: it has rows by their number, however many there are. */
 import { type Bytes, compare, either, encode, toQuery } from "../api/bytes";
-import type { KeyPage } from "../api/types";
+import type { CollectionType, KeyPage } from "../api/types";
 
 export interface Entry {
     name: Bytes;
     folder: Folder | null;
     /** Undefined once a change was told: nobody has asked again yet. */
     size: number | undefined;
+    type?: CollectionType | undefined;
     expires_at_ms: number | null;
 }
 
@@ -246,7 +247,7 @@ export class Tree {
             const { at, found } = placeOf(folder, name, is_folder);
             if (!found) {
                 const expires_at_ms = typeof entry.ttl_ms === "number" ? now + entry.ttl_ms : null;
-                this.insert(folder, at, name, is_folder, entry.size, expires_at_ms);
+                this.insert(folder, at, name, is_folder, { size: entry.size, type: entry.type, expires_at_ms });
             }
         }
     }
@@ -316,7 +317,7 @@ export class Tree {
             } else if (!is_gone && this.takes_new && folder.state === "idle") {
                 const next = is_folder ? folder.next_folders : folder.next;
                 if (at < folder.children.length || next === null) {
-                    this.insert(folder, at, child, is_folder, undefined, null);
+                    this.insert(folder, at, child, is_folder, { size: undefined, expires_at_ms: null });
                 }
             }
             return;
@@ -351,11 +352,10 @@ export class Tree {
         at: number,
         name: Bytes,
         is_folder: boolean,
-        size: number | undefined,
-        expires_at_ms: number | null,
+        facts: Omit<Entry, "name" | "folder">,
     ): void {
         const inner = is_folder ? this.newFolder(name, folder.depth + 1) : null;
-        folder.children.splice(at, 0, { name, folder: inner, size, expires_at_ms });
+        folder.children.splice(at, 0, { name, folder: inner, ...facts });
         for (const opened of folder.opened) {
             opened.at += opened.at >= at ? 1 : 0;
         }

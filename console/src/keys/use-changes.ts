@@ -3,6 +3,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 
 import { type Bytes, toQuery } from "../api/bytes";
 import { type Change, follow } from "./changes";
+import { useDatabase } from "./database";
 import type { Tree } from "./tree";
 
 const KEPT = 200;
@@ -37,6 +38,7 @@ export function useChanges(options: {
         return () => document.removeEventListener("visibilitychange", listen);
     }, []);
     const { project, is_on } = options;
+    const database = useDatabase();
 
     useEffect(() => {
         if (!is_on || is_hidden) {
@@ -71,7 +73,7 @@ export function useChanges(options: {
         const setConnected = (is_connected: boolean): void =>
             setLive((before) => (before.is_connected === is_connected ? before : { ...before, is_connected }));
         void follow(
-            project,
+            { project, ...database },
             {
                 onConnected: () => setConnected(true),
                 onChange: (change) => waiting.push(change),

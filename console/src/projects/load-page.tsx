@@ -6,6 +6,7 @@ import { either, toName, toShown } from "../api/bytes";
 import { get } from "../api/client";
 import type { BigKey, BigKeys, HotKeys, KeyName, Project, Session, SlowOperations } from "../api/types";
 import { ago, bytes, latency, plural, rate } from "../format";
+import { useDatabase } from "../keys/database";
 import { link } from "../route";
 import { asApiError, useLoaded, useNow, useTitle } from "../ui/hooks";
 import { Failure, Waiting } from "../ui/parts";
@@ -17,11 +18,12 @@ const SHOWN = "10";
 const LOOKS = 10;
 
 function KeyLink({ project, entry }: { project: string; entry: KeyName & { is_cut?: boolean } }): JSX.Element {
+    const database = useDatabase();
     const key = either(entry.key, entry.key_base64);
     return entry.is_cut === true ? (
         <span class="code">{toName(key)}…</span>
     ) : (
-        <a class="code" href={link({ name: "keys", project, show: { key } })}>
+        <a class="code" href={link({ name: "keys", project, ...database, show: { key } })}>
             {toName(key)}
         </a>
     );
@@ -83,6 +85,7 @@ interface Looked {
 
 /** Looks at all keys, page by page, for some seconds at a time. */
 function Large({ project }: { project: string }): JSX.Element {
+    const database = useDatabase();
     const [looked, setLooked] = useState<Looked>({ keys: [], seen: 0, next: "" });
     const [round, setRound] = useState(0);
     const [is_busy, setBusy] = useState(true);
@@ -93,7 +96,7 @@ function Large({ project }: { project: string }): JSX.Element {
             let known = looked;
             for (let at = 0; at < LOOKS && known.next !== null; at++) {
                 const after = known.next === "" ? {} : { after: known.next };
-                const page = await get<BigKeys>("bigkeys", { project, limit: SHOWN, ...after }, { signal: abort.signal });
+                const page = await get<BigKeys>("bigkeys", { project, ...database, limit: SHOWN, ...after }, { signal: abort.signal });
                 const keys = [...known.keys, ...page.keys].sort((one, other) => other.size - one.size).slice(0, Number(SHOWN));
                 known = { keys, seen: known.seen + page.seen, next: page.next };
                 setLooked(known);

@@ -1,18 +1,20 @@
-/** What stands above both pages of a project. */
+/** What stands above the pages of a project. */
 import type { JSX } from "preact";
 
 import type { Project, Session } from "../api/types";
-import { bytes, number, rate } from "../format";
-import { link } from "../route";
+import { bytes, capitalized, number, rate } from "../format";
+import { DatabaseSelect, useDatabase } from "../keys/database";
+import { go, link } from "../route";
 import { Meter } from "../ui/parts";
 
 export function ProjectHead(props: {
     name: string;
     project: Project | null;
     session: Session;
-    page: "keys" | "load" | "settings";
+    page: "keys" | "queues" | "load" | "settings";
 }): JSX.Element {
-    const { name, project, session } = props;
+    const { name, project, session, page } = props;
+    const database = useDatabase();
     return (
         <header class="project-head">
             <div>
@@ -42,12 +44,11 @@ export function ProjectHead(props: {
                 </div>
             )}
             <nav aria-label="Project" class="tabs">
-                <a href={link({ name: "keys", project: name })} aria-current={props.page === "keys" ? "page" : undefined}>
-                    Keys
-                </a>
-                <a href={link({ name: "load", project: name })} aria-current={props.page === "load" ? "page" : undefined}>
-                    Load
-                </a>
+                {(["keys", "queues", "load"] as const).map((tab) => (
+                    <a key={tab} href={link({ name: tab, project: name, ...database })} aria-current={page === tab ? "page" : undefined}>
+                        {capitalized(tab)}
+                    </a>
+                ))}
                 {(session.may.tokens || session.may.quota || session.may.delete) && (
                     <a
                         href={link({ name: "settings", project: name })}
@@ -56,6 +57,7 @@ export function ProjectHead(props: {
                         Settings
                     </a>
                 )}
+                {page !== "settings" && <DatabaseSelect onSelect={(selected) => go({ name: page, project: name, ...selected })} />}
             </nav>
         </header>
     );

@@ -1,0 +1,44 @@
+/** Pages through a list whose cursors only lead forward. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { number } from "../format";
+
+export const PAGE_ROWS = "50";
+
+export interface Pages {
+    cursor: string;
+    /** The number of rows on the earlier pages. */
+    offset: number;
+    forward: (cursor: string, n_rows: number) => void;
+    back: () => void;
+}
+
+export function usePages(): Pages {
+    const [visited, setVisited] = useState<{ cursor: string; offset: number }[]>([]);
+    const current = visited.at(-1) ?? { cursor: "", offset: 0 };
+    return {
+        ...current,
+        forward: (cursor, n_rows) => setVisited([...visited, { cursor, offset: current.offset + n_rows }]),
+        back: () => setVisited(visited.slice(0, -1)),
+    };
+}
+
+export function Pager({ pages, n_rows, next }: { pages: Pages; n_rows: number; next: string | null }): JSX.Element | null {
+    if (pages.cursor === "" && next === null) {
+        return null;
+    }
+    return (
+        <div class="buttons pager">
+            <span class="hint" role="status">
+                {n_rows > 0 ? `Rows ${number(pages.offset + 1)} to ${number(pages.offset + n_rows)}` : "No rows on this page"}
+            </span>
+            <button type="button" disabled={pages.cursor === ""} onClick={pages.back}>
+                Previous
+            </button>
+            <button type="button" disabled={next === null} onClick={() => pages.forward(next ?? "", n_rows)}>
+                Next
+            </button>
+        </div>
+    );
+}

@@ -1,0 +1,88 @@
+/** The job queues of a project, with their counts. */
+import type { JSX } from "preact";
+
+import { either, toName, toQuery } from "../api/bytes";
+import { get } from "../api/client";
+import type { Project, Queue, Session } from "../api/types";
+import { Pager, usePages } from "../collections/pages";
+import { QUEUE_POLL_MS, STATES } from "../collections/queue-view";
+import { duration, number } from "../format";
+import { useDatabase } from "../keys/database";
+import { link } from "../route";
+import { useLoaded, useTitle } from "../ui/hooks";
+import { Empty, Failure, Waiting } from "../ui/parts";
+import { ProjectHead } from "./project-head";
+
+function QueueRow({ project, queue }: { project: string; queue: Queue }): JSX.Element {
+    const show = { key: either(queue.key, queue.key_base64) };
+    return (
+        <tr>
+            <th scope="row">
+                <a class="code" href={link({ name: "keys", project, ...useDatabase(), show })}>
+                    {toName(either(queue.name, queue.name_base64))}
+                </a>
+            </th>
+            {STATES.map(([state]) => (
+                <td key={state} class={state === "dead" && queue.dead > 0 ? "figure dead" : "figure"}>
+                    {number(queue[state])}
+                </td>
+            ))}
+            <td class="figure">{duration(queue.oldest_due_age_ms)}</td>
+        </tr>
+    );
+}
+
+function QueueTable({ project, queues }: { project: string; queues: Queue[] }): JSX.Element {
+    if (queues.length === 0) {
+        return (
+            <Empty title="No queue has jobs">
+                <p>A queue of kv.queue() appears here while it has jobs or dead letters.</p>
+            </Empty>
+        );
+    }
+    return (
+        <table>
+            <thead>
+                <tr>
+                    <th scope="col">Queue</th>
+                    {[...STATES.map(([, label]) => label), "Oldest due job"].map((label) => (
+                        <th key={label} scope="col" class="figure">
+                            {label}
+                        </th>
+                    ))}
+                </tr>
+            </thead>
+            <tbody>
+                {queues.map((queue) => (
+                    <QueueRow key={toQuery(either(queue.key, queue.key_base64))} project={project} queue={queue} />
+                ))}
+            </tbody>
+        </table>
+    );
+}
+
+export function QueuesPage({ name, session }: { name: string; session: Session }): JSX.Element {
+    useTitle(`${name}, queues`);
+    const database = useDatabase();
+    const pages = usePages();
+    const project = useLoaded(name, (signal) => get<Project>("project", { name }, { signal }), QUEUE_POLL_MS);
+    const load = (signal: AbortSignal): Promise<{ queues: Queue[]; next: string | null }> =>
+        get("queues", { project: name, ...database, after: pages.cursor }, { signal });
+    const { data, error } = useLoaded(pages.cursor, load, QUEUE_POLL_MS);
+    return (
+        <div class="settings">
+            <ProjectHead name={name} project={project.data} session={session} page="queues" />
+            {error !== null && <Failure error={error} />}
+            {data === null ? (
+                error === null && <Waiting />
+            ) : (
+                <>
+                    <div class="card scrolls">
+                        <QueueTable project={name} queues={data.queues} />
+                    </div>
+                    <Pager pages={pages} n_rows={data.queues.length} next={data.next} />
+                </>
+            )}
+        </div>
+    );
+}
