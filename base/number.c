@@ -117,6 +117,47 @@ struct slice number_format_double(double number, char text[NUMBER_TEXT_SIZE]) {
     return slice_make(text + at, NUMBER_TEXT_SIZE - at);
 }
 
+/* Writes the significant digits that identify a positive number, and returns its exponent. */
+static int shortest_digits(double number, char digits[NUMBER_TEXT_SIZE]) {
+    int decimals = 14;
+    do {
+        snprintf(digits, NUMBER_TEXT_SIZE, "%.*e", decimals, number);
+    } while (strtod(digits, NULL) != number && ++decimals <= 16);
+    size_t end = strcspn(digits, "e");
+    int exponent = (int)strtol(digits + end + 1, NULL, 10);
+    while (digits[end - 1] == '0') {
+        end--;
+    }
+    memmove(digits + 1, digits + 2, end - 2); /* removes the decimal point */
+    digits[end - 1] = '\0';
+    return exponent;
+}
+
+struct slice number_format_short(double number, char text[NUMBER_TEXT_SIZE]) {
+    static const char zeros[] = "00000000000000000000";
+    double size = number < 0 ? -number : number;
+    if (!isfinite(number) || (size < 1e15 && size == (double)(uint64_t)size)) {
+        return number_format_double(number, text);
+    }
+    char digits[NUMBER_TEXT_SIZE];
+    int point = shortest_digits(size, digits) + 1;
+    int n = (int)strlen(digits);
+    struct buffer out = {0};
+    buffer_put_text(&out, number < 0 ? "-" : "");
+    if (point < -5 || point > 21) {
+        buffer_printf(&out, "%c%s%se%+d", digits[0], n > 1 ? "." : "", digits + 1, point - 1);
+    } else if (point <= 0) {
+        buffer_printf(&out, "0.%.*s%s", -point, zeros, digits);
+    } else if (point < n) {
+        buffer_printf(&out, "%.*s.%s", point, digits, digits + point);
+    } else {
+        buffer_printf(&out, "%s%.*s", digits, point - n, zeros);
+    }
+    slice_to_text(buffer_slice(&out), text, NUMBER_TEXT_SIZE);
+    buffer_free(&out);
+    return slice_of(text);
+}
+
 int number_hex_digit(uint8_t c) {
     static const uint8_t plus_one[UINT8_MAX + 1] = {
         ['0'] = 1,  ['1'] = 2,  ['2'] = 3,  ['3'] = 4,  ['4'] = 5,  ['5'] = 6,

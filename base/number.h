@@ -33,6 +33,8 @@ void number_format_float(long double number, char text[NUMBER_FLOAT_SIZE]);
 enum { NUMBER_TEXT_SIZE = 32 };
 /* Formats a number as "%.17g" does, and returns the part of `text` that holds it. */
 struct slice number_format_double(double number, char text[NUMBER_TEXT_SIZE]);
+/* The same without needless digits, and in the notation that JavaScript uses for finite numbers. */
+struct slice number_format_short(double number, char text[NUMBER_TEXT_SIZE]);
 
 /* These convert between a double and its IEEE 754 representation. */
 union double_bits {

@@ -692,6 +692,9 @@ static bool is_ambiguous(struct slice text, bool *is_deno) {
         if (json_expect(&cursor, ':') != JSON_OK || json_skip_value(&cursor, &value) != JSON_OK) {
             break;
         }
+        has_value =
+            has_value || (is_name(name, "type") && value.data[0] == '"' &&
+                          element_type_find(slice_make(value.data + 1, value.size - 2)) != NULL);
         *is_deno = *is_deno || (is_name(name, "key") && value.data[0] == '[');
         before = ',';
     }

@@ -72,6 +72,10 @@ bool resp_parser_saw_http(const struct resp_parser *parser);
 bool resp_is_foreign_byte(uint8_t first);
 bool resp_is_foreign_line(struct slice line);
 
+/* As a `version`, selects RESP2 with scores such as 0.1 instead of Redis's 0.10000000000000001.
+ * @upstash/redis converts only the short form to a number. */
+enum { RESP2_SHORT_DOUBLES = 1 };
+
 /* Replies; `version` is 2 or 3 where the two protocols differ. */
 void resp_write_simple(struct buffer *out, const char *text);
 /* One line "-PREFIX text"; CR and LF in the text become spaces. */

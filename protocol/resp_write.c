@@ -106,7 +106,8 @@ void resp_write_set(struct buffer *out, size_t count, int version) {
 
 void resp_write_double(struct buffer *out, double value, int version) {
     char digits[NUMBER_TEXT_SIZE];
-    struct slice text = number_format_double(value, digits);
+    struct slice text = version == RESP2_SHORT_DOUBLES ? number_format_short(value, digits)
+                                                       : number_format_double(value, digits);
     if (version >= 3) {
         buffer_put_u8(out, ',');
         buffer_append_slice(out, text);

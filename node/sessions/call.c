@@ -207,7 +207,7 @@ static struct reply_slot *slot_new(struct session *session, bool is_op) {
     slot->is_op = is_op;
     slot->done = !is_op;
     slot->is_silent = session->is_silent;
-    slot->version = session->version;
+    slot->version = session->is_http ? RESP2_SHORT_DOUBLES : session->version;
     list_push(&session->reply_slots, &slot->link);
     return slot;
 }

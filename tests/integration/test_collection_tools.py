@@ -1,16 +1,19 @@
 """Collections and databases in exports, imports, the command line and the HTTP API."""
 
 import json
+import os
 import signal
 import subprocess
 
-from harness.case import asan, big, quick
+from harness.case import asan, big, long, quick
 from harness.cli import INTERRUPTED, LOCAL, NO, OK, REFUSED, USAGE, CliTest
 from harness.contents import BINARY, contents_of, fill
+from harness.redis_server import Redis
 from harness.resp import info_of
 from harness.wait import wait_for
 from test_api import Api, code
 from test_rest import Rest
+from test_upgrade import RELEASES, build_release
 
 REPLACE = ("--strategy", "replace", "--yes")
 
@@ -75,6 +78,7 @@ class TransferTest(ToolsTest):
         self.run_cli("set", "a", 1, "--db", 1)
         self.assertIn("database 1 has keys", self.run_cli("export", expect=LOCAL).err)
         self.assertEqual(json.loads(self.run_cli("export", "--db", 1).out), {"a": 1})
+        self.assertIn("ambiguous", self.run_cli("import", stdin=record(), expect=LOCAL).err)
         self.client.call("SADD", "s", 1)
         for name in ("object", "csv"):
             self.assertIn('"s" is a set', self.run_cli("export", "-f", name, expect=LOCAL).err)
@@ -255,6 +259,14 @@ class BrowsingTest(ToolsTest):
         self.assertEqual(edit("set", "add", "list", member="m"), 409)
         self.assertEqual([edit("hash", "set", member="m"), edit("stream", "add")], [400, 400])
 
+    @quick
+    def test_rest_prints_scores_as_javascript_does(self):
+        scores = ["-inf", "-1.1", "0", "1e-7", "0.000001", "0.1", "0.30000000000000004", "12",
+                  "1798671234567891200", "100000000000000000000", "1.5e+21"]
+        pairs = [cell for score in scores for cell in (score, score)]
+        self.client.call("ZADD", "z", *pairs)
+        self.assertEqual(Rest(self, self.node)("/zrange/z/0/-1/withscores"), (200, {"result": pairs}))
+
     def wait_for_waiters(self, count):
         wait_for(lambda: int(info_of(self.client)["blocked_clients"]) == count, f"{count} waiters")
 
@@ -273,3 +285,41 @@ class BrowsingTest(ToolsTest):
         self.client.pipeline([("QADD", "jobs", "", "ID", name) for name in "ab"])
         self.assertEqual(json.load(connections[2].getresponse())["result"][1][0][0], "a")
         self.assertEqual(self.client.call("QTAKE", "jobs")[1][0][0], b"b")
+
+
+class OtherClustersTest(CliTest):
+    def test_a_failover_during_an_import_repeats_no_element(self):
+        cluster = self.start_cluster(3, shards=1)
+        cluster.wait_newest_level()
+        self.use(cluster)
+        elements = [str(i) for i in range(60_000)]
+        self.run_cli("project", "create", "shop")
+        leader = cluster[self.json("usage", "-p", "shop")["leader"]]
+        client = next(node for node in cluster.nodes if node is not leader).client("shop")
+        process = self.spawn("import", "-p", "shop", self.path("list.jsonl", record(elements=elements)))
+        wait_for(lambda: client.call("DBSIZE"), "the first chunk", pause_s=0.001)
+        leader.kill()
+        self.assertEqual(process.wait(120), OK)
+        cluster.wait_ready(60)
+        self.assertTrue(self.run_cli("elements", "k", "-p", "shop").text.split() == elements)
+
+    @long
+    def test_a_release_without_collections_refuses_them(self):
+        cluster = self.make_cluster(1, shards=1)
+        node = cluster[1]
+        node.binary = build_release(RELEASES[4])
+        self.use(cluster.start())
+        old_cli = os.path.join(os.path.dirname(node.binary), "../client/cli/invoke-kv")
+        node.call("SET", "k", "old")
+        for text in (record(), b'{"key":"k","db":1,"value":"new"}'):
+            path = self.path("new.jsonl", text)
+            result = subprocess.run([old_cli, "import", path], env=self.environment, capture_output=True)
+            self.assertEqual((result.returncode, b"unknown field" in result.stderr), (LOCAL, True))
+            for words in ((), REPLACE):
+                self.run_cli("import", path, *words, expect=REFUSED)
+        self.run_cli("export", path)
+        subprocess.run([old_cli, "import", "-q", *REPLACE, path], env=self.environment, check=True)
+        redis = Redis(self)
+        redis.client().pipeline([("SET", "a", 1), ("SADD", "s", 1), ("SELECT", 1), ("SET", "k", 2)])
+        self.assertIn("skipped: sets (1)", self.run_cli("import", redis.url, "--until-caught-up", expect=NO).err)
+        self.assertEqual(node.call("MGET", "k", "a"), [b"old", b"1"])

@@ -120,6 +120,25 @@ class MovingInTest(CliTest):
         source.pipeline([("MOVE", "high", 2), ("SELECT", 0), ("DEL", "large list")])
         self.assertEqual(contents_of(copy), contents_of(source))
 
+    def test_collections_that_change_while_they_are_copied(self):
+        redis = Redis(self)
+        source = redis.client()
+        fill(source)
+        process = self.start_import(redis.url)
+        waiter = threading.Thread(target=self.wait_until_caught_up, args=(process,))
+        waiter.start()
+        while waiter.is_alive():
+            source.pipeline([
+                ("LMOVE", "large list", "large list", "LEFT", "RIGHT"),
+                ("XADD", "stream", "MAXLEN", 600, "*", "a", "b"),
+                ("XREADGROUP", "GROUP", "workers", random.randrange(50), "STREAMS", "stream", ">"),
+                random.choice([("RENAME", "large set", "moved"), ("RENAME", "moved", "large set")]),
+            ])
+            waiter.join(0.003)
+        process.send_signal(signal.SIGINT)
+        self.finish(process, OK)
+        self.assertEqual(contents_of(self.cluster[1].client("default")), contents_of(source))
+
     def test_what_cannot_be_taken_is_told(self):
         redis = Redis(self, "--requirepass", "p@ss/word")
         source = redis.client()

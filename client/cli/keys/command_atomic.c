@@ -23,6 +23,7 @@ static int print_failed_check(struct cli *cli, int64_t number) {
 static void print_part(struct cli *cli, const ikv_value *part) {
     bool has_value = part->type == IKV_ARRAY && part->size == 2;
     int64_t version = has_value ? part->elements[1].integer : part->integer;
+    has_value = has_value && part->elements[0].type != IKV_NIL; /* A collection has none. */
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_integer(&cli->out, "version", version);

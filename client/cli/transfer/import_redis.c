@@ -26,11 +26,10 @@ static int find_databases(struct migration *migration, struct redis_databases *f
         redis_source_databases(&migration->source, found, &error) != ERROR_NONE) {
         return migration_fail(migration, &error);
     }
-    migration->n_in_other_databases = found->n_too_high;
-    if (found->used != 0 && !migration_has_collections(migration)) {
-        migration->n_in_other_databases += found->n_keys;
-        found->used = 0;
+    if (found->n_keys + found->n_too_high > 0 && !migration_has_collections(migration)) {
+        *found = (struct redis_databases){0};
     }
+    migration->n_in_other_databases = found->n_too_high;
     migration->databases |= 1 | found->used;
     return EXIT_OK;
 }

@@ -119,11 +119,6 @@ export function MemberDialog(props: Target & { row: Member; version: number; may
                 ) : (
                     <ValueView value={type === "set" ? row.member : row.value} />
                 )}
-                {error?.code === "CHANGED" ? (
-                    <Conflict type={type} overwrite={() => save(false)} />
-                ) : (
-                    error !== null && <Failure error={error} />
-                )}
                 <div class="buttons">
                     {is_editable && (
                         <button type="submit" class="primary" disabled={busy || text === toField(original)}>
@@ -136,6 +131,11 @@ export function MemberDialog(props: Target & { row: Member; version: number; may
                         </button>
                     )}
                 </div>
+                {error?.code === "CHANGED" ? (
+                    <Conflict type={type} overwrite={() => save(false)} />
+                ) : (
+                    error !== null && <Failure error={error} />
+                )}
             </form>
         </Dialog>
     );
