@@ -23,7 +23,9 @@ def record(kind="list", elements=("a",), **members):
 
 
 def chunks(first, end):
-    return b"".join(record(elements=["x" * 5000] * 20, chunk=i, more=True) for i in range(first, end))
+    return b"".join(
+        record(elements=["x" * 5000] * 20, chunk=i, more=True) for i in range(first, end)
+    )
 
 
 class ToolsTest(CliTest):
@@ -68,7 +70,9 @@ class TransferTest(ToolsTest):
             self.assertEqual((status, result.get("keys")), (200, len(expected)), result)
             self.assertEqual(contents_of(copy), expected)
 
-        self.assertIn("names its databases", self.load(by_cli, "--db", 3, "-p", "x", expect=LOCAL).err)
+        self.assertIn(
+            "names its databases", self.load(by_cli, "--db", 3, "-p", "x", expect=LOCAL).err
+        )
         self.load(self.run_cli("export", "--format", "lines", "--db", 15).out, "--db", 3, *REPLACE)
         moved = {(3, key): value for (db, key), value in expected.items() if db == 15}
         self.assertEqual(contents_of(self.client), {**expected, **moved})
@@ -111,7 +115,9 @@ class TransferTest(ToolsTest):
                     self.assertIn(result.code, (NO, LOCAL, REFUSED))
                     self.assertIn(message, result.err)
                 for strategy in ("merge", "replace"):
-                    self.assertIn(message, str(self.post(text, f"project=default&strategy={strategy}")))
+                    self.assertIn(
+                        message, str(self.post(text, f"project=default&strategy={strategy}"))
+                    )
                 self.assertEqual(contents_of(self.client), expected)
 
     def start_unfinished_import(self):
@@ -142,7 +148,7 @@ class TransferTest(ToolsTest):
         self.assertEqual(self.client.pipeline([("LLEN", "k"), ("PTTL", "k")]), [801, -1])
 
     def export_with_changes(self, changes, *words):
-        """Makes a change at the start of each attempt, while the full pipe holds the export back."""
+        """Makes a change early in each attempt, while the full pipe holds the export back."""
         process = self.spawn("export", "--format", "lines", *words)
         lines = []
         for line in process.stdout:
@@ -194,7 +200,9 @@ class BrowsingTest(ToolsTest):
     @quick
     @asan
     def test_the_command_line(self):
-        self.client.pipeline([("SELECT", 2), ("RPUSH", "l", *range(1500)), ("HSET", "h", "f", BINARY)])
+        self.client.pipeline(
+            [("SELECT", 2), ("RPUSH", "l", *range(1500)), ("HSET", "h", "f", BINARY)]
+        )
         db = ("--db", 2)
         self.run_cli("set", "s", "v", *db)
         self.run_cli("set", "zero", "v")
@@ -227,7 +235,9 @@ class BrowsingTest(ToolsTest):
         self.assertEqual([(e.get("type"), e.get("length"), e.get("value")) for e in entries],
                          [("hash", 7, None), (None, None, "v")])
         self.assertEqual(self.ask("GET", "keys", values=1, db=2)[1]["entries"], entries)
-        self.assertEqual(self.ask("POST", "keys/read", {"keys": ["h", "s"]}, db=2)[1]["entries"], entries)
+        self.assertEqual(
+            self.ask("POST", "keys/read", {"keys": ["h", "s"]}, db=2)[1]["entries"], entries
+        )
         self.assertEqual(self.ask("GET", "bigkeys", db=2)[1]["keys"][0], entries[0])
         self.assertEqual(code(self.ask("GET", "value", key="h", db=2)), (409, "WRONGTYPE"))
         self.assertEqual(code(self.ask("GET", "elements", key="h")), (404, "NOKEY"))
@@ -236,7 +246,9 @@ class BrowsingTest(ToolsTest):
             page = self.ask("GET", "elements", key="h", limit=3, after=page["next"], db=2)[1]
             elements += page["elements"]
         self.assertEqual(elements, [[field, {"base64": "/wAK"}] for field in fields])
-        self.assertEqual(code(self.ask("POST", "key/copy", key="h", to="s", db=2)), (409, "CHANGED"))
+        self.assertEqual(
+            code(self.ask("POST", "key/copy", key="h", to="s", db=2)), (409, "CHANGED")
+        )
         self.assertEqual(self.ask("POST", "key/copy", key="h", to="i", db=2)[0], 204)
         self.assertEqual(self.ask("DELETE", "keys", match="*", db=2)[1]["deleted"], 3)
 
@@ -265,7 +277,9 @@ class BrowsingTest(ToolsTest):
                   "1798671234567891200", "100000000000000000000", "1.5e+21"]
         pairs = [cell for score in scores for cell in (score, score)]
         self.client.call("ZADD", "z", *pairs)
-        self.assertEqual(Rest(self, self.node)("/zrange/z/0/-1/withscores"), (200, {"result": pairs}))
+        self.assertEqual(
+            Rest(self, self.node)("/zrange/z/0/-1/withscores"), (200, {"result": pairs})
+        )
 
     def wait_for_waiters(self, count):
         wait_for(lambda: int(info_of(self.client)["blocked_clients"]) == count, f"{count} waiters")
@@ -296,7 +310,9 @@ class OtherClustersTest(CliTest):
         self.run_cli("project", "create", "shop")
         leader = cluster[self.json("usage", "-p", "shop")["leader"]]
         client = next(node for node in cluster.nodes if node is not leader).client("shop")
-        process = self.spawn("import", "-p", "shop", self.path("list.jsonl", record(elements=elements)))
+        process = self.spawn(
+            "import", "-p", "shop", self.path("list.jsonl", record(elements=elements))
+        )
         wait_for(lambda: client.call("DBSIZE"), "the first chunk", pause_s=0.001)
         leader.kill()
         self.assertEqual(process.wait(120), OK)
@@ -313,7 +329,9 @@ class OtherClustersTest(CliTest):
         node.call("SET", "k", "old")
         for text in (record(), b'{"key":"k","db":1,"value":"new"}'):
             path = self.path("new.jsonl", text)
-            result = subprocess.run([old_cli, "import", path], env=self.environment, capture_output=True)
+            result = subprocess.run(
+                [old_cli, "import", path], env=self.environment, capture_output=True
+            )
             self.assertEqual((result.returncode, b"unknown field" in result.stderr), (LOCAL, True))
             for words in ((), REPLACE):
                 self.run_cli("import", path, *words, expect=REFUSED)
@@ -321,5 +339,7 @@ class OtherClustersTest(CliTest):
         subprocess.run([old_cli, "import", "-q", *REPLACE, path], env=self.environment, check=True)
         redis = Redis(self)
         redis.client().pipeline([("SET", "a", 1), ("SADD", "s", 1), ("SELECT", 1), ("SET", "k", 2)])
-        self.assertIn("skipped: sets (1)", self.run_cli("import", redis.url, "--until-caught-up", expect=NO).err)
+        self.assertIn(
+            "skipped: sets (1)", self.run_cli("import", redis.url, "--until-caught-up", expect=NO).err
+        )
         self.assertEqual(node.call("MGET", "k", "a"), [b"old", b"1"])

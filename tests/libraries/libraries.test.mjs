@@ -25,7 +25,8 @@ const strings = (clients) => async (id) => {
   assert.deepEqual(await a.pipeline().keys(id).getdel(id).exists(id).exec(), [[id], 3, 0]);
 };
 
-const collections = ([a, b]) => async (id) => {
+const collections = (clients) => async (id) => {
+  const [a, b] = clients;
   const [hash, list, set, zset, stream] = ['hash', 'list', 'set', 'zset', 'stream'].map((type) => `${id}:${type}`);
   const user = { name: 'Zoë', status: 'OK', tags: ['a'], visits: 2 };
   assert.equal(await a.hset(hash, user), 4);

@@ -387,7 +387,7 @@ bool api_use_project(struct exchange *exchange, struct slice name) {
 }
 
 bool api_select(struct exchange *exchange, unsigned database) {
-    struct api_number_text number;
+    struct api_number_text number = {0};
     const struct slice argv[] = {slice_of("SELECT"), api_number(&number, database)};
     struct slice reply;
     return api_call(exchange, 2, argv, &reply);
@@ -442,8 +442,8 @@ struct buffer *api_json(struct exchange *exchange) {
 /* --- routes ----------------------------------------------------------------------------------- */
 
 static const struct api_route_table *const route_tables[] = {
-    &api_sessions, &api_description, &api_cluster, &api_projects, &api_keys,   &api_key,
-    &api_elements, &api_atomic,   &api_queues,      &api_changes, &api_files,    &api_history};
+    &api_sessions, &api_description, &api_cluster, &api_projects, &api_keys,  &api_key,
+    &api_elements, &api_atomic,      &api_queues,  &api_changes,  &api_files, &api_history};
 
 const struct api_route *api_route_at(size_t i) {
     for (size_t k = 0; k < sizeof route_tables / sizeof route_tables[0]; k++) {
