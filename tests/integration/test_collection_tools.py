@@ -340,6 +340,7 @@ class OtherClustersTest(CliTest):
         redis = Redis(self)
         redis.client().pipeline([("SET", "a", 1), ("SADD", "s", 1), ("SELECT", 1), ("SET", "k", 2)])
         self.assertIn(
-            "skipped: sets (1)", self.run_cli("import", redis.url, "--until-caught-up", expect=NO).err
+            "skipped: sets (1)",
+            self.run_cli("import", redis.url, "--until-caught-up", expect=NO).err,
         )
         self.assertEqual(node.call("MGET", "k", "a"), [b"old", b"1"])
