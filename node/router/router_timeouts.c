@@ -29,7 +29,7 @@ static bool reaches_leader(const struct route *route) {
 
 /* See op.on_overdue. A write in doubt holds back later operations, so the extensions end soon
  * after those could succeed. */
-static bool extend_deadline(const struct route *route, struct op *op, uint64_t now_ms) {
+static bool extend_deadline(struct route *route, struct op *op, uint64_t now_ms) {
     enum { EXTENSIONS_MAX = 3 };
     if (op->on_overdue == NULL || (op->state != OP_PROPOSED && op->state != OP_FORWARDED)) {
         return false;
@@ -39,6 +39,7 @@ static bool extend_deadline(const struct route *route, struct op *op, uint64_t n
         return false;
     }
     op->deadline_ms = now_ms + route->router->options.request_timeout_ms;
+    router_leave_window(route, op); /* or later operations would report an overload */
     op->on_overdue(op);
     return true;
 }

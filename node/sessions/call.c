@@ -447,15 +447,19 @@ static void audit_result(struct reply_slot *slot, const struct result *result) {
     }
 }
 
+static void slot_leave_window(struct reply_slot *slot, size_t result_size) {
+    if (slot->window != NULL) {
+        write_window_leave(slot->host, slot->window, result_size);
+        slot->window = NULL;
+    }
+}
+
 static void slot_finish(struct reply_slot *slot, struct result *result) {
     const struct op *op = &slot->op;
     struct session *session = slot->session;
     ASSERT(slot->is_op && !slot->done);
     slot->host->n_operations--;
-    if (slot->window != NULL) {
-        write_window_leave(slot->host, slot->window, result->data.size);
-        slot->window = NULL;
-    }
+    slot_leave_window(slot, result->data.size);
     if (slot->project_key != 0) {
         project_limits_end(slot->host->projects, slot->project_key, slot->op_bytes);
     }
@@ -738,6 +742,7 @@ static void slot_end_locally(struct reply_slot *slot) {
 static void step_on_overdue(struct op *op) {
     struct reply_slot *slot = op->data;
     struct session *session = slot->session;
+    slot_leave_window(slot, 0);
     if (session == NULL) {
         return;
     }
