@@ -1,0 +1,29 @@
+"""A Celery worker and producer. See tests/integration/test_job_libraries.py."""
+
+import os
+import sys
+
+from celery import Celery
+
+app = Celery("jobs", broker=os.environ["REDIS_URL"])
+app.conf.update(task_acks_late=True, broker_transport_options={"visibility_timeout": 10})
+
+
+@app.task(name="report")
+def report(number):
+    os.write(1, f"ran {number}\n".encode())
+
+
+def produce():
+    for line in sys.stdin:
+        try:
+            report.delay(int(line))
+            os.write(1, f"added {line}".encode())
+        except Exception as error:
+            print(error, file=sys.stderr)
+
+
+if os.fork() == 0:
+    produce()
+else:
+    app.worker_main(["--quiet", "worker", "--concurrency=2", "--without-mingle"])
