@@ -49,7 +49,7 @@ enum {
 #define LIMIT_BITOP_BYTES (128 * MIB)
 /* The work that one command, transaction or script may do on collections, in the units of
  * node/tree/forest.h. It decides results, so a change needs a feature level. */
-#define LIMIT_COMMAND_WORK (48 * MIB)
+#define LIMIT_COMMAND_WORK (64 * MIB)
 /* The number of elements that a command on collections may return or search, the number and total
  * size of those that it may change or combine one by one, and the number of keys that it may
  * combine. A change needs a feature level. */

@@ -21,7 +21,11 @@ static inline void buffer_put_varint(struct buffer *buffer, uint64_t value) {
 }
 
 /* Unlike the other reader functions, this one may return a nonzero number after a failed read. */
-static inline uint64_t reader_varint(struct reader *reader) {
+__attribute__((always_inline)) static inline uint64_t reader_varint(struct reader *reader) {
+    if (__builtin_expect(reader->rest.size > 0 && reader->rest.data[0] < 128, 1)) {
+        reader->rest.size--;
+        return *reader->rest.data++;
+    }
     uint64_t value = 0;
     for (unsigned shift = 0; shift < 7 * VARINT_MAX && reader->rest.size > 0; shift += 7) {
         uint8_t byte = *reader->rest.data++;

@@ -104,8 +104,16 @@ void result_add_nil(struct result *result) {
 }
 
 void result_add_bulk(struct result *result, struct slice bytes) {
-    buffer_put_u8(&result->data, RESULT_TAG_BULK);
-    buffer_put_bytes(&result->data, bytes);
+    enum { HEADER_SIZE = 1 + sizeof(uint32_t) };
+    ASSERT(bytes.size <= UINT32_MAX);
+    buffer_reserve(&result->data, HEADER_SIZE + bytes.size);
+    uint8_t *at = result->data.data + result->data.size;
+    result->data.size += HEADER_SIZE + bytes.size;
+    at[0] = RESULT_TAG_BULK;
+    bytes_put_u32(at + 1, (uint32_t)bytes.size);
+    if (bytes.size > 0) {
+        memcpy(at + HEADER_SIZE, bytes.data, bytes.size);
+    }
 }
 
 void result_add_integer(struct result *result, int64_t integer) {

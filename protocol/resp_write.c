@@ -11,23 +11,35 @@ static void write_end_of_line(struct buffer *out) {
     buffer_append(out, "\r\n", 2);
 }
 
-/* "<type><value>\r\n", built from the last digit backwards: this runs once per reply. */
-static void write_number_line(struct buffer *out, char type, int64_t value) {
-    char line[NUMBER_LINE_SIZE];
-    char *at = line + sizeof line;
-    /* Through unsigned, because INT64_MIN has no positive counterpart. */
-    uint64_t rest = value < 0 ? 0 - (uint64_t)value : (uint64_t)value;
-    *--at = '\n';
-    *--at = '\r';
-    do {
-        *--at = (char)('0' + rest % 10);
-        rest /= 10;
-    } while (rest > 0);
-    if (value < 0) {
-        *--at = '-';
+static inline uint8_t *put_end_of_line(uint8_t *at) {
+    at[0] = '\r';
+    at[1] = '\n';
+    return at + 2;
+}
+
+/* Writes the digits and the end of the line, and returns the position after them. */
+static inline uint8_t *put_digits_line(uint8_t *at, uint64_t value) {
+    for (uint64_t rest = value; rest >= 10; rest /= 10) {
+        at++;
     }
-    *--at = type;
-    buffer_append(out, at, (size_t)(line + sizeof line - at));
+    uint8_t *end = put_end_of_line(at + 1);
+    for (; value >= 10; value /= 10) {
+        *at-- = (uint8_t)('0' + value % 10);
+    }
+    *at = (uint8_t)('0' + value);
+    return end;
+}
+
+static void write_number_line(struct buffer *out, char type, int64_t value) {
+    buffer_reserve(out, NUMBER_LINE_SIZE);
+    uint8_t *at = out->data + out->size;
+    *at++ = (uint8_t)type;
+    if (value < 0) {
+        *at++ = '-';
+    }
+    /* The negation is unsigned, because INT64_MIN has no positive counterpart. */
+    at = put_digits_line(at, value < 0 ? 0 - (uint64_t)value : (uint64_t)value);
+    out->size = (size_t)(at - out->data);
 }
 
 static void write_count_line(struct buffer *out, char type, size_t count) {
@@ -66,9 +78,13 @@ void resp_write_integer(struct buffer *out, int64_t value) {
 void resp_write_bulk(struct buffer *out, struct slice bytes) {
     ASSERT(bytes.size <= SIZE_MAX - NUMBER_LINE_SIZE - 2);
     buffer_reserve(out, bytes.size + NUMBER_LINE_SIZE + 2);
-    resp_write_bulk_header(out, bytes.size);
-    buffer_append_slice(out, bytes);
-    write_end_of_line(out);
+    uint8_t *at = out->data + out->size;
+    *at = '$';
+    at = put_digits_line(at + 1, bytes.size);
+    out->size = (size_t)(put_end_of_line(at + bytes.size) - out->data);
+    if (bytes.size > 0) {
+        memcpy(at, bytes.data, bytes.size);
+    }
 }
 
 void resp_write_bulk_header(struct buffer *out, size_t size) {

@@ -5,6 +5,8 @@
 enum { CACHED_BYTES = 1 << 20 };
 /* Beyond this many pages, changed leaves are packed, which more than halves their memory. */
 enum { UNPACKED_PAGES = 512 };
+/* This much space lets a root take a typical element without a reallocation. */
+enum { ROOT_SPARE_BYTES = 64 };
 
 /* ---- reading pages ---- */
 
@@ -30,6 +32,7 @@ static bool decode_root(struct tree *tree) {
         page_init(page, ref.tree, 0);
         return true;
     }
+    buffer_reserve(&page->encoded, tree->stored_root.size + ROOT_SPARE_BYTES);
     buffer_assign(&page->encoded, tree->stored_root);
     return (page_decode(page) && page_matches(page, &ref)) ||
            forest_fail(tree->forest, FOREST_CORRUPT);

@@ -38,12 +38,12 @@ void page_init(struct page *page, uint8_t tree, uint8_t height) {
     page->slots[0] = (struct page_slot){.offset = PAGE_HEADER_SIZE};
 }
 
-bool page_decode(struct page *page) {
-    struct reader reader = reader_make(buffer_slice(&page->encoded));
+/* This is the hottest loop of most commands, so it is compiled once for each kind of page. */
+__attribute__((always_inline)) static inline bool
+index_entries(struct page *page, struct slice entries, uint8_t height) {
+    struct reader reader = reader_make(entries);
     size_t n = 0, size = page->encoded.size;
     uint64_t count = 0, bytes = 0;
-    page->tree = reader_u8(&reader);
-    uint8_t height = page->height = reader_u8(&reader);
     do {
         reserve_slots(page, n + 1);
         page->slots[n++] = (struct page_slot){.offset = size - reader.rest.size, .rank = count};
@@ -61,6 +61,14 @@ bool page_decode(struct page *page) {
     page->count = count;
     page->bytes = bytes;
     return true;
+}
+
+bool page_decode(struct page *page) {
+    struct reader reader = reader_make(buffer_slice(&page->encoded));
+    page->tree = reader_u8(&reader);
+    page->height = reader_u8(&reader);
+    return page->height == 0 ? index_entries(page, reader.rest, 0)
+                             : index_entries(page, reader.rest, 1);
 }
 
 void page_pack(struct page *page) {
@@ -197,10 +205,11 @@ struct head_reader head_read(struct slice head) {
 }
 
 bool head_next(struct head_reader *head, struct head_tree *tree) {
-    struct reader *reader = &head->reader;
-    if (reader->failed || reader->rest.size == 0) {
+    if (head->reader.failed || head->reader.rest.size == 0) {
         return false;
     }
+    /* The compiler can keep a local reader in registers. */
+    struct reader local = reader_make(head->reader.rest), *reader = &local;
     tree->ref.number = 0;
     tree->ref.count = reader_varint(reader);
     tree->ref.bytes = reader_varint(reader);
@@ -213,7 +222,8 @@ bool head_next(struct head_reader *head, struct head_tree *tree) {
                       tree->ref.tree >= FOREST_TREES ||
                       ((tree->ref.count - 1) | tree->ref.bytes) >= NUMBER_LIMIT;
     head->next_tree = tree->ref.tree + 1U;
-    return !reader->failed;
+    head->reader = local;
+    return !local.failed;
 }
 
 void head_begin(struct buffer *head, uint64_t next_page) {

@@ -426,20 +426,25 @@ bool keyspace_check_quota(struct operation *op) {
 
 static void write_collection(struct operation *op, const struct staged_key *staged) {
     struct keyspace *keyspace = op->context->keyspace;
+    enum { HEAD_PREFIX_MAX = 1 + sizeof(uint64_t), TYPICAL_GROWTH = 128 };
     struct collection *collection = staged->collection;
     struct buffer forest = {0}, garbage = {0};
     if (collection->value.size == 0 && !discard_pages(op, &staged->stored)) {
         return;
     }
     collection->pages.database = op->project;
-    buffer_reserve(&forest, collection->value.size);
+    /* The first page that is stored assigns the ID, so the value's prefix is written last. */
+    buffer_reserve(&forest, HEAD_PREFIX_MAX + collection->value.size + TYPICAL_GROWTH);
+    forest.size = HEAD_PREFIX_MAX;
     forest_commit(collection->forest, &forest, &garbage);
     row_add_garbage(keyspace, op->project, collection->pages.id, buffer_slice(&garbage));
     collection->value.size = 0;
     head_put_id(&collection->value, collection->pages.id);
-    buffer_append_slice(&collection->value, buffer_slice(&forest));
+    size_t start = HEAD_PREFIX_MAX - collection->value.size;
+    memcpy(forest.data + start, collection->value.data, collection->value.size);
     row_put(keyspace, op->project, &staged->stored, &staged->current,
-            buffer_slice(&collection->value), staged->n_events == 0 ? MACHINE_EVENT_CHANGE : 0);
+            slice_make(forest.data + start, forest.size - start),
+            staged->n_events == 0 ? MACHINE_EVENT_CHANGE : 0);
     buffer_free(&forest);
     buffer_free(&garbage);
     if (collection->is_copy) {

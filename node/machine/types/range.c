@@ -85,13 +85,16 @@ void range_add_element(struct result *result, const struct element *element, uns
 
 bool range_add(struct operation *op, const struct range *range, unsigned shown,
                const char *remedy) {
-    enum { STRING_HEADER = 5, PAIR_HEADERS = 11 };
+    enum { STRING_HEADER = 5, PAIR_HEADERS = 11, SMALL_REPLY = 512 };
     uint64_t headers = range->count * (shown <= SHOW_VALUE ? STRING_HEADER : PAIR_HEADERS);
     uint64_t used = op->result->data.size + headers, room = keyspace_reply_room(op);
     if (!range_check_count(op, range->count, LIMIT_ELEMENTS_READ, remedy) ||
         !range_check_room(op, headers + size_bound(range, used < room ? room - used : 0), remedy)) {
         return false;
     }
+    /* One allocation suffices for most replies. */
+    uint64_t expected = headers + tree_bytes(range->tree);
+    buffer_reserve(&op->result->data, expected < SMALL_REPLY ? expected : SMALL_REPLY);
     struct element element;
     for (uint64_t i = 0; range_at(range, i, &element); i++) {
         range_add_element(op->result, &element, shown);

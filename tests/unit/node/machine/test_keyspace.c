@@ -279,7 +279,7 @@ KEYSPACE_TEST(a_project_takes_its_databases_and_pages_with_it) {
 /* ---- limits and access ---- */
 
 KEYSPACE_TEST(the_commands_of_a_transaction_share_the_work_limit) {
-    enum { READS = 1600 };
+    enum { READS = 2100 };
     struct buffer read = {0}, write = {0};
     struct slice args[1 + READS + 1] = {SLICE_U64(0)};
     const struct slice key = slice_of("h");
