@@ -29,28 +29,27 @@ static void on_change(void *data, const struct project *project, const struct ke
                     !project->holds_pages && old->type == KEY_STRING && row->type == KEY_STRING);
 }
 
-struct mirror *mirror_new(const struct mirror_port *port) {
+static void open_machine(struct mirror *mirror) {
     const struct machine_options options = {
         .path = "/scripts", .cluster = "scripts", .is_in_memory = true, .rows_bytes = GIB};
-    struct mirror *mirror = mem_zalloc(1, sizeof *mirror);
     struct error error;
     if (machine_open(&mirror->machine, &options, &error) != ERROR_NONE) {
         assert_fatal("cannot create the state machine for scripts: %s", error.message);
     }
     struct keyspace *keyspace = &mirror->machine->keyspace;
-    mirror->port = *port;
     mirror->machine->catalog.state.level = MACHINE_LEVEL_MAX;
     keyspace->is_mirror = true;
     keyspace->keeps_expired = true;
     keyspace->before_lookup = before_lookup;
     keyspace->on_change = on_change;
     keyspace->on_change_data = &mirror->port;
-    return mirror;
 }
 
-void mirror_free(struct mirror *mirror) {
-    machine_abandon(mirror->machine);
-    mem_free(mirror);
+struct mirror *mirror_new(const struct mirror_port *port) {
+    struct mirror *mirror = mem_zalloc(1, sizeof *mirror);
+    mirror->port = *port;
+    open_machine(mirror);
+    return mirror;
 }
 
 static struct project *open_project(struct catalog *catalog, struct slice name) {
@@ -94,6 +93,38 @@ void mirror_put(struct mirror *mirror, struct row_name name, const struct script
     } else if (mirror_get(mirror, name).exists) {
         lsm_delete(lsm, place_of(mirror, name), false);
     }
+}
+
+static void copy_keys(struct mirror *to, const struct mirror *from, uint64_t max_bytes) {
+    struct lsm_iterator *iterator = lsm_iterator_begin(
+        from->machine->keyspace.lsm, row_key_of(from->database, (struct slice){0}));
+    struct row_place place;
+    struct row stored;
+    bool found;
+    while (mirror_memory(to) <= max_bytes &&
+           lsm_iterator_next(iterator, &found, &place, &stored, NULL) == ERROR_NONE && found &&
+           place.project == from->database->id) {
+        const struct row_name name = {ROW_OF_KEY, place.key};
+        const struct script_row row = mirror_get(from, name);
+        if (!expiry_is_due(row.expires_at_ms, from->machine->catalog.state.clock_ms)) {
+            mirror_put(to, name, &row);
+        }
+    }
+    lsm_iterator_end(iterator);
+}
+
+/* A machine without files cannot evict rows, so it is replaced. */
+void mirror_trim(struct mirror *mirror, uint64_t max_bytes) {
+    const struct mirror old = *mirror;
+    open_machine(mirror);
+    mirror_select(mirror, project_name(old.database), old.machine->catalog.state.clock_ms);
+    copy_keys(mirror, &old, max_bytes);
+    machine_abandon(old.machine);
+    if (mirror_memory(mirror) > max_bytes) {
+        machine_abandon(mirror->machine);
+        open_machine(mirror);
+    }
+    mirror->database = NULL;
 }
 
 bool mirror_has_pages(const struct script_row *row) {

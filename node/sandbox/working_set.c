@@ -13,7 +13,6 @@ enum {
     TRUST_NEEDED = 8,
     TRUST_MAX = 64,
     TRUST_MIN = -256,
-    RECENT_PAGES = 32,
     READ_AHEAD_AFTER = 4, /* page misses of one command, which a single descent does not exceed */
     READ_AHEAD_BITS = 8
 };
@@ -69,19 +68,22 @@ static bool has_expired(const struct working_set *set, const struct script_row *
 
 /* ---- guesses ---- */
 
-/* Records what the mirror has for a wanted key, and uses that if the site is trusted. The head of a
- * paged collection does not reveal every change, so it is never guessed. */
+/* Records what the mirror has for a wanted row, and uses that if the site is trusted. The mirror
+ * may have its own ID in the head of a paged collection, and a page that a command needs always
+ * exists. */
 static void guess(struct working_set *set, struct batch_row *row, uint32_t argument) {
     struct script_row kept = mirror_get(set->mirror, row->name);
     if (has_expired(set, &kept)) {
         kept = (struct script_row){0};
         mirror_put(set->mirror, row->name, &kept);
     }
-    if (kept.value.size > GUESS_BYTES || mirror_has_pages(&kept)) {
+    if (kept.value.size > GUESS_BYTES || mirror_has_pages(&kept) ||
+        (row->name.space == ROW_OF_PAGE && !kept.exists)) {
         return;
     }
     enum { ARGUMENTS = 8 };
-    const uint64_t parts[] = {set->site, argument < ARGUMENTS ? argument : ARGUMENTS, kept.exists};
+    const uint64_t parts[] = {set->site, argument < ARGUMENTS ? argument : ARGUMENTS, kept.exists,
+                              row->name.space};
     row->site = crc32c(0, parts, sizeof parts) % WORKING_SET_SITES;
     script_row_encode(&row->guess, &kept);
     if (set->trust[row->site] >= TRUST_NEEDED) {
@@ -95,8 +97,8 @@ static void judge_guess(struct working_set *set, struct batch_row *row,
                         const struct script_row *actual) {
     struct reader reader = reader_make(buffer_slice(&row->guess));
     const struct script_row kept = script_row_read(&reader);
-    bool is_right = kept.exists == actual->exists && kept.type == actual->type &&
-                    kept.expires_at_ms == actual->expires_at_ms &&
+    bool is_right = !row->is_too_new && kept.exists == actual->exists &&
+                    kept.type == actual->type && kept.expires_at_ms == actual->expires_at_ms &&
                     slice_equal(kept.value, actual->value);
     int trust = set->trust[row->site] + (is_right ? 1 : -TRUST_MAX);
     set->trust[row->site] = (int16_t)(trust < TRUST_MIN   ? TRUST_MIN
@@ -119,6 +121,8 @@ static void load(struct working_set *set, struct batch_row *row, struct reader *
     if (has_expired(set, &actual)) {
         actual = (struct script_row){0};
     }
+    row->is_too_new = index != set->index && actual.version > set->index &&
+                      (row->name.space == ROW_OF_PAGE || mirror_has_pages(&actual));
     if (row->guess.size > 0) {
         judge_guess(set, row, &actual);
     }
@@ -129,8 +133,6 @@ static void load(struct working_set *set, struct batch_row *row, struct reader *
     row->version = actual.version;
     row->existed = actual.exists;
     row->type = actual.type;
-    row->is_too_new = index != set->index && actual.version > set->index &&
-                      (row->name.space == ROW_OF_PAGE || mirror_has_pages(&actual));
 }
 
 /* Makes one round trip, which loads at least the most recently wanted row. */
@@ -168,20 +170,15 @@ static bool want(struct working_set *set, struct batch_row *row) {
     return true;
 }
 
-static void want_key(struct working_set *set, struct batch_row *row, uint32_t argument) {
+static void want_or_guess(struct working_set *set, struct batch_row *row, uint32_t argument) {
     if (want(set, row) && set->site != 0) {
         guess(set, row, argument);
     }
 }
 
-/* A queue uses the same pages as in the previous batch. A command that keeps missing pages reads a
- * large part of its collection, so it gets ever larger blocks of page numbers. */
-static void want_page(struct working_set *set, struct batch_row *row) {
-    struct reader recent = reader_make(buffer_slice(&set->recent_pages));
-    for (struct row_name name; row_name_next(&recent, &name);) {
-        (void)want(set, find_or_add(set, name));
-    }
-    set->recent_pages.size = 0;
+/* A command that keeps missing pages reads a large part of its collection, so it gets ever larger
+ * blocks of page numbers. */
+static void read_ahead(struct working_set *set, const struct batch_row *row) {
     uint64_t id, number;
     if (++set->page_misses > READ_AHEAD_AFTER && page_key_decode(row->name.key, &id, &number)) {
         unsigned bits = set->page_misses - READ_AHEAD_AFTER;
@@ -192,7 +189,6 @@ static void want_page(struct working_set *set, struct batch_row *row) {
             (void)want(set, find_or_add(set, name));
         }
     }
-    (void)want(set, row);
 }
 
 /* ---- commands ---- */
@@ -213,15 +209,13 @@ static void touch(struct working_set *set, struct batch_row *row) {
 static bool before_lookup(void *data, struct row_name name) {
     struct working_set *set = data;
     struct batch_row *row = find_or_add(set, name);
-    if (name.space == ROW_OF_KEY) {
-        want_key(set, row, 0);
-    } else if (row->state == ROW_UNKNOWN) {
-        want_page(set, row);
+    want_or_guess(set, row, 0);
+    if (name.space == ROW_OF_PAGE && row->state == ROW_WANTED) {
+        read_ahead(set, row);
     }
     while (row->state == ROW_WANTED) {
         fetch(set);
     }
-    row->is_used = name.space == ROW_OF_PAGE;
     if (name.space == ROW_OF_KEY && !row->is_touched) {
         touch(set, row);
     }
@@ -235,9 +229,8 @@ static void on_change(void *data, struct row_name name, bool is_string) {
     set->has_changed = true;
     set->changes_collections = set->changes_collections || !is_string;
     if (name.space == ROW_OF_PAGE) { /* A new page is written without a lookup. */
-        row->state = ROW_LOADED;
+        row->state = row->state == ROW_GUESSED ? ROW_GUESSED : ROW_LOADED;
         row->is_too_new = false;
-        row->is_used = true;
     } else if (set->changes_only_expiry) {
         row->is_expiry_changed = true;
     } else {
@@ -253,7 +246,7 @@ static void want_later_keys(struct working_set *set, const struct command *comma
     for (uint32_t i = 1; i < command->n_args; i++) {
         const struct row_name name = {ROW_OF_KEY, command_next_arg(&args)};
         if (command_arg_letter(rule, i) == 'k') {
-            want_key(set, find_or_add(set, name), i);
+            want_or_guess(set, find_or_add(set, name), i);
         }
     }
 }
@@ -311,17 +304,8 @@ void working_set_begin_script(struct working_set *set, uint32_t position) {
 }
 
 bool working_set_end_batch(struct working_set *set) {
-    unsigned n_recent = 0;
-    set->recent_pages.size = 0;
     while (set->all != NULL) {
         struct batch_row *row = set->all;
-        if (row->is_used && n_recent < RECENT_PAGES) {
-            const struct script_row page = mirror_get(set->mirror, row->name);
-            if (page.exists && page.value.size <= GUESS_BYTES) {
-                row_name_encode(&set->recent_pages, row->name);
-                n_recent++;
-            }
-        }
         set->all = row->next;
         buffer_free(&row->guess);
         mem_free(row);
@@ -332,8 +316,7 @@ bool working_set_end_batch(struct working_set *set) {
     set->touched = NULL;
     bool is_large = mirror_memory(set->mirror) > KEPT_BYTES;
     if (is_large) {
-        mirror_free(set->mirror);
-        working_set_init(set);
+        mirror_trim(set->mirror, KEPT_BYTES / 4 * 3);
     }
     return is_large;
 }

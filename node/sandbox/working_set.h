@@ -1,12 +1,12 @@
 /* The rows that a batch uses. They are kept in a mirror, and fetched from the node when a command
  * looks them up.
  *
- * A round trip costs as much as a whole script, and job queues use several undeclared keys per
- * script. Almost all of those are either missing or were last written by this process. A lookup may
- * therefore *guess* that the shard has what the mirror still has from earlier batches. Each call
- * site in a script guesses only while that has been reliable. The next round trip compares all
- * guesses with the shard's rows, and one is made before the batch ends. A wrong guess discards the
- * script that made it and all later ones, which the node sends again. */
+ * A round trip costs as much as a whole script, and job queues use several pages and undeclared
+ * keys per script. Almost all of those are either missing or were last written by this process. A
+ * lookup may therefore *guess* that the shard has what the mirror still has from earlier batches.
+ * Each call site in a script guesses only while that has been reliable. The next round trip
+ * compares all guesses with the shard's rows, and one is made before the batch ends. A wrong guess
+ * discards the script that made it and all later ones, which the node sends again. */
 #pragma once
 
 #include "base/hash_table.h"
@@ -39,7 +39,6 @@ struct batch_row {
     unsigned site;
     uint32_t guessed_by; /* the script's position in the batch */
 
-    bool is_used;    /* a page that a command has looked up or written */
     bool is_changed; /* by any script of the batch */
     size_t watch_at; /* where its version is in the batch's results, or 0 if it is not watched */
 
@@ -56,7 +55,6 @@ struct batch_row {
 struct working_set {
     struct mirror *mirror;
     int16_t trust[WORKING_SET_SITES];
-    struct buffer recent_pages; /* NAMEs of pages that the previous batch used */
 
     /* The batch. */
     uint64_t time_ms;
@@ -86,7 +84,7 @@ void working_set_init(struct working_set *set);
 /* `names` and `rows` are those of the BATCH frame. */
 void working_set_begin_batch(struct working_set *set, struct slice database, uint64_t time_ms,
                              unsigned flags, struct slice names, struct slice rows);
-/* Forgets the batch. Returns true if it has also emptied the mirror to free memory. */
+/* Forgets the batch. Returns true if it has also trimmed the mirror to free memory. */
 bool working_set_end_batch(struct working_set *set);
 void working_set_begin_script(struct working_set *set, uint32_t position);
 

@@ -68,7 +68,9 @@ static bool start(struct fork_server *server) {
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
         return report_failure(-errno);
     }
-    char *environment[] = {NULL};
+    /* Lua frees small blocks in bursts, which overflow the default caches of malloc(). */
+    char tunables[] = "GLIBC_TUNABLES=glibc.malloc.tcache_count=128";
+    char *environment[] = {tunables, NULL};
     uv_stdio_container_t stdio[3] = {{.flags = UV_INHERIT_FD, .data.fd = ends[1]},
                                      {.flags = UV_IGNORE},
                                      {.flags = UV_INHERIT_FD, .data.fd = STDERR_FILENO}};

@@ -532,9 +532,11 @@ static void fail_killed_script(struct lane *lane, struct reader *report) {
 }
 
 /* Fails the script if it was alone in its batch. Otherwise retries the scripts individually to find
- * the cause. */
+ * the cause. A wrong guess could also have crashed the process, and a retry does not guess. */
 static void on_died(struct lane *lane, const char *text) {
-    if (lane->batch.next->next == &lane->batch) {
+    bool may_have_guessed = lane->has_level_5 && !lane->is_read_only && !lane->is_retry;
+    if (lane->batch.next->next == &lane->batch &&
+        (!may_have_guessed || lane->is_signaled || lane->is_killed)) {
         lane->not_before_ms = now(lane->scripts) + LIMIT_SCRIPT_MS;
         run_refuse(lane, LIST_ENTRY(lane->batch.next, struct run, link), ERROR_GENERIC, text);
     }

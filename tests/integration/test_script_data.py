@@ -73,6 +73,27 @@ class ScriptDataTest(ClusterTest):
         self.assertEqual(self.eval(script, "other"), 6)
 
     @quick
+    @asan
+    def test_a_process_goes_on_after_it_has_trimmed_its_rows(self):
+        self.call("SET", "n", 0)
+        self.call("PROJECT", "SET-QUOTA", "default", 1 << 30)
+        value = b"x" * (2 << 20)
+        for i in range(20):
+            self.eval(CALL, "RPUSH" if i < 10 else "SET", i, value)
+            self.assertEqual(self.eval(INCREMENT), i + 1)
+        self.assertEqual(self.eval(CALL, "LPOP", 0), value)
+
+    @quick
+    @asan
+    def test_a_page_that_another_client_changed_is_not_reused(self):
+        self.call("RPUSH", "l", *[b"a" * 100] * 500)
+        read = ("EVAL", CALL, 1, "l", "LINDEX", "l", 250)
+        for _ in range(20):
+            self.assertEqual(self.call(*read), b"a" * 100)
+        self.call("LSET", "l", 250, b"b" * 100)
+        self.assertEqual(self.call(*read), b"b" * 100)
+
+    @quick
     def test_a_script_that_loops_on_a_wrong_guess_runs_again(self):
         script = "while redis.call('EXISTS', ARGV[1]) ~= tonumber(ARGV[2]) do end return 1"
         for i in range(20):
