@@ -4,7 +4,9 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-struct list_node {
+/* Without may_alias, GCC 12 at -O2 can conclude that list_remove() does not change the sentinel,
+ * and turn LIST_DRAIN into an endless loop. */
+struct __attribute__((may_alias)) list_node {
     struct list_node *next;
     struct list_node *prev;
 };
