@@ -131,9 +131,10 @@ static void put_increment(struct buffer *args, const struct command *script, con
                           int64_t added) {
     const struct command increment = {
         .kind = COMMAND_INCREMENT, .project = script->project, .token = script->token};
-    const struct slice words[] = {slice_of(row->key), SLICE_U64((uint64_t)added)};
+    const struct slice words[] = {slice_of(row->key), SLICE_U64((uint64_t)added),
+                                  SLICE_U64(VALUE_MAX)};
     struct buffer bytes = {0};
-    command_encode(&bytes, &increment, words, 2);
+    command_encode(&bytes, &increment, words, 3);
     buffer_put_bytes(args, buffer_slice(&bytes));
     buffer_free(&bytes);
 }
