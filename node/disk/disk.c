@@ -57,7 +57,7 @@ const struct disk_usage *disk_usage(const struct disk_monitor *disk) {
     return &disk->usage;
 }
 
-/* Unflushed data will take about as much space as the entries that it came from. */
+/* Unflushed data will take about as much space as its entries or pages. */
 static uint64_t left_bytes(const struct disk_monitor *disk) {
     uint64_t left = disk->usage.free_bytes;
     for (unsigned i = 0; i < shards_count(disk->shards); i++) {

@@ -14,7 +14,6 @@
 #include "os/clock.h"
 
 enum {
-    BATCH = 256,
     LAG_MS = 60000, /* a shard that ends this much before the others is lagging */
     JUMP_MS = 1000, /* smaller steps of the wall clocks are not reported */
     LOOKS = 5,      /* for files that an archiver joined while they were read ... */
@@ -43,8 +42,6 @@ struct replaying {
     uint64_t covered_ms; /* the latest time that the archive covers for any shard */
     uint64_t backup_ms;  /* when the backup began; 0: unknown */
     struct replayed shards[LIMIT_SHARDS];
-    struct machine_entry batch[BATCH];
-    unsigned n;
     bool lacks_file; /* the list is too old, or a file is gone */
 };
 
@@ -124,15 +121,11 @@ static enum error_code make_child(struct replaying *all, struct replayed *parent
 
 /* --- entries ---------------------------------------------------------------------------------- */
 
-static enum error_code apply_batch(struct replaying *all, struct replayed *shard,
+/* Memory is checked after every entry, because a small one can change many pages. */
+static enum error_code apply_entry(struct replayed *shard, const struct machine_entry *entry,
                                    struct error *error) {
-    unsigned n = all->n;
-    all->n = 0;
-    if (n == 0) {
-        return ERROR_NONE;
-    }
-    enum error_code code = machine_apply(shard->machine, all->batch, n, NULL, NULL, error);
-    shard->applied = code == ERROR_NONE ? all->batch[n - 1].index : shard->applied;
+    enum error_code code = machine_apply(shard->machine, entry, 1, NULL, NULL, error);
+    shard->applied = code == ERROR_NONE ? entry->index : shard->applied;
     if (code == ERROR_NONE && machine_state(shard->machine).has_many_rows) {
         code = machine_flush(shard->machine, error);
     }
@@ -185,13 +178,8 @@ static enum error_code add_entry(struct replaying *all, struct replayed *shard,
                                         .kind = (enum machine_entry_kind)archived->kind,
                                         .payload = archived->payload};
     unsigned child = child_of(all, &entry);
-    enum error_code code =
-        child > 0 || all->n == BATCH ? apply_batch(all, shard, error) : ERROR_NONE;
-    code = code == ERROR_NONE && child > 0 ? make_child(all, shard, child, &entry, error) : code;
-    if (code == ERROR_NONE && shard->machine != NULL) {
-        all->batch[all->n++] = entry;
-    }
-    return code;
+    enum error_code code = child > 0 ? make_child(all, shard, child, &entry, error) : ERROR_NONE;
+    return code == ERROR_NONE && shard->machine != NULL ? apply_entry(shard, &entry, error) : code;
 }
 
 /* The entries of one file that the shard does not have, up to the moment. */
@@ -219,7 +207,7 @@ static enum error_code apply_part(struct replaying *all, struct replayed *shard,
         next++;
         code = code == ERROR_NONE ? add_entry(all, shard, &entry, error) : code;
     }
-    return code == ERROR_NONE ? apply_batch(all, shard, error) : code;
+    return code;
 }
 
 /* --- what can be reached ---------------------------------------------------------------------- */

@@ -76,6 +76,11 @@ static void apply_done(struct job *job) {
         assert_fatal("shard %u: cannot apply entry %llu: %s", shard->options.number,
                      (unsigned long long)job->entries[0].index, job->error.message);
     }
+    /* Compaction has to keep up with the changed pages, in addition to the entries' own bytes. */
+    uint64_t counted = shard->state.unflushed_bytes + bytes;
+    if (job->state.unflushed_bytes > counted) {
+        shard->options.replay->inflow.bytes += job->state.unflushed_bytes - counted;
+    }
     shard_take_state(shard, job);
     shard_note_applied(shard);
     uint64_t last = job->state.applied_index;
@@ -230,13 +235,21 @@ static void fetch_entries(struct shard *shard, uint64_t last) {
              fetch);
 }
 
+/* A full memtable stops only jobs that have not been submitted yet. Each member in an entry can
+ * change a whole page, so a shard with many pages keeps fewer entries in flight. */
+static uint64_t max_bytes_in_flight(const struct shard *shard) {
+    enum { PAGE_AMPLIFICATION = 128 };
+    uint64_t bytes = THRESHOLD(APPLY_BYTES_OUT);
+    return shard->state.page_bytes > bytes ? bytes / PAGE_AMPLIFICATION : bytes;
+}
+
 static bool can_apply(const struct shard *shard, uint64_t commit) {
     return !shard_is_halted(shard) && !shard->stopped && shard->applier->next <= commit &&
            !shard->applier->is_fetching && !shard->is_replacing && !shard_awaits_child(shard) &&
            !shard->state.is_full &&
            (shard->paced_until_ms == 0 || shard->applier->jobs_in_flight == 0) &&
            shard_now_ms(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
-           shard->applier->bytes_in_flight < THRESHOLD(APPLY_BYTES_OUT);
+           shard->applier->bytes_in_flight < max_bytes_in_flight(shard);
 }
 
 /* Keeps entries cached until they are applied here and stored by all responsive followers. */

@@ -41,7 +41,7 @@ struct machine_state {
     uint64_t flushed_index;  /* of the last flush */
     uint64_t replay_us;      /* see machine_apply() */
     uint64_t change_us;      /* growth of replay_us if every unflushed row changes again */
-    uint64_t unflushed_bytes; /* size of the unflushed entries, which predicts file growth */
+    uint64_t unflushed_bytes; /* of the unflushed entries or pages, which predicts file growth */
     int64_t wall_offset_ms;   /* see machine_set_wall_offset(); not replicated */
 };
 

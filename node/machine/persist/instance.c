@@ -87,7 +87,9 @@ struct machine_state machine_state(const struct machine *machine) {
     state.flushed_index = machine->flushed.applied_index;
     state.replay_us = machine->keyspace.replay_us;
     state.change_us = executor_change_us(&machine->executor);
-    state.unflushed_bytes = machine->unflushed_bytes;
+    /* Changed pages can be far larger than the entries that changed them. */
+    uint64_t pages = both < state.page_bytes ? both : state.page_bytes;
+    state.unflushed_bytes = machine->unflushed_bytes > pages ? machine->unflushed_bytes : pages;
     state.projects = machine->catalog.projects.count;
     state.sessions = machine->executor.once.count;
     state.session_bytes = machine->executor.once.bytes;

@@ -89,3 +89,15 @@ TEST(the_purge_continues_in_a_restored_single_file) {
     expect_only_live_pages(&f, live_bytes);
     fixture_destroy(&f);
 }
+
+TEST(the_predicted_file_growth_includes_copied_pages) {
+    struct fixture f;
+    const struct slice keys[] = {slice_of("live"), slice_of("copy")};
+    uint64_t live_bytes = make_source(&f, "p", NOW_MS);
+    assert_int_equal(machine_state(f.machine).unflushed_bytes, 0);
+    batch_begin(&f.batch, NOW_MS, FIXTURE_QUOTA);
+    batch_add(&f.batch, &(struct command){.kind = COMMAND_COPY, .project = slice_of("p")}, keys, 2);
+    fixture_apply_only(&f);
+    assert_in_range(machine_state(f.machine).unflushed_bytes, live_bytes, 2 * live_bytes);
+    fixture_destroy(&f);
+}
