@@ -365,6 +365,10 @@ static void end_step(struct compaction_step *step, bool is_done) {
         lsm->compacted = step->edit;
         lsm->has_compacted = true;
     }
+    /* On a full disk, the step may fit only if it includes the deletions in later runs. */
+    if (!is_done && number_of(lsm->current, 0) > step->plan->newest) {
+        step->plan->newest = 0;
+    }
     version_unref(step->version, &gone);
     pthread_mutex_unlock(&lsm->lock);
     lsm_release_files(lsm, gone);
