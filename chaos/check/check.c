@@ -10,7 +10,7 @@
 /* The value types that an operation may carry, as bit masks of enum value_type. */
 enum { NONE = 1 << VALUE_NONE, NIL = 1 << VALUE_NIL, INTEGER = 1 << VALUE_INTEGER };
 enum { TEXT = 1 << VALUE_TEXT, LIST = 1 << VALUE_LIST, TEXTS = 1 << VALUE_TEXTS, ANY = 63 };
-enum other_need { NO_OTHER, OLD, TO };
+enum other_need { NO_OTHER, OLD, TO, OPTIONAL_TO };
 
 /* Bit masks of enum workload. */
 #define W(name) (1U << WORKLOAD_##name)
@@ -18,7 +18,7 @@ enum other_need { NO_OTHER, OLD, TO };
 #define COMMANDS (W(KEY) | W(STORE))
 #define SUMS (W(COUNTER) | W(SESSION) | W(EVENTUAL))
 /* Keys end in a number below MODEL_KEYS. */
-#define SLOTS (W(CLEAR) | W(QUOTA) | W(BANK) | W(STORE))
+#define SLOTS (W(CLEAR) | W(QUOTA) | W(BANK) | W(STORE) | W(COLLECTIONS))
 
 struct shape {
     unsigned workloads;
@@ -32,14 +32,14 @@ struct shape {
 static const struct shape shapes[] = {
     {REGISTERS, OP_SET, true, TEXT, ANY, NO_OTHER},
     {REGISTERS, OP_GET, true, NONE, NIL | TEXT, NO_OTHER},
-    {REGISTERS, OP_DELETE, true, NONE, INTEGER, NO_OTHER},
+    {REGISTERS | W(COLLECTIONS), OP_DELETE, true, NONE, INTEGER, NO_OTHER},
     {SUMS, OP_ADD, true, INTEGER, INTEGER, NO_OTHER},
     {SUMS, OP_GET, true, NONE, NIL | INTEGER, NO_OTHER},
     {W(CAS), OP_GETVER, true, NONE, NIL | TEXT, NO_OTHER},
     {W(CAS), OP_CASVER, true, TEXT, INTEGER, OLD},
     {W(CAS) | COMMANDS, OP_CAS, true, TEXT, NIL | INTEGER, OLD},
-    {W(TTL) | COMMANDS, OP_EXPIRE, true, NONE, INTEGER, NO_OTHER},
-    {W(TTL) | COMMANDS, OP_PERSIST, true, NONE, INTEGER, NO_OTHER},
+    {W(TTL) | COMMANDS | W(COLLECTIONS), OP_EXPIRE, true, NONE, INTEGER, NO_OTHER},
+    {W(TTL) | COMMANDS | W(COLLECTIONS), OP_PERSIST, true, NONE, INTEGER, NO_OTHER},
     {W(CLEAR) | W(STORE), OP_CLEAR, false, NONE, ANY, NO_OTHER},
     {W(CLEAR) | W(STORE), OP_COUNT, false, NONE, INTEGER, NO_OTHER},
     {COMMANDS, OP_SETNX, true, TEXT, NIL | INTEGER, NO_OTHER},
@@ -55,15 +55,17 @@ static const struct shape shapes[] = {
     {COMMANDS, OP_STRLEN, true, NONE, INTEGER, NO_OTHER},
     {COMMANDS, OP_GETRANGE, true, NONE, TEXT, NO_OTHER},
     {COMMANDS, OP_DELEX, true, NONE, INTEGER, OLD},
-    {COMMANDS, OP_TTL, true, NONE, INTEGER, NO_OTHER},
+    {COMMANDS | W(COLLECTIONS), OP_TTL, true, NONE, INTEGER, NO_OTHER},
     {W(STORE), OP_DELETE, false, TEXTS, INTEGER, NO_OTHER},
     {W(STORE), OP_EXISTS, false, TEXTS, INTEGER, NO_OTHER},
     {W(STORE), OP_MSET, false, TEXTS, ANY, NO_OTHER},
     {W(STORE), OP_MSETNX, false, TEXTS, INTEGER, NO_OTHER},
     {W(STORE), OP_MGET, false, TEXTS, TEXTS, NO_OTHER},
-    {W(STORE), OP_RENAME, true, NONE, NIL | INTEGER, TO},
+    {W(STORE) | W(COLLECTIONS), OP_RENAME, true, NONE, NIL | INTEGER, TO},
     {W(STORE), OP_RENAMENX, true, NONE, NIL | INTEGER, TO},
-    {W(STORE), OP_COPY, true, NONE, INTEGER, TO},
+    {W(STORE) | W(COLLECTIONS), OP_COPY, true, NONE, INTEGER, TO},
+    {W(COLLECTIONS), OP_UPDATE, true, TEXT, TEXT, OPTIONAL_TO},
+    {W(COLLECTIONS), OP_QUERY, true, TEXT, TEXT, OPTIONAL_TO},
     {W(QUOTA), OP_OPEN, false, INTEGER, ANY, NO_OTHER},
     {W(QUOTA), OP_SET, true, INTEGER, ANY, NO_OTHER},
     {W(QUOTA), OP_DELETE, true, NONE, INTEGER, NO_OTHER},
@@ -108,6 +110,7 @@ static bool fits(const struct history *history, const struct shape *shape, const
            (op->outcome != OUTCOME_OK || (shape->out >> op->out.type & 1) != 0) &&
            (shape->other != OLD || op->other != 0 || op->old_is_nil) &&
            (shape->other != TO || is_slot(history, op->other)) && adds_one &&
+           (shape->other != OPTIONAL_TO || op->other == 0 || is_slot(history, op->other)) &&
            (op->in.type != VALUE_TEXTS || fits_list(history, op));
 }
 
@@ -147,11 +150,17 @@ struct unit_kind {
 };
 
 static const struct unit_kind unit_kinds[WORKLOADS] = {
-    [WORKLOAD_REGISTER] = {&model_unique, false}, [WORKLOAD_LARGE] = {&model_unique, false},
-    [WORKLOAD_COUNTER] = {&model_key, false},     [WORKLOAD_CAS] = {&model_unique, false},
-    [WORKLOAD_TTL] = {&model_unique, false},      [WORKLOAD_CLEAR] = {&model_unique, true},
-    [WORKLOAD_QUOTA] = {&model_quota, true},      [WORKLOAD_BANK] = {&model_bank, true},
-    [WORKLOAD_KEY] = {&model_key, false},         [WORKLOAD_STORE] = {&model_store, true},
+    [WORKLOAD_REGISTER] = {&model_unique, false},
+    [WORKLOAD_LARGE] = {&model_unique, false},
+    [WORKLOAD_COUNTER] = {&model_key, false},
+    [WORKLOAD_CAS] = {&model_unique, false},
+    [WORKLOAD_TTL] = {&model_unique, false},
+    [WORKLOAD_CLEAR] = {&model_unique, true},
+    [WORKLOAD_QUOTA] = {&model_quota, true},
+    [WORKLOAD_BANK] = {&model_bank, true},
+    [WORKLOAD_KEY] = {&model_key, false},
+    [WORKLOAD_STORE] = {&model_store, true},
+    [WORKLOAD_COLLECTIONS] = {&model_collections, true},
 };
 
 static uint64_t unit_of(const struct op *op, bool is_project) {

@@ -63,6 +63,7 @@ bool op_kind_is_read(enum op_kind kind) {
     case OP_PEEK:
     case OP_COUNT:
     case OP_INFO:
+    case OP_QUERY:
         return true;
     default:
         return false;

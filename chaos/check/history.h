@@ -38,9 +38,12 @@
  *   store also has    delete, exists [k ...]; mset [k v ...]; msetnx [k v ...] -> 1 or 0;
  *                     mget [k ...] -> [text or null ...]; rename k to -> 1, or null without k;
  *                     renamenx, copy k to -> 1 or 0; count; clear
+ *   collections       update k v, with to if it has two keys, and query k v -> text, where v and
+ *                     the text are the short forms of collection_commands.h;
+ *                     delete, rename, copy, expire, persist and ttl as in store
  *
- * In clear, quota, bank and store, keys end in a number below 16. Input in any other format is
- * rejected with its line number. */
+ * In clear, quota, bank, store and collections, keys end in a number below 16. Input in any other
+ * format is rejected with its line number. */
 #pragma once
 
 #include <stdbool.h>
@@ -63,7 +66,8 @@
     X(WATCH, "watch")                                                                              \
     X(LARGE, "large")                                                                              \
     X(KEY, "key")                                                                                  \
-    X(STORE, "store")
+    X(STORE, "store")                                                                              \
+    X(COLLECTIONS, "collections")
 
 enum workload {
 #define WORKLOAD_ENUM(symbol, name) WORKLOAD_##symbol,
@@ -112,7 +116,9 @@ enum workload {
     X(CHANGE, "change")                                                                            \
     X(PROGRESS, "progress")                                                                        \
     X(GAP, "gap")                                                                                  \
-    X(END, "end")
+    X(END, "end")                                                                                  \
+    X(UPDATE, "update")                                                                            \
+    X(QUERY, "query")
 
 enum op_kind {
 #define OP_ENUM(symbol, name) OP_##symbol,

@@ -42,11 +42,18 @@ struct model_context {
 extern const struct model model_unique;
 extern const struct model model_key;
 extern const struct model model_store;
-extern const struct model model_quota; /* a project: open, set, delete, info */
-extern const struct model model_bank;  /* a project: open, transfer, read */
+extern const struct model model_collections; /* like model_store, with collections as values */
+extern const struct model model_quota;       /* a project: open, set, delete, info */
+extern const struct model model_bank;        /* a project: open, transfer, read */
 
 enum { MODEL_KEYS = 16 /* keys of a project that is checked as a whole */ };
 
 struct op_times model_times(const struct op *op);
 /* Returns the number at the end of a key, or MODEL_KEYS if it is missing or too large. */
 unsigned model_key_slot(struct slice key);
+
+/* Applies an update or a query to the values of its keys, where 0 is a missing key. Returns whether
+ * its reply matches. */
+bool model_collection_step(struct texts *texts, const struct op *op, uint32_t *value,
+                           uint32_t *other);
+void model_collection_describe(struct slice value, struct buffer *out);

@@ -262,6 +262,15 @@ static bool on_keys(const struct model_context *context, struct store *store, co
     return op->kind == OP_MSET || matches_count(op, is_met);
 }
 
+static bool on_collection(const struct model_context *context, struct store *store,
+                          struct cell *cell, const struct op *op) {
+    struct cell none = {0};
+    struct cell *to = op->other != 0 ? cell_of(context, store, op->other) : &none;
+    bool matches = model_collection_step(&context->history->texts, op, &cell->value, &to->value);
+    cell->ttl_by = cell->value != 0 ? cell->ttl_by : 0;
+    return matches;
+}
+
 /* Applies the operation, and returns whether its result matches the model. */
 static bool apply_op(const struct model_context *context, struct store *store,
                      const struct op *op) {
@@ -321,6 +330,9 @@ static bool apply_op(const struct model_context *context, struct store *store,
     case OP_RENAMENX:
     case OP_COPY:
         return move(context, store, op);
+    case OP_UPDATE:
+    case OP_QUERY:
+        return on_collection(context, store, cell, op);
     case OP_COUNT:
         return matches_count(op, count_keys(store)) ||
                (store->had_ttl && op->out.integer > count_keys(store) &&
@@ -416,8 +428,21 @@ static bool store_aids(const struct model_context *context, const struct op *a,
     return !leaves(a, &value) || depends_on(b, value);
 }
 
-static void store_describe(const struct model_context *context, const struct model_state *state,
-                           char *text, size_t size) {
+/* Elements move between keys, so any earlier write may matter. */
+static bool collections_aid(const struct model_context *context, const struct op *a,
+                            const struct op *b) {
+    (void)context;
+    return !op_kind_is_read((enum op_kind)a->kind) && b->end > a->start;
+}
+
+static void describe_string(struct slice value, struct buffer *out) {
+    buffer_printf(out, "\"%.*s\"", (int)(value.size < 40 ? value.size : 40),
+                  (const char *)value.data);
+}
+
+static void describe_cells(const struct model_context *context, const struct model_state *state,
+                           void (*describe)(struct slice, struct buffer *), char *text,
+                           size_t size) {
     struct store store;
     struct buffer keys = {0};
     memcpy(&store, state, sizeof store);
@@ -430,8 +455,7 @@ static void store_describe(const struct model_context *context, const struct mod
         if (context->is_project) {
             buffer_printf(&keys, "%s%u=", keys.size > 0 ? " " : "", i);
         }
-        buffer_printf(&keys, "\"%.*s\"", (int)(value.size < 40 ? value.size : 40),
-                      (const char *)value.data);
+        describe(value, &keys);
         if (cell->ttl_by != 0) {
             struct expiry_range expiry_range = expiry_range_of(context, cell->ttl_by);
             buffer_printf(&keys, ", not gone before %" PRIu64 " ns, gone behind %" PRIu64 " ns",
@@ -445,6 +469,16 @@ static void store_describe(const struct model_context *context, const struct mod
     buffer_free(&keys);
 }
 
+static void store_describe(const struct model_context *context, const struct model_state *state,
+                           char *text, size_t size) {
+    describe_cells(context, state, describe_string, text, size);
+}
+
+static void collections_describe(const struct model_context *context,
+                                 const struct model_state *state, char *text, size_t size) {
+    describe_cells(context, state, model_collection_describe, text, size);
+}
+
 #define STORE(times_of, n)                                                                         \
     {                                                                                              \
         .times = times_of, .step = store_step, .pass = expire, .n_passes = n,                      \
@@ -454,3 +488,10 @@ static void store_describe(const struct model_context *context, const struct mod
 const struct model model_unique = STORE(times_of_unique, 1);
 const struct model model_key = STORE(model_times, 1);
 const struct model model_store = STORE(model_times, MODEL_KEYS);
+const struct model model_collections = {.times = model_times,
+                                        .step = store_step,
+                                        .pass = expire,
+                                        .n_passes = MODEL_KEYS,
+                                        .alike = store_alike,
+                                        .aids = collections_aid,
+                                        .describe = collections_describe};

@@ -45,6 +45,7 @@ extern const struct workload_kind workload_ttl;
 extern const struct workload_kind workload_session;
 extern const struct workload_kind workload_eventual;
 extern const struct workload_kind workload_watch;
+extern const struct workload_kind workload_collections;
 
 /* The keys or projects in use, each with a unique number. They are replaced after `rotate`
  * operations, so that their histories stay short enough to search. The first slot is hot and gets

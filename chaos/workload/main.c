@@ -29,7 +29,7 @@ static const char usage[] =
 static const struct workload_kind *const kinds[] = {
     &workload_register, &workload_counter, &workload_cas,   &workload_bank,
     &workload_clear,    &workload_quota,   &workload_ttl,   &workload_session,
-    &workload_eventual, &workload_watch,   &workload_large,
+    &workload_eventual, &workload_watch,   &workload_large, &workload_collections,
 };
 enum { KINDS = sizeof kinds / sizeof *kinds };
 

@@ -25,7 +25,7 @@ static bool open_session(struct client *client, struct once *once, const char *p
 
 /* Whether the error applies only to this attempt, so that the write should be retried. */
 static bool is_retryable(const struct answer *answer) {
-    static const char *const prefixes[] = {"NOLEADER", "BUSY", "NOSPACE", "cannot connect",
+    static const char *const prefixes[] = {"NOLEADER", "BUSY ", "NOSPACE", "cannot connect",
                                            "connection lost"};
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++) {
         if (strncmp(answer->message, prefixes[i], strlen(prefixes[i])) == 0) {

@@ -12,7 +12,7 @@ from harness.server import REPORTS
 from harness.wait import wait_for
 
 WORKLOADS = (
-    "register counter cas bank clear quota ttl session eventual watch large".split()
+    "register counter cas bank clear quota ttl session eventual watch large collections".split()
 )
 
 
@@ -111,6 +111,13 @@ class ChaosWorkloadsTest(ClusterTest):
         self.assertEqual(status, 1, text)
         self.assertIn("counter: VIOLATION", text)
         self.assertIn("> cannot be placed", text)
+        # A reply has an element that nobody wrote.
+        number = next(
+            i for i, line in enumerate(lines) if re.search(r'"w":"collections".*"e":"ok".*#', line)
+        )
+        status, text = judge(lines[:number] + [lines[number].replace("#", "#10", 1)] + lines[number + 1 :])
+        self.assertEqual(status, 1, text)
+        self.assertIn("collections: VIOLATION", text)
 
     @quick
     def test_a_signal_ends_it_with_a_whole_history(self):

@@ -44,6 +44,16 @@ BUGS: dict[str, tuple[str, ...]] = {
         "unit/page_sweeps", "node/lsm/compaction/blob_copy.c",
         "        code = account_for_values(&file, &source->values, copy->n_seen, error);\n",
         "        (void)account_for_values(&file, &source->values, copy->n_seen, error);\n"),
+    "orphaned-page": (
+        "a page that a tree no longer uses stays stored", "node/machine/keyspace/companion.c",
+        "static void remove_page(void *data, uint64_t number) {\n",
+        "static void remove_page(void *data, uint64_t number) {\n    if (number > 20) return;\n"),
+    "element-write-drops-ttl": (
+        "changing an element removes the collection's TTL", "node/machine/keyspace/collection.c",
+        "collection->replaces ? 0 : staged->current.expires_at_ms;", "0;"),
+    "entry-delivered-twice": (
+        "a consumer group forgets its last delivery", "node/machine/types/stream/xread.c",
+        "    consumer_group_save(group);\n", ""),
     "read-any-term": (
         "read index: answers of another term confirm a leader", "raft/core/group_receive.c",
         "    if (libraft_state(&group->raft) != RAFT_LEADER ||\n"

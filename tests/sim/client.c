@@ -103,7 +103,7 @@ void client_fail(const struct client *client, const char *what, const struct lin
 }
 
 bool reply_is_refusal(const struct line_value *reply) {
-    static const char *const prefixes[] = {"NOLEADER", "BUSY",  "NOSPACE",
+    static const char *const prefixes[] = {"NOLEADER", "BUSY ", "NOSPACE",
                                            "QUOTA",    "STALE", "TOOBIG"};
     for (unsigned i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
         if (line_is_error(reply, prefixes[i])) {
@@ -111,7 +111,7 @@ bool reply_is_refusal(const struct line_value *reply) {
             return true;
         }
     }
-    return false;
+    return line_needs_level(reply);
 }
 
 /* The reply has the form "MOVED slot 10.0.0.N:port", where node N is the leader. */

@@ -23,6 +23,7 @@ struct client_options {
      * deposed (docs/guarantees.md). This excludes messages that a node reads late. */
     uint64_t stale_slack_ns;
     double multi_key;    /* share of projects with operations on several keys */
+    double collections;  /* share of projects with collections instead of strings */
     double numbering;    /* share of model clients that use idempotent writes (ONCE) */
     double expiry;       /* share of writes with an expiry */
     double drift;        /* maximum clock drift */

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "base/bytes.h"
-#include "chaos/check/history.h"
+#include "chaos/check/collection_commands.h"
 #include "tests/sim/client.h"
 #include "tests/sim/line.h"
 
@@ -29,9 +29,10 @@ enum pending_kind {
 struct generation {
     char name[32];
     struct history history;
-    bool multi_key; /* Multi-key operations occur, so all keys are checked together. */
-    unsigned users; /* operations in flight */
-    bool exists;    /* The project has been created. */
+    enum workload workload; /* key, store or collections */
+    unsigned type;          /* of its collections */
+    unsigned users;         /* operations in flight */
+    bool exists;            /* The project has been created. */
     bool closed;
 };
 
@@ -61,8 +62,9 @@ enum level { LEVEL_LINEARIZABLE, LEVEL_SESSION, LEVEL_EVENTUAL, LEVEL_BOUNDED };
 struct pending {
     enum pending_kind kind;
     struct op op;
-    bool other_name; /* sent as an equivalent command */
-    bool by_script;  /* sent as a script of tests/sim/sandboxes.c */
+    struct collection_command command; /* in a project with collections */
+    bool other_name;                   /* sent as an equivalent command */
+    bool by_script;                    /* sent as a script of tests/sim/sandboxes.c */
     struct generation *generation;
     unsigned key;      /* index of the owner's key */
     uint64_t sequence; /* index of the owner's write attempt */
@@ -146,6 +148,10 @@ void op_draw(struct client *client, struct pending *pending);
 /* Formats the operation as a command with space-separated arguments. */
 enum { OP_TEXT = 512 };
 void op_text(const struct pending *pending, char text[OP_TEXT]);
+
+/* Converts the reply to a command on collections to a history value. */
+struct value collection_result(struct history *history, enum op_kind kind,
+                               const struct line_value *reply);
 
 void model_start(void);
 void model_finish(void);

@@ -8,6 +8,7 @@
 #include "chaos/check/report.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/splits.h"
+#include "tests/sim/upgrades.h"
 
 /* Limits on the search through one history. */
 enum { PAIRS_MAX = 300000, STEPS_MAX = 100 * PAIRS_MAX };
@@ -25,7 +26,11 @@ static size_t n_doubts = 2;
 
 static struct generation *generation_new(struct project *project) {
     struct generation *generation = sim_alloc(sizeof *generation);
-    generation->multi_key = project->multi_key;
+    generation->workload = project->multi_key ? WORKLOAD_STORE : WORKLOAD_KEY;
+    if (upgrades_have_collections() && kernel_chance(clients_options()->collections)) {
+        generation->workload = WORKLOAD_COLLECTIONS;
+        generation->type = (unsigned)kernel_random(COLLECTION_TYPES);
+    }
     snprintf(generation->name, sizeof generation->name, "p%u.%u", project->number,
              project->n_generations++);
     generation->exists = !cluster_options()->auth;
@@ -46,8 +51,7 @@ static void generation_check(struct generation *generation) {
                                           .n_doubts = n_doubts};
     struct report report;
     struct error error = {0};
-    if (check_workload(history, generation->multi_key ? WORKLOAD_STORE : WORKLOAD_KEY, &options,
-                       &report, &error) != ERROR_NONE) {
+    if (check_workload(history, generation->workload, &options, &report, &error) != ERROR_NONE) {
         sim_fail("HISTORY project %s: %s", generation->name, error.message);
     }
     if (report.verdict == VERDICT_VIOLATION) {
@@ -60,6 +64,7 @@ static void generation_check(struct generation *generation) {
     } else {
         client_counts.checked += history->n;
         cover("histories checked");
+        cover_add("histories of collections checked", generation->workload == WORKLOAD_COLLECTIONS);
     }
     report_free(&report);
     history_free(history);
@@ -108,6 +113,23 @@ static struct value value_of(struct history *history, const struct line_value *r
     }
 }
 
+struct value collection_result(struct history *history, enum op_kind kind,
+                               const struct line_value *reply) {
+    if (!collection_is_short(kind)) {
+        return (struct value){VALUE_INTEGER, .integer = line_is(reply, "OK") ? 1 : reply->integer};
+    }
+    struct buffer text = {0};
+    for (const struct line_value *at = reply; at != reply->next; at++) {
+        struct slice word = at->kind == LINE_NIL ? slice_of("nil") : at->text;
+        if (at->kind != LINE_ARRAY) {
+            collection_abbreviate(&text, at->kind == LINE_ERROR ? slice_cut(&word, ' ') : word);
+        }
+    }
+    struct value value = {VALUE_TEXT, .text = texts_add(&history->texts, buffer_slice(&text))};
+    buffer_free(&text);
+    return value;
+}
+
 /* `reply` is NULL if the outcome is unknown. */
 static void record_op(struct pending *pending, const struct line_value *reply) {
     struct history *history = &pending->generation->history;
@@ -116,7 +138,9 @@ static void record_op(struct pending *pending, const struct line_value *reply) {
     op->end = reply != NULL ? kernel_now() : TIME_NEVER;
     op->outcome = reply != NULL ? OUTCOME_OK : OUTCOME_UNKNOWN;
     if (reply != NULL) {
-        op->out = value_of(history, reply);
+        op->out = op->workload == WORKLOAD_COLLECTIONS
+                      ? collection_result(history, (enum op_kind)op->kind, reply)
+                      : value_of(history, reply);
     }
     history_add(history, op);
 }
@@ -234,7 +258,7 @@ void model_send(struct client *client) {
 }
 
 static bool may_return_error(enum op_kind kind) {
-    return kind == OP_ADD || kind == OP_RENAME || kind == OP_RENAMENX;
+    return kind == OP_ADD || kind == OP_RENAME || kind == OP_RENAMENX || collection_is_short(kind);
 }
 
 void model_lost(struct pending *pending) {
@@ -260,8 +284,8 @@ static bool handle_attempt_error(struct client *client, struct pending *pending,
         return true;
     }
     if (line_is_error(reply, "NOLEADER") || line_is_error(reply, "NOSPACE") ||
-        line_is_error(reply, "BUSY") || line_is_error(reply, "UNCERTAIN") ||
-        client_is_redirected(client, reply)) {
+        line_is_error(reply, "BUSY ") || line_is_error(reply, "UNCERTAIN") ||
+        line_needs_level(reply) || client_is_redirected(client, reply)) {
         client->retry = *pending;
         client->has_retry = true;
         return true;

@@ -160,9 +160,23 @@ static void draw_more(struct client *client, struct op *op) {
     }
 }
 
+static void draw_on_collection(struct client *client, struct pending *pending) {
+    struct prng prng;
+    prng_seed(&prng, kernel_random(UINT64_MAX));
+    do {
+        pending->command = collection_draw(&prng, client->bound->type);
+    } while (client->only_reads && !op_kind_is_read(pending->command.kind));
+    pending->op = (struct op){.client = client->number, .start = kernel_now()};
+    collection_invoke(&client->bound->history, &pending->command, &pending->op);
+}
+
 void op_draw(struct client *client, struct pending *pending) {
+    if (client->bound->workload == WORKLOAD_COLLECTIONS) {
+        draw_on_collection(client, pending);
+        return;
+    }
     pending->op = (struct op){.kind = (uint8_t)draw_kind(client),
-                              .workload = client->bound->multi_key ? WORKLOAD_STORE : WORKLOAD_KEY,
+                              .workload = (uint8_t)client->bound->workload,
                               .client = client->number,
                               .start = kernel_now()};
     pending->other_name = kernel_random(4) == 0;
@@ -283,6 +297,10 @@ void op_text(const struct pending *pending, char text[OP_TEXT]) {
     const struct op *op = &pending->op;
     const char *const *name = names[op->kind];
     text[0] = '\0';
+    if (op->workload == WORKLOAD_COLLECTIONS) {
+        add(text, "%s", pending->command.text);
+        return;
+    }
     if (op->kind == OP_ADD) {
         add_increment(text, pending);
         return;

@@ -10,8 +10,10 @@
 #include "node/server/server.h"
 #include "node/server/server_internal.h"
 #include "os/fs.h"
+#include "tests/sim/journal.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/splits.h"
+#include "tests/sim/upgrades.h"
 #include "tests/sim/uv.h"
 
 #define BACKUP_DIR "/backup"
@@ -268,6 +270,9 @@ bool disaster_rebuild(void) {
         (void)leader_of(k);
     }
     UNTIL(cluster_is_even());
+    if (journal_length() > 0 && upgrades_have_collections()) {
+        journal_audit(cluster_some_member(), 0);
+    }
     return true;
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "chaos/check/collection_commands.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/network.h"
 
@@ -46,6 +47,10 @@ bool line_is(const struct line_value *value, const char *text) {
 bool line_is_error(const struct line_value *value, const char *prefix) {
     return value->kind == LINE_ERROR && value->text.size >= strlen(prefix) &&
            memcmp(value->text.data, prefix, strlen(prefix)) == 0;
+}
+
+bool line_needs_level(const struct line_value *value) {
+    return value->kind == LINE_ERROR && slice_contains(value->text, "needs feature level");
 }
 
 int64_t line_field(const struct line_value *map, const char *name) {
@@ -226,6 +231,11 @@ static void add_word(struct buffer *out, const void *data, size_t size) {
 }
 
 void line_add_command(struct buffer *commands, struct slice value, const char *text) {
+    struct buffer expanded = {0};
+    if (strstr(text, " #") != NULL) {
+        collection_expand(&expanded, text);
+        text = (const char *)expanded.data;
+    }
     unsigned n_words = value.data != NULL ? 2 : 1;
     for (const char *at = strchr(text, ' '); at != NULL; at = strchr(at + 1, ' ')) {
         n_words++;
@@ -241,6 +251,7 @@ void line_add_command(struct buffer *commands, struct slice value, const char *t
     if (value.data != NULL) {
         add_word(commands, value.data, value.size);
     }
+    buffer_free(&expanded);
 }
 
 void line_send(struct line *line, const char *format, ...) {

@@ -7,7 +7,7 @@
 
 #include "base/bytes.h"
 
-enum { LINE_VALUES = 512 /* values of one reply, nested ones included */ };
+enum { LINE_VALUES = 4096 /* values of one reply, nested ones included */ };
 
 enum line_kind { LINE_NIL, LINE_TEXT, LINE_ERROR, LINE_INTEGER, LINE_BULK, LINE_ARRAY };
 
@@ -40,7 +40,8 @@ bool line_is_open(const struct line *line); /* connected or connecting */
 bool line_is_up(const struct line *line);
 /* Sends whole commands, and empties the buffer. */
 void line_write(struct line *line, struct buffer *commands);
-/* Appends a command of space-separated arguments, followed by `value` unless that is NULL. */
+/* Appends a command of space-separated arguments, followed by `value` unless that is NULL. An
+ * argument such as #12 stands for an element of chaos/check/collection_commands.h. */
 void line_add_command(struct buffer *commands, struct slice value, const char *text);
 /* Sends a command of space-separated arguments. */
 void line_send(struct line *line, const char *format, ...) __attribute__((format(printf, 2, 3)));
@@ -50,3 +51,5 @@ bool line_is(const struct line_value *value, const char *text);
 int64_t line_field(const struct line_value *map, const char *name);
 /* Whether the value is an error with this prefix. */
 bool line_is_error(const struct line_value *value, const char *prefix);
+/* Whether the gateway refused a command because it does not know of the required feature level. */
+bool line_needs_level(const struct line_value *value);

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "node/server/server_internal.h"
+#include "tests/sim/journal.h"
 #include "tests/sim/splits.h"
 #include "tests/sim/uv.h"
 
@@ -392,6 +393,7 @@ static void lead_up_to_loss(uint64_t victims) {
         run_for_ms(kernel_random(3000));
     }
     part_network(lagging);
+    journal_run(gateway, (unsigned)kernel_random(30));
     for (unsigned n = (unsigned)kernel_random(8); n > 0; n--) {
         (void)increment(gateway, (unsigned)kernel_random(LOSS_PROJECTS));
     }
@@ -420,6 +422,9 @@ uint64_t loss_run_random(void) {
     loss_start(options);
     for (unsigned round = 0; round < 2; round++) {
         uint64_t victims = choose_victims();
+        journal_run(some_survivor(), 200);
+        loss_write_everywhere();
+        size_t replicated = journal_length();
         lead_up_to_loss(victims);
         loss_kill(victims);
         if (kernel_random(3) == 0) {
@@ -427,6 +432,8 @@ uint64_t loss_run_random(void) {
         }
         loss_recover((unsigned)kernel_random(4));
         loss_check_counters();
+        bool may_be_empty = counters[0].replicated == 0;
+        journal_audit(some_survivor(), may_be_empty ? 0 : replicated);
         const struct server *server = cluster_node(some_survivor())->server;
         unsigned victim = (unsigned)__builtin_ctzll(victims);
         /* With placement, every shard may have kept its quorum, so that nobody was fenced. */
@@ -437,5 +444,6 @@ uint64_t loss_run_random(void) {
         }
         loss_replace();
     }
+    journal_audit(some_survivor(), journal_length());
     return n_operations;
 }

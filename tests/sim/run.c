@@ -65,6 +65,8 @@ static struct workload_options plan_workloads(uint64_t seed, const struct client
                                        .think_ns = clients->think_ns,
                                        .patience_ns = clients->patience_ns};
     options.tokens = prng_below(&prng, 4) == 0;
+    options.collections = prng_below(&prng, 2) == 0;
+    options.waiters = prng_below(&prng, 4) == 0;
     return options;
 }
 
@@ -255,6 +257,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
     plan_splits(seed, &plan, limits);
     plan_storage(seed, &plan, limits);
     plan.workloads = plan_workloads(seed, &plan.clients);
+    plan.clients.collections = plan.workloads.collections ? 0.5 : 0;
     plan.cluster.auth = plan.workloads.tokens;
     if (limits->seconds > 0) {
         plan.chaos_ns = limits->seconds * SIM_S;

@@ -172,3 +172,14 @@ void upgrades_watch(void) {
         uv_loop_signal(node->process, send_level_request, node);
     }
 }
+
+bool upgrades_have_collections(void) {
+    enum { COLLECTIONS_LEVEL = 5 };
+    for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
+        const struct server *server = cluster_node(id)->server;
+        if (server != NULL && shards_get(server->shards, 0)->state.level >= COLLECTIONS_LEVEL) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -205,8 +205,7 @@ static void bank_reply(struct worker *worker, unsigned at, const struct line_val
             n_unknown++;
             bank->n_uncertain++;
         }
-        bool is_too_early = line_is_error(value, "ERR 'atomic' needs feature level");
-        if (!worker_is_refusal(value) && !line_is_error(value, "EXECABORT") && !is_too_early) {
+        if (!worker_is_refusal(value) && !line_is_error(value, "EXECABORT")) {
             worker_fail(worker, "unexpected error", value);
         }
         bank->refused = true;

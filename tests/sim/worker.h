@@ -71,4 +71,5 @@ _Noreturn void worker_fail(const struct worker *worker, const char *what,
                            const struct line_value *value);
 
 extern const struct worker_kind worker_bank, worker_quota, worker_scan, worker_feed_writer,
-    worker_feed_reader, worker_publisher, worker_subscriber, worker_projects, worker_tokens;
+    worker_feed_reader, worker_publisher, worker_subscriber, worker_projects, worker_tokens,
+    worker_collections, worker_producer, worker_consumer;

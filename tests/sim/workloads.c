@@ -8,7 +8,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/worker.h"
 
-enum { WORKERS_MAX = 16, CONNECT_TIMEOUT_S = 3, LISTEN_TIMEOUT_S = 12 };
+enum { WORKERS_MAX = 24, CONNECT_TIMEOUT_S = 3, LISTEN_TIMEOUT_S = 12 };
 
 static struct workload_options options;
 static struct worker *workers[WORKERS_MAX];
@@ -30,13 +30,13 @@ void worker_fail(const struct worker *worker, const char *what, const struct lin
 }
 
 bool worker_is_refusal(const struct line_value *value) {
-    static const char *const prefixes[] = {"NOLEADER", "BUSY", "NOSPACE", "STALE", "UNCERTAIN"};
+    static const char *const prefixes[] = {"NOLEADER", "BUSY ", "NOSPACE", "STALE", "UNCERTAIN"};
     for (unsigned i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
         if (line_is_error(value, prefixes[i])) {
             return true;
         }
     }
-    return false;
+    return line_needs_level(value);
 }
 
 /* ---- sending ---- */
@@ -264,6 +264,9 @@ void workloads_start(const struct workload_options *wanted) {
     add(&worker_subscriber, options.feed ? 2 : 0);
     add(&worker_projects, options.tokens ? 1 : 0);
     add(&worker_tokens, options.tokens ? 3 : 0);
+    add(&worker_collections, options.collections ? 1 : 0);
+    add(&worker_producer, options.waiters ? 2 : 0);
+    add(&worker_consumer, options.waiters ? 4 : 0);
 }
 
 const char *workloads_some_project(void) {

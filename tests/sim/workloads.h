@@ -4,7 +4,9 @@
  *   quota   A project's usage and quota are exact to the byte.
  *   scan    Every scan returns the keys that exist throughout.
  *   feed    WATCHKEYS delivers events in order, without gaps or duplicates, across nodes.
- *   tokens  Only valid tokens can access a project. This needs authentication. */
+ *   tokens  Only valid tokens can access a project. This needs authentication.
+ *   collections  Long-lived collections of all types match a model; see journal.h.
+ *   waiters  Blocking pops deliver each element to exactly one client. */
 #pragma once
 
 #include <stdbool.h>
@@ -16,6 +18,8 @@ struct workload_options {
     bool scan;
     bool feed;
     bool tokens;
+    bool collections;
+    bool waiters;
     uint64_t think_ns;    /* mean pause between operations */
     uint64_t patience_ns; /* reply timeout, after which a worker tries another node */
 };

@@ -64,6 +64,9 @@ static void add_field(char *fields, size_t size, char *word) {
         return;
     }
     *value++ = '\0';
+    for (char *at = value; (at = strchr(at, '~')) != NULL;) {
+        *at = ' ';
+    }
     const char *quote = json_is_value(slice_of(value)) ? "" : "\"";
     (void)snprintf(fields + used, size - used, ",\"%s\":%s%s%s", word, quote, value, quote);
 }
@@ -214,6 +217,10 @@ TEST(keys) {
 
 TEST(commands) {
     judge_file("commands");
+}
+
+TEST(collections) {
+    judge_file("collections");
 }
 
 TEST(projects) {

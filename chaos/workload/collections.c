@@ -1,0 +1,121 @@
+/* Lists, hashes, sets, sorted sets and streams of many pages. Each project has two keys of one
+ * type. */
+#include "chaos/check/collection_commands.h"
+#include "chaos/workload/load.h"
+#include "chaos/workload/once.h"
+
+struct session {
+    uint32_t unit;
+    struct once once;
+};
+
+static struct once *session_of(struct client *client, uint32_t unit) {
+    struct session *session = (struct session *)client->own + unit % ARENA_SLOTS;
+    if (session->unit != unit) {
+        *session = (struct session){.unit = unit};
+    }
+    return &session->once;
+}
+
+static void abbreviate(struct buffer *reply, const struct answer_value *value) {
+    if (value->type == ANSWER_ARRAY) {
+        for (size_t i = 0; i < value->size; i++) {
+            abbreviate(reply, &value->elements[i]);
+        }
+    } else if (value->type == ANSWER_INTEGER) {
+        buffer_printf(reply, "%s%lld", reply->size > 0 ? " " : "", (long long)value->integer);
+    } else {
+        collection_abbreviate(reply,
+                              value->type == ANSWER_NIL ? slice_of("nil") : answer_text(value));
+    }
+}
+
+static void record_invocation(struct client *client, uint32_t unit,
+                              const struct collection_command *command) {
+    op_begin(client, op_kind_name(command->kind));
+    op_integer(client, "p", unit);
+    op_text(client, "k", command->key);
+    if (command->to != NULL) {
+        op_text(client, "to", command->to);
+    }
+    if (command->ttl_ms > 0) {
+        op_integer(client, "ttl", command->ttl_ms);
+    }
+    if (collection_is_short(command->kind)) {
+        op_text(client, "v", command->text);
+    }
+    op_invoke(client);
+}
+
+static void record_completion(struct client *client, enum op_kind kind) {
+    const struct answer_value *value = &client->answer.value;
+    struct buffer reply = {0};
+    op_end(client);
+    if (client->answer.outcome == ANSWER_OK && collection_is_short(kind)) {
+        abbreviate(&reply, value);
+        op_bytes(client, "v", buffer_slice(&reply));
+    } else if (client->answer.outcome == ANSWER_OK) {
+        op_integer(client, "v", answer_number(value, answer_is(value, "OK")));
+    }
+    op_done(client);
+    buffer_free(&reply);
+}
+
+/* Most writes are idempotent, because each unknown outcome multiplies the states to search. */
+static void execute(struct client *client, uint32_t unit, struct collection_command command) {
+    char project[64];
+    struct buffer text = {0};
+    struct words words = {0};
+    bool is_write = !op_kind_is_read(command.kind);
+    project_name(client->group, unit, project, sizeof project);
+    collection_expand(&text, command.text);
+    for (struct slice rest = buffer_slice(&text); rest.size > 0;) {
+        struct slice word = slice_cut(&rest, ' ');
+        words_add(&words, word.data, word.size);
+    }
+    record_invocation(client, unit, &command);
+    if (is_write && !link_is_library(client->link) && client_below(client, 4) != 0) {
+        once_command(client, session_of(client, unit), project, &words);
+    } else {
+        link_command(client->link, project, &words, is_write, &client->answer);
+    }
+    record_completion(client, command.kind);
+    buffer_free(&text);
+}
+
+static void begin_collections(struct client *client) {
+    client->link = client_open_link(client);
+    client->own = mem_zalloc(ARENA_SLOTS, sizeof(struct session));
+}
+
+static void step_collections(struct client *client) {
+    uint32_t unit = arena_take(client);
+    execute(client, unit, collection_draw(&client->prng, unit % COLLECTION_TYPES));
+}
+
+/* Reads both keys of every project that was ever used. */
+static void finish_collections(struct client *client) {
+    uint32_t n = 2 * arena_units(client->group);
+    for (uint32_t i = client->index; i < n; i += client->group->n_clients) {
+        do {
+            execute(client, i / 2, collection_read_all(i % COLLECTION_KEYS));
+        } while (client->answer.outcome != ANSWER_OK && client_tries_again(client));
+    }
+}
+
+static void end_collections(struct client *client) {
+    mem_free(client->own);
+}
+
+const struct workload_kind workload_collections = {
+    .name = "collections",
+    .weight = 3,
+    .least = 2,
+    .pace = 1,
+    .rotate = 200,
+    .slots = COLLECTION_TYPES,
+    .begin = begin_collections,
+    .step = step_collections,
+    .finish = finish_collections,
+    .end = end_collections,
+};
