@@ -2,6 +2,7 @@
 
 BullMQ adds jobs and then processes them at concurrency 50, with generated and with random job IDs.
 It connects to a follower. The systems take turns, and the medians of all rounds are printed.
+kv.queue does the same, without and with a backlog of delayed jobs.
 """
 
 import argparse
@@ -17,6 +18,9 @@ from entries.nodejs import prepare
 from harness.wait import wait_for
 
 BULLMQ_GOAL = 0.5  # of the rate on Redis
+QUEUE_GOAL = 1.0
+BACKLOG_GOAL = 0.8  # of the rate without a backlog
+START_GOAL_MS = 100
 PHASES = ("add", "process")
 
 Rates = dict[str, float]
@@ -25,6 +29,7 @@ Rates = dict[str, float]
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--jobs", type=int, default=20000, help="per round")
+    parser.add_argument("--backlog", type=int, default=1000000, help="delayed jobs of kv.queue")
 
 
 @contextlib.contextmanager
@@ -50,17 +55,39 @@ def run_node(program: str, *arguments: object) -> Rates:
     return dict(json.loads(result.stdout))
 
 
-def compare(label: str, own: list[Rates], redis: list[Rates], goal: float) -> bool:
+def compare(
+    label: str, own: list[Rates], base: list[Rates], goal: float, name: str = "BullMQ on Redis"
+) -> bool:
     is_met = True
     for phase in PHASES:
-        rate, other = (statistics.median(each[phase] for each in side) for side in (own, redis))
-        ratio = statistics.median(a[phase] / b[phase] for a, b in zip(own, redis))
+        rate, other = (statistics.median(each[phase] for each in side) for side in (own, base))
+        ratio = statistics.median(a[phase] / b[phase] for a, b in zip(own, base))
         say(
-            f"{label:22} {phase:8} {rate:7,.0f}/s   BullMQ on Redis {other:7,.0f}/s   "
+            f"{label:22} {phase:8} {rate:7,.0f}/s   {name:15} {other:7,.0f}/s   "
             f"ratio {ratio:.2f}   goal {goal}: {verdict(ratio >= goal)}"
         )
         is_met &= ratio >= goal
     return is_met
+
+
+def measure_queue(port: int, redis_port: int, options: argparse.Namespace) -> bool:
+    run_node("nodejs/queue.mjs", port, "loaded", "backlog", options.backlog)
+    empty, loaded, redis = [], [], []
+    for _ in range(options.rounds):
+        redis.append(run_node("nodejs/bullmq.mjs", redis_port, options.jobs, "generated"))
+        empty.append(run_node("nodejs/queue.mjs", port, "empty", "rates", options.jobs))
+        loaded.append(run_node("nodejs/queue.mjs", port, "loaded", "rates", options.jobs))
+    is_met = compare("kv.queue", empty, redis, QUEUE_GOAL)
+    is_met &= compare("kv.queue, backlog", loaded, empty, BACKLOG_GOAL, "no backlog")
+    atomic = statistics.median(each["atomic"] for each in empty)
+    say(f"kv.queue, atomic ack   process  {atomic:7,.0f}/s")
+    start = run_node("nodejs/queue.mjs", port, "loaded", "latency", 40)
+    is_prompt = start["max"] <= START_GOAL_MS
+    say(
+        f"kv.queue, idle worker  starts a due job after {start['median']:.0f} ms, "
+        f"at most {start['max']:.0f} ms   goal {START_GOAL_MS} ms: {verdict(is_prompt)}"
+    )
+    return is_met and is_prompt
 
 
 def measure(directory: str, options: argparse.Namespace) -> bool:
@@ -75,4 +102,5 @@ def measure(directory: str, options: argparse.Namespace) -> bool:
                 own.append(run_node("nodejs/bullmq.mjs", port, options.jobs, ids))
                 redis.append(run_node("nodejs/bullmq.mjs", redis_port, options.jobs, ids))
             is_met &= compare(f"BullMQ, {ids} IDs", own, redis, BULLMQ_GOAL)
+        is_met &= measure_queue(port, redis_port, options)
     return is_met
