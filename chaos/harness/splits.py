@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import re
 import sqlite3
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -14,7 +15,8 @@ from harness import resp
 from harness.server import Server
 
 SLOTS = 16384
-OF_SCRIPTS = "\x01"  # before a project's name: where its scripts are kept
+# The prefixes of the hidden projects that hold a project's scripts, databases and pages.
+HIDDEN_PREFIX = re.compile(r"^(\x01|[\x04\x05].)", re.DOTALL)
 
 
 @dataclass(frozen=True)
@@ -89,6 +91,6 @@ def strangers(what: str, exported: str, shard: int, owners: Sequence[int]) -> li
     the final reads of the workloads tell."""
     with contextlib.closing(sqlite3.connect(exported)) as database:
         rows = database.execute("SELECT CAST(name AS TEXT) FROM projects").fetchall()
-    homes = {name: owners[resp.slot_of(name.removeprefix(OF_SCRIPTS))] for (name,) in rows}
+    homes = {name: owners[resp.slot_of(HIDDEN_PREFIX.sub("", name))] for (name,) in rows}
     wrong = {name: home for name, home in homes.items() if home != shard}
     return [f"{what} has projects of other shards: {wrong}"] if wrong else []

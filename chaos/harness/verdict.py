@@ -9,7 +9,7 @@ import sqlite3
 import subprocess
 import time
 
-from harness import splits
+from harness import pages, splits
 from harness.exports import copy_shards, export_shard
 
 MAX_ROWS_TOLD = 10
@@ -63,8 +63,10 @@ def _recount(database):
     query = """SELECT p.name, p.keys, p.used_bytes, count(k.key), coalesce(sum(length(k.key) + k.size), 0)
                FROM projects p LEFT JOIN kv k ON k.project = p.id AND k.epoch = p.epoch GROUP BY p.id"""
     for name, kept_keys, kept_bytes, counted_keys, counted_bytes in database.execute(query):
-        keys += counted_keys
-        used += counted_bytes
+        if not name.startswith(pages.OF_PAGES):
+            counted_bytes += pages.bytes_beyond_heads(database, name)
+            keys += counted_keys
+            used += counted_bytes
         if (kept_keys, kept_bytes) != (counted_keys, counted_bytes):
             found.append(
                 f"project {name} says {kept_keys} keys and {kept_bytes} bytes, and has "
