@@ -41,7 +41,7 @@ class BlockingCase(ClusterTest):
     def start_placed(self):
         """One node has no replica of shard 1, which holds the project `default`."""
         cluster = self.start_cluster(4, shards=3, replicas=3)
-        wait_for(lambda: "none" in (node.shards()[1]["role"] for node in cluster.nodes), "the placement")
+        wait_for(lambda: "none" in (node.shards()[1]["role"] for node in cluster.nodes), "a move")
         return cluster
 
     def block(self, node, *command, client=None, **options):
@@ -146,9 +146,10 @@ class BlockingTest(BlockingCase):
     def test_rest_clients_long_poll(self):
         node = self.start_cluster(1, shards=1)[1]
         leaver, poller = (http.client.HTTPConnection(node.host, node.http_port, 15) for _ in "ab")
+        headers = {"Authorization": "Bearer default:x"}
         for connection in (leaver, poller):
             self.addCleanup(connection.close)
-            connection.request("POST", "/", '["BLPOP","k",0]', {"Authorization": "Bearer default:x"})
+            connection.request("POST", "/", '["BLPOP","k",0]', headers)
         wait_for(lambda: blocked(node) == 2, "the requests to block")
         leaver.close()
         wait_for(lambda: blocked(node) == 1, "the disconnect")
@@ -231,7 +232,8 @@ class BlockingTest(BlockingCase):
 
     @big
     def test_5000_idle_waiters(self):
-        resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
+        _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
         cluster = self.start_cluster(shards=1, max_connections=15000)
         gateway = cluster.others(cluster.leader_of())[0]
         clients = [self.connect(gateway) for _ in range(5000)]
@@ -295,7 +297,7 @@ class FaultsTest(BlockingCase):
             wait_for(lambda: project_info(leader)["shard"] == 3, "the split", 60)
 
         def move():
-            node = wait_for(lambda: [node for node in others if has_replica(node, 3)], "a replica")[0]
+            node = wait_for(lambda: [n for n in others if has_replica(n, 3)], "a replica")[0]
             wait_for(lambda: leader.call("CLUSTER", "DRAIN", node.id), "the drain")
             wait_for(lambda: not has_replica(node, 3), "the move", 90)
 

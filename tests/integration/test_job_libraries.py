@@ -58,7 +58,8 @@ class Balancer:
     def serve(self, client, nodes):
         with client:
             for node in nodes:
-                with contextlib.suppress(OSError), socket.create_connection((node.host, node.port)) as server:
+                address = (node.host, node.port)
+                with contextlib.suppress(OSError), socket.create_connection(address) as server:
                     replies = spawn(self.copy, server, client)
                     self.copy(client, server)
                     replies.join()
@@ -163,7 +164,8 @@ class JobLibrariesTest(ClusterTest):
 
     def move(self):
         node = self.cluster[project_info(self.cluster[1], "bullmq")["leader"]]
-        wait_for(lambda: self.cluster.others(node)[0].call("CLUSTER", "DRAIN", node.id), "the drain")
+        other = self.cluster.others(node)[0]
+        wait_for(lambda: other.call("CLUSTER", "DRAIN", node.id), "the drain")
         wait_for(lambda: not any(has_replica(node, shard) for shard in (1, 2)), "the move", 120)
 
     def rolling_restart(self):
@@ -198,7 +200,8 @@ class JobLibrariesTest(ClusterTest):
         self.applications = [self.start_application(name) for name in PROGRAMS]
         self.wait_progress()
         pause = max(self.run_fault(self.kill_leader) for _ in range(ROUNDS))
-        for fault in [self.partition_leader] * ROUNDS + [self.split, self.move, self.rolling_restart]:
+        partitions = [self.partition_leader] * ROUNDS
+        for fault in (*partitions, self.split, self.move, self.rolling_restart):
             self.run_fault(fault)
         for each in self.applications:
             each.stopping.set()

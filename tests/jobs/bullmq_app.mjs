@@ -2,7 +2,7 @@
 import { createInterface } from 'node:readline';
 import { Queue, Worker } from 'bullmq';
 
-const { hostname: host, port, username, password } = new URL(process.env.REDIS_URL);
+const { hostname: host, port, username, password } = new URL(process.env.REDIS_URL ?? '');
 const connection = { host, port: Number(port), username, password, retryStrategy: () => 100 };
 const complain = (error) => console.error(error.message);
 
@@ -12,5 +12,5 @@ new Worker('jobs', async (job) => console.log(`ran ${job.data.number}`), options
 
 const queue = new Queue('jobs', { connection, defaultJobOptions: { removeOnComplete: 1000 } }).on('error', complain);
 for await (const number of createInterface(process.stdin)) {
-  queue.add('job', { number }, { delay: number % 2 ? 2000 : 0 }).then(() => console.log(`added ${number}`), complain);
+  queue.add('job', { number }, { delay: Number(number) % 2 ? 2000 : 0 }).then(() => console.log(`added ${number}`), complain);
 }
