@@ -30,6 +30,7 @@ struct shard_info {
     bool leads;
     char role[INFO_TEXT];
     uint64_t leader, term, commit, applied, keys, bytes, voters;
+    uint64_t last;      /* the index of the last log entry, or 0 if not reported */
     uint64_t successor; /* the target of a leadership transfer in progress, or 0 */
     uint64_t corrupt;   /* 1 if the replica is quarantined, 2 if it has also halted */
     uint64_t clock_ms;  /* the shard's cluster time, or 0 if not reported */

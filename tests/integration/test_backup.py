@@ -9,10 +9,11 @@ import shutil
 import sqlite3
 import subprocess
 import time
+from unittest import mock
 
 from harness.case import quick, sanitizer
 from harness.cli import CommandLineTest, invoke_kv, program
-from harness.cluster import Options, run_server
+from harness.cluster import Options, free_port, run_server
 from harness.load import Load
 from harness.wait import wait_for
 
@@ -212,6 +213,28 @@ class BackupTest(Tools):
                 self.assertEqual(code, 6)
                 self.assertIn(words, err)
                 self.assertFalse(os.path.exists(target[1].data))
+
+    def test_lagging_followers_do_not_lose_acknowledged_writes(self):
+        cluster = self.start_cluster(shards=4)
+        self.fill(cluster, 1)
+        cluster.wait_caught_up()
+        # Node 3 serves clients, but it disagrees with its peers about all peer ports.
+        cluster[3].stop()
+        with contextlib.ExitStack() as stack:
+            for node in cluster.nodes:
+                stack.enter_context(mock.patch.object(node, "peer_port", free_port()))
+            cluster[3].write_config()
+        cluster.wait_ready()
+        self.fill(cluster)
+        cluster[3].start()
+        wait_for(lambda: cluster[3].shards(), "node 3 to answer")
+        backup = os.path.join(cluster.directory, "backup")
+        code, _, err = invoke_kv(cluster.nodes, "backup", backup)
+        self.assertEqual(code, 0, err)
+        target = self.make_cluster(1, shards=4)
+        self.restore(target, backup)
+        self.check(target.start()[1])
+        self.assertEqual(err.count(f":{cluster[3].port}: the node's replica may lack"), 1, err)
 
     def test_backup_goes_on_at_another_node(self):
         cluster = self.start_cluster(shards=4)

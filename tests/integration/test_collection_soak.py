@@ -150,8 +150,6 @@ class CollectionSoakTest(Collections):
         return max(samples)
 
     def resharded(self, cluster):
-        # A backup has the state of the follower that it is read from.
-        self.wait_replayed(cluster)
         backup = os.path.join(cluster.directory, "backup")
         self.succeeds(cluster, "backup", backup)
         target = self.make_cluster(1, shards=5)

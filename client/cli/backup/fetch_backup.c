@@ -16,6 +16,7 @@
 #include "client/cli/backup/backup_partial.h"
 #include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_verify.h"
+#include "client/cli/backup/freshness.h"
 #include "client/cli/cluster/gather.h"
 #include "os/clock.h"
 #include "os/fs.h"
@@ -25,6 +26,7 @@
 enum {
     ATTEMPTS = 6,             /* per shard */
     READER_ATTEMPTS = 2,      /* how many of the first attempts go to read replicas */
+    LEADER_ATTEMPTS = 2,      /* how many of the last attempts go to the leader if nodes lag */
     ROUNDS = 8,               /* passes, to fetch shards again that split after their copy */
     FILES_LEVEL = 3,          /* from this feature level on, nodes serve individual files */
     COPY_MS = 3600000,        /* how long a node may take to copy a shard */
@@ -46,6 +48,9 @@ struct backup_job {
     char failure[1024];    /* of the newest attempt */
     struct shard_set omitted;
     struct shard_set unavailable; /* when a shard was last omitted */
+    uint64_t began_ns;
+    uint64_t lagging[INFO_NODES]; /* the IDs of nodes that did not catch up in time */
+    unsigned n_lagging;
 };
 
 static void path_of(const struct backup_job *all, const char *name, char path[PATH_MAX]) {
@@ -212,6 +217,23 @@ static bool parse_splits(struct shard_fetch *shard_fetch, const struct backup_sh
     return shard->index >= min_index(shard_fetch->all, shard_fetch->shard) ||
            record_failure(shard_fetch, NULL,
                           "the node's replica has not yet applied a recent split of this shard");
+}
+
+static bool has_lagged(const struct backup_job *all, const struct node_info *node) {
+    for (unsigned i = 0; i < all->n_lagging; i++) {
+        if (all->lagging[i] == node->id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool record_lag(struct shard_fetch *shard_fetch, const struct node_info *node) {
+    struct backup_job *all = shard_fetch->all;
+    if (!has_lagged(all, node) && all->n_lagging < INFO_NODES) {
+        all->lagging[all->n_lagging++] = node->id;
+    }
+    return record_failure(shard_fetch, NULL, "the node's replica may lack acknowledged writes");
 }
 
 /* Waits until the node has made its copy. */
@@ -480,10 +502,17 @@ static bool fetch_from(struct backup_job *all, unsigned number, const struct nod
                                                      node->level >= FILES_LEVEL};
     *shard = (struct backup_shard){0};
     backup_file_name(number, shard->file);
+    if (!freshness_wait(all->cli, &all->cluster, number, node)) {
+        return record_lag(&shard_fetch, node);
+    }
     if (!begin(&shard_fetch)) {
         return false;
     }
-    bool ok = wait_copied(&shard_fetch, shard) && fetch_files(&shard_fetch, shard);
+    bool ok = wait_copied(&shard_fetch, shard);
+    if (ok && !freshness_accepts(&all->cluster, number, shard->index, shard->term)) {
+        ok = record_lag(&shard_fetch, node);
+    }
+    ok = ok && fetch_files(&shard_fetch, shard);
     end(&shard_fetch);
     ok = ok && describe_files(&shard_fetch, shard);
     all->manifest.n_initial_shards = (unsigned)(node->n_shards - node->splits);
@@ -496,15 +525,21 @@ static bool fetch_from(struct backup_job *all, unsigned number, const struct nod
     return ok;
 }
 
-/* Finds the reachable, uncorrupted non-leaders with the given membership in the shard. */
-static unsigned find_members(const struct cluster_info *cluster, unsigned shard,
-                             enum membership wanted, const struct node_info *found[INFO_NODES]) {
+/* Finds the reachable, uncorrupted non-leaders with the given membership in the shard. A node
+ * that still lags is skipped if the leader can replace it, so that it does not delay every shard.
+ */
+static unsigned find_members(const struct backup_job *all, unsigned shard, enum membership wanted,
+                             const struct node_info *found[INFO_NODES]) {
+    const struct cluster_info *cluster = &all->cluster;
     const struct node_info *leader = cluster_leader(cluster, shard);
     unsigned n = 0;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
         enum membership state;
-        if (node != leader && node->is_reached && node_info_shard(node, shard)->corrupt == 0 &&
+        bool is_skipped = leader != NULL && leader->is_reached && has_lagged(all, node) &&
+                          !freshness_is_reported(cluster, shard, node);
+        if (node != leader && !is_skipped && node->is_reached &&
+            node_info_shard(node, shard)->corrupt == 0 &&
             cluster_membership(cluster, shard, node->id, &state) && state == wanted) {
             found[n++] = node;
         }
@@ -515,18 +550,22 @@ static unsigned find_members(const struct cluster_info *cluster, unsigned shard,
 /* Each attempt uses another node. Read replicas come first because no write waits for them, but
  * only for a few attempts because they may be distant. Followers are next, and the leader is
  * last. */
-static const struct node_info *choose(const struct cluster_info *cluster, unsigned shard,
+static const struct node_info *choose(const struct backup_job *all, unsigned shard,
                                       unsigned attempt) {
-    const struct node_info *leader = cluster_leader(cluster, shard);
+    const struct node_info *leader = cluster_leader(&all->cluster, shard);
     const struct node_info *candidates[INFO_NODES];
     unsigned n = 0;
+    if (attempt >= ATTEMPTS - LEADER_ATTEMPTS && all->n_lagging > 0 && leader != NULL &&
+        leader->is_reached) {
+        return leader;
+    }
     if (attempt < READER_ATTEMPTS) {
-        n = find_members(cluster, shard, MEMBERSHIP_READER, candidates);
+        n = find_members(all, shard, MEMBERSHIP_READER, candidates);
     }
     if (n > 0) {
         return candidates[(shard + attempt) % n];
     }
-    n = find_members(cluster, shard, MEMBERSHIP_VOTER, candidates);
+    n = find_members(all, shard, MEMBERSHIP_VOTER, candidates);
     if (leader != NULL && leader->is_reached) {
         candidates[n++] = leader;
     }
@@ -542,6 +581,20 @@ static int view_cluster(struct backup_job *all) {
     cluster_free(&all->cluster);
     all->viewed_ns = clock_monotonic_ns();
     return cluster_gather(all->cli, &all->cluster);
+}
+
+/* Gets a view in which the leader's report is newer than the beginning of the backup. A report
+ * that another node relays can be older at first. */
+static int view_leader(struct backup_job *all, unsigned shard) {
+    int code = view_cluster(all);
+    const struct node_info *leader = code == EXIT_OK ? cluster_leader(&all->cluster, shard) : NULL;
+    uint64_t elapsed_ms = (all->viewed_ns - all->began_ns) / 1000000;
+    if (leader == NULL || leader->is_reached || elapsed_ms >= GATHER_MAX_AGE_MS) {
+        return code;
+    }
+    clock_sleep_ms(GATHER_MAX_AGE_MS - elapsed_ms);
+    all->viewed_ns = 0;
+    return view_cluster(all);
 }
 
 static int omit_shard(struct backup_job *all, unsigned number) {
@@ -568,9 +621,8 @@ static int omit_shard(struct backup_job *all, unsigned number) {
 
 static int fetch_shard(struct backup_job *all, unsigned number) {
     for (unsigned attempt = 0; attempt < ATTEMPTS && !cli_interrupted; attempt++) {
-        int code = view_cluster(all);
-        const struct node_info *node =
-            code == EXIT_OK ? choose(&all->cluster, number, attempt) : NULL;
+        int code = view_leader(all, number);
+        const struct node_info *node = code == EXIT_OK ? choose(all, number, attempt) : NULL;
         bool ok = node != NULL && fetch_from(all, number, node);
         if (ok || code != EXIT_OK) {
             return code;
@@ -748,6 +800,7 @@ int fetch_backup(struct cli *cli, const char *dir, const struct fetch_options *o
     struct backup_job *all = mem_zalloc(1, sizeof *all);
     all->cli = cli;
     all->dir = dir;
+    all->began_ns = clock_monotonic_ns();
     all->options = options;
     int code = progress_start(&all->progress, cli, options->progress, "backed up", "shards");
     if (code == EXIT_OK) {

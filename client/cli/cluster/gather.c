@@ -9,10 +9,7 @@
 #include "base/mem.h"
 #include "os/clock.h"
 
-enum {
-    NODE_TIMEOUT_MS = 2000,  /* a slower node is treated as down */
-    REPORT_MAX_AGE_MS = 2000 /* nodes exchange reports every second */
-};
+enum { NODE_TIMEOUT_MS = 2000 /* a slower node is treated as down */ };
 
 struct gathering {
     struct cluster_info *cluster;
@@ -63,7 +60,7 @@ static void parse_health(const struct gathering *gathering, const ikv_value *val
         const struct node_info *node = cluster_find_node(cluster, id);
         int64_t age_ms = -1;
         bool is_fresh = report != NULL && age != NULL && cli_number(age, &age_ms) && age_ms >= 0 &&
-                        age_ms <= REPORT_MAX_AGE_MS;
+                        age_ms <= GATHER_MAX_AGE_MS;
         if (is_fresh && node != NULL && !node->is_reached &&
             (id == self || gathering->accepts_relayed)) {
             parse_text(cluster, cli_slice(report), id == self);

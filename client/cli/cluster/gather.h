@@ -4,6 +4,9 @@
 #include "client/cli/cli.h"
 #include "protocol/health/node_info.h"
 
+/* The maximum age of a relayed report. Nodes exchange reports every second. */
+enum { GATHER_MAX_AGE_MS = 2000 };
+
 /* Fills *cluster with each node's own report or, for an unreachable node, its latest report to its
  * peers. Returns 0, or prints the error and returns an exit code. Call cluster_free() in either
  * case. */
