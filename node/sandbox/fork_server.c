@@ -42,7 +42,7 @@ static void signal_sandbox(pid_t *pid, int signal) {
 void fork_server_run(void) {
     static pid_t pids[LIMIT_SCRIPT_PROCESSES];
     for (;;) {
-        struct fork_request request;
+        struct fork_request request = {0};
         int connection = receive(&request);
         if (connection < 0) {
             signal_sandbox(&pids[request.slot], request.signal);

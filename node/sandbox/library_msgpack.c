@@ -27,7 +27,7 @@ static int append(void *data, const char *bytes, size_t size) {
 }
 
 static void pack_number(msgpack_packer *packer, lua_Number number) {
-    if (number >= -0x1p63 && number < 0x1p63 && number == floor(number)) {
+    if (number >= (double)INT64_MIN && number < -(double)INT64_MIN && number == floor(number)) {
         msgpack_pack_int64(packer, (int64_t)number);
     } else if (isinf(number) ||
                (fabs(number) <= (double)FLT_MAX && (double)(float)number == number)) {
