@@ -100,6 +100,8 @@ class DescriptionTest(ClusterTest):
             body = json.dumps({name: {**examples, "name": "new"}[name] for name in needed(schema)})
         if (method, path) == ("PATCH", "/elements"):  # Its members depend on the type.
             query["key"], body = "members", json.dumps({"type": "set", "member": "m"})
+        if path == "/command":
+            body = json.dumps(["GET", "k"])
         connection = http.client.HTTPConnection("127.0.0.1", api.node.http_port, timeout=30)
         try:
             connection.request(method, f"/api/v1{path}?{urlencode(query)}", body, api.headers)

@@ -2,10 +2,11 @@
 
 #include "node/http/api/api.h"
 #include "node/http/api/rest_codec.h"
+#include "os/clock.h"
 
 enum { BUFFERED_MAX = 1024 * 1024 /* a longer response is streamed */ };
 
-enum { EVICTION_CHECK_BYTES = 32 * 1024 };
+enum { EVICTION_CHECK_BYTES = 32 * 1024, SESSION_CHECK_MS = 1000 };
 
 struct rest {
     struct exchange *exchange;
@@ -107,34 +108,38 @@ static struct slice body_of(const struct exchange *exchange) {
     return is_empty ? slice_of("") : exchange->body;
 }
 
-static bool read_commands(struct rest *rest) {
+static bool decode_commands(struct rest *rest, struct slice path, struct slice query) {
     struct exchange *exchange = rest->exchange;
     const struct http_request *request = exchange->request;
     struct error error;
-    struct slice project = buffer_slice(&rest->project);
-    if (!api_join_share(exchange, project.size > 0 ? project : slice_of("default"))) {
-        return false;
-    }
     /* Escaping can double the size of a value that is JSON itself. */
     if (http_request_has_body(request) &&
         !http_take_body(exchange, 2 * exchange->http->max_value + MIB)) {
         return false;
     }
-    enum error_code code =
-        rest_decode(request->path, request->query, body_of(exchange), &rest->commands, &error);
+    enum error_code code = rest_decode(path, query, body_of(exchange), &rest->commands, &error);
     exchange->body = (struct slice){0};
     buffer_free(&exchange->received);
     return code == ERROR_NONE || api_fail(exchange, code == ERROR_TOOBIG ? 413 : 400,
                                           error_prefix(code), "%s", error.message);
 }
 
-static bool send_commands(struct rest *rest) {
+static bool read_commands(struct rest *rest) {
+    struct exchange *exchange = rest->exchange;
+    struct slice project = buffer_slice(&rest->project);
+    return api_join_share(exchange, project.size > 0 ? project : slice_of("default")) &&
+           decode_commands(rest, exchange->request->path, exchange->request->query);
+}
+
+static bool open_session(struct rest *rest) {
     struct exchange *exchange = rest->exchange;
     exchange->may_cache_login = !rest->commands.has_local;
-    if (!api_connect(exchange) ||
-        (rest->project.size > 0 && !api_use_project(exchange, buffer_slice(&rest->project)))) {
-        return false;
-    }
+    return api_connect(exchange) &&
+           (rest->project.size == 0 || api_use_project(exchange, buffer_slice(&rest->project)));
+}
+
+static bool send_commands(struct rest *rest) {
+    struct exchange *exchange = rest->exchange;
     /* Waiting requests must not use up the permits that the requests which wake them need. */
     if (rest->commands.may_block && !http_become_stream(exchange)) {
         return false;
@@ -147,6 +152,15 @@ static bool send_commands(struct rest *rest) {
 
 /* --- the response --- */
 
+static bool wait_while_signed_in(const struct exchange *exchange) {
+    if (exchange->pass.until_s == 0) {
+        return fiber_wait(UINT64_MAX);
+    }
+    uint64_t due_ms = clock_coarse_ms() + SESSION_CHECK_MS;
+    bool is_canceled = !fiber_wait(due_ms) && clock_coarse_ms() < due_ms;
+    return !is_canceled && !api_session_has_ended(exchange);
+}
+
 /* A blocking command has no deadline here. It ends when the client disconnects, so that it does not
  * take an element that nobody would receive. */
 static bool await_reply(struct rest *rest, struct slice *reply) {
@@ -157,7 +171,7 @@ static bool await_reply(struct rest *rest, struct slice *reply) {
     }
     while (!link_receive(link, 0, reply)) {
         if (link->state != TUNNEL_OPEN || socket->is_broken || socket->has_ended ||
-            !fiber_wait(UINT64_MAX)) {
+            !wait_while_signed_in(rest->exchange)) {
             return false;
         }
     }
@@ -326,11 +340,30 @@ void rest_answer(struct exchange *exchange) {
     buffer_put_text(&exchange->reply.headers, API_HEADERS);
     exchange->may_cache_login = true;
     if (check_method(exchange) && read_token(&rest) && read_options(&rest) &&
-        api_check_login_early(exchange) && read_commands(&rest) && send_commands(&rest) &&
-        receive(&rest, &first)) {
+        api_check_login_early(exchange) && read_commands(&rest) && open_session(&rest) &&
+        send_commands(&rest) && receive(&rest, &first)) {
         answer(&rest, first);
     }
     api_recheck_login(exchange);
     rest_commands_free(&rest.commands);
     buffer_free(&rest.project);
+}
+
+/* An error reply also has status 200, because a script can return any error code. */
+bool rest_run_api_command(struct exchange *exchange) {
+    struct rest rest = {.exchange = exchange, .is_resp = true};
+    struct slice reply = {0};
+    bool has_reply =
+        decode_commands(&rest, slice_of("/"), slice_of("")) && api_open_project(exchange) &&
+        send_commands(&rest) &&
+        (await_reply(&rest, &reply) || api_fail(exchange, 503, "UNCERTAIN", API_INTERRUPTED));
+    if (has_reply) {
+        exchange->reply.type = "application/octet-stream";
+        put_reply(&rest, reply);
+    }
+    if (exchange->streams) {
+        (void)stream_body(exchange);
+    }
+    rest_commands_free(&rest.commands);
+    return has_reply;
 }

@@ -59,7 +59,7 @@ static bool end_argument(struct decoder *decoder) {
 
 /* A command that changes the connection would appear to succeed but have no lasting effect. The
  * exceptions are useful within one pipeline. */
-static bool is_available(const struct verb *verb, enum rest_kind kind) {
+bool rest_is_available(const struct verb *verb, enum rest_kind kind) {
     static const char *const in_pipeline[] = {"multi", "exec", "watchver", "consistency", "token"};
     if ((verb->flags & VERB_CONNECTION) == 0 || kind == REST_SUBSCRIPTION) {
         return true;
@@ -78,7 +78,7 @@ static bool end_command(struct decoder *decoder) {
     if (decoder->argc == 0) {
         return invalid(decoder, "a command must not be empty");
     }
-    if (verb != NULL && !is_available(verb, commands->kind)) {
+    if (verb != NULL && !rest_is_available(verb, commands->kind)) {
         error_set(decoder->error, ERROR_INVALID,
                   "the command '%s' is not available in this HTTP request, because it applies to a "
                   "connection; no command was run",

@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "protocol/commands/table.h"
 
 enum { REST_ARGUMENTS_MAX = 1000000 /* of all commands of a request */ };
 
@@ -23,6 +24,8 @@ struct rest_commands {
     struct buffer rejected;
 };
 
+/* Returns whether a request of this kind may contain the command. */
+bool rest_is_available(const struct verb *verb, enum rest_kind kind);
 /* Returns true if the first segment of the path is an endpoint or the name of a command. */
 bool rest_knows_path(struct slice path);
 /* Fills a zeroed `commands`. Returns ERROR_INVALID or ERROR_TOOBIG if none of them may run.

@@ -191,6 +191,8 @@ void access_policy_set_nodes(struct access_policy *policy, const struct status *
         const struct status_node *from = &status->nodes[i];
         struct policy_node *to = &policy->nodes[i];
         snprintf(to->client, sizeof to->client, "%s", from->client.host);
+        to->client_port = from->client.port;
+        to->is_leaving = from->is_leaving;
         snprintf(to->peer, sizeof to->peer, "%s", from->peer.host);
         snprintf(to->console, sizeof to->console, "%s", from->console);
     }

@@ -26,6 +26,8 @@ struct access_policy {
     unsigned n_nodes;
     struct policy_node {
         char client[CONFIG_HOST_SIZE];
+        unsigned client_port;
+        bool is_leaving;
         char peer[CONFIG_HOST_SIZE];
         char console[STATUS_CONSOLE_SIZE];
     } nodes[LIMIT_NODES];
