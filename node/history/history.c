@@ -188,6 +188,8 @@ static void put_seen(const struct history *history, struct series *series) {
     bytes_put_u32(bytes + 20, seen->level);
     bytes[24] = seen->is_down;
     bytes[25] = seen->is_disk_full;
+    bytes_put_u64(bytes + 32, seen->quarantined_at_ms);
+    bytes_put_u64(bytes + 40, seen->rebuilt_at_ms);
     seal(file_offset_of(history, series, 0), bytes, HISTORY_RECORD);
 }
 
@@ -198,7 +200,9 @@ static void take_seen(struct series *series) {
                                  .started_s = bytes_get_u32(bytes + 16),
                                  .level = bytes_get_u32(bytes + 20),
                                  .is_down = bytes[24] != 0,
-                                 .is_disk_full = bytes[25] != 0};
+                                 .is_disk_full = bytes[25] != 0,
+                                 .quarantined_at_ms = bytes_get_u64(bytes + 32),
+                                 .rebuilt_at_ms = bytes_get_u64(bytes + 40)};
 }
 
 /* Finds or adds a node's series. If all slots are used, evicts the node with the oldest report. */

@@ -11,8 +11,8 @@ enum {
 
 const char *mark_name(enum mark_kind kind) {
     static const char *const names[] = {
-        "none",          "started",       "down",           "up",   "leads", "disk_full",
-        "disk_has_room", "backup_failed", "archive_failed", "level"};
+        "none",          "started",       "down",           "up",    "leads",       "disk_full",
+        "disk_has_room", "backup_failed", "archive_failed", "level", "quarantined", "rebuilt"};
     _Static_assert(sizeof names / sizeof names[0] == MARK_KINDS, "a name for each");
     return names[kind];
 }
@@ -51,6 +51,18 @@ static void compare_start(struct seen *seen, const struct node_info *info, uint6
         tell(&earlier, MARK_STARTED, 0, info->version);
     }
     seen->started_s = (uint32_t)started_s;
+}
+
+static void compare_time(uint64_t *seen_ms, uint64_t reported_ms, enum mark_kind kind,
+                         const struct emitter *emitter) {
+    if (reported_ms == 0 || reported_ms == *seen_ms) {
+        return;
+    }
+    /* The other node's clock may be ahead, and queries omit marks in the future. */
+    struct emitter earlier = *emitter;
+    earlier.mark.at_ms = reported_ms < earlier.mark.at_ms ? reported_ms : earlier.mark.at_ms;
+    tell(&earlier, kind, 0, "");
+    *seen_ms = reported_ms;
 }
 
 static void compare_few_leads(struct seen *seen, const struct node_info *info,
@@ -121,6 +133,8 @@ void marks_compare(struct seen *seen, const struct node_info *info, bool is_self
         tell(&emitter, info->disk_is_full ? MARK_DISK_FULL : MARK_DISK_HAS_ROOM, 0, "");
         seen->is_disk_full = info->disk_is_full;
     }
+    compare_time(&seen->quarantined_at_ms, info->quarantined_at_ms, MARK_QUARANTINED, &emitter);
+    compare_time(&seen->rebuilt_at_ms, info->rebuilt_at_ms, MARK_REBUILT, &emitter);
     if (is_self && info->level > seen->level) {
         tell(&emitter, MARK_LEVEL, info->level, "");
         seen->level = (uint32_t)info->level;

@@ -18,9 +18,11 @@ enum mark_kind {
     MARK_DISK_HAS_ROOM = 6,
     MARK_BACKUP_FAILED = 7, /* `text` has the host and the reason */
     MARK_ARCHIVE_FAILED = 8,
-    MARK_LEVEL = 9 /* `value` is the new feature level */
+    MARK_LEVEL = 9, /* `value` is the new feature level */
+    MARK_QUARANTINED = 10,
+    MARK_REBUILT = 11
 };
-enum { MARK_KINDS = 10, MARK_TEXT = 96 };
+enum { MARK_KINDS = 12, MARK_TEXT = 96 };
 const char *mark_name(enum mark_kind kind);
 
 struct mark {
@@ -36,6 +38,8 @@ struct seen {
     uint64_t leads;     /* bitmap of led shards, or their count above LIMIT_FEW_SHARDS */
     uint32_t started_s; /* Unix time, or 0 before the first report */
     uint32_t level;
+    uint64_t quarantined_at_ms;
+    uint64_t rebuilt_at_ms;
     bool is_down;
     bool is_disk_full;
     unsigned n_backup_failures; /* known backup failures; not persisted */

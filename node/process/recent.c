@@ -3,28 +3,92 @@
 #include <inttypes.h>
 #include <pthread.h>
 
+#include "base/crc32c.h"
+
 struct recent_line {
     uint64_t unix_ms;
+    uint32_t kind; /* a hash of the event's name */
+    bool is_important;
     size_t size;
     char text[RECENT_SIZE];
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static struct recent_line lines[RECENT_LINES]; /* under mutex, oldest first */
+static struct recent_line lines[2 * RECENT_LINES + 1]; /* under mutex, oldest first */
 static unsigned n_lines;
 
-/* Returns a slot at the end of the list. Evicts an identical line, or else the oldest line if the
- * list is full. */
-static struct recent_line *allocate_line(struct slice text) {
-    unsigned evicted = n_lines < RECENT_LINES ? n_lines : 0;
-    for (unsigned i = 0; i < n_lines; i++) {
-        if (slice_equal(slice_make(lines[i].text, lines[i].size), text)) {
-            evicted = i;
+static struct slice event_of(struct slice text) {
+    (void)slice_cut(&text, ' ');
+    (void)slice_cut(&text, '=');
+    if (!slice_has_prefix(text, "\"")) {
+        return slice_cut(&text, ' ');
+    }
+    (void)slice_cut(&text, '"');
+    return slice_cut(&text, '"');
+}
+
+bool recent_is_important(struct slice text) {
+    static const char *const changes[] = {"started",
+                                          "corrupt replica rebuilt",
+                                          "a shard was split",
+                                          "feature level enabled",
+                                          "membership change requested",
+                                          "memory pressure ended",
+                                          "restore complete"};
+    struct slice event = event_of(text);
+    for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) {
+        if (slice_equal(event, slice_of(changes[i]))) {
+            return true;
         }
     }
-    n_lines += evicted == n_lines;
-    memmove(&lines[evicted], &lines[evicted + 1], (n_lines - 1 - evicted) * sizeof lines[0]);
-    return &lines[n_lines - 1];
+    return slice_has_prefix(text, "level=error ") ||
+           (slice_has_prefix(text, "level=warn ") && !slice_has_prefix(event, "slow "));
+}
+
+static unsigned count_kind(uint32_t kind) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < n_lines; i++) {
+        n += lines[i].kind == kind;
+    }
+    return n;
+}
+
+/* Returns the line that the newest one replaces, or n_lines for none. Unless a line is identical,
+ * the most frequent event loses its oldest line, so that a repeating event displaces only itself.
+ */
+static unsigned choose_eviction(void) {
+    const struct recent_line *newest = &lines[n_lines - 1];
+    unsigned chosen = 0, most = 0, n_in_class = 0;
+    for (unsigned i = 0; i + 1 < n_lines; i++) {
+        if (lines[i].is_important != newest->is_important) {
+            continue;
+        }
+        if (lines[i].size == newest->size &&
+            memcmp(lines[i].text, newest->text, newest->size) == 0) {
+            return i;
+        }
+        unsigned count = count_kind(lines[i].kind);
+        if (count > most) {
+            most = count;
+            chosen = i;
+        }
+        n_in_class++;
+    }
+    return n_in_class == RECENT_LINES ? chosen : n_lines;
+}
+
+static void add_line(uint64_t unix_ms, struct slice text) {
+    struct slice event = event_of(text);
+    lines[n_lines] = (struct recent_line){.unix_ms = unix_ms,
+                                          .kind = crc32c(0, event.data, event.size),
+                                          .is_important = recent_is_important(text),
+                                          .size = text.size};
+    memcpy(lines[n_lines++].text, text.data, text.size);
+    unsigned evicted = choose_eviction();
+    if (evicted < n_lines) {
+        n_lines--;
+        memmove(&lines[evicted], &lines[evicted + 1], (n_lines - evicted) * sizeof lines[0]);
+    }
 }
 
 void recent_note(uint64_t unix_ms, struct slice line) {
@@ -39,10 +103,7 @@ void recent_note(uint64_t unix_ms, struct slice line) {
     }
     text.size = text.size < RECENT_SIZE ? text.size : RECENT_SIZE;
     pthread_mutex_lock(&mutex);
-    struct recent_line *place = allocate_line(text);
-    place->unix_ms = unix_ms;
-    place->size = text.size;
-    memcpy(place->text, text.data, text.size);
+    add_line(unix_ms, text);
     pthread_mutex_unlock(&mutex);
 }
 

@@ -6,7 +6,14 @@
 
 #include "base/bytes.h"
 
-enum { RECENT_LINES = 16, RECENT_SIZE = 240 /* longer lines are truncated */ };
+enum {
+    RECENT_LINES = 16, /* important lines, and as many routine ones */
+    RECENT_SIZE = 240  /* longer lines are truncated */
+};
+
+/* Returns true for errors, most warnings, and lasting changes to the cluster. Routine lines never
+ * evict those. `text` starts with "level=". */
+bool recent_is_important(struct slice text);
 
 /* Records a log line in the format of process/logging.h. */
 void recent_note(uint64_t unix_ms, struct slice line);

@@ -112,6 +112,8 @@ struct shard_stats {
     uint64_t snapshots_failed; /* in either direction */
     uint64_t corruptions;      /* times that the replica was quarantined */
     uint64_t rebuilds;
+    uint64_t quarantined_at_ms; /* Unix time of the latest quarantine, or 0 */
+    uint64_t rebuilt_at_ms;
 };
 
 /* What the connected peers can do for a quarantined replica. */

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "node/process/logging.h"
 #include "node/replica/shard_internal.h"
+#include "os/clock.h"
 
 /* Exists from the arrival of a snapshot until it is installed or discarded. */
 struct shard_install {
@@ -54,6 +55,7 @@ void shard_end_rebuild(struct shard *shard, uint64_t from) {
     const struct machine_state *state = &shard->durable;
     struct error error = {0};
     shard->stats.rebuilds++;
+    shard->stats.rebuilt_at_ms = clock_wall_ms();
     say_info("corrupt replica rebuilt", "shard=%u from=%llu index=%llu", shard->options.number,
              (unsigned long long)from, (unsigned long long)state->applied_index);
     shard_end_quarantine(shard);

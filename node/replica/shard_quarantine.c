@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "node/process/logging.h"
 #include "node/replica/shard_internal.h"
+#include "os/clock.h"
 
 void shard_set_condition(struct shard *shard, enum group_condition condition) {
     shard->condition = condition;
@@ -50,7 +51,10 @@ void shard_quarantine(struct shard *shard, enum group_condition condition, const
     if (condition <= shard->condition) {
         return;
     }
-    shard->stats.corruptions += !shard_is_quarantined(shard);
+    if (!shard_is_quarantined(shard)) {
+        shard->stats.corruptions++;
+        shard->stats.quarantined_at_ms = clock_wall_ms();
+    }
     say_error(
         "corrupt replica quarantined", "shard=%u halted=%s while=%s reason=%s detail=%s",
         shard->options.number, condition == GROUP_HALTED ? "yes" : "no", activity, reason,

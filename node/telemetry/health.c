@@ -152,6 +152,21 @@ static void put_shards(const struct status *status, struct buffer *out) {
     }
 }
 
+/* A replica can be rebuilt between two reports, so the history needs times instead of states. */
+static void put_corruption_times(const struct status *status, struct buffer *out) {
+    uint64_t quarantined_ms = 0, rebuilt_ms = 0;
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        const struct shard_stats *stats = &status->shards[i].stats;
+        quarantined_ms =
+            stats->quarantined_at_ms > quarantined_ms ? stats->quarantined_at_ms : quarantined_ms;
+        rebuilt_ms = stats->rebuilt_at_ms > rebuilt_ms ? stats->rebuilt_at_ms : rebuilt_ms;
+    }
+    if (quarantined_ms > 0) {
+        put_line(out, "quarantined_at_ms:%" PRIu64, quarantined_ms);
+        put_line(out, "rebuilt_at_ms:%" PRIu64, rebuilt_ms);
+    }
+}
+
 static bool is_any(const char *host) {
     return strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0;
 }
@@ -213,6 +228,7 @@ void health_write_report(const struct health *health, const struct status *statu
         info_write(out, status, info_sections[i]);
     }
     put_shards(status, out);
+    put_corruption_times(status, out);
     put_line(out, "console:%s", console);
     buffer_append_slice(out, sections);
     pace_write(&health->pace, out);

@@ -222,6 +222,8 @@ static const struct {
     {"disk_reserve_bytes", "disk_reserve_bytes", AT(disk_reserve_bytes)},
     {"digest_mismatches", "digest_mismatches", AT(digest_mismatches)},
     {"recent_corruptions", NULL, AT(recent_corruptions)},
+    {"quarantined_at_ms", NULL, AT(quarantined_at_ms)},
+    {"rebuilt_at_ms", NULL, AT(rebuilt_at_ms)},
     {"cluster_time_error_seconds", NULL, AT(clock_error_s)},
     {"feature_level", NULL, AT(level)},
     {"feature_level_newest", NULL, AT(level_newest)},

@@ -95,6 +95,8 @@ struct node_info {
     uint64_t backup_verified_s, backup_newest_s, backup_next_s;
 
     uint64_t recent_corruptions;
+    uint64_t quarantined_at_ms; /* the latest of any replica since the node started, or 0 */
+    uint64_t rebuilt_at_ms;
     uint64_t clock_error_s;
     bool disk_is_full;
     bool is_ready;

@@ -13,6 +13,7 @@ from harness.cluster import run_server
 from harness.disk import DiskFaults
 from harness.segments import flip_bit
 from harness.wait import wait_for
+from test_api import Api
 from test_splits import ask_for_split
 from test_upgrade import build_release
 
@@ -66,6 +67,14 @@ class CorruptionTest(ClusterTest):
     def wait_for_rebuilds(self, node, count):
         wait_for(lambda: node.log().count("corrupt replica rebuilt") == count, "a rebuild")
 
+    def check_repair_is_reported(self, api, node):
+        def marks():
+            return {mark["kind"] for mark in api.get("history", node=node.id)["marks"]}
+
+        wait_for(lambda: marks() >= {"quarantined", "rebuilt"}, "the repair in the history")
+        kept = {event["event"] for event in api.get("cluster")["events"] if event["important"]}
+        self.assertLessEqual({"corrupt replica quarantined", "corrupt replica rebuilt"}, kept)
+
     @quick
     @asan
     def test_truncated_mapped_files(self):
@@ -77,6 +86,7 @@ class CorruptionTest(ClusterTest):
             self.read_locally(node)
             self.wait_for_rebuilds(node, count)
         self.read_locally(node)
+        self.check_repair_is_reported(Api(cluster.others(node)[0]), node)
         node.stop()
         self.assertEqual(run_server("verify", node.data)[0], 0)
 

@@ -7,12 +7,13 @@
 #include "base/number.h"
 #include "node/http/api/api.h"
 #include "node/http/server/http_internal.h"
+#include "node/process/recent.h"
 #include "os/clock.h"
 #include "protocol/health/cluster_health.h"
 
 enum {
     REPORT_MAX_AGE_MS = 3000, /* nodes exchange reports every second */
-    EVENTS_SHOWN = 64
+    EVENTS_SHOWN = 64         /* older events are shown only if they are important */
 };
 
 struct member {
@@ -305,6 +306,7 @@ static void put_event(struct buffer *out, const struct event *event) {
     json_put_words(out, "level", parse_field(&text, "level"));
     json_put_words(out, "event", parse_field(&text, "event"));
     json_put_words(out, "text", text);
+    json_put_bool(out, "important", recent_is_important(event->text));
     json_close(out, '}');
 }
 
@@ -332,8 +334,10 @@ static void put_events(struct buffer *out, const struct view *view) {
     }
     qsort(events, n, sizeof events[0], compare_events);
     json_open(out, "events", '[');
-    for (unsigned i = 0; i < n && i < EVENTS_SHOWN; i++) {
-        put_event(out, &events[i]);
+    for (unsigned i = 0; i < n; i++) {
+        if (i < EVENTS_SHOWN || recent_is_important(events[i].text)) {
+            put_event(out, &events[i]);
+        }
     }
     json_close(out, ']');
     mem_free(events);
@@ -443,9 +447,13 @@ static const struct api_field shard_fields[] = {
     API_FIELD("replicas", LIST, "the nodes that store the shard", .members = replica_fields,
               .is_required = true),
     {.name = NULL}};
-static const struct api_field event_fields[] = {
-    API_ALWAYS("at_ms", API_NUMBER), API_ALWAYS("node", API_NUMBER), API_ALWAYS("level", API_TEXT),
-    API_ALWAYS("event", API_TEXT),   API_ALWAYS("text", API_TEXT),   {.name = NULL}};
+static const struct api_field event_fields[] = {API_ALWAYS("at_ms", API_NUMBER),
+                                                API_ALWAYS("node", API_NUMBER),
+                                                API_ALWAYS("level", API_TEXT),
+                                                API_ALWAYS("event", API_TEXT),
+                                                API_ALWAYS("important", API_FLAG),
+                                                API_ALWAYS("text", API_TEXT),
+                                                {.name = NULL}};
 static const struct api_field backups_fields[] = {
     API_FIELD("wanted", FLAG, "whether backups are scheduled", .is_required = true),
     API_FIELD("newest_ms", NUMBER, "start time of the newest backup, verified or not",

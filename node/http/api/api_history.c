@@ -323,7 +323,7 @@ static const struct api_field event_fields[] = {
     API_ALWAYS("node", API_NUMBER),
     API_FIELD("kind", CHOICE, NULL,
               .choices = "started down up leads disk_full disk_has_room backup_failed "
-                         "archive_failed level",
+                         "archive_failed level quarantined rebuilt",
               .is_required = true),
     API_FIELD("text", TEXT,
               "details of the event, such as the release that the node started with, or why a "

@@ -224,6 +224,22 @@ TEST_WITH(marks_tell_what_happened, setup, teardown) {
     check_has(ask(f, 2, HOUR_MS, 0), "kind\ndown\n");
 }
 
+TEST_WITH(a_corruption_repaired_between_two_reports_is_marked_once, setup, teardown) {
+    struct fixture *f = *state;
+    const char *clock_ahead = "quarantined_at_ms:9000000000000\r\nrebuilt_at_ms:9000000000100\r\n";
+    hear(f, 2, 1, "");
+    assert_null(strstr(ask(f, 2, HOUR_MS, 0), "quarantined"));
+    hear(f, 2, 1, clock_ahead);
+    save(f);
+    restart(f);
+    pass(f, 60);
+    hear(f, 2, 1, clock_ahead);
+    check_has(ask(f, 2, HOUR_MS, 0), "kind\nquarantined\n");
+    check_has(ask(f, 2, HOUR_MS, 0), "kind\nrebuilt\n");
+    assert_null(strstr(ask(f, 2, 30000, 0), "quarantined"));
+    assert_null(strstr(ask(f, 2, 30000, 0), "rebuilt"));
+}
+
 /* What comes close together is one mark: with all shards that were gained, but the last level. */
 TEST_WITH(close_marks_are_one, setup, teardown) {
     struct fixture *f = *state;
