@@ -8,10 +8,12 @@ import { ClusterPage } from "./cluster/cluster-page";
 import { toneOf, useCluster, useTabIcon } from "./cluster/watch";
 import { DatabaseContext } from "./keys/database";
 import { KeysPage } from "./keys/keys-page";
+import { ConnectPage } from "./projects/connect-page";
 import { LoadPage } from "./projects/load-page";
 import { ProjectsPage } from "./projects/projects-page";
 import { QueuesPage } from "./projects/queues-page";
 import { SettingsPage } from "./projects/settings-page";
+import { PromptPage } from "./prompt/prompt-page";
 import { databaseOf, link, type Page, usePage } from "./route";
 import { SignIn } from "./sign-in";
 import { chooseTheme, currentTheme } from "./theme";
@@ -117,14 +119,18 @@ function Answering(): JSX.Element {
 
 function Pages(props: { session: Session; page: Page; cluster: Loaded<Cluster | null> }): JSX.Element {
     const { session, page } = props;
-    if (page.name === "keys" || page.name === "queues" || page.name === "load") {
+    if (page.name === "keys" || page.name === "queues" || page.name === "load" || page.name === "prompt") {
         return (
             <DatabaseContext.Provider key={`${page.db ?? "0"} ${page.project}`} value={databaseOf(page.db)}>
                 {page.name === "keys" && <KeysPage name={page.project} shown={page.show} session={session} />}
                 {page.name === "queues" && <QueuesPage name={page.project} session={session} />}
                 {page.name === "load" && <LoadPage name={page.project} session={session} />}
+                {page.name === "prompt" && <PromptPage name={page.project} session={session} />}
             </DatabaseContext.Provider>
         );
+    }
+    if (page.name === "connect") {
+        return <ConnectPage key={page.project} name={page.project} session={session} />;
     }
     if (page.name === "settings") {
         return <SettingsPage key={page.project} name={page.project} session={session} />;

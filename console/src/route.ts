@@ -22,8 +22,8 @@ export type Page =
     | { name: "projects" }
     | { name: "keys"; project: string; db?: string; show?: Shown }
     | { name: "queues"; project: string; db?: string }
-    | { name: "load"; project: string; db?: string }
-    | { name: "settings"; project: string };
+    | { name: "load" | "prompt"; project: string; db?: string }
+    | { name: "settings" | "connect"; project: string };
 
 export function parse(hash: string): Page {
     const [first, second, ...rest] = hash.replace(/^#\/?/, "").split("/");
@@ -44,7 +44,9 @@ export function parse(hash: string): Page {
     switch (third) {
         case "queues":
         case "load":
+        case "prompt":
             return { name: third, project, ...database };
+        case "connect":
         case "settings":
             return { name: third, project };
         case "key":
@@ -76,6 +78,8 @@ export function link(page: Page): string {
         }
         case "queues":
         case "load":
+        case "prompt":
+        case "connect":
         case "settings":
             return `${projectLink(page)}/${page.name}`;
     }

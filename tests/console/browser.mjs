@@ -93,3 +93,33 @@ export async function sees(page, text) {
 export function button(page, name) {
     return page.getByRole("button", { name, exact: true });
 }
+
+/** Audits the page in both themes and in a narrow window. IKV_PICTURES names a folder for screenshots. */
+export async function inspectLayouts(page, name) {
+    for (const [layout, colorScheme, size] of [["narrow", "light", PHONE], ["dark", "dark", WIDE], ["light", "light", WIDE]]) {
+        await page.emulateMedia({ colorScheme });
+        await page.setViewportSize(size);
+        if (process.env.IKV_PICTURES) {
+            await page.screenshot({ path: `${process.env.IKV_PICTURES}/${name}-${layout}.png`, fullPage: true });
+        }
+        assert.deepEqual(await audit(page, `${name}, ${layout}`), []);
+        assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= window.innerWidth), `${name} overflows`);
+    }
+}
+
+/** Presses Tab until the element has the focus. */
+export async function tabTo(page, locator) {
+    for (let presses = 0; !(await locator.evaluate((element) => element === document.activeElement)); presses++) {
+        assert.ok(presses < 50, `the keyboard cannot reach ${locator}`);
+        await page.keyboard.press("Tab");
+    }
+}
+
+export async function signInAs(page, kind, secret, name = "") {
+    await page.getByRole("radio", { name: kind }).check();
+    if (name !== "") {
+        await page.getByLabel(/^(Project|Credential name)$/).last().fill(name);
+    }
+    await page.getByLabel(/^(Secret|Token)$/).fill(secret);
+    await button(page, "Sign in").click();
+}

@@ -58,10 +58,10 @@ function request(id, method, path, query, body) {
     });
 }
 
-/** Asks node 2; the answer, or its error.
+/** Asks node 2, or the only node; the answer, or its error.
  * @param {any} [body] */
 export async function ask(method, path, query = {}, body) {
-    const response = await request(2, method, path, query, body);
+    const response = await request(Math.min(2, nodes().length), method, path, query, body);
     return response.status === 204 ? null : response.json();
 }
 

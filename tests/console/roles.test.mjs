@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { afterEach, before, test } from "node:test";
 
-import { button, close, open, sees } from "./browser.mjs";
+import { button, close, open, sees, signInAs } from "./browser.mjs";
 import { ADMIN, ask, kill, nodes, restart, revive, set } from "./nodes.mjs";
 
 const SERVICE = [...ADMIN].reverse().join("");
@@ -13,12 +13,7 @@ afterEach(revive);
 
 async function signIn(kind, secret, project = "") {
     const page = await open(`${nodes()[0].url}/`);
-    await page.getByRole("radio", { name: kind }).check();
-    if (project !== "") {
-        await page.getByLabel(/^(Project|Credential name)$/).last().fill(project);
-    }
-    await page.getByLabel(/^(Secret|Token)$/).fill(secret);
-    await button(page, "Sign in").click();
+    await signInAs(page, kind, secret, project);
     return page;
 }
 

@@ -34,7 +34,9 @@ static void check_policy(const struct http_request *request) {
         .has_auth = true,
         .listen = "10.0.0.1",
         .n_nodes = 1,
-        .nodes = {{"kv-1.example", "10.0.0.1", "https://kv-1.example:7301"}}};
+        .nodes = {{.client = "kv-1.example",
+                   .peer = "10.0.0.1",
+                   .console = "https://kv-1.example:7301"}}};
     const struct visitor visitor = {.has_tls = true};
     char words[POLICY_MESSAGE_SIZE];
     enum policy_verdict verdict = access_policy_check(&policy, &visitor, request, words);

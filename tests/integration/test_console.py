@@ -7,6 +7,7 @@ import subprocess
 import tempfile
 import unittest
 
+import test_nodejs
 from harness.case import long
 from harness.cli import program
 from harness.cluster import ROOT
@@ -62,6 +63,10 @@ class Pages(unittest.TestCase):
     @long
     def test_what_the_first_screen_answers(self):
         self.run_pages("situations.test.mjs")
+
+    @long
+    def test_events_as_sentences(self):
+        self.run_pages("events.test.mjs")
 
     @long
     def test_work_in_firefox(self):
@@ -188,6 +193,28 @@ class Cluster(NodeTest):
     def test_collections_and_queues_in_a_browser(self):
         prepare()
         self.run_file("collections.test.mjs", n=1)
+
+    @long
+    def test_the_prompt(self):
+        prepare()
+        self.run_file("prompt.test.mjs", prepare=spread_with_authentication, n=1)
+
+    def run_examples(self, **options):
+        prepare()
+        test_nodejs.build()
+        self.run_file("connect.test.mjs", **options)
+
+    @long
+    def test_the_connect_tab(self):
+        self.run_examples(prepare=spread)
+
+    @long
+    def test_the_connect_tab_with_tokens_and_tls(self):
+        def protect(cluster):
+            cluster.require_authentication()
+            cluster.use_tls(clients="required")
+
+        self.run_examples(prepare=protect, n=1)
 
     @long
     def test_what_each_role_may_do(self):

@@ -22,6 +22,8 @@ export interface Options {
     /** What reads may take; another node is asked then. Writes, and streams, wait for as long as it takes. */
     timeout_ms?: number;
     signal?: AbortSignal;
+    /** A late reply does not mean that the node is slow. */
+    may_block?: boolean;
 }
 
 const TIMEOUT_MS = 8000;
@@ -221,7 +223,7 @@ async function askOne(path: string, options: Options): Promise<Response> {
 export async function request(path: string, options: Options = {}): Promise<Response> {
     const is_read = (options.method ?? "GET") === "GET";
     const is_file = options.body instanceof Blob; // which takes its time
-    const endWaiting = is_file ? () => undefined : beginWaiting();
+    const endWaiting = is_file || options.may_block === true ? () => undefined : beginWaiting();
     try {
         return is_read
             ? await askAny(path, options, options.timeout_ms ?? TIMEOUT_MS)

@@ -96,6 +96,8 @@ export interface ClusterEvent {
     node: number;
     level: string;
     event: string;
+    /** Nodes of earlier releases omit it. */
+    important?: boolean;
     text: string;
 }
 
@@ -123,6 +125,8 @@ export interface Mark {
         | "disk_has_room"
         | "backup_failed"
         | "archive_failed"
+        | "quarantined"
+        | "rebuilt"
         | "level";
     text: string;
     shards: number[];
@@ -278,4 +282,21 @@ export interface BigKeys {
     keys: BigKey[];
     seen: number;
     next: string | null;
+}
+
+export interface Command {
+    name: string;
+    syntax: string;
+    summary: string;
+    needs_connection: boolean;
+}
+
+export interface Address {
+    host: string;
+    port: number;
+}
+
+export interface Addresses {
+    tls: boolean;
+    nodes: Address[];
 }

@@ -33,7 +33,7 @@ const GRAPHS: Graph[] = [
     { title: "Shards led (total)", figure: "leads", fold: sum, is_one: false, say: number },
 ];
 
-const BAD = ["down", "disk_full", "backup_failed", "archive_failed"];
+const BAD = ["down", "disk_full", "backup_failed", "archive_failed", "quarantined", "rebuilt"];
 
 function wordsOf({ kind, node, shards, text }: Mark): string {
     // Of many shards, the text has the number.
@@ -47,6 +47,8 @@ function wordsOf({ kind, node, shards, text }: Mark): string {
         disk_has_room: `the disk of node ${node} had free space again`,
         backup_failed: `a backup failed on ${text}`,
         archive_failed: `archiving failed on ${text}`,
+        quarantined: `node ${node} found a corrupt replica`,
+        rebuilt: `node ${node} repaired a corrupt replica`,
         level: "an upgrade was finalized",
     };
     return words[kind];
@@ -157,12 +159,12 @@ function GraphView(props: { graph: Graph; history: History; at: number; onAt: (a
     );
 }
 
-/** What happened around a moment; without one, the last thing that was bad. */
+/** Describes the marks around a time, or the latest incidents if no time is given. */
 function happened(history: History, at_ms: number | null): string {
     const near_ms = Math.max(history.step_ms * 2, 20_000);
     const marks =
         at_ms === null
-            ? history.marks.filter(({ kind }) => BAD.includes(kind)).slice(-1)
+            ? history.marks.filter(({ kind }) => BAD.includes(kind)).slice(-3)
             : history.marks.filter((mark) => Math.abs(mark.at_ms - at_ms) <= near_ms).slice(0, 3);
     if (at_ms === null && marks.length === 0) {
         return "No incidents in this period";

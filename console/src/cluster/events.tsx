@@ -4,14 +4,19 @@ import { useState } from "preact/hooks";
 import type { Cluster, ClusterEvent } from "../api/types";
 import { ago, dateAndTime } from "../format";
 import { type Group, groupBy } from "./reasons";
+import { sentenceOf } from "./sentences";
 
 const SHOWN = 8;
 
+/** Returns the newest groups of events, and all older groups that are important. */
+function summarize(events: ClusterEvent[]): Group<ClusterEvent>[] {
+    const groups = groupBy(events, ({ node, event }) => `${node} ${event}`);
+    return groups.filter(([{ important, level }], at) => at < SHOWN || (important ?? level === "error"));
+}
+
 export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
     const [all, setAll] = useState(false);
-    const shown: Group<ClusterEvent>[] = all
-        ? cluster.events.map((event) => [event])
-        : groupBy(cluster.events, ({ node, event }) => `${node} ${event}`).slice(0, SHOWN);
+    const shown: Group<ClusterEvent>[] = all ? cluster.events.map((event) => [event]) : summarize(cluster.events);
     return (
         <section aria-labelledby="events">
             <h2 id="events">Recent events</h2>
@@ -24,10 +29,10 @@ export function Events({ cluster }: { cluster: Cluster }): JSX.Element {
                             <time dateTime={new Date(event.at_ms).toISOString()} title={dateAndTime(event.at_ms)}>
                                 {ago(cluster.time_ms - event.at_ms)}
                             </time>
-                            <span class="node">node {event.node}</span>
                             <span class="what">
-                                <strong>{event.event}</strong> <span class="text">{event.text}</span>
-                                {earlier.length > 0 && ` (and ${earlier.length} earlier)`}
+                                {event.important === true ? <strong>{sentenceOf(event)}</strong> : sentenceOf(event)}
+                                {earlier.length > 0 && <span class="hint"> (and {earlier.length} earlier)</span>}
+                                {all && <span class="text code">{`${event.event} ${event.text}`}</span>}
                             </span>
                         </li>
                     ))}

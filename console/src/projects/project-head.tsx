@@ -7,14 +7,23 @@ import { DatabaseSelect, useDatabase } from "../keys/database";
 import { go, link } from "../route";
 import { Meter } from "../ui/parts";
 
+const DATABASE_TABS = ["keys", "queues", "prompt", "load"] as const;
+const TABS = [...DATABASE_TABS, "connect", "settings"] as const;
+export type Tab = (typeof TABS)[number];
+
+function hasDatabase(tab: Tab): boolean {
+    return DATABASE_TABS.some((each) => each === tab);
+}
+
 export function ProjectHead(props: {
     name: string;
     project: Project | null;
     session: Session;
-    page: "keys" | "queues" | "load" | "settings";
+    page: Tab;
 }): JSX.Element {
     const { name, project, session, page } = props;
     const database = useDatabase();
+    const has_settings = session.may.tokens || session.may.quota || session.may.delete;
     return (
         <header class="project-head">
             <div>
@@ -44,20 +53,16 @@ export function ProjectHead(props: {
                 </div>
             )}
             <nav aria-label="Project" class="tabs">
-                {(["keys", "queues", "load"] as const).map((tab) => (
-                    <a key={tab} href={link({ name: tab, project: name, ...database })} aria-current={page === tab ? "page" : undefined}>
+                {TABS.filter((tab) => tab !== "settings" || has_settings).map((tab) => (
+                    <a
+                        key={tab}
+                        href={link({ name: tab, project: name, ...(hasDatabase(tab) ? database : {}) })}
+                        aria-current={page === tab ? "page" : undefined}
+                    >
                         {capitalized(tab)}
                     </a>
                 ))}
-                {(session.may.tokens || session.may.quota || session.may.delete) && (
-                    <a
-                        href={link({ name: "settings", project: name })}
-                        aria-current={props.page === "settings" ? "page" : undefined}
-                    >
-                        Settings
-                    </a>
-                )}
-                {page !== "settings" && <DatabaseSelect onSelect={(selected) => go({ name: page, project: name, ...selected })} />}
+                {hasDatabase(page) && <DatabaseSelect onSelect={(selected) => go({ name: page, project: name, ...selected })} />}
             </nav>
         </header>
     );

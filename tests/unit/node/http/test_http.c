@@ -328,8 +328,10 @@ static struct access_policy policy;
 static int setup_policy(void **state) {
     (void)state;
     policy = (struct access_policy){.has_auth = true, .listen = "0.0.0.0", .n_nodes = 2};
-    policy.nodes[0] = (struct policy_node){"kv-1.example", "10.0.0.1", "https://kv-1.example:7301"};
-    policy.nodes[1] = (struct policy_node){"kv-2.example", "10.0.0.2", "https://kv-2.example:7301"};
+    policy.nodes[0] = (struct policy_node){
+        .client = "kv-1.example", .peer = "10.0.0.1", .console = "https://kv-1.example:7301"};
+    policy.nodes[1] = (struct policy_node){
+        .client = "kv-2.example", .peer = "10.0.0.2", .console = "https://kv-2.example:7301"};
     return 0;
 }
 
@@ -441,7 +443,8 @@ TEST_WITH(only_pages_of_the_cluster_may_ask, setup_policy, NULL) {
 
 /* Browsers leave a scheme's own port out of the origin. */
 TEST_WITH(pages_at_a_schemes_own_port_may_ask, setup_policy, NULL) {
-    policy.nodes[1] = (struct policy_node){"kv-2.example", "10.0.0.2", "https://kv-2.example:443"};
+    policy.nodes[1] = (struct policy_node){
+        .client = "kv-2.example", .peer = "10.0.0.2", .console = "https://kv-2.example:443"};
     assert_int_equal(try_door("GET", "kv-1.example", "https://kv-2.example", true, &local),
                      POLICY_ALLOWED);
     assert_int_equal(try_door("GET", "kv-1.example", "http://kv-2.example", true, &local),
@@ -451,8 +454,10 @@ TEST_WITH(pages_at_a_schemes_own_port_may_ask, setup_policy, NULL) {
 /* Browsers write an IPv6 address in their way, and leave it out of a policy. */
 TEST_WITH(nodes_with_ipv6_addresses_know_each_other, setup_policy, NULL) {
     struct buffer origins = {0};
-    policy.nodes[0] = (struct policy_node){"FD00:0::1", "fd00::1", "https://[FD00:0::1]:7301"};
-    policy.nodes[1] = (struct policy_node){"10.0.0.2", "10.0.0.2", "https://[fd00::2]:7301"};
+    policy.nodes[0] = (struct policy_node){
+        .client = "FD00:0::1", .peer = "fd00::1", .console = "https://[FD00:0::1]:7301"};
+    policy.nodes[1] = (struct policy_node){
+        .client = "10.0.0.2", .peer = "10.0.0.2", .console = "https://[fd00::2]:7301"};
     access_policy_write_origins(&policy, &origins);
     assert_slice(buffer_slice(&origins), " https://*:7301 https://*:7301");
     buffer_free(&origins);

@@ -1,0 +1,118 @@
+/** The programs of the Connect tab. tests/console/connect.test.mjs runs each of them. */
+import type { Address, Addresses } from "../api/types";
+
+export interface Target extends Addresses {
+    project: string;
+    has_auth: boolean;
+    rest_url: string;
+    /** For the clients that take only one address. */
+    first: Address;
+}
+
+interface Example {
+    name: string;
+    /** Absent for a shell command. */
+    packages?: string;
+    /** The environment variable from which the client reads a private certificate authority. */
+    ca_variable: string;
+    note: string;
+    code: (target: Target) => string;
+}
+
+const ONE_ADDRESS = "This client uses one address. Any node works, so use a load balancer in production.";
+
+function literal(text: string): string {
+    return JSON.stringify(text);
+}
+
+function shellWord(text: string): string {
+    return /^[\w.:-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}
+
+function addressOf({ host, port }: Address): string {
+    return `${host.includes(":") ? `[${host}]` : host}:${port}`;
+}
+
+/** Without authentication, the user name selects the project and the password is ignored. */
+function tokenOf(target: Target): string {
+    return target.has_auth ? "process.env.KV_TOKEN" : '"unused"';
+}
+
+function redisOptions(target: Target): string {
+    return `{
+  host: ${literal(target.first.host)},
+  port: ${target.first.port},
+  username: ${literal(target.project)},
+  password: ${tokenOf(target)},${target.tls ? "\n  tls: {}," : ""}
+}`;
+}
+
+function greet(client: string): string {
+    return `await ${client}.set("example:greeting", "hello");
+console.log(await ${client}.get("example:greeting"));`;
+}
+
+function kv(target: Target): string {
+    return `import { connect } from "invoke-kv";
+
+const store = await connect({
+  nodes: [${target.nodes.map(addressOf).map(literal).join(", ")}],${target.tls ? "\n  tls: true," : ""}
+});
+const kv = store.project(${literal(target.project)}${target.has_auth ? `, { token: ${tokenOf(target)} }` : ""});
+
+${greet("kv")}
+await store.close();`;
+}
+
+function ioredis(target: Target): string {
+    return `import { Redis } from "ioredis";
+
+const redis = new Redis(${redisOptions(target)});
+
+${greet("redis")}
+await redis.quit();`;
+}
+
+function upstash(target: Target): string {
+    return `import { Redis } from "@upstash/redis";
+
+const redis = new Redis({
+  url: ${literal(target.rest_url)},
+  token: ${literal(`${encodeURIComponent(target.project)}:`)} + ${tokenOf(target)},
+  retry: { retries: 0 }, // A retry could apply a write twice.
+});
+
+${greet("redis")}`;
+}
+
+function bullmq(target: Target): string {
+    return `import { Queue, Worker } from "bullmq";
+
+const connection = ${redisOptions(target)};
+
+const queue = new Queue("example", { connection });
+await queue.add("greet", { text: "hello" }, { removeOnComplete: true });
+await queue.close();
+
+const handle = async (job) => console.log(job.data.text);
+const worker = new Worker("example", handle, { connection });
+worker.once("completed", () => worker.close());`;
+}
+
+function redisCli({ first, tls, project, has_auth }: Target): string {
+    return `export REDISCLI_AUTH=${has_auth ? '"$KV_TOKEN"' : "unused"}
+redis-cli -h ${shellWord(first.host)} -p ${first.port}${tls ? " --tls" : ""} --user ${shellWord(project)} <<'END'
+SET example:greeting hello
+GET example:greeting
+END`;
+}
+
+const NODE_CLIENT = { ca_variable: "NODE_EXTRA_CA_CERTS", note: ONE_ADDRESS };
+
+export const EXAMPLES: [Example, ...Example[]] = [
+    { name: "kv", packages: "invoke-kv", ca_variable: "SSL_CERT_FILE", note: "This client fails over between nodes.", code: kv },
+    { name: "ioredis", packages: "ioredis", ...NODE_CLIENT, code: ioredis },
+    { name: "@upstash/redis", packages: "@upstash/redis", ...NODE_CLIENT, code: upstash },
+    { name: "BullMQ", packages: "bullmq ioredis", ...NODE_CLIENT, code: bullmq },
+    { name: "redis-cli", ca_variable: "SSL_CERT_FILE", note: "For an interactive session, omit everything from <<'END'.", code: redisCli },
+];
