@@ -14,7 +14,11 @@ foreach(name ${names})
   add_custom_command(OUTPUT ${target} DEPENDS ${source} VERBATIM
                      COMMAND ${CMAKE_COMMAND} -E make_directory ${folder}
                      COMMAND sh -c "\"$1\" -9nc < \"$2\" > \"$3\"" sh ${GZIP} ${source} ${target})
+  # A compiler cache may not see the assembler's inputs, so the source must change with them.
+  file(SHA256 ${source} hash)
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${source})
   string(APPEND declarations
+         "/* ${hash} */\n"
          "extern const uint8_t asset_${number}[], asset_${number}_end[];\n"
          "__asm__(\".section .rodata\\n\"\n"
          "        \".global asset_${number}, asset_${number}_end\\n\"\n"
