@@ -141,6 +141,11 @@ void result_add_double(struct result *result, double number) {
     buffer_put_u64(&result->data, double_to_bits(number));
 }
 
+void result_add_double_text(struct result *result, double number) {
+    buffer_put_u8(&result->data, RESULT_TAG_DOUBLE_TEXT);
+    buffer_put_u64(&result->data, double_to_bits(number));
+}
+
 void result_add_null_array(struct result *result) {
     buffer_put_u8(&result->data, RESULT_TAG_NULL_ARRAY);
 }
@@ -191,6 +196,7 @@ static bool elements_are_valid(const struct result_view *view) {
             break;
         case RESULT_TAG_INTEGER:
         case RESULT_TAG_DOUBLE:
+        case RESULT_TAG_DOUBLE_TEXT:
             (void)reader_u64(&reader);
             break;
         case RESULT_TAG_MAP:
@@ -354,6 +360,10 @@ static void write_elements(struct buffer *out, const struct result_view *result,
             break;
         case RESULT_TAG_DOUBLE:
             resp_write_double(out, double_from_bits(reader_u64(&reader)), version);
+            break;
+        case RESULT_TAG_DOUBLE_TEXT:
+            resp_write_double(out, double_from_bits(reader_u64(&reader)),
+                              version < 3 ? version : 2);
             break;
         case RESULT_TAG_NULL_ARRAY:
             resp_write_null_array(out, version);

@@ -36,7 +36,8 @@ enum result_tag {
     RESULT_TAG_PAIR = 9, /* two elements */
     /* u32 count, then that many ENTRYs. RESP2 has an array of arrays, and RESP3 a map. */
     RESULT_TAG_ENTRIES = 10,
-    RESULT_TAG_ENTRY = 11 /* two elements */
+    RESULT_TAG_ENTRY = 11,      /* two elements */
+    RESULT_TAG_DOUBLE_TEXT = 12 /* like DOUBLE, but a string in RESP3 too */
 };
 
 struct result {
@@ -89,6 +90,7 @@ void result_add_array(struct result *result, uint32_t count);
 void result_add_map(struct result *result, uint32_t pairs);
 void result_add_set(struct result *result, uint32_t count);
 void result_add_double(struct result *result, double number);
+void result_add_double_text(struct result *result, double number);
 void result_add_null_array(struct result *result);
 /* Makes `result` a RESULT_RESULTS, to be followed by `count` elements. */
 void result_begin_results(struct result *result, uint32_t count);

@@ -1,7 +1,6 @@
 #include "node/machine/types/range.h"
 
 #include "base/limits.h"
-#include "base/number.h"
 
 struct range range_of_indexes(struct tree *tree, int64_t start, int64_t stop) {
     int64_t length = (int64_t)tree_count(tree);
@@ -78,8 +77,7 @@ void range_add_element(struct result *result, const struct element *element, uns
     } else if ((shown & SHOW_SCORE) != 0) {
         result_add_double(result, score_decode(element->value));
     } else if ((shown & SHOW_SCORE_TEXT) != 0) {
-        char text[NUMBER_TEXT_SIZE];
-        result_add_bulk(result, number_format_double(score_decode(element->value), text));
+        result_add_double_text(result, score_decode(element->value));
     }
 }
 
