@@ -28,6 +28,25 @@ def due_queues(node):
     return found
 
 
+class LargeClaimsTest(CliTest):
+    def test_claims_that_arrive_out_of_order_cannot_block_their_session(self):
+        cluster = self.start_cluster(1, shards=1)
+        cluster.wait_newest_level()
+        client = cluster[1].client("default")
+        for job in range(7):
+            client.call("QADD", KEY, "x" * (1 << 20), "ID", job)
+        session = client.call("ONCE", "OPEN")
+
+        def take(number, done):
+            return int(client.call("ONCE", session, number, "DONE", done, "QTAKE", KEY)[1][0][0])
+
+        self.assertEqual([take(number, 1) for number in range(3, 7)], [0, 1, 2, 3])
+        self.assertEqual([take(1, 1), take(1, 1)], [4, 4])
+        for number in (2, 7):
+            self.assertRaisesRegex(ReplyError, "^BUSY", take, number, 1)
+        self.assertEqual([take(2, 2), take(7, 7)], [5, 6])
+
+
 class QueueToolsTest(CliTest):
     def test_dead_letters_are_shown_and_retried(self):
         cluster = self.start_cluster(1, shards=1)

@@ -237,6 +237,15 @@ static enum error_code replay_result(const struct operation_context *context,
     return code;
 }
 
+/* A client cannot acknowledge any result while its lowest number is outstanding. If later writes
+ * have filled the session, refusing that number would block the session until the client gives up.
+ */
+static bool has_room(const struct executor *executor, const struct once_session *session,
+                     uint64_t sequence) {
+    return session->bytes < LIMIT_ONCE_SESSION_BYTES ||
+           (sequence == session->low && executor->catalog->state.level >= MACHINE_LEVEL_5);
+}
+
 /* Whether a write that has no recorded result may run. If not, sets an error result. */
 static bool may_run(struct executor *executor, struct once_session *session,
                     const struct command *command, uint64_t sequence, struct result *result) {
@@ -251,7 +260,7 @@ static bool may_run(struct executor *executor, struct once_session *session,
             "sequence number %" PRIu64 " is not within %d of %" PRIu64
             ", the lowest number not acknowledged with DONE; the command was not executed",
             sequence, LIMIT_ONCE_WINDOW, session->low);
-    } else if (session->bytes >= LIMIT_ONCE_SESSION_BYTES) {
+    } else if (!has_room(executor, session, sequence)) {
         result_set_error(result, ERROR_BUSY,
                          "this session has %" PRIu64
                          " bytes of unacknowledged results, and the limit is %" PRIu64
