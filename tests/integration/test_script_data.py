@@ -159,6 +159,24 @@ class ScriptDataTest(ClusterTest):
         self.assertEqual([self.call("LLEN", key) for key in ("l", "log")], [49, 1])
 
     @quick
+    def test_workers_take_jobs_at_the_quota_within_a_bounded_reserve(self):
+        self.call("RPUSH", "wait", *"abc")
+        self.call("PROJECT", "SET-QUOTA", "default", self.call("MEMORY", "USAGE", "wait"))
+        take = "redis.call('SET', 'lock', ARGV[2]) return redis.call('RPOPLPUSH', ARGV[1], 'active')"
+        self.assertEqual(self.call("BLMOVE", "wait", "processing", "LEFT", "LEFT", 0), b"a")
+        self.assertEqual(self.eval(take, "wait", "token"), b"c")
+        self.call("LMOVE", "processing", "wait", "LEFT", "LEFT")
+        refused = self.client.pipeline([
+            ("RPUSH", "wait", "d"),
+            ("EVAL", CALL, 0, "RPUSH", "wait", "d"),
+            ("EVAL", take, 0, "empty", "a longer token"),
+            ("EVAL", take, 0, "wait", "x" * 65536),
+            ("RPOPLPUSH", "wait", "x" * 65536),
+        ])
+        self.assertEqual([reply.code for reply in refused], ["QUOTA"] * 5)
+        self.assertEqual(self.call("LRANGE", "wait", 0, -1), [b"a", b"b"])
+
+    @quick
     def test_the_cache_holds_several_megabytes(self):
         hashes = [self.call("SCRIPT", "LOAD", f"--{i}" + "x" * 400000) for i in range(8)]
         self.assertEqual(self.call("SCRIPT", "EXISTS", *hashes), [1] * 8)

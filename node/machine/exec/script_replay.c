@@ -74,6 +74,22 @@ static bool decode_result(struct slice bytes, struct result *result) {
             (result->kind == RESULT_REPLY && result->data.size > 0));
 }
 
+static bool moves_element(struct reader writes) {
+    while (writes.rest.size > 0) {
+        if (command_is(command_next_arg(&writes), COMMAND_LMOVE)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A script that takes a job also records a lock or an event, so all of it may use the reserve. */
+static bool admit(struct operation *op, int64_t growth) {
+    bool uses_reserve =
+        growth > 0 && keyspace_has_reserve(op, (uint64_t)growth) && moves_element(op->args);
+    return keyspace_admit(op, uses_reserve ? 0 : growth);
+}
+
 void apply_script_replay(struct operation *op) {
     struct reader summary = reader_make(next_arg(op));
     uint64_t time_ms = reader_u64(&summary);
@@ -83,7 +99,7 @@ void apply_script_replay(struct operation *op) {
         OP_REFUSE(op, REFUSAL_SCRIPT_RESULT);
     } else if (op->context->script_lost || time_ms > op->context->now_ms || !check_watches(op)) {
         op->result->kind = RESULT_LOST;
-    } else if (op->args.rest.size == 0 || keyspace_admit(op, growth)) {
+    } else if (op->args.rest.size == 0 || admit(op, growth)) {
         replay(op, time_ms);
         op->context->script_applied = true;
         *op->result = result;

@@ -103,6 +103,13 @@ bool keyspace_has_room(const struct operation *op, uint64_t bytes) {
     return project != NULL && project_total_bytes(project) + bytes <= project->quota;
 }
 
+bool keyspace_has_reserve(const struct operation *op, uint64_t bytes) {
+    enum { RESERVE_BYTES = 64 << 10 };
+    const struct project *project = operation_owner(op);
+    return project != NULL &&
+           project_total_bytes(project) + bytes <= project->quota + RESERVE_BYTES;
+}
+
 /* A project above its quota can still make writes that do not increase its usage. */
 static inline bool fits_quota(struct operation *op, int64_t growth) {
     return op->context->code == ERROR_NONE && op->failure == 0 &&

@@ -29,9 +29,13 @@ void apply_lmove(struct operation *op) {
     if (!members_open(op, next_arg(op), &from)) {
         return;
     }
+    struct slice destination = next_arg(op);
     uint64_t rank = has_flag(op, POP_LAST) ? tree_count(from.tree) - 1 : 0;
     if (range_reply_one(op, tree_at(from.tree, rank, &element), &element.value) &&
-        members_open(op, next_arg(op), &to)) {
+        members_open(op, destination, &to)) {
+        if (keyspace_has_reserve(op, destination.size)) {
+            keyspace_waive_quota(op);
+        }
         tree_remove_range(from.tree, rank, 1);
         push(op, to.tree, buffer_slice(&op->result->data));
         collection_notify(to.collection, push_event(op));
